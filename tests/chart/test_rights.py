@@ -108,6 +108,7 @@ def test_an_agent_may_exactly_this(installation: Installation) -> None:
     installation.install()
     everywhere: Rights = {("kubecarp.io", "carpnodes"): {"list", "watch"}, ("kubecarp.io", "carpnodes/status"): {"patch"}}
     everywhere |= {kind: {"list", "watch"} for kind in (("", "nodes"), ("", "services"), ("discovery.k8s.io", "endpointslices"))}
+    everywhere["kubecarp.io", "carpgroups"] = {"list", "watch"}
     everywhere["apps", "daemonsets/kubecarp-agent"] = {"get"}
     assert own_rights(installation, "kubecarp-agent", "default") == everywhere
     assert own_rights(installation, "kubecarp-agent") == everywhere, "and no key in a Secret"

@@ -68,13 +68,11 @@ class ServiceWorld(Cluster):
         self._services.note(write, self.put(Kind.GROUP, group_body(write))["spec"])
 
     def _write_service(self, write: ServiceWrite) -> None:
-        """The API server merges conditions by their type; here there is one."""
+        """The API server merges conditions by their type."""
         name = write.service.name
-        status = service_status_patch(write)["status"]
-        assert [one["type"] for one in status["conditions"]] == [ASSIGNED_CONDITION]
-        if write.condition is None:
-            status["conditions"] = []
-        self.write_status(Kind.SERVICE, name, self.objects[Kind.SERVICE][name].get("status", {}) | status)
+        before, patch = self.objects[Kind.SERVICE][name].get("status", {}), service_status_patch(write)["status"]
+        merged = {one["type"]: one for one in (*before.get("conditions", ()), *patch["conditions"])}
+        self.write_status(Kind.SERVICE, name, before | patch | {"conditions": [one for one in merged.values() if "$patch" not in one]})
 
     def work(self) -> None:
         """One round of the operator, and all that follows from it."""
@@ -98,10 +96,10 @@ class ServiceWorld(Cluster):
         status = self.objects[Kind.SERVICE][name].get("status", {})
         return [entry["ip"] for entry in status.get("loadBalancer", {}).get("ingress", ())]
 
-    def said(self, name: str) -> tuple[str, str]:
-        """Reason and message of the condition of a Service; empty: it has none."""
-        conditions = self.objects[Kind.SERVICE][name].get("status", {}).get("conditions") or [{}]
-        return conditions[0].get("reason", ""), conditions[0].get("message", "")
+    def said(self, name: str, kind: str = ASSIGNED_CONDITION) -> tuple[str, str]:
+        """Reason and message of a condition of a Service; empty: it has none."""
+        conditions = self.objects[Kind.SERVICE][name].get("status", {}).get("conditions", ())
+        return next(((one["reason"], one["message"]) for one in conditions if one["type"] == kind), ("", ""))
 
     def groups(self) -> dict[str, list[str]]:
         """The addresses of each CarpGroup."""

@@ -69,6 +69,7 @@ class Agent:
         """State, since and reason, by group."""
         self.seen: dict[str, Json] = {}
         """Whatever else it says, by group."""
+        self.detour: Json = {}
 
     @property
     def carp_node(self) -> Json | None:
@@ -127,6 +128,8 @@ class Agent:
         }
         if self.generation:
             status["observedGeneration"] = self.generation
+        if self.detour:
+            status["detour"] = self.detour
         if self.problems:
             status["problems"] = list(self.problems)
         self.cluster.write_status(Kind.CARP_NODE, self.name, status)

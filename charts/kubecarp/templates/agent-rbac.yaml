@@ -24,6 +24,10 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
+  # The status of a group says which nodes may serve its spread addresses.
+  - apiGroups: [kubecarp.io]
+    resources: [carpgroups]
+    verbs: [list, watch]
   # A pod that ends looks whether another one follows, to which it can leave its rules.
   - apiGroups: [apps]
     resources: [daemonsets]

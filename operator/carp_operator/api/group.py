@@ -26,6 +26,9 @@ from .names import (
     MANAGED_BY,
     POOL_LABEL,
     ROTATE_KEY_ANNOTATION,
+    SPREAD_ADDRESSES_ANNOTATION,
+    SPREAD_LABEL,
+    SPREAD_ON,
 )
 from .old_spellings import read_old_handover, spec_of_today, without_prefix
 from .selector import Selector
@@ -81,6 +84,8 @@ class MadeFor:
     version: str
     """resourceVersion."""
     spec: Mapping[str, Any] = field(repr=False)
+    annotations: Mapping[str, str] = field(default_factory=dict, repr=False)
+    spread: frozenset[IPv4Address | IPv6Address] = frozenset()
     is_certain: bool = True
     """False: somebody else wrote the labels of release 09c477a, so it is either a copy or restored from a backup."""
 
@@ -138,6 +143,11 @@ class CarpGroup:
         return self.made is not None and any(check.name == ENDPOINT_CHECK for check in self.config.health_checks)
 
     @property
+    def spread(self) -> frozenset[IPv4Address | IPv6Address]:
+        """The addresses that several nodes should serve. A user's copy has none, whatever its labels say."""
+        return self.made.spread if self.made and self.is_ours else frozenset()
+
+    @property
     def address_texts(self) -> frozenset[str]:
         return frozenset(map(str, self.addresses))
 
@@ -186,7 +196,16 @@ def _read_made(metadata: Mapping[str, Any], spec: Mapping[str, Any]) -> MadeFor 
     if labels.get(GROUP_LABEL, name) != name or not name.rpartition("-")[2].isdigit():
         return None
     is_certain = GROUP_LABEL in labels or any(map(_has_labelled, metadata.get("managedFields") or ()))
-    return MadeFor(pool=labels[POOL_LABEL], version=str(metadata.get("resourceVersion", "")), spec=spec, is_certain=is_certain)
+    annotations = metadata.get("annotations") or {}
+    spread = annotations.get(SPREAD_ADDRESSES_ANNOTATION, "").split(",") if labels.get(SPREAD_LABEL) == SPREAD_ON else []
+    return MadeFor(
+        pool=labels[POOL_LABEL],
+        version=str(metadata.get("resourceVersion", "")),
+        spec=spec,
+        annotations=annotations,
+        spread=frozenset(read_addresses(spread)),
+        is_certain=is_certain,
+    )
 
 
 def _has_labelled(manager: Mapping[str, Any]) -> bool:

@@ -244,6 +244,17 @@ _STATUS = record(
             },
         ),
         "members": atomic_list("The members, best rank first; at most 64 are listed.", _MEMBER, most=MAX_LISTED_MEMBERS),
+        "spread": record(
+            "Present while several nodes should serve an address of a Service (spread of its CarpPool, or its annotation).",
+            {
+                "addresses": items("These addresses.", text("An address.", longest=IP_NETWORK), most=32),
+                "nodes": items(
+                    "The members that may get a share: ready, least demoted, and with their InternalIP on the interface of the group.",
+                    text("Name of a Node."),
+                    most=255,
+                ),
+            },
+        ),
         "conditions": CONDITIONS,
     },
 )

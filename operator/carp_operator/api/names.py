@@ -26,6 +26,12 @@ __all__ = [
     "POOL_LABEL",
     "ROTATE_KEY_ANNOTATION",
     "SHARE_ANNOTATION",
+    "SPREAD_ADDRESSES_ANNOTATION",
+    "SPREAD_ANNOTATION",
+    "SPREAD_CONDITION",
+    "SPREAD_LABEL",
+    "SPREAD_OFF",
+    "SPREAD_ON",
     "VERSION",
     "address_label",
     "key_ring_name",
@@ -69,6 +75,17 @@ GROUP_LABEL = f"{GROUP}/group"
 """On a CarpGroup or a Secret that the operator makes: the name of the group. A user's copy has the label too, but another name."""
 ADDRESS_LABEL_PREFIX = f"address.{GROUP}/"
 """Of the labels on a Node that name the virtual addresses that it has."""
+
+SPREAD_ON, SPREAD_OFF = "Nodes", "None"
+"""Several nodes serve an address, or its master alone."""
+SPREAD_ANNOTATION = f"{GROUP}/spread"
+"""On a Service: one of these two words, which overrides ``spec.spread`` of its CarpPool."""
+SPREAD_CONDITION = f"{GROUP}/Spread"
+"""In the status of a Service that wants it: whether several nodes serve its address, and why not."""
+SPREAD_LABEL = f"{GROUP}/spread"
+"""On a CarpGroup that the operator makes, while it has a spread address. Agents watch only these groups."""
+SPREAD_ADDRESSES_ANNOTATION = f"{GROUP}/spread-addresses"
+"""On the same groups: these addresses, with commas. They are not in the spec, because a change there would reach every sidecar."""
 
 ENDPOINT_CHECK = "endpoint"
 """The health check of a group for a Service with ``externalTrafficPolicy: Local``. That it fails on most nodes is no fault."""

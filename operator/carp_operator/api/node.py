@@ -1,6 +1,8 @@
 """A Node and its CarpNode as typed values: where a group could run, and what runs there."""
 
-__all__ = ["NO_KEYS", "CarpNode", "DetourReport", "GroupReport", "Interface", "Node", "SealedKeys", "read_carp_node", "read_node"]
+__all__ = [
+    "NO_KEYS", "CarpNode", "DetourReport", "GroupReport", "Interface", "Node", "SealedKeys", "SpreadReport", "read_carp_node", "read_node",
+]  # fmt: skip
 
 import contextlib
 from collections.abc import Iterable, Mapping
@@ -92,6 +94,18 @@ class GroupReport:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SpreadReport:
+    """Which nodes serve an address, as its master reports it."""
+
+    slots: Mapping[str, int]
+    """By node."""
+    reasons: Mapping[str, str]
+    """By node: why it has no slots."""
+    problem: str
+    """Why the master serves alone."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DetourReport:
     """What the detour of one node does."""
 
@@ -106,6 +120,8 @@ class DetourReport:
     """None: the node does not count them."""
     has_addresses: bool = False
     """It had addresses of Services when it counted, so more connections may follow."""
+    spread: Mapping[str, SpreadReport] = field(default_factory=dict)
+    """By address."""
 
 
 class SealedKeys(NamedTuple):
@@ -226,7 +242,18 @@ def _read_detour(entry: Mapping[str, Any]) -> DetourReport:
         unknown=tuple(map(str, entry.get("unknownHosts") or ())),
         older_connections=int(entry["olderConnections"]) if "olderConnections" in entry else None,
         has_addresses=bool(entry.get("hasAddresses")),
+        spread=dict(pair for one in entry.get("spread") or () for pair in _read_spread(one)),
     )
+
+
+def _read_spread(entry: Mapping[str, Any]) -> list[tuple[str, SpreadReport]]:
+    nodes = entry.get("nodes") or ()
+    report = SpreadReport(
+        slots={str(node["name"]): int(node["slots"]) for node in nodes},
+        reasons={str(node["name"]): str(node.get("reason", "")) for node in nodes},
+        problem=str(entry.get("problem", "")),
+    )
+    return [(str(address), report) for address in entry.get("addresses") or ()]
 
 
 def _read_interfaces(texts: Iterable[Any]) -> tuple[IPv4Interface | IPv6Interface, ...]:

@@ -172,6 +172,23 @@ _STATUS_GROUP = record(
     },
     required=("name", "state"),
 )
+_SHARE = record(
+    "One node.",
+    {
+        "name": text("Its Node."),
+        "slots": integer("How many of the 512 slots it has. A slot is a share of the clients.", 0, 512),
+        "reason": text("Why it has none: Avoided, NoDetour or Filtered.", longest=64),
+    },
+    required=("name", "slots"),
+)
+_SPREAD = record(
+    "Addresses with the same shares.",
+    {
+        "addresses": items("The addresses.", text("An address.", longest=IP_NETWORK), most=1024),
+        "nodes": items("The nodes that may serve them; with policy Local, those that have a ready pod.", _SHARE, most=255),
+        "problem": text("Why this node serves them alone.", longest=1024),
+    },
+)
 _DETOUR = record(
     "How this node keeps the connections of Services alive (docs/detour.md).",
     {
@@ -198,6 +215,7 @@ _DETOUR = record(
         "olderConnections": integer("Open connections at addresses that this node has handed over.", 0, 2**53),
         "hasAddresses": boolean("It still had addresses of Services when it counted these."),
         "neighbors": items("Where it passes packets of connections that it does not know.", text("The address of a node."), most=2),
+        "spread": items("Which nodes serve the spread addresses that this node has.", _SPREAD, most=256),
     },
 )
 _STATUS = record(

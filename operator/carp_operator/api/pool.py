@@ -11,6 +11,7 @@ from typing import Any, Self
 from carp_protocol.routes import parse_reply_route, parse_subnet
 
 from .errors import BadObject
+from .names import SPREAD_ON
 from .selector import Selector
 
 
@@ -54,6 +55,8 @@ class CarpPool:
     ranges: tuple[AddressRange, ...]
     auto_assign: bool = True
     priority: int = 0
+    spreads: bool = False
+    """Several nodes serve each of its addresses."""
     namespaces: Selector = Selector()
     services: Selector = Selector()
     group: Mapping[str, Any] = field(default_factory=dict)
@@ -92,6 +95,7 @@ def read_pool(body: Mapping[str, Any]) -> CarpPool:
             ranges=_without_repeats(map(read_range, spec["addresses"])),
             auto_assign=bool(spec.get("autoAssign", True)),
             priority=int(spec.get("priority", 0)),
+            spreads=spec.get("spread") == SPREAD_ON,
             namespaces=Selector.from_spec(spec.get("namespaceSelector") or {}),
             services=Selector.from_spec(spec.get("serviceSelector") or {}),
             group=spec.get("group") or {},

@@ -3,6 +3,7 @@
 __all__ = ["pool_crd"]
 
 from .group_schema import CONDITIONS, FENCE_RULE, GROUP_FIELDS
+from .names import SPREAD_OFF, SPREAD_ON
 from .schema import LABEL_SELECTOR, Schema, atomic_list, boolean, definition, integer, items, record, rule, text
 
 _RANGE_LENGTH = 84
@@ -41,6 +42,12 @@ _SPEC = record(
         "priority": integer("Of several pools that a Service may use, the highest priority is tried first.", -1000, 1000, default=0),
         "namespaceSelector": record("Namespaces whose Services may use the pool, by their labels. Left out: all.", LABEL_SELECTOR),
         "serviceSelector": record("Services that may use the pool, by their labels. Left out: all.", LABEL_SELECTOR),
+        "spread": text(
+            "Nodes: the master passes a share of the clients of each address to other nodes, which answer them directly. None, or left "
+            "out: the master serves alone. The annotation kubecarp.io/spread of a Service overrides it.",
+            longest=5,
+            enum=[SPREAD_OFF, SPREAD_ON],
+        ),
         "group": record(
             "Fields of the CarpGroups that are made for the addresses.",
             GROUP_FIELDS,

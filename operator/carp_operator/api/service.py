@@ -8,14 +8,14 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
 from .errors import BadObject
-from .names import ADDRESSES_ANNOTATION, ASSIGNED_CONDITION, GROUP, POOL_ANNOTATION, SHARE_ANNOTATION
+from .names import ADDRESSES_ANNOTATION, ASSIGNED_CONDITION, GROUP, POOL_ANNOTATION, SHARE_ANNOTATION, SPREAD_ANNOTATION, SPREAD_CONDITION
 from .reasons import ServiceReason
 
 _VERSIONS = {"IPv4": 4, "IPv6": 6}
 _ADDRESSES = (ADDRESSES_ANNOTATION, "metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs", "kube-vip.io/loadbalancerIPs")
 _SHARE = (SHARE_ANNOTATION, "metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip")
 """Ours first, then those that a Service may have from another load balancer."""
-_OURS = frozenset({ADDRESSES_ANNOTATION, POOL_ANNOTATION, SHARE_ANNOTATION})
+_OURS = frozenset({ADDRESSES_ANNOTATION, POOL_ANNOTATION, SHARE_ANNOTATION, SPREAD_ANNOTATION})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,12 +50,15 @@ class Service:
     """One that looks like ours and is none."""
     share: str = ""
     """Services of one namespace with the same word may have the same address."""
+    spread: str = ""
+    """Its annotation, as it is written. Empty: the pool decides."""
     addresses: tuple[IPv4Address | IPv6Address, ...] = ()
     """What its status names."""
     is_foreign: bool = False
     """Its status names something that is no address, such as the host name that a cloud gives."""
     condition: Mapping[str, Any] = field(default_factory=dict)
     """The condition in which the operator says how it stands."""
+    spread_condition: Mapping[str, Any] = field(default_factory=dict)
 
     @property
     def reassigned(self) -> bool:
@@ -75,9 +78,10 @@ class Service:
 def read_service(body: Mapping[str, Any]) -> Service | None:
     """The Service in an object of the API server; None if it needs no address and has never asked for one. Raises BadObject."""
     metadata, spec, status = (body.get(key) or {} for key in ("metadata", "spec", "status"))
-    condition: Mapping[str, Any] = next((one for one in status.get("conditions") or () if one.get("type") == ASSIGNED_CONDITION), {})
+    conditions = {one.get("type"): one for one in status.get("conditions") or ()}
+    condition, spread_condition = conditions.get(ASSIGNED_CONDITION, {}), conditions.get(SPREAD_CONDITION, {})
     is_load_balancer = spec.get("type") == "LoadBalancer"
-    if not (is_load_balancer or condition):
+    if not (is_load_balancer or condition or spread_condition):
         return None
     annotations = metadata.get("annotations") or {}
     ingress = (status.get("loadBalancer") or {}).get("ingress") or ()
@@ -103,9 +107,11 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             pool=annotations.get(POOL_ANNOTATION, ""),
             unknown_annotation=next((name for name in sorted(annotations) if name.startswith(f"{GROUP}/") and name not in _OURS), ""),
             share=_first(annotations, _SHARE),
+            spread=annotations.get(SPREAD_ANNOTATION, ""),
             addresses=tuple(ip_address(entry["ip"]) for entry in ingress if entry.get("ip")),
             is_foreign=not all(entry.get("ip") for entry in ingress),
             condition=condition,
+            spread_condition=spread_condition,
         )
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise BadObject(f"a Service cannot be read: {type(error).__name__}: {error}") from error

@@ -248,7 +248,7 @@ class Cache:
             self._changes.nodes.add(name)
         elif any(new.vhids_in_use != old.vhids_in_use for new, old in zip(now.interfaces, known.interfaces, strict=True)):
             self._changes.groups |= {group.name for group in self.world.groups.values() if group.status.vhid is None}
-        if known is not None and now.links_down != known.links_down:
+        if known is not None and _seen_by_services(now) != _seen_by_services(known):
             self._changes.services |= bool(self.world.services or self.world.pools)
         if known is None or _written(now) != _written(known):
             self._changes.written.add(name)
@@ -325,7 +325,12 @@ def _name_of(kind: Kind, metadata: Mapping[str, Any]) -> str:
 
 def _user_input(group: CarpGroup) -> tuple[object, ...]:
     """What a user can change about a group. A new definition can reveal stored fields without a new generation."""
-    return group.uid, group.generation, group.rotate_key, group.handover, group.unreadable, group.notices, group.is_ours
+    return group.uid, group.generation, group.rotate_key, group.handover, group.unreadable, group.notices, group.is_ours, group.spread
+
+
+def _seen_by_services(node: CarpNode) -> tuple[object, ...]:
+    """What the addresses and conditions of Services depend on, although no group's status shows it."""
+    return node.links_down, node.detour.reported, node.detour.reason, node.detour.spread
 
 
 def _written(node: CarpNode) -> tuple[object, ...]:

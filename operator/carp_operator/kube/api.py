@@ -182,10 +182,11 @@ class Api:
         return merged
 
     def replace_group(self, path: str, body: Mapping[str, Any], version: str) -> Json:
-        """Give a CarpGroup these labels and this spec; refused with a conflict when it is not of this resourceVersion any more."""
+        """Give a CarpGroup this metadata and this spec; refused with a conflict when it is not of this resourceVersion any more."""
         patch: list[Json] = [
             {"op": "replace", "path": "/metadata/resourceVersion", "value": version},
             {"op": "replace", "path": "/metadata/labels", "value": body["metadata"]["labels"]},
+            {"op": "add", "path": "/metadata/annotations", "value": body["metadata"]["annotations"]},
             {"op": "replace", "path": "/spec", "value": body["spec"]},
         ]
         stored: Json = self.request("PATCH", path, patch, kind="json patch", query={"fieldManager": FIELD_MANAGER})

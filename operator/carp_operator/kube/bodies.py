@@ -22,6 +22,9 @@ from carp_operator.api.names import (
     MANAGED_BY,
     POOL_LABEL,
     ROTATE_KEY_ANNOTATION,
+    SPREAD_ADDRESSES_ANNOTATION,
+    SPREAD_LABEL,
+    SPREAD_ON,
     VERSION,
     key_ring_name,
 )
@@ -51,7 +54,12 @@ def status_body(name: str, status: Mapping[str, Any]) -> Json:
 
 def group_body(write: GroupWrite) -> Json:
     """A CarpGroup that is made for Services."""
-    metadata = {"name": write.name, "labels": {**MANAGED_BY, POOL_LABEL: write.pool, GROUP_LABEL: write.name}}
+    labels = {**MANAGED_BY, POOL_LABEL: write.pool, GROUP_LABEL: write.name}
+    annotations = {key: value for key, value in write.annotations.items() if key != SPREAD_ADDRESSES_ANNOTATION}
+    if write.spread:
+        labels[SPREAD_LABEL] = SPREAD_ON
+        annotations[SPREAD_ADDRESSES_ANNOTATION] = ",".join(sorted(map(str, write.spread)))
+    metadata = {"name": write.name, "labels": labels, "annotations": annotations}
     return {"apiVersion": _API_VERSION, "kind": "CarpGroup", "metadata": metadata, "spec": write.spec}
 
 

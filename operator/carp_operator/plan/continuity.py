@@ -13,6 +13,7 @@ from typing import Any
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import Interface
 from carp_operator.api.reasons import Reason
+from carp_protocol.config import PeerMode
 
 from .entries import demotion_of
 from .membership import Membership
@@ -91,8 +92,12 @@ def objection_to(world: World, group: CarpGroup, membership: Membership) -> Refu
 
 
 def wanted_members(group: CarpGroup) -> int:
-    """A group that follows pods needs all nodes, because a pod may start on any of them while no operator runs."""
-    return _SHARED_MEMBERS if group.made and not group.follows_pods else MAX_MEMBERS
+    """A group that follows pods needs all nodes, because a pod may start on any of them while no operator runs.
+
+    A group with a spread address gets all nodes too. But with unicast, each further member would change the entries of the others.
+    """
+    wants_all = group.follows_pods or (group.spread and group.peer_mode is PeerMode.MULTICAST)
+    return _SHARED_MEMBERS if group.made and not wants_all else MAX_MEMBERS
 
 
 def choose_members(world: World, group: CarpGroup, candidates: Collection[str], present: Iterable[str], balance: Balance) -> set[str]:

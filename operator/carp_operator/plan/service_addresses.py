@@ -12,7 +12,7 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
-from carp_operator.api.names import ADDRESSES_ANNOTATION, LOAD_BALANCER_CLASS, POOL_ANNOTATION, SHARE_ANNOTATION
+from carp_operator.api.names import ADDRESSES_ANNOTATION, LOAD_BALANCER_CLASS, POOL_ANNOTATION, SHARE_ANNOTATION, SPREAD_ANNOTATION
 from carp_operator.api.pool import AddressRange, CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
@@ -318,7 +318,7 @@ class _Register:
 def _read_requests(service: Service) -> dict[int, Address] | Waiting:
     """The addresses that a Service asks for, by IP version."""
     if service.unknown_annotation:
-        known = f"{ADDRESSES_ANNOTATION}, {POOL_ANNOTATION} or {SHARE_ANNOTATION}"
+        known = f"{ADDRESSES_ANNOTATION}, {POOL_ANNOTATION}, {SHARE_ANNOTATION} or {SPREAD_ANNOTATION}"
         return Waiting(ServiceReason.INVALID_REQUEST, f"there is no annotation {service.unknown_annotation}; write {known}")
     found: dict[int, Address] = {}
     for text in service.requests:

@@ -7,7 +7,7 @@ __all__ = ["GroupWrite", "ServicePlan", "ServicePlanner", "ServiceWrite"]
 
 from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from carp_operator.api.conditions import writable
@@ -22,6 +22,7 @@ from .service_addresses import Address, Assignment, Pools, Waiting, assign
 from .service_groups import Layout, Place, PlannedGroup, place
 from .service_ownership import own_addresses, own_groups
 from .service_trial import Trial
+from .spread_wishes import Wishes
 from .subnets import Subnets
 from .world import World
 
@@ -38,6 +39,9 @@ class GroupWrite:
     name: str
     pool: str
     spec: Json
+    spread: frozenset[Address] = frozenset()
+    annotations: Mapping[str, str] = field(default_factory=dict)
+    """Those that it has. Users order handovers and new keys there, so they stay."""
     version: str = ""
     """The resourceVersion that it replaces; empty: it is new."""
 
@@ -95,10 +99,12 @@ class ServicePlanner:
         self._remember(assignments)
         ours = [(one, assignments[one.key]) for one in services if one.key in assignments]
         trial = Trial(world, subnets)
-        layout = place(_wanted(ours, pools), made, world, subnets, trial)
+        places = _wanted(ours, pools)
+        layout = place(places, made, world, subnets, trial)
         self._needed = [group for name, group in made.items() if name in layout.groups]
         stored = {name: group for name, group in made.items() if name in world.groups}
-        groups = [_group_write(name, planned, stored.get(name)) for name, planned in layout.groups.items()]
+        wishes = Wishes(ours, places, world.pools, made)
+        groups = [_group_write(name, planned, stored.get(name), wishes.spread) for name, planned in layout.groups.items()]
         groups = [write for write in groups if self._differs(write, stored.get(write.name))]
         time = format_time(now)
         running = {address: group for group in made.values() for address in group.addresses if str(address) in group.status.addresses}
@@ -156,7 +162,7 @@ class ServicePlanner:
 
     def _differs(self, write: GroupWrite, group: CarpGroup | None) -> bool:
         """Whether the group is not there, or is not as it was stored when this was sent."""
-        if group is None or group.made is None or not group.is_ours:
+        if group is None or group.made is None or not group.is_ours or group.spread != write.spread:
             return True
         return group.made.pool != write.pool or self._written.get(write.name) != (write.spec, group.made.spec)
 
@@ -179,11 +185,19 @@ def _wanted(given: Sequence[tuple[Service, Assignment]], pools: Pools) -> dict[A
     return wanted
 
 
-def _group_write(name: str, planned: PlannedGroup, stored: CarpGroup | None) -> GroupWrite:
+def _group_write(name: str, planned: PlannedGroup, stored: CarpGroup | None, spread: frozenset[Address]) -> GroupWrite:
     spec = {"hostPorts": "Closed", **planned.settings, "addresses": list(map(str, planned.addresses))}
     if planned.place.endpoint_port:
         spec["healthChecks"] = [_endpoint_check(planned.place.endpoint_port)]
-    return GroupWrite(name=name, pool=planned.place.pool, spec=spec, version=stored.made.version if stored and stored.made else "")
+    before = stored.made if stored else None
+    return GroupWrite(
+        name=name,
+        pool=planned.place.pool,
+        spec=spec,
+        spread=spread.intersection(planned.addresses),
+        annotations=before.annotations if before else {},
+        version=before.version if before else "",
+    )
 
 
 def _endpoint_check(port: int) -> Json:

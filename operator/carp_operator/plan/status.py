@@ -18,6 +18,7 @@ from carp_protocol.config import Exec, Fence, Mode
 from .decision import Decision
 from .masters import Masters
 from .rollout import has_rolled_out, reconciling, stalled, with_obstacle
+from .spread_nodes import spread_status
 from .stored import Altered
 from .successor import successor
 from .world import Member, Refusal
@@ -86,6 +87,9 @@ def build_status(given: StatusInput, time: str) -> dict[str, Any]:
         status["master"] = _master(given, master)
     if best := _successor(given, ready):
         status["successor"] = status["next"] = best
+    if group.spread and running:
+        demotions = {name: given.reports[name].demotion for name in ready}
+        status |= spread_status(group, given.decision, demotions, master, given.nodes)
     status["summary"] = {
         "addresses": _short(status.get("addresses", list(map(str, group.addresses)))),
         "members": f"{len(ready)}/{len(given.members)}",

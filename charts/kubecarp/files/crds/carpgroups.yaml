@@ -789,6 +789,28 @@ spec:
                       type: string
                       maxLength: 512
                       description: The same as a sentence.
+              spread:
+                type: object
+                description: Present while several nodes should serve an address of a Service (spread of its CarpPool, or
+                  its annotation).
+                properties:
+                  addresses:
+                    type: array
+                    maxItems: 32
+                    description: These addresses.
+                    items:
+                      type: string
+                      maxLength: 49
+                      description: An address.
+                  nodes:
+                    type: array
+                    maxItems: 255
+                    description: 'The members that may get a share: ready, least demoted, and with their InternalIP on the
+                      interface of the group.'
+                    items:
+                      type: string
+                      maxLength: 253
+                      description: Name of a Node.
               conditions:
                 type: array
                 maxItems: 16

@@ -641,6 +641,51 @@ spec:
                       type: string
                       maxLength: 253
                       description: The address of a node.
+                  spread:
+                    type: array
+                    maxItems: 256
+                    description: Which nodes serve the spread addresses that this node has.
+                    items:
+                      type: object
+                      description: Addresses with the same shares.
+                      properties:
+                        addresses:
+                          type: array
+                          maxItems: 1024
+                          description: The addresses.
+                          items:
+                            type: string
+                            maxLength: 49
+                            description: An address.
+                        nodes:
+                          type: array
+                          maxItems: 255
+                          description: The nodes that may serve them; with policy Local, those that have a ready pod.
+                          items:
+                            type: object
+                            description: One node.
+                            required:
+                            - name
+                            - slots
+                            properties:
+                              name:
+                                type: string
+                                maxLength: 253
+                                description: Its Node.
+                              slots:
+                                type: integer
+                                format: int32
+                                minimum: 0
+                                maximum: 512
+                                description: How many of the 512 slots it has. A slot is a share of the clients.
+                              reason:
+                                type: string
+                                maxLength: 64
+                                description: 'Why it has none: Avoided, NoDetour or Filtered.'
+                        problem:
+                          type: string
+                          maxLength: 1024
+                          description: Why this node serves them alone.
               gateways:
                 type: array
                 maxItems: 16

@@ -142,6 +142,15 @@ spec:
                 type: object
                 description: 'Services that may use the pool, by their labels. Left out: all.'
                 properties: *id001
+              spread:
+                type: string
+                maxLength: 5
+                description: 'Nodes: the master passes a share of the clients of each address to other nodes, which answer
+                  them directly. None, or left out: the master serves alone. The annotation kubecarp.io/spread of a Service
+                  overrides it.'
+                enum:
+                - None
+                - Nodes
               group:
                 type: object
                 description: Fields of the CarpGroups that are made for the addresses.
