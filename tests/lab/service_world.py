@@ -8,8 +8,8 @@ from typing import Any
 
 from carp_operator.api.names import ASSIGNED_CONDITION
 from carp_operator.controller.cache import Kind
-from carp_operator.kube.bodies import group_body, service_status_patch
-from carp_operator.plan.services import GroupWrite, ServicePlanner, ServiceWrite
+from carp_operator.kube.bodies import group_body, service_status_patch, spread_status_patch
+from carp_operator.plan.services import GroupWrite, ServicePlanner
 from lab.world import Cluster
 
 Json = dict[str, Any]
@@ -61,16 +61,16 @@ class ServiceWorld(Cluster):
         self.told += [(event.group, event.note) for event in plan.events]
         yield from (partial(self._write_group, one) for one in plan.groups)
         yield from (partial(self.delete, Kind.GROUP, one.name) for one in plan.empty_groups)
-        yield from (partial(self._write_service, one) for one in plan.services)
+        yield from (partial(self._write_service, one.service.name, service_status_patch(one)) for one in plan.services)
+        yield from (partial(self._write_service, one.service.name, spread_status_patch(one)) for one in plan.spread)
         yield from (partial(self.write_status, Kind.POOL, name, status) for name, status in plan.pools)
 
     def _write_group(self, write: GroupWrite) -> None:
         self._services.note(write, self.put(Kind.GROUP, group_body(write))["spec"])
 
-    def _write_service(self, write: ServiceWrite) -> None:
+    def _write_service(self, name: str, body: Json) -> None:
         """The API server merges conditions by their type."""
-        name = write.service.name
-        before, patch = self.objects[Kind.SERVICE][name].get("status", {}), service_status_patch(write)["status"]
+        before, patch = self.objects[Kind.SERVICE][name].get("status", {}), body["status"]
         merged = {one["type"]: one for one in (*before.get("conditions", ()), *patch["conditions"])}
         self.write_status(Kind.SERVICE, name, before | patch | {"conditions": [one for one in merged.values() if "$patch" not in one]})
 

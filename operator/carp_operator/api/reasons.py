@@ -1,6 +1,6 @@
 """Every word a user may meet in a condition or an Event, with its meaning: documentation, alerts and scripts rely on them."""
 
-__all__ = ["ConditionType", "EventReason", "PoolReason", "Reason", "ServiceReason"]
+__all__ = ["ConditionType", "EventReason", "PoolReason", "Reason", "ServiceReason", "SpreadReason"]
 
 from enum import StrEnum
 
@@ -142,6 +142,33 @@ class ServiceReason(StrEnum):
     """No node has an interface in the subnet of the address."""
     GROUP_REFUSED = "GroupRefused"
     """The CarpGroup with the address cannot run."""
+
+
+class SpreadReason(StrEnum):
+    """Why the condition kubecarp.io/Spread of a Service is what it is. With every reason but the first, one node serves alone."""
+
+    SPREAD = "Spread"
+    """Two or more nodes serve the address."""
+    PENDING = "Pending"
+    """The address has no master yet, or the master has not reported the shares."""
+    ONE_NODE = "OneNode"
+    """No other node is ready, as little demoted, and with policy Local has a ready pod."""
+    INVALID_REQUEST = "InvalidRequest"
+    """The annotation kubecarp.io/spread is neither Nodes nor None."""
+    SHARED_ADDRESS = "SharedAddress"
+    """Another Service with the same address does not want it spread."""
+    OTHER_NETWORK = "OtherNetwork"
+    """Clients reach the address by another network than that of the InternalIPs."""
+    DETOUR_OFF = "DetourOff"
+    """The detour of the master is disabled or cannot work, as with Cilium or IPVS."""
+    DETOUR_PROBLEM = "DetourProblem"
+    """The detour of the master reports a failure."""
+    FILTERED = "Filtered"
+    """The network drops packets that a node passes on with a client's source address."""
+    NO_DETOUR = "NoDetour"
+    """The other nodes run no detour of this version, answer no ping, or are behind a router."""
+    AVOIDED = "Avoided"
+    """The other nodes have stopped answering pings."""
 
 
 class EventReason(StrEnum):

@@ -8,14 +8,14 @@ from carp_protocol.output import write_document
 
 from .arguments import complete_groups
 from .detail import Detail, detail_picture
-from .documents import as_text, event_documents, group_document
+from .documents import as_text, event_documents, group_document, spread_documents
 from .findings import judge
 from .rotation_progress import read_rotation
 from .session import DONE, Session, for_cluster, output_option
 from .terminal import Screen
 
-_HELP = """Shows everything about a group: its members in the order in which they take over, the conditions as sentences, the progress of
-a key rotation, the last Events, and a command that shows its adverts on the network.
+_HELP = """Shows everything about a group: its members in the order in which they take over, each node's share of a spread address, the
+conditions as sentences, the progress of a key rotation, the last Events, and a command that shows its adverts on the network.
 
 \b
 examples:
@@ -37,9 +37,10 @@ def command(session: Session, group: str, output: str) -> int:
     now = session.cluster_time()
     verdict = judge(snapshot, now, [group])
     (seen,), findings = verdict.groups, (*verdict.group_findings[group], *verdict.operator_findings)
-    used = snapshot.services_of(seen)
+    used, spread = snapshot.services_of(seen), snapshot.sharing_of(seen)
     if output != "table":
-        write_document(as_text(group_document(seen, findings, used) | {"events": event_documents(events)}, output))
+        document = group_document(seen, findings, used) | ({"spread": spread_documents(spread)} if spread else {})
+        write_document(as_text(document | {"events": event_documents(events)}, output))
         return DONE
     detail = Detail(
         group=seen,
@@ -48,6 +49,7 @@ def command(session: Session, group: str, output: str) -> int:
         rotation=read_rotation(group, snapshot.carp_nodes),
         nodes=snapshot.nodes or {},
         services=used,
+        spread=spread,
     )
     screen.show(*detail_picture(detail, now))
     return DONE

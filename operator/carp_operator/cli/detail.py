@@ -10,7 +10,8 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from carp_operator.api.node import Node
-from carp_operator.api.reasons import ConditionType
+from carp_operator.api.reasons import ConditionType, SpreadReason
+from carp_operator.plan.shares import Sharing
 from carp_protocol.config import MacAddress, PeerMode
 from carp_protocol.output import shell_word
 
@@ -18,7 +19,7 @@ from .findings import Finding, Level
 from .rotation_progress import Phase, Rotation
 from .snapshot import ConditionSeen, EventSeen, GroupSeen, MemberSeen
 from .terminal import facts, prose, sentences, styled
-from .text import age, count, listed
+from .text import age, clean, count, listed
 from .views import LEVEL_STYLES
 
 _BAD_WHEN_TRUE = {ConditionType.RECONCILING, ConditionType.STALLED, ConditionType.DEGRADED, ConditionType.SPLIT_BRAIN}
@@ -38,6 +39,8 @@ class Detail:
     nodes: Mapping[str, Node]
     services: Mapping[str, list[str]] = field(default_factory=dict)
     """By address: the Services that have it, as namespace/name."""
+    spread: Mapping[str, Sharing] = field(default_factory=dict)
+    """By address."""
 
 
 def detail_picture(detail: Detail, now: float) -> list[RenderableType]:
@@ -56,6 +59,7 @@ def detail_picture(detail: Detail, now: float) -> list[RenderableType]:
         picture += [Text(), Text(title), prose(headers, (_member(member, detail, now) for member in group.members))]
         if len(group.members) < group.member_count:
             picture.append(Text(f"  and {group.member_count - len(group.members)} more"))
+    picture += _shares(detail.spread)
     if group.conditions:
         picture += [
             Text(),
@@ -141,6 +145,21 @@ def _member(member: MemberSeen, detail: Detail, now: float) -> list[object]:
         member.interface,
         styled(why, "" if member.ready else "yellow"),
     ]
+
+
+def _shares(spread: Mapping[str, Sharing]) -> Iterator[RenderableType]:
+    """Addresses with the same shares have one table, because a group can have 32."""
+    alike: dict[Sharing, list[str]] = {}
+    for address, sharing in spread.items():
+        alike.setdefault(sharing, []).append(address)
+    for sharing, addresses in alike.items():
+        alone = "" if sharing.reason is SpreadReason.SPREAD else f" (not spread: {sharing.reason})"
+        yield from (Text(), Text(clean(f"Shares of {', '.join(addresses)}{alone}:")))
+        if sharing.shares:
+            cells = ([f"  {one.node}", f"{one.percent:.1f}%", ": ".join(filter(None, (one.reason, one.message)))] for one in sharing.shares)
+            yield prose(("  NODE", "SHARE", "WHY NONE"), cells)
+        else:
+            yield Text(clean(f"  {sharing.message}"))
 
 
 def _condition(condition: ConditionSeen, now: float) -> list[object]:

@@ -3,14 +3,16 @@
 ``docs/commands.md`` describes them.
 """
 
-__all__ = ["as_text", "event_documents", "group_document", "status_document"]
+__all__ = ["as_text", "event_documents", "group_document", "spread_documents", "status_document"]
 
 from collections.abc import Iterable, Mapping
+from dataclasses import asdict
 from typing import Any
 
 import yaml
 
 from carp_operator.api.node import Node
+from carp_operator.plan.shares import Sharing
 from carp_protocol.output import json_text
 
 from .findings import Finding, Level, Verdict, worst
@@ -79,6 +81,19 @@ def event_documents(events: Iterable[EventSeen]) -> list[Json]:
     return [
         {"time": event.time, "type": "Warning" if event.warning else "Normal", "reason": event.reason, "note": event.note}
         for event in events
+    ]
+
+
+def spread_documents(spread: Mapping[str, Sharing]) -> list[Json]:
+    """One for each spread address."""
+    return [
+        {
+            "address": address,
+            "reason": str(sharing.reason),
+            "message": sharing.message,
+            "nodes": [{key: value for key, value in asdict(share).items() if value != ""} for share in sharing.shares],
+        }
+        for address, sharing in spread.items()
     ]
 
 

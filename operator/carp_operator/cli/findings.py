@@ -5,14 +5,14 @@ DOWN: clients notice. LOOK: it works, and you should look before the next failur
 
 __all__ = ["Finding", "Level", "Verdict", "judge", "worst"]
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.pool import CarpPool
-from carp_operator.api.reasons import ConditionType, PoolReason, Reason, ServiceReason
+from carp_operator.api.reasons import ConditionType, PoolReason, Reason, ServiceReason, SpreadReason
 from carp_operator.api.service import Service
 from carp_operator.plan.avoided_hosts import find_avoided
 from carp_operator.plan.masters import find_masters
@@ -24,6 +24,8 @@ _LAG_S = 10.0
 """A report becomes a status within a second; an older difference stays."""
 _SILENT_S = 60.0
 """The operator renews its lease every 5 s. Its clock may differ from that of the API server by some seconds."""
+_NO_FAULTS = (SpreadReason.PENDING, SpreadReason.ONE_NODE)
+"""A master may serve a spread address alone for these reasons although all is well."""
 
 
 class Level(IntEnum):
@@ -55,7 +57,7 @@ class Verdict:
     """Only of nodes about which there is something to say."""
     operator_findings: tuple[Finding, ...]
     service_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
-    """Only of Services that wait for an address, as namespace/name."""
+    """Only of Services that wait for an address or are not spread, as namespace/name."""
     pool_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
     """Only of CarpPools with something wrong."""
     unreported: tuple[str, ...] = ()
@@ -79,7 +81,7 @@ class Verdict:
     def headline(self) -> str:
         """One line that says whether to go on sleeping."""
         groups, wrong = len(self.groups), len(self.wrong_groups)
-        waiting = len(self.service_findings)
+        waiting = sum(worst(findings) > Level.NOTE for findings in self.service_findings.values())
         waits = [f"{count(waiting, 'Service')} wait{'s' if waiting == 1 else ''} for an address"] if waiting else []
         if not groups:
             return ", ".join(["no CarpGroups", *waits])
@@ -123,7 +125,7 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
         group_findings=found,
         node_findings={name: findings for name, findings in nodes.items() if findings},
         operator_findings=tuple(_of_operator(snapshot, now)),
-        service_findings={} if wanted else {one.key: waits for one in snapshot.services if (waits := tuple(_of_service(one)))},
+        service_findings={} if wanted else _of_services(snapshot.services),
         pool_findings={} if wanted else {one.name: wrong for one in snapshot.pools if (wrong := tuple(_of_pool(one)))},
         unreported=tuple(sorted(name for name in snapshot.nodes or () if not _reports(snapshot.carp_nodes.get(name)))),
         hidden=frozenset() if snapshot.nodes is not None else frozenset({"nodes"}),
@@ -261,6 +263,20 @@ def _of_detours(snapshot: Snapshot, now: float) -> Iterable[tuple[str, Finding]]
             yield name, Finding(Level.NOTE, "NoPing", f"its pings to {listed(unknown)} get no answer; allow them between the nodes")
     for reason, (name, *others) in off.items():  # usually all nodes
         yield name, Finding(Level.NOTE, "DetourOff", f"{reason} (also on {listed(others)})" if others else reason)
+
+
+def _of_services(services: Sequence[Service]) -> dict[str, tuple[Finding, ...]]:
+    """That an address is not spread is only a note, because its master serves it."""
+    found = {service.key: waits for service in services if (waits := tuple(_of_service(service)))}
+    alone: dict[str, list[str]] = {}
+    for service in services:
+        condition = service.spread_condition
+        if condition.get("status") == "False" and condition.get("reason") not in _NO_FAULTS:
+            alone.setdefault(str(condition.get("message", "")), []).append(service.key)
+    for sentence, (key, *others) in alone.items():  # One fault usually concerns all Services of a pool.
+        also = f" (also {listed(others)})" if others else ""
+        found[key] = (*found.get(key, ()), Finding(Level.NOTE, "NotSpread", f"one node serves it alone: {sentence}{also}"))
+    return found
 
 
 def _of_service(service: Service) -> Iterable[Finding]:

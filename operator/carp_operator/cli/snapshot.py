@@ -16,6 +16,7 @@ from carp_operator.api.old_spellings import spec_of_today, without_prefix
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType
 from carp_operator.api.service import Service
+from carp_operator.plan.shares import Sharing, sharing_of
 from carp_protocol.config import DEFAULT_INTERVAL_S, Dialect, MacAddress, Mode, PeerMode
 from carp_protocol.document import format_duration_s
 
@@ -81,6 +82,8 @@ class GroupSeen:
     ready_count: int = 0
     members: tuple[MemberSeen, ...] = ()
     conditions: Mapping[str, ConditionSeen] = field(default_factory=dict)
+    status: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+    """As the operator wrote it."""
 
     @property
     def looked_at(self) -> bool:
@@ -126,6 +129,11 @@ class Snapshot:
 
     def group(self, name: str) -> GroupSeen | None:
         return next((group for group in self.groups if group.name == name), None)
+
+    def sharing_of(self, group: GroupSeen) -> dict[str, Sharing]:
+        """By spread address of the group: which nodes serve it."""
+        spread = (group.status.get("spread") or {}).get("addresses") or ()
+        return {address: sharing_of(address, group.name, group.status, self.carp_nodes) for address in spread}
 
     def services_of(self, group: GroupSeen) -> dict[str, list[str]]:
         """By address of the group: the Services that have it, as namespace/name. Addresses of no Service are left out."""
@@ -193,6 +201,7 @@ def _see_group(body: Mapping[str, Any]) -> GroupSeen:
         ready_count=int(status.get("readyCount") or 0),
         members=members,
         conditions={str(entry["type"]): _see_condition(entry) for entry in status.get("conditions") or ()},
+        status=status,
     )
 
 

@@ -330,7 +330,7 @@ def _user_input(group: CarpGroup) -> tuple[object, ...]:
 
 def _seen_by_services(node: CarpNode) -> tuple[object, ...]:
     """What the addresses and conditions of Services depend on, although no group's status shows it."""
-    return node.links_down, node.detour.reported, node.detour.reason, node.detour.spread
+    return node.links_down, node.detour.reported, node.detour.reason, node.detour.problems, node.detour.spread
 
 
 def _written(node: CarpNode) -> tuple[object, ...]:

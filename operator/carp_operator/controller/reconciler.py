@@ -20,6 +20,7 @@ from typing import Any, TypeVar
 
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import NO_KEYS
+from carp_operator.api.service import Service
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.bodies import (
@@ -29,6 +30,7 @@ from carp_operator.kube.bodies import (
     pool_status_body,
     ring_body,
     service_status_patch,
+    spread_status_patch,
     status_body,
 )
 from carp_operator.kube.sealing import seal
@@ -36,7 +38,7 @@ from carp_operator.metrics import Metrics
 from carp_operator.plan.events import Event
 from carp_operator.plan.keys import keys_for
 from carp_operator.plan.planner import CarpNodeWrite, Plan, Planner
-from carp_operator.plan.services import GroupWrite, ServicePlanner, ServiceWrite
+from carp_operator.plan.services import GroupWrite, ServicePlanner
 from carp_operator.plan.world import Changes, KeyRing
 
 from .cache import Cache, Kind
@@ -148,11 +150,13 @@ class Reconciler:
         newer = self._cache.take_changes()
         changes.add(newer)
         if newer.concern_services:  # partly its own work, which settles
-            self._cache.give_back(Changes(services=True))
-            self.wake()
+            self._plan_services_again()
+        if plan.again_in_s is not None:
+            asyncio.get_running_loop().call_later(plan.again_in_s, self._plan_services_again)
         again_in_s = await self._run_groups(changes)
         errors += await _each([event for event in plan.events if event.warning], self._write_event)
-        errors += await _each(plan.services, self._write_service)
+        errors += await _each(plan.services, lambda write: self._write_service(write.service, service_status_patch(write)))
+        errors += await _each(plan.spread, lambda write: self._write_service(write.service, spread_status_patch(write)))
         for event in plan.events:
             if not event.warning:
                 self._news.put_nowait(event)
@@ -160,6 +164,10 @@ class Reconciler:
         if errors:
             self._retry_later(Changes(services=True), errors[0])
         return again_in_s
+
+    def _plan_services_again(self) -> None:
+        self._cache.give_back(Changes(services=True))
+        self.wake()
 
     async def _run_groups(self, changes: Changes) -> float | None:
         """Plan and apply what changed about groups. Returns the seconds after which to look again."""
@@ -235,10 +243,10 @@ class Reconciler:
                 raise
         self._cache.drop(Kind.GROUP, body)
 
-    async def _write_service(self, write: ServiceWrite) -> None:
-        path = f"{paths.service(write.service.namespace, write.service.name)}/status"
+    async def _write_service(self, service: Service, patch: Json) -> None:
+        path = f"{paths.service(service.namespace, service.name)}/status"
         try:
-            self._cache.put(Kind.SERVICE, await self._write(Kind.SERVICE, self._api.merge_strategic, path, service_status_patch(write)))
+            self._cache.put(Kind.SERVICE, await self._write(Kind.SERVICE, self._api.merge_strategic, path, patch))
         except ApiError as error:
             if not error.is_missing:
                 raise

@@ -2,7 +2,7 @@
 
 __all__ = [
     "carp_node_body", "event_body", "group_body", "pool_status_body", "read_ring", "read_secret", "ring_body", "service_status_patch",
-    "status_body",
+    "spread_status_patch", "status_body",
 ]  # fmt: skip
 
 import base64
@@ -23,6 +23,7 @@ from carp_operator.api.names import (
     POOL_LABEL,
     ROTATE_KEY_ANNOTATION,
     SPREAD_ADDRESSES_ANNOTATION,
+    SPREAD_CONDITION,
     SPREAD_LABEL,
     SPREAD_ON,
     VERSION,
@@ -32,6 +33,7 @@ from carp_operator.api.node import NO_KEYS, SealedKeys
 from carp_operator.plan.events import Event
 from carp_operator.plan.planner import CarpNodeWrite
 from carp_operator.plan.services import GroupWrite, ServiceWrite
+from carp_operator.plan.spread_conditions import SpreadWrite
 from carp_operator.plan.world import KeyRing
 
 _API_VERSION = f"{GROUP}/{VERSION}"
@@ -75,6 +77,12 @@ def service_status_patch(write: ServiceWrite) -> Json:
     if write.condition:
         status["loadBalancer"] = {"ingress": [{"ip": str(address), "ipMode": "VIP"} for address in write.addresses]}
     return {"metadata": {"uid": service.uid, "resourceVersion": service.version}, "status": status}
+
+
+def spread_status_patch(write: SpreadWrite) -> Json:
+    """Only this condition of a Service."""
+    condition = write.condition or {"type": SPREAD_CONDITION, "$patch": "delete"}
+    return {"metadata": {"uid": write.service.uid, "resourceVersion": write.service.version}, "status": {"conditions": [condition]}}
 
 
 def ring_body(group: CarpGroup, ring: KeyRing, namespace: str) -> Json:

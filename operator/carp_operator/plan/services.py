@@ -22,6 +22,7 @@ from .service_addresses import Address, Assignment, Pools, Waiting, assign
 from .service_groups import Layout, Place, PlannedGroup, place
 from .service_ownership import own_addresses, own_groups
 from .service_trial import Trial
+from .spread_conditions import SpreadConditions, SpreadWrite
 from .spread_wishes import Wishes
 from .subnets import Subnets
 from .world import World
@@ -64,9 +65,11 @@ class ServicePlan:
     empty_groups: tuple[CarpGroup, ...] = ()
     """To be deleted."""
     services: tuple[ServiceWrite, ...] = ()
+    spread: tuple[SpreadWrite, ...] = ()
     pools: tuple[tuple[str, Json], ...] = ()
     """Their statuses."""
     events: tuple[Event, ...] = ()
+    again_in_s: float | None = None
 
 
 class ServicePlanner:
@@ -82,6 +85,7 @@ class ServicePlanner:
         """The groups of the last plan, to make them again if a user deletes them."""
         self._former: dict[str, tuple[Address, ...]] = {}
         """The last addresses of each Service, for one that is deleted and made again. Those deleted first come first."""
+        self._spread = SpreadConditions()
 
     def note(self, write: GroupWrite, stored: Mapping[str, Any]) -> None:
         """The API server has stored this spec."""
@@ -117,13 +121,18 @@ class ServicePlanner:
             for one in world.services.values()
             if one.condition and one.key not in assignments
         ]
+        # A Service is written once in a round, because the second write would name an old resourceVersion.
+        written = {write.service.key for write in (*writes, *others)}
+        spread = self._spread.plan(world, (one for one in world.services.values() if one.key not in written), wishes, running, now)
         statuses = pool_statuses(pools, assignments, layout, stored, [write.name for write in groups], trial, time)
         return ServicePlan(
             groups=tuple(groups),
             empty_groups=tuple(group for name, group in stored.items() if name not in layout.groups),
             services=(*writes, *others),
+            spread=tuple(spread),
             pools=tuple((name, status) for name, status in statuses.items() if status != world.pools[name].status),
             events=(*(event for write in writes if (event := _refusal(write))), *self._tell_masters(running, services, writes)),
+            again_in_s=self._spread.again_in_s(now),
         )
 
     def _tell_masters(

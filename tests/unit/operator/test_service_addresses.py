@@ -147,8 +147,10 @@ def test_a_service_of_another_load_balancer_is_left_alone(ingress: list[dict[str
         (
             {"adresses": "10.77.0.200"},
             "InvalidRequest",
-            "there is no annotation kubecarp.io/adresses; write kubecarp.io/addresses, kubecarp.io/pool, kubecarp.io/share or "
-            "kubecarp.io/spread",
+            (
+                "there is no annotation kubecarp.io/adresses; write kubecarp.io/addresses, kubecarp.io/pool, kubecarp.io/share or "
+                "kubecarp.io/spread"
+            ),
         ),
         ({"pool": "wan"}, "NoPool", "there is no CarpPool wan; correct the annotation kubecarp.io/pool"),
         ({"ipFamilies": ["IPv6"]}, "NoPool", "CarpPool lan has no IPv6 addresses; add some to it"),

@@ -1,0 +1,119 @@
+"""Which share of a spread address each member serves, and why the master serves alone. The operator and ``kubectl carp`` both ask."""
+
+__all__ = ["Share", "Sharing", "sharing_of"]
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from carp_operator.api.names import ENDPOINT_CHECK
+from carp_operator.api.node import CarpNode, DetourReport, SpreadReport
+from carp_operator.api.reasons import SpreadReason
+
+_REMEDIES: Mapping[str, str] = {
+    SpreadReason.FILTERED: "packets with a client's source address do not arrive there; let the switch, hypervisor or firewall pass them",
+    SpreadReason.NO_DETOUR: "no detour of this version answers there; run it, allow pings, and keep the InternalIPs in one subnet",
+    SpreadReason.OTHER_NETWORK: "the InternalIP is not on the interface of the group; use a pool in the network of the InternalIPs",
+    SpreadReason.AVOIDED: "pings get no answer now; check the host",
+}
+"""The faults for which a node has no share, the most lasting first."""
+_NO_NETWORK = (
+    "nodes pass packets on between their InternalIPs, but clients reach this address by another network; "
+    "use a pool without group.network, whose interface has the InternalIPs"
+)
+_NO_DETOUR = "the master reports no detour; set detour.enabled=true in the values of the chart, and let the upgrade of its pod finish"
+_NO_REPORT = "waiting for the master to report the shares of the nodes"
+_ONE_NODE = "only one node can serve; another one has to be ready, not cordoned, and with policy Local have a ready pod"
+
+
+@dataclass(frozen=True, slots=True)
+class Share:
+    """What one member serves."""
+
+    node: str
+    percent: float = 0.0
+    reason: str = ""
+    """Why it serves nothing, as a word."""
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Sharing:
+    """How one address is served."""
+
+    reason: SpreadReason
+    message: str
+    shares: tuple[Share, ...] = ()
+    """Empty while the master has not reported any."""
+
+
+def sharing_of(address: str, group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]) -> Sharing:
+    """``status``: that of the group. Only the report of its master counts, because a former one may have died with its last report."""
+    spread, master = status.get("spread") or {}, (status.get("master") or {}).get("node", "")
+    if address not in spread.get("addresses", ()) or master not in carp_nodes or not status.get("readyCount"):
+        return Sharing(SpreadReason.PENDING, f"waiting for CarpGroup {group} to have a master and ready members")
+    detour = carp_nodes[master].detour
+    if not detour.reported or detour.reason:
+        return Sharing(SpreadReason.DETOUR_OFF, f"the detour of the master is off: {detour.reason}" if detour.reason else _NO_DETOUR)
+    report = detour.spread.get(address)
+    if problem := _problem(detour, report):
+        return Sharing(SpreadReason.DETOUR_PROBLEM, f"{problem}; the log of the detour on {master} says more")
+    if not spread.get("nodes"):
+        return Sharing(SpreadReason.OTHER_NETWORK, _NO_NETWORK)
+    if report is None:
+        return Sharing(SpreadReason.PENDING, _NO_REPORT)
+    shares = {share.node: share for share in (*_unlisted(group, status, carp_nodes), *_listed(report))}
+    if not any(report.slots.values()):
+        shares[master] = Share(master, 100.0)
+    return _judge(tuple(shares[node] for node in sorted(shares)))
+
+
+def _problem(detour: DetourReport, report: SpreadReport | None) -> str:
+    """A detour that fails as a whole may never get as far as a report about the address."""
+    return report.problem if report else "; ".join(detour.problems)
+
+
+def _listed(report: SpreadReport) -> Iterator[Share]:
+    total = sum(report.slots.values())
+    for node, slots in report.slots.items():
+        reason = report.reasons[node]
+        yield Share(node, round(100 * slots / total, 1)) if slots else Share(node, 0.0, reason, _REMEDIES.get(reason, ""))
+
+
+def _unlisted(group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]) -> Iterator[Share]:
+    """For each member, why it has no share if the master does not list it."""
+    members = status.get("members") or ()
+    lowest = min((member.get("demotion", 0) for member in members if member.get("ready")), default=0)
+    for member in members:
+        node = member["node"]
+        report = carp_nodes[node].groups.get(group) if node in carp_nodes else None
+        if not member.get("ready"):
+            yield Share(node, 0.0, "NotReady", member.get("message", ""))
+        elif report and ENDPOINT_CHECK in report.failing_checks:
+            yield Share(node, 0.0, "NoPod", "it has no ready pod of the Service")
+        elif member.get("demotion", 0) > lowest:
+            yield Share(node, 0.0, "Demoted", "it is cordoned, in maintenance or excluded from load balancers")
+        elif node not in status["spread"]["nodes"]:
+            yield Share(node, 0.0, SpreadReason.OTHER_NETWORK.value, _REMEDIES[SpreadReason.OTHER_NETWORK])
+        else:
+            yield Share(node, 0.0, SpreadReason.PENDING.value, "the master is still testing the way there, or knows no ready pod there")
+
+
+def _judge(shares: tuple[Share, ...]) -> Sharing:
+    """The sentence does not name the master, so that a handover changes no condition."""
+    left_out = {reason: nodes for reason in _REMEDIES if (nodes := [share.node for share in shares if share.reason == reason])}
+    faults = [f"no share for {_some(nodes)}: {_REMEDIES[reason]}" for reason, nodes in left_out.items()]
+    serving = sum(share.percent > 0 for share in shares)
+    if serving > 1:
+        if others := len(shares) - serving - sum(map(len, left_out.values())):
+            faults.append(f"no share for {others} more: not ready, demoted or without a ready pod")
+        return Sharing(SpreadReason.SPREAD, "; ".join([f"{serving} nodes serve the address", *faults]), shares)
+    if left_out:
+        return Sharing(SpreadReason(next(iter(left_out))), "; ".join(faults), shares)
+    if any(share.reason == SpreadReason.PENDING for share in shares):
+        return Sharing(SpreadReason.PENDING, _NO_REPORT, shares)
+    return Sharing(SpreadReason.ONE_NODE, _ONE_NODE, shares)
+
+
+def _some(nodes: list[str]) -> str:
+    return f"{nodes[0]} and {len(nodes) - 1} more" if nodes[1:] else nodes[0]

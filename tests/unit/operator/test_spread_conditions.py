@@ -1,0 +1,166 @@
+"""What users read about a spread address: the condition of its Service, and ``kubectl carp``."""
+
+import json
+
+import pytest
+
+from carp_operator.api.names import SHARE_ANNOTATION, SPREAD_ANNOTATION, SPREAD_CONDITION
+from carp_operator.controller.cache import Kind
+from lab.service_world import ServiceWorld
+from unit.operator.fake_cluster import FakeApi, run
+
+ADDRESS = "10.77.0.200"
+EVEN = {"a": 171, "b": 171, "c": 170}
+
+
+@pytest.fixture
+def cluster():
+    """The master is a, and all three nodes serve."""
+    made = ServiceWorld()
+    made.pool("lan", ADDRESS, "fd77::200", spread="Nodes")
+    made.service("web")
+    for name in "bc":
+        made.add_node(name, cordoned=True)
+    made.rest()
+    for name in "bc":
+        made.add_node(name)
+        made.agents[name].detour = {"active": True}
+    made.agents["a"].detour = detour(**EVEN)
+    made.rest()
+    assert said(made) == ("Spread", "3 nodes serve the address")
+    return made
+
+
+def detour(problem="", **shares):
+    """The report of a master; a share is a number of slots, or the reason for none."""
+    nodes = [{"name": name} | ({"slots": 0, "reason": one} if isinstance(one, str) else {"slots": one}) for name, one in shares.items()]
+    return {"active": True, "spread": [{"addresses": [ADDRESS], "nodes": nodes, "problem": problem}]}
+
+
+def said(cluster, name="web"):
+    return cluster.said(name, SPREAD_CONDITION)
+
+
+def wait(cluster):
+    cluster.rest()
+    cluster.now += 10
+    cluster.rest()
+
+
+def carp(cluster, *argv):
+    kinds = (Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE)
+    code, out, err = run(FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in cluster.objects[kind].values())), *argv)
+    assert (code, err) == (0, "")
+    return out
+
+
+@pytest.mark.parametrize(
+    "report, reason, sentence",
+    [
+        (detour(a=256, b=256, c="Filtered"), "Spread", "2 nodes serve the address; no share for c: packets with a client's source address"),
+        (detour(a=256, b=256), "Spread", "2 nodes serve the address; no share for 1 more"),
+        (detour(a=512, b="Avoided", c="Filtered"), "Filtered", "no share for c: packets"),
+        (detour(a=512, b="NoDetour", c="NoDetour"), "NoDetour", "no share for b and 1 more: no detour of this version"),
+        (detour(a=512, b="Avoided"), "Avoided", "no share for b: pings"),
+        (detour(b="OfALaterVersion", c="OfALaterVersion"), "OneNode", "only one node can serve"),
+        (detour(a=512), "Pending", "waiting for the master to report"),
+        (detour("the kernel refuses the rules", **EVEN), "DetourProblem", "the kernel refuses the rules; the log of the detour on a"),
+        ({"active": True, "problems": ["it hangs"]}, "DetourProblem", "it hangs"),
+        ({"active": False, "reason": "kube-proxy uses IPVS"}, "DetourOff", "the detour of the master is off: kube-proxy uses IPVS"),
+        ({}, "DetourOff", "the master reports no detour; set detour.enabled=true"),
+        ({"active": True}, "Pending", "waiting for the master to report"),
+    ],
+)
+def test_the_condition_follows_the_report_of_the_master(cluster, report, reason, sentence):
+    cluster.agents["a"].detour, cluster.agents["b"].detour = report, detour(**EVEN)
+    wait(cluster)
+    assert said(cluster)[0] == reason
+    assert said(cluster)[1].startswith(sentence)
+    assert cluster.said("web") == ("Assigned", ADDRESS)
+
+
+@pytest.mark.parametrize("moved, sentence", [("a", "nodes pass packets on between"), ("bc", "no share for b and 1 more: the InternalIP")])
+def test_internal_ips_in_another_network_are_named(cluster, moved, sentence):
+    for number, name in enumerate(moved, 1):
+        cluster.add_node(name, f"10.88.0.{number}")
+    cluster.agents["a"].detour = detour(a=512)
+    wait(cluster)
+    assert said(cluster)[0] == "OtherNetwork"
+    assert said(cluster)[1].startswith(sentence)
+
+
+def test_a_handover_writes_no_condition(cluster):
+    before = cluster.objects[Kind.SERVICE]["web"]
+    cluster.agents["a"].detour = {"active": True}
+    cluster.agents["a"].set_state("lan-1", "Backup")
+    cluster.agents["b"].set_state("lan-1", "Master")
+    cluster.rest()
+    assert cluster.status("lan-1")["master"]["node"] == "b"
+    cluster.now += 3
+    cluster.agents["b"].detour = detour(**EVEN)
+    wait(cluster)
+    assert cluster.objects[Kind.SERVICE]["web"] is before
+
+
+def test_a_wrong_word_is_answered_at_once(cluster):
+    cluster.service("web", annotations={SPREAD_ANNOTATION: "true"})
+    cluster.rest()
+    assert said(cluster) == ("InvalidRequest", "the annotation kubecarp.io/spread is 'true'; write Nodes or None")
+
+
+def test_services_that_share_an_address_have_to_agree(cluster):
+    cluster.service("web", annotations={SHARE_ANNOTATION: "x"})
+    cluster.service("mail", annotations={SHARE_ANNOTATION: "x", SPREAD_ANNOTATION: "None"}, ports=[{"port": 25}])
+    cluster.rest()
+    assert "spread" not in cluster.status("lan-1")
+    assert said(cluster)[0] == "SharedAddress"
+    assert "Service default/mail" in said(cluster)[1]
+    assert said(cluster, "mail") == ("", "")
+
+
+def test_of_two_addresses_the_one_that_is_not_spread_is_named(cluster):
+    for number, agent in enumerate(cluster.agents.values(), 1):
+        agent.interfaces = [{"name": "eth0", "state": "Up", "addresses": [f"10.77.0.{number}/24", f"fd77::{number}/64"]}]
+        agent.detour = detour(**EVEN)
+    cluster.service("web", ipFamilies=["IPv4", "IPv6"])
+    wait(cluster)
+    assert said(cluster)[1].startswith("fd77::200: ")
+
+
+@pytest.mark.parametrize("change", [{"annotations": {SPREAD_ANNOTATION: "None"}}, {"type": "ClusterIP"}, {"loadBalancerClass": "other"}])
+def test_the_condition_is_removed(cluster, change):
+    cluster.service("web", **change)
+    cluster.rest()
+    assert said(cluster) == ("", "")
+
+
+def test_describe_shows_each_share_and_why_a_member_has_none(cluster):
+    for number, name in enumerate("defg", 4):
+        cluster.add_node(name, f"10.77.0.{number}")
+    cluster.rest()
+    cluster.add_node("d", cordoned=True)
+    cluster.add_node("e", ready=False)
+    cluster.agents["f"].seen["lan-1"] = {"healthChecks": [{"name": "endpoint", "passing": False}], "demotion": {"total": 254}}
+    cluster.agents["a"].detour = detour(a=171, b=171, c="Filtered", g=170)
+    cluster.rest()
+    shown = carp(cluster, "describe", "lan-1")
+    assert f"Shares of {ADDRESS}:\n  NODE   SHARE   WHY NONE\n  a      33.4%   -\n" in shown
+    assert "  d      0.0%    Demoted: it is cordoned" in shown
+    (spread,) = json.loads(carp(cluster, "describe", "lan-1", "-o", "json"))["spread"]
+    assert spread["address"] == ADDRESS
+    assert [one.get("reason", one["percent"]) for one in spread["nodes"]] == [33.4, 33.4, "Filtered", "Demoted", "NotReady", "NoPod", 33.2]
+
+
+def test_status_has_a_note_only_for_a_fault(cluster):
+    for name in "bc":
+        cluster.add_node(name, cordoned=True)
+    cluster.agents["a"].detour = detour(a=512)
+    wait(cluster)
+    assert said(cluster)[0] == "OneNode"
+    assert "alone" not in carp(cluster, "status")
+    cluster.add_node("b")
+    cluster.agents["a"].detour = detour(a=512, b="Filtered")
+    cluster.rest()
+    shown = carp(cluster, "status", "--check")
+    assert shown.startswith("1 group, all is well")
+    assert "default/web   one node serves it alone: no share for b: packets" in shown
