@@ -1,6 +1,6 @@
 """The Grafana dashboard: its panels in one table, and the JSON that Grafana imports. `make pages` writes it into the chart.
 
-Only its last row needs the metrics of the agents, so it also works for hosts without Kubernetes.
+Only its last two rows need the metrics of the agents, so it also works for hosts without Kubernetes.
 """
 
 __all__ = ["PANELS", "Panel", "dashboard"]
@@ -64,6 +64,9 @@ PANELS = (
     Panel("Failed reports", "timeseries", 6, 8,
           'sum by (instance) (increase(carp_agent_reports_total{result="failed"}[$__rate_interval]))', "{{instance}}",
           description="While the reports of an agent fail, the status of its groups may be old."),
+    Panel("Share of each node in a spread address", "timeseries", 24, 8,
+          "max by (address, member) (carp_agent_detour_share)", "{{address}} on {{member}}", "percentunit",
+          description="The part of the clients that the master gives to each node. It is empty if no address is spread."),
 )  # fmt: skip
 
 

@@ -21,6 +21,9 @@ global: {scrape_interval: 1s}
 scrape_configs:
   - job_name: kubecarp
     static_configs: [{targets: ["10.77.0.1:10112", "10.77.0.2:10112", "10.77.0.3:10112", "127.0.0.1:10113"]}]
+  - job_name: master
+    metrics_path: /shares.txt
+    static_configs: [{targets: ["127.0.0.1:8000"]}]
 """
 SCRAPES_S = 20
 
@@ -29,12 +32,14 @@ def test_every_query_has_an_answer(lab: Lab, tmp_path: Path) -> None:
     (tmp_path / "prometheus.yml").write_text(CONFIGURATION)
     files = [f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/data"]
     lab.client.namespace.start(["prometheus", *files, "--web.listen-address=127.0.0.1:9090"], tmp_path / "log")
-    # An agent without a sidecar and without an API server has every metric that the dashboard shows.
+    # An agent without a sidecar and without an API server has every metric that the dashboard shows, except the shares of a master.
     paths = [f"--{option}={tmp_path}/{option}" for option in ("config", "control-socket", "token-file", "ca-file")]
     for name in ("token-file", "ca-file"):
         (tmp_path / name).write_text("unused")
     agent = [sys.executable, "-m", "carp_agent", "run", "--node=a", "--server=https://127.0.0.1:6443", *paths]
     lab.client.namespace.start(agent, tmp_path / "agent.log")
+    (tmp_path / "shares.txt").write_text('carp_agent_detour_share{address="10.77.0.200",member="a"} 0.5\n')
+    lab.client.namespace.start([sys.executable, "-m", "http.server", "--bind=127.0.0.1", f"--directory={tmp_path}"], tmp_path / "web.log")
 
     def ask(query: str) -> list[dict[str, Any]]:
         """What Prometheus answers; nothing while it starts."""
