@@ -2,7 +2,8 @@
 """What the faults of a real cluster cost a client that never stops asking. Both ways to run it write build/bench/cluster.md and .json.
 
 `make bench-cluster` measures kubecarp under every fault, with ARGS=--beside kubecarp, MetalLB and kube-vip under those of all, and with
-ARGS=--services a thousand Services of kubecarp. ARGS=--survival counts the connections that clients of a Service lose with each.
+ARGS=--services a thousand Services of kubecarp. ARGS=--survival counts the connections that clients of a Service lose with each, and
+ARGS=--spread measures a Service that all nodes serve.
 
 Three nodes with kubelet, containerd and kube-proxy, the image and the chart at their defaults. Every fault is done in every round, so that
 a slow minute of the machine does not fall on one of them alone. What is measured is written after each round.
@@ -17,21 +18,24 @@ import subprocess
 import sys
 from collections.abc import Callable
 from functools import partial
+from itertools import product
 from typing import Any
 
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskID, TextColumn, TimeElapsedColumn, TimeRemainingColumn
 
 from bench import cluster_beside as beside
-from bench import cluster_survival as survival
 from bench import results
 from bench.cluster_contenders import CONTENDERS, Contender
 from bench.cluster_report import keep
 from bench.cluster_services import measure_services
+from bench.cluster_spread import SPREAD
+from bench.cluster_survival import SURVIVAL, Table
 from lab.cluster_faults import FAULTS, suffer
 from lab.cni_plugins import choose_network
 from lab.manifests import carp_group
 from lab.namespace import LabError
+from lab.pod_network import DualStack, PodNetwork
 from lab.programs import build
 from lab.real_cluster import VIP, RealCluster
 
@@ -111,19 +115,23 @@ def measure_beside(rounds: Rounds, plan: list[list[str]], contenders: list[Conte
             keep("beside", found, "make bench-cluster ARGS=--beside")
 
 
-def measure_survival(rounds: Rounds, contender: Contender, names: list[str], cni: str, cni_folder: str) -> None:
+def measure_rows(rounds: Rounds, table: Table, contender: Contender, names: list[str], network: PodNetwork, cni: str) -> None:
     """A contender in a cluster of its own. The results are added to those of earlier runs, so that the table can be measured in parts."""
     build(*contender.programs)
-    found = results.load("cluster").get("survival", {}).get("found", {})
+    found = results.load("cluster").get(table.name, {}).get("found", {})
     column = found.setdefault(f"{contender.title} with {cni}" if cni else contender.title, {})
-    network = choose_network(cni, cni_folder)
     with contextlib.closing(RealCluster(images=contender.images(), packages=False, say=rounds.say, network=network)) as cluster:
-        contender.prepare(cluster)
-        cluster.apply(contender.service())
+        table.prepare(cluster, contender)
         for name in names:
-            rounds.do(f"{contender.name}: {name}", partial(survival.measure, cluster, contender, name), column.setdefault(name, []))
+            rounds.do(f"{contender.name}: {name}", partial(table.measure, cluster, contender, name), column.setdefault(name, []))
             rounds.tell(f"{contender.name}: {name}: {column[name][-1]}")
-            keep("survival", found, "make bench-cluster ARGS=--survival")
+            keep(table.name, found, f"make bench-cluster ARGS=--{table.name}")
+
+
+def by_network(names: list[str], cni: str, cni_folder: str) -> list[tuple[list[str], PodNetwork]]:
+    """The rows for each kind of cluster. We have no plugin with IPv6."""
+    ipv6 = [name for name in names if name.startswith("IPv6")]
+    return [([name for name in names if name not in ipv6], choose_network(cni, cni_folder)), ([] if cni else ipv6, DualStack())]
 
 
 def measure_many(rounds: Rounds) -> None:
@@ -137,22 +145,22 @@ def measure_many(rounds: Rounds) -> None:
 def main() -> int:
     """Run it and write the report; what was measured before Ctrl-C is kept."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--runs", type=int, help=f"of each fault (default: {RUNS}, with --survival 1)")
+    parser.add_argument("--runs", type=int, help=f"of each fault (default: {RUNS}, with --survival or --spread 1)")
     parser.add_argument("--slow-runs", type=int, metavar="RUNS", help="of those that take minutes (default: as --runs)")
     parser.add_argument("--beside", action="store_true", help="kubecarp beside the others, instead of all faults of kubecarp")
     parser.add_argument("--services", action="store_true", help=f"{SERVICES} Services at once, instead of faults")
-    parser.add_argument("--survival", action="store_true", help="failed and lost connections of a Service, beside the others")
-    parser.add_argument("--cni", default="", help="with --survival: as for make cluster")
+    for one, text in ((SURVIVAL, "failed and lost connections of a Service"), (SPREAD, "a Service that all nodes serve")):
+        parser.add_argument(f"--{one.name}", action="store_const", dest="table", const=one, help=f"{text}, beside the others")
+    parser.add_argument("--cni", default="", help="with --survival or --spread: as for make cluster")
     parser.add_argument("--cni-folder", default="")
     parser.add_argument("--contender", action="append", choices=list(CONTENDERS), help="this program alone (repeatable)")
-    parser.add_argument(
-        "--only", action="append", choices=sorted({*FAULTS, *beside.FAULTS, *survival.ROWS}), help="this fault alone (repeatable)"
-    )
+    known = sorted({*FAULTS, *beside.FAULTS, *SURVIVAL.rows, *SPREAD.rows})
+    parser.add_argument("--only", action="append", choices=known, help="this fault alone (repeatable)")
     arguments = parser.parse_args()
     available = beside.FAULTS if arguments.beside else FAULTS
-    if arguments.survival:
-        available = survival.ROWS
-    arguments.runs = arguments.runs or (1 if arguments.survival else RUNS)
+    if table := arguments.table:
+        available = table.rows
+    arguments.runs = arguments.runs or (1 if table else RUNS)
     names = [name for name in available if name in (arguments.only or available)]
     contenders = [CONTENDERS[name] for name in arguments.contender or CONTENDERS]
     console = Console(stderr=True)
@@ -160,11 +168,12 @@ def main() -> int:
     with Progress(*columns, console=console) as progress, contextlib.suppress(KeyboardInterrupt):
         if arguments.services:
             measure_many(Rounds(console, progress, 1))
-        elif arguments.survival:
-            turns = [(contender, rows) for contender in contenders * arguments.runs if (rows := survival.rows_for(contender, names))]
-            rounds = Rounds(console, progress, sum(len(rows) for _, rows in turns))
-            for contender, rows in turns:
-                measure_survival(rounds, contender, rows, arguments.cni, arguments.cni_folder)
+        elif table:
+            kinds = product(contenders * arguments.runs, by_network(names, arguments.cni, arguments.cni_folder))
+            turns = [(contender, rows, network) for contender, (some, network) in kinds if (rows := table.rows_for(contender, some))]
+            rounds = Rounds(console, progress, sum(len(rows) for _, rows, _ in turns))
+            for turn in turns:
+                measure_rows(rounds, table, *turn, arguments.cni)
         elif arguments.beside:
             slow = arguments.runs if arguments.slow_runs is None else arguments.slow_runs
             plan = [[name for name in names if number < slow or name not in beside.SLOW] for number in range(arguments.runs)]

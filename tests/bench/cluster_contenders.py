@@ -48,14 +48,14 @@ class Contender:
         """Everything but the Services."""
         raise NotImplementedError
 
-    def service(self, name: str = "web", address: str = VIP) -> Json:
+    def service(self, name: str = "web", address: str = VIP, **spec: Any) -> Json:
         """What a user applies to have an address of the pool."""
-        return web_service(name, loadBalancerIP=address)
+        return web_service(name, loadBalancerIP=address, **spec)
 
-    def prepare(self, cluster: RealCluster) -> None:
+    def prepare(self, cluster: RealCluster, grace_s: int = 1) -> None:
         """Install it and the web servers; returns when both run."""
         self.install(cluster)
-        cluster.apply(web_server())
+        cluster.apply(web_server(grace_s=grace_s))
         self.wait_pods(cluster)
 
     def settle(self, cluster: RealCluster) -> None:
@@ -67,7 +67,7 @@ class Contender:
         wait_until(lambda: all(self.pod(cluster, node) for node in cluster.nodes), READY_S, f"{self.name} is ready on every node", 0.2)
         wait_web_servers(cluster)
 
-    def holder(self, cluster: RealCluster, questions: Prober) -> str:
+    def holder(self, cluster: RealCluster, questions: Prober, address: str = VIP) -> str:
         """The node that answers for the address."""
         questions.wait_answering()
         mac = questions.live["mac"]
@@ -135,11 +135,11 @@ class Kubecarp(Contender):
         true = lambda: cluster.holders(VIP) == [cluster.wait_ready("web-1")["master"]["node"]]  # noqa: E731
         wait_until(true, READY_S, "the status names the node that has the address", 0.2)
 
-    def holder(self, cluster: RealCluster, questions: Prober) -> str:
+    def holder(self, cluster: RealCluster, questions: Prober, address: str = VIP) -> str:
         """The MAC address in the answers is the same on every node, so the nodes are looked at."""
         questions.wait_answering()
-        if len(holders := cluster.holders(VIP)) != 1:
-            raise LabError(f"nodes that have {VIP}: {', '.join(holders) or 'none'}")
+        if len(holders := cluster.holders(address)) != 1:
+            raise LabError(f"nodes that have {address}: {', '.join(holders) or 'none'}")
         return holders[0]
 
 
@@ -188,8 +188,8 @@ class KubeVip(Contender):
     def title(self) -> str:
         return f"kube-vip {version('kube-vip')}, lease {self.lease} s"
 
-    def service(self, name: str = "web", address: str = VIP) -> Json:
-        return web_service(name, annotations={"kube-vip.io/loadbalancerIPs": address})
+    def service(self, name: str = "web", address: str = VIP, **spec: Any) -> Json:
+        return web_service(name, annotations={"kube-vip.io/loadbalancerIPs": address}, **spec)
 
     def install(self, cluster: RealCluster) -> None:
         bodies = [*self._print("rbac"), *self._print("daemonset", *self._flags)]

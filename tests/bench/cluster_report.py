@@ -11,7 +11,8 @@ from typing import Any
 from bench import results
 from bench.cluster_beside import ANSWER_S, API_AWAY_S, KNOCK_MS, PHASES, QUESTION_MS
 from bench.cluster_contenders import CONTENDERS
-from bench.cluster_survival import ROWS
+from bench.cluster_spread import SPREAD
+from bench.cluster_survival import SURVIVAL, Table
 from lab.cluster_faults import FAULTS
 from lab.programs import version
 
@@ -72,7 +73,7 @@ ARP, TCP = "Time without an ARP reply", "Time without a new TCP connection"
 
 
 def keep(part: str, found: dict[str, Any], command: str) -> None:
-    """Write one part again, "survival", "faults", "beside" or "services"; the others stay as they were measured."""
+    """Write one part again, "survival", "spread", "faults", "beside" or "services"; the others stay as they were measured."""
     document = results.load("cluster")
     document[part] = {"about": _about(command), "found": found}
     results.save("cluster", document, page)
@@ -81,8 +82,9 @@ def keep(part: str, found: dict[str, Any], command: str) -> None:
 def page(document: dict[str, Any]) -> str:
     """The parts that were measured: of each, the result first and then the method."""
     parts = ["# Outages in a Kubernetes cluster\n"]
-    if "survival" in document:
-        parts += ["## Connections of a Service\n", _survival(document["survival"]["found"]), _where(document["survival"]["about"])]
+    for table in (SURVIVAL, SPREAD):
+        if part := document.get(table.name):
+            parts += [f"## {table.title}\n", _rows(table, part["found"]), _where(part["about"])]
     if "faults" in document:
         found = document["faults"]["found"]
         parts += [_result(found), _own(found), METHOD, _where(document["faults"]["about"])]
@@ -115,13 +117,13 @@ def _table(head: list[str], rows: list[list[str]]) -> str:
     return "\n".join("| " + " | ".join(line) + " |" for line in [head, ["---"] * len(head), *rows]) + "\n"
 
 
-def _survival(found: dict[str, dict[str, list[dict[str, Any]]]]) -> str:
+def _rows(table: Table, found: dict[str, dict[str, list[dict[str, Any]]]]) -> str:
     def text(run: dict[str, Any]) -> str:
         if "failed" in run:
             return "the run failed"
         return ", ".join(f"{name} {value}" for name, value in (run["counts"] | {"load": run["load"]}).items())
 
-    rows = [[row, *("<br>".join(map(text, column.get(row, ()))) or "-" for column in found.values())] for row in ROWS]
+    rows = [[row, *("<br>".join(map(text, column.get(row, ()))) or "-" for column in found.values())] for row in table.rows]
     return _table(["what happens", *found], rows)
 
 

@@ -1,12 +1,13 @@
 """A thousand Services at once in a real cluster: when the last address answers, and what is written and computed afterwards."""
 
-__all__ = ["measure_services"]
+__all__ = ["measure_services", "processor_s"]
 
 import os
 import socket
 import struct
 import time
 from collections import defaultdict
+from collections.abc import Container
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
@@ -37,18 +38,18 @@ def measure_services(cluster: RealCluster, count: int, idle_s: float) -> dict[st
     addresses = [str(FIRST + number) for number in range(count)]
     cluster.client.namespace.ip(f"route add {ROUTE} dev {cluster.client.port().interface}")
     cluster.apply(carp_pool("many", f"{addresses[0]}-{addresses[-1]}", group={"interface": {"name": "eth0"}}))
-    before, started = _processor_s(), time.monotonic()
+    before, started = processor_s(), time.monotonic()
     for number in range(count):
         cluster.api.create(service(f"web-{number}"))
     created_s = time.monotonic() - started
     _wait_all_answer(cluster.client, addresses)
     answered_s = time.monotonic() - started
     _wait_rest(cluster)
-    busy = _processor_s()
+    busy = processor_s()
     versions = _versions(cluster)
     time.sleep(idle_s)
     changed = sorted(name for name, version in _versions(cluster).items() if versions.get(name) != version)
-    idle = _processor_s()
+    idle = processor_s()
     return {
         "services": count,
         "created_s": round(created_s, 1),
@@ -120,8 +121,8 @@ def _processes() -> dict[str, list[int]]:
     return found
 
 
-def _processor_s() -> dict[str, float]:
-    """User and system time so far, in sum over the processes of each name."""
+def processor_s(among: Container[int] | None = None) -> dict[str, float]:
+    """User and system time so far, in sum over the processes of each name. With ``among``, only those processes count."""
     tick = os.sysconf("SC_CLK_TCK")
 
     def used_s(pid: int) -> float:
@@ -129,7 +130,7 @@ def _processor_s() -> dict[str, float]:
         return (int(fields[11]) + int(fields[12])) / tick
 
     found = _processes()
-    return {name: sum(map(used_s, found.get(name, ()))) for name in PROGRAMS}
+    return {name: sum(used_s(pid) for pid in found.get(name, ()) if among is None or pid in among) for name in PROGRAMS}
 
 
 def _memory_mb(pid: int) -> int:

@@ -7,18 +7,21 @@ import contextlib
 import copy
 import os
 import time
+from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
-from lab import survival
-from lab.connections import NewConnections, OpenConnections
+from bench.cluster_contenders import CONTENDERS
+from lab import spread, survival
+from lab.connections import NewConnections, NewFlows, OpenConnections, OpenFlows
 from lab.image import PAUSE
 from lab.namespace import wait_until
 from lab.pod_network import ingress_policy
 from lab.prober import Prober
 from lab.real_cluster import NAMESPACE, READY_S, RELEASE, VIP
-from lab.services import SERVICE, assigned
-from lab.web_server import wait_served, web_service
+from lab.services import POOL, SERVICE, assigned, carp_pool
+from lab.web_server import PORT, group_of, wait_served, web_service
 
 DEATH_S = 70.0
 """Kubernetes drops the pods of a dead node after about a minute. The rules of kubecarp are removed then, which is part of the row."""
@@ -26,47 +29,125 @@ SHORT_S = 15.0
 """Without an API server nothing changes after the failover. kubecarp is certain of a death after 10 s."""
 REST_S = 3.0
 OPEN = 60
-LOCAL_VIP, STRANGER = "10.77.0.101", "10.77.0.222"
+SECOND_VIP, VIP6 = "10.77.0.101", "fd77::100"
+STRANGER, OUTSIDER = "10.77.0.222", "10.77.0.223"
+"""A NetworkPolicy forbids the first, and only the source ranges forbid the second."""
 POLICY = "networking.k8s.io/v1/NetworkPolicy"
 
 
-def _master(cluster, contender):
-    with Prober(cluster.client, VIP, every_ms=10, how=["--question"]) as questions:
+def find_master(cluster, contender, address=VIP):
+    with Prober(cluster.client, address, every_ms=10, how=["--question"]) as questions:
         questions.wait_answering(READY_S)
-        return contender.holder(cluster, questions)
+        return contender.holder(cluster, questions, address)
 
 
-def _another(cluster, master):
+def another(cluster, master):
     return next(name for name in cluster.nodes if name != master)
 
 
-def _failures(calls, since):
+def failures(calls, since):
     failed = [call.began - since for call in calls if not call.answered]
     late = sum(call.answered and call.took_s > 1 for call in calls)
     return {"failed": len(failed), "of": len(calls), "late": late} | ({"last began after s": round(max(failed), 2)} if failed else {})
 
 
-def _death(cluster, _contender, master, *, of_master, with_api):
+def _death(cluster, _contender, master, *, of_master, with_api, address=VIP):
     if not with_api:
         cluster.plane.stop_api()
-    with NewConnections(cluster.client.namespace, VIP) as new:
+    with NewConnections(cluster.client.namespace, address) as new:
         time.sleep(0.5)
-        died = survival.power_off(cluster, master if of_master else _another(cluster, master))
+        died = survival.power_off(cluster, master if of_master else another(cluster, master))
         time.sleep(max(died + (DEATH_S if with_api else SHORT_S) - time.monotonic(), 0))
-    return _failures(new.calls, died)
+    return failures(new.calls, died)
 
 
-def _planned(move, cluster, contender, master):
+def _planned(move, cluster, contender, master, address=VIP):
     with OpenConnections(cluster.client.namespace) as connections:
-        connections.open(VIP, OPEN)
+        connections.open(address, OPEN)
         move(cluster, contender, master)
         time.sleep(REST_S)
-        return {"lost": len(connections.lost()), "of": OPEN, "ends on another node": _master(cluster, contender) != master}
+        return {"lost": len(connections.lost()), "of": OPEN, "ends on another node": find_master(cluster, contender, address) != master}
 
 
-def _two_handovers(cluster, _contender, _master):
+def _two_handovers(cluster, _contender, _master, address=VIP):
+    survival.hand_over(cluster, address)
+    survival.hand_over(cluster, address)
+
+
+@contextlib.contextmanager
+def _further_service(cluster, address, **spec):
+    """Yields its master."""
+    cluster.apply(web_service("further", loadBalancerIP=address, **spec))
+    try:
+        wait_served(cluster, *assigned(cluster.api, "further"))
+        survival.wait_detours(cluster, address)
+        yield wait_served(cluster, address)
+    finally:
+        cluster.api.delete(SERVICE, "further", "default")
+        wait_until(lambda: not cluster.holders(address), READY_S, f"no node has {address}", 0.2)
+
+
+def _balance(cluster, _contender, master):
+    """One node is master of two groups, and the others of none."""
+    addresses = (VIP, SECOND_VIP)
+    with _further_service(cluster, SECOND_VIP), OpenConnections(cluster.client.namespace) as connections:
+        while cluster.holders(SECOND_VIP) != [master]:
+            survival.hand_over(cluster, SECOND_VIP)
+        for address in addresses:
+            connections.open(address, OPEN)
+        survival.kubectl_carp(cluster, "balance", "--timeout=60s")
+        time.sleep(REST_S)
+        moved = sum(cluster.holders(address) != [master] for address in addresses)
+        return {"lost": len(connections.lost()), "of": connections.count, "addresses moved": moved}
+
+
+def _preemption(cluster, contender, master):
+    best = max(group_of(cluster, VIP)["status"]["members"], key=lambda member: member["priority"])["node"]
+
+    def preempt(*_):
+        cluster.api.patch(POOL, "web", {"spec": {"group": {"preemption": {"enabled": True}}}})
+        wait_until(lambda: cluster.holders(VIP) == [best], READY_S, f"{best} takes the address", 0.2)
+
+    if master == best:
+        survival.hand_over(cluster, VIP)
+    try:
+        return _planned(preempt, cluster, contender, find_master(cluster, contender))
+    finally:
+        cluster.api.patch(POOL, "web", {"spec": {"group": None}})
+
+
+def _handover_and_false_alarm(cluster, contender, master):
+    """The former master has the state of all connections, and lives."""
     survival.hand_over(cluster, VIP)
-    survival.hand_over(cluster, VIP)
+    with survival.seeming_dead(cluster, master, find_master(cluster, contender)):
+        time.sleep(SHORT_S)
+
+
+def _death_with_udp(cluster, _contender, _master, *, of_master):
+    ports = [{"name": name, "protocol": name.upper(), "port": 80, "targetPort": PORT} for name in ("tcp", "udp")]
+    client = cluster.client.namespace
+    with _further_service(cluster, SECOND_VIP, ports=ports) as master:
+        with OpenFlows(client, SECOND_VIP, OPEN) as flows, NewFlows(client, SECOND_VIP) as new:
+            time.sleep(0.5)
+            died = survival.power_off(cluster, master if of_master else another(cluster, master))
+            time.sleep(SHORT_S)
+            silent = flows.silent()
+        pauses_s = flows.pauses_s.values()
+        paused = {f"of {OPEN} open flows paused over 1 s": sum(pause_s > 1 for pause_s in pauses_s), "still silent": silent}
+        return failures(new.calls, died) | paused | {"longest pause s": round(max(pauses_s), 1)}
+
+
+def _over_ipv6(row, cluster, contender, _master, **spec):
+    cluster.apply(carp_pool("ipv6", f"{VIP6}-fd77::130"))
+    with _further_service(cluster, VIP6, ipFamilies=["IPv6"], **spec) as master:
+        return row(cluster, contender, master, address=VIP6)
+
+
+def _spread_and_handovers(cluster, contender, master, address):
+    spread.switch(cluster, "further", "Nodes")
+    spread.wait_spread(cluster, "further")
+    counts = _planned(partial(_two_handovers, address=address), cluster, contender, master, address)
+    return counts | {"nodes that serve": len(spread.serving(cluster, address))} | spread.narrow_downloads(cluster, address)
 
 
 def _drain(cluster, _contender, master):
@@ -74,7 +155,7 @@ def _drain(cluster, _contender, master):
     cluster.plane.run("kubectl", "drain", master, "--ignore-daemonsets", "--delete-emptydir-data", timeout_s=READY_S)
 
 
-def _upgrade(cluster, contender, _master):
+def upgrade(cluster, contender, _master):
     """Replaces the pod of each node, as a new image does."""
     (daemon_set,) = cluster.api.list("apps/v1/DaemonSet", contender.namespace)
     where = ["--namespace", contender.namespace, f"daemonset/{daemon_set['metadata']['name']}"]
@@ -87,12 +168,12 @@ def _false_alarm(cluster, _contender, master):
     began = time.monotonic()
     with OpenConnections(cluster.client.namespace) as connections, NewConnections(cluster.client.namespace, VIP) as new:
         connections.open(VIP, OPEN // 2)
-        with survival.seeming_dead(cluster, _another(cluster, master), master):
+        with survival.seeming_dead(cluster, another(cluster, master), master):
             connections.open(VIP, OPEN // 2)
             time.sleep(SHORT_S)
         survival.wait_detours(cluster, VIP)
         lost = len(connections.lost())
-    return _failures(new.calls, began) | {f"lost of {OPEN} open": lost}
+    return failures(new.calls, began) | {f"lost of {OPEN} open": lost}
 
 
 def _start_pod(cluster, name, node):
@@ -109,9 +190,9 @@ def _start_pod(cluster, name, node):
 
 
 @contextlib.contextmanager
-def _under_policies(cluster, master):
-    """Yields allowed and forbidden callers: a pod under an egress policy, and a client under an ingress policy and source ranges."""
-    free_pod, locked_pod = (_start_pod(cluster, name, cluster[_another(cluster, master)]) for name in ("free", "locked"))
+def under_policies(cluster, node):
+    """Yields allowed and forbidden callers: a pod of ``node`` under an egress policy, a client under an ingress policy or source ranges."""
+    free_pod, locked_pod = (_start_pod(cluster, name, cluster[node]) for name in ("free", "locked"))
     ingress, egress = ingress_policy("web", STRANGER), ingress_policy("locked", STRANGER)
     ingress["spec"]["ingress"] = [{"from": [{"ipBlock": {"cidr": "10.0.0.0/8", "except": [f"{STRANGER}/32"]}}]}]
     egress["spec"] = {"podSelector": {"matchLabels": {"app": "locked"}}, "policyTypes": ["Egress"]}
@@ -120,10 +201,10 @@ def _under_policies(cluster, master):
     def restrict(ranges):
         cluster.api.patch(SERVICE, "web", {"spec": {"loadBalancerSourceRanges": ranges}}, "default")
 
-    allowed = [(client, VIP), (client, LOCAL_VIP), (free_pod, VIP)]
-    forbidden = [(client, VIP, STRANGER), (client, LOCAL_VIP, STRANGER), (locked_pod, VIP)]
-    client.ip(f"addr replace {STRANGER}/24 dev eth0")
-    cluster.apply(web_service("local", loadBalancerIP=LOCAL_VIP, externalTrafficPolicy="Local"))
+    allowed = [(client, VIP), (client, SECOND_VIP), (free_pod, VIP)]
+    forbidden = [(client, VIP, OUTSIDER), (client, SECOND_VIP, STRANGER), (locked_pod, VIP)]
+    client.ip(*(f"addr replace {address}/24 dev eth0" for address in (STRANGER, OUTSIDER)))
+    cluster.apply(web_service("local", loadBalancerIP=SECOND_VIP, externalTrafficPolicy="Local"))
     wait_served(cluster, *assigned(cluster.api, "local"))
     wait_until(lambda: _outcomes(allowed + forbidden) == {True}, READY_S, "all callers are served without policies")
     cluster.apply(ingress, egress)
@@ -138,7 +219,7 @@ def _under_policies(cluster, master):
 
 
 @contextlib.contextmanager
-def _calling(callers):
+def calling(callers):
     """The list has the calls of all callers after the block."""
     calls = []
     with contextlib.ExitStack() as stack:
@@ -148,23 +229,26 @@ def _calling(callers):
 
 
 def _outcomes(callers):
-    with _calling(callers) as calls:
+    with calling(callers) as calls:
         time.sleep(0.5)
     return {call.answered for call in calls}
 
 
 def _policies(cluster, _contender, master, *, dies):
-    with _under_policies(cluster, master) as (allowed, forbidden), OpenConnections(cluster.client.namespace) as connections:
-        with _calling(allowed) as good, _calling(forbidden) as bad:
+    with (
+        under_policies(cluster, another(cluster, master)) as (allowed, forbidden),
+        OpenConnections(cluster.client.namespace) as connections,
+    ):
+        with calling(allowed) as good, calling(forbidden) as bad:
             began = time.monotonic()
             if dies:
                 began = survival.power_off(cluster, master)
             else:
-                for address in (VIP, LOCAL_VIP):
+                for address in (VIP, SECOND_VIP):
                     connections.open(address, OPEN // 2)
                     survival.hand_over(cluster, address)
             time.sleep(SHORT_S if dies else REST_S)
-        found = _failures(good, began) | {"forbidden": len(bad), "of them passed": sum(call.answered for call in bad)}
+        found = failures(good, began) | {"forbidden": len(bad), "of them passed": sum(call.answered for call in bad)}
         return found if dies else found | {f"lost of {OPEN} open": len(connections.lost())}
 
 
@@ -174,7 +258,7 @@ def _uninstall(cluster, _contender, master):
     def tables():
         return sum(node.run("nft", "list", "tables").count("kubecarp") for node in cluster.nodes.values())
 
-    with survival.seeming_dead(cluster, _another(cluster, master), master):
+    with survival.seeming_dead(cluster, another(cluster, master), master):
         before = tables()
         cluster.helm("uninstall", RELEASE, "--namespace", NAMESPACE, "--wait")
         wait_until(lambda: not cluster.api.list("v1/Pod", NAMESPACE), READY_S, "the pods of kubecarp are gone", 0.5)
@@ -184,29 +268,60 @@ def _uninstall(cluster, _contender, master):
 ROWS = {
     "handover": partial(_planned, _two_handovers),
     "drain": partial(_planned, _drain),
-    "upgrade": partial(_planned, _upgrade),
+    "upgrade": partial(_planned, upgrade),
+    "balance": _balance,
+    "preemption": _preemption,
     "false alarm": _false_alarm,
+    "false alarm, former master": partial(_planned, _handover_and_false_alarm),
     "policies, handover": partial(_policies, dies=False),
     "master dies": partial(_death, of_master=True, with_api=True),
     "another node dies": partial(_death, of_master=False, with_api=True),
     "master dies, API down": partial(_death, of_master=True, with_api=False),
     "another node dies, API down": partial(_death, of_master=False, with_api=False),
     "policies, master dies": partial(_policies, dies=True),
+    "UDP, master dies": partial(_death_with_udp, of_master=True),
+    "UDP, another node dies": partial(_death_with_udp, of_master=False),
     "uninstall": _uninstall,
+    "IPv6, handover": partial(_over_ipv6, partial(_planned, partial(_two_handovers, address=VIP6))),
+    "IPv6, spread": partial(_over_ipv6, _spread_and_handovers, externalTrafficPolicy="Local"),
+    "IPv6, master dies": partial(_over_ipv6, partial(_death, of_master=True, with_api=True)),
 }
-_OURS_ALONE = ("handover", "false alarm", "policies, handover", "policies, master dies", "uninstall")
+"""Those whose name begins with IPv6 run in a dual-stack cluster of their own."""
+_OF_ALL = ("drain", "upgrade", "master dies", "another node dies", "master dies, API down", "another node dies, API down")
 
 
-def rows_for(contender, names):
-    return [name for name in names if contender.name == "kubecarp" or name not in _OURS_ALONE]
+def _prepare(cluster, contender):
+    contender.prepare(cluster)
+    cluster.apply(contender.service())
 
 
-def measure(cluster, contender, row):
-    """The counts of one row."""
-    cluster.repair()
+def _settle(cluster, contender):
     survival.wait_all_pods(cluster, VIP)
     contender.settle(cluster)
     if contender.name == "kubecarp":
         survival.wait_detours(cluster, VIP)
-    counts = ROWS[row](cluster, contender, _master(cluster, contender))
-    return {"counts": counts, "load": round(os.getloadavg()[0], 1)}
+
+
+class Table(NamedTuple):
+    """Rows that run one after the other in a cluster of each contender. ``name`` is the option, and the part of the report."""
+
+    name: str
+    title: str
+    rows: dict[str, Callable]
+    others: dict[str, Collection[str]]
+    """The rows of each contender but kubecarp."""
+    prepare: Callable
+    settle: Callable
+
+    def rows_for(self, contender, names):
+        return [name for name in names if contender.name == "kubecarp" or name in self.others.get(contender.name, ())]
+
+    def measure(self, cluster, contender, row):
+        """The counts of one row."""
+        cluster.repair()
+        self.settle(cluster, contender)
+        counts = self.rows[row](cluster, contender, find_master(cluster, contender))
+        return {"counts": counts, "load": round(os.getloadavg()[0], 1)}
+
+
+SURVIVAL = Table("survival", "Connections of a Service", ROWS, dict.fromkeys(CONTENDERS, _OF_ALL), _prepare, _settle)

@@ -62,9 +62,13 @@ class ControlPlane:
     """Up on return, with ``crds`` established; ``api`` is the administrator.
 
     ``for_kubelets``: with every controller and the scheduler. ``names``: further addresses at which the API server will be reached.
+    ``dual_stack``: Services can have IPv6 addresses too.
     """
 
-    def __init__(self, crds: Sequence[Mapping[str, Any]] = (), *, for_kubelets: bool = False, names: Sequence[str] = ()) -> None:
+    def __init__(
+        self, crds: Sequence[Mapping[str, Any]] = (), *, for_kubelets: bool = False, names: Sequence[str] = (), dual_stack: bool = False
+    ) -> None:
+        self._service_ranges = "10.96.0.0/16,fd96::/112" if dual_stack else "10.96.0.0/16"
         self._for_kubelets = for_kubelets
         self._names = names
         self._stack = contextlib.ExitStack()
@@ -152,7 +156,7 @@ class ControlPlane:
             "service-account-issuer": "https://kubernetes.default.svc",
             "service-account-key-file": self._service_account_key,
             "service-account-signing-key-file": self._service_account_key,
-            "service-cluster-ip-range": "10.96.0.0/16",
+            "service-cluster-ip-range": self._service_ranges,
             "authorization-mode": "Node,RBAC",
             "enable-admission-plugins": "NodeRestriction",
             "allow-privileged": "true",

@@ -93,6 +93,7 @@ class Node:
         self.pods = f"10.244.{self.number}.0/24"
         self.host: Host = lab.host(self.name, self._make_machine)
         lab.plug_in(self.host, segment, "eth0", f"{self.address}/24", f"fd77::{self.number}/64")
+        self._addresses = [self.address, self.host.address(6)] if network.dual_stack else [self.address]
         self._running: dict[str, subprocess.Popen[str]] = {}
         self._proxy_mode = "nftables"
         self.others: Sequence[Node] = ()
@@ -160,13 +161,15 @@ class Node:
 
     def register(self) -> None:
         """Make the Node before the kubelet does. The programs of the pods' network end if they do not find it, with its address."""
-        status = {"addresses": [{"type": "InternalIP", "address": self.address}]}
+        status = {"addresses": [{"type": "InternalIP", "address": address} for address in self._addresses]}
         body = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": self.name}, "spec": {"podCIDR": self.pods}, "status": status}
         self._plane.api.create(body)
 
     def start_runtime(self) -> None:
         """Network and containerd."""
         self.host.namespace.sysctl("net.ipv4.ip_forward", 1)
+        if self._network.dual_stack:
+            self.host.namespace.sysctl("net.ipv6.conf.all.forwarding", 1)
         self.host.namespace.ip(f"route replace default via {GATEWAY}", *self._network.routes(self))
         self.start_program("containerd")
 
@@ -245,7 +248,7 @@ class Node:
                 "--kubeconfig=/etc/kubernetes/kubelet.conf",
                 "--cert-dir=/var/lib/kubelet/pki",
             ]
-            return [path, *files, f"--hostname-override={self.name}", f"--node-ip={self.address}"]
+            return [path, *files, f"--hostname-override={self.name}", f"--node-ip={','.join(self._addresses)}"]
         limits = ["--conntrack-max-per-core=0", "--conntrack-tcp-timeout-established=0", "--conntrack-tcp-timeout-close-wait=0"]
         mode = f"--proxy-mode={self._proxy_mode}"
         return [path, "--kubeconfig=/etc/kubernetes/kube-proxy.conf", mode, f"--hostname-override={self.name}", *limits]

@@ -3,7 +3,7 @@
 ``lab.cni_plugins`` has the networks that can take its place.
 """
 
-__all__ = ["PodNetwork", "bridge", "ingress_policy", "kube_router"]
+__all__ = ["DualStack", "PodNetwork", "bridge", "ingress_policy", "kube_router"]
 
 import shutil
 from pathlib import Path
@@ -12,6 +12,8 @@ from lab.namespace import LabError
 from lab.programs import find, version
 
 DEBIAN_PLUGINS = Path("/usr/lib/cni")
+GATEWAY6 = "fd77::254"
+"""For IPv6 what ``lab.node.GATEWAY`` is for IPv4."""
 
 
 class PodNetwork:
@@ -20,6 +22,8 @@ class PodNetwork:
     pods_start_s = 150
     with_kube_proxy = True
     passes_ipv6 = True
+    dual_stack = False
+    """Whether Nodes, pods and Services have IPv6 addresses too."""
     launcher = ()
     """What stands before the command line of containerd, and of other programs that connect to Services."""
 
@@ -56,6 +60,26 @@ class PodNetwork:
 
     def version(self, node):
         return f"kube-router {version('kube-router')}"
+
+
+class DualStack(PodNetwork):
+    """The same bridges and routes for both IP versions, without NetworkPolicies."""
+
+    dual_stack = True
+
+    def configuration(self, plane, node):
+        return bridge(node) | {"ipam": {"type": "host-local", "ranges": [[{"subnet": node.pods}], [{"subnet": _pods6(node)}]]}}
+
+    def routes(self, node):
+        others = [f"route replace {_pods6(other)} via {other.host.address(6)}" for other in node.others if other is not node]
+        return [*super().routes(node), *others, f"route replace ::/0 via {GATEWAY6}"]
+
+    def daemons(self, plane, node):
+        return {}
+
+
+def _pods6(node):
+    return f"fd44:{node.number}::/64"
 
 
 def _require_bridge_filter():

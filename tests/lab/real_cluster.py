@@ -74,7 +74,8 @@ class RealCluster:
         self.release = write_release(folder, packages=packages)
         images = [pause_image(), self.release.image, *more]
         say("control plane: etcd, kube-apiserver, kube-controller-manager, kube-scheduler")
-        self.plane = self._stack.enter_context(contextlib.closing(ControlPlane(for_kubelets=True, names=names)))
+        self.plane = ControlPlane(for_kubelets=True, names=names, dual_stack=self.network.dual_stack)
+        self._stack.callback(self.plane.close)
         self.api = self.plane.api
         self.lab = self._stack.enter_context(Lab())
         lan = self.lab.segment("lan")

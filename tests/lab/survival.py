@@ -3,12 +3,13 @@
 import contextlib
 import sys
 import time
+from ipaddress import ip_address
 from pathlib import Path
 
-from lab.groups import CARP_NODE, GROUP
+from lab.groups import CARP_NODE
 from lab.namespace import wait_until
 from lab.real_cluster import READY_S
-from lab.web_server import ask
+from lab.web_server import ask, group_of
 
 _NO_ECHO = "table inet no-echo { chain input { type filter hook input priority 0; icmp type echo-request drop; }; }"
 
@@ -34,13 +35,13 @@ def wait_all_pods(cluster, address):
 
 def wait_detours(cluster, address):
     """Until the ring is closed for this address, and every node has found all others alive."""
-    nodes = list(cluster.nodes.values())
+    nodes, version = list(cluster.nodes.values()), ip_address(address).version
 
     def is_ready(node, following):
-        rules = node.run("nft", "list", "table", "ip", "kubecarp-older", check=False)
+        rules = node.run("nft", "list", "table", "ip6" if version == 6 else "ip", "kubecarp-older", check=False)
         status = detour(cluster, node.name)
         is_calm = status.get("active") and not status.get("avoidedHosts") and not status.get("unknownHosts")
-        return is_calm and f"{address} timeout" in rules and f"dup to {following.address} " in rules
+        return is_calm and f"{address} timeout" in rules and f"dup to {following.host.address(version)} " in rules
 
     wait_until(lambda: all(map(is_ready, nodes, [*nodes[1:], nodes[0]])), READY_S, "the detour is ready on every node", 0.3)
 
@@ -49,7 +50,7 @@ def hand_over(cluster, address):
     """To the next node by name. Returns the former master."""
 
     def settled_group():
-        group = next(group for group in cluster.api.list(GROUP) if address in group["spec"]["addresses"])
+        group = group_of(cluster, address)
         return cluster.holders(address) == [group["status"].get("master", {}).get("node")] and group
 
     group = wait_until(settled_group, READY_S, "the status names the master", 0.2)

@@ -1,16 +1,19 @@
 """A web server on every node of a real cluster, and the client outside that asks it.
 
 The server answers with the name of its node, and at ``/client`` with the address that asks; a datagram, too, with the name of its node.
-At ``/open`` the connection stays open, and each byte is answered.
+At ``/open`` the connection stays open, and each byte is answered. ``/both`` names node and client. ``/download`` and ``/upload`` never end.
+After SIGTERM it serves on for some seconds, and then finishes its connections.
 """
 
-__all__ = ["PORT", "TRY_S", "ask", "connect", "wait_served", "wait_web_servers", "web_server", "web_service"]
+__all__ = ["PORT", "TRY_S", "ask", "connect", "group_of", "wait_served", "wait_web_servers", "web_server", "web_service"]
 
 import contextlib
 import http.client
 import socket
+from ipaddress import ip_address
 from typing import Any
 
+from lab.connections import GOODBYE, new_socket
 from lab.groups import GROUP
 from lab.image import KUBECARP
 from lab.kube_client import Json
@@ -22,29 +25,50 @@ from lab.services import SERVICE, addresses_of, service
 
 PORT = 8080
 TRY_S = 0.3
+SERVES_ON_S = 4
 
-_PROGRAM = """
-import http.server, os, socketserver, sys, threading
+_PROGRAM = f"""
+import http.server, os, signal, socket, socketserver, sys, threading, time
+node, finishing = os.environ["NODE"], threading.Event()
+family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
 class Answer(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        body = (self.client_address[0] if self.path == "/client" else os.environ["NODE"]).encode()
+        client = self.client_address[0].removeprefix("::ffff:")
+        body = {{"/client": client, "/both": node + " " + client}}.get(self.path, node).encode()
         if self.path == "/open":
-            while self.wfile.write(body) and self.rfile.read(1): pass
-            return
-        self.send_response(200); self.send_header("Content-Length", str(len(body))); self.end_headers(); self.wfile.write(body)
+            while self.wfile.write(body) and self.rfile.read(1):
+                if finishing.is_set(): body = {GOODBYE!r}
+        elif self.path == "/upload":
+            self.connection.settimeout(15)  # A full queue may lose the client's reset.
+            self.wfile.write(body)
+            while self.rfile.read1(65536): pass
+        elif self.path == "/download":
+            # Like the usual default of Linux, and unlike BBR, this one fills the queues on its way.
+            self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")
+            self.wfile.write(body)
+            while self.wfile.write(bytes(65536)): pass
+        else:
+            self.send_response(200); self.send_header("Content-Length", str(len(body))); self.end_headers(); self.wfile.write(body)
 class Server(http.server.ThreadingHTTPServer):
-    request_queue_size = 1024
+    address_family, request_queue_size, daemon_threads = family, 1024, False
 class Datagram(socketserver.BaseRequestHandler):
     def handle(self):
-        self.request[1].sendto(os.environ["NODE"].encode(), self.client_address)
+        self.request[1].sendto(node.encode(), self.client_address)
+socketserver.UDPServer.address_family = family
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 here = ("", int(sys.argv[1]))
-threading.Thread(target=socketserver.UDPServer(here, Datagram).serve_forever).start()
-Server(here, Answer).serve_forever()
+with Server(here, Answer) as server:
+    for one in (socketserver.UDPServer(here, Datagram), server):
+        threading.Thread(target=one.serve_forever, daemon=True).start()
+    signal.sigwait([signal.SIGTERM])
+    time.sleep({SERVES_ON_S})
+    server.shutdown()
+    finishing.set()
 """
 
 
-def web_server(port: int = PORT) -> Json:
-    """A DaemonSet named web, whose pods have the label app=web and listen on ``port``."""
+def web_server(port: int = PORT, grace_s: int = 1) -> Json:
+    """A DaemonSet named web, whose pods have the label app=web and listen on ``port``. They are killed ``grace_s`` after SIGTERM."""
     labels = {"app": "web"}
     container = {
         "name": "web",
@@ -55,7 +79,7 @@ def web_server(port: int = PORT) -> Json:
         "readinessProbe": {"httpGet": {"path": "/", "port": port}, "periodSeconds": 2},
     }
     meta = {"name": "web", "namespace": "default"}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": [container], "terminationGracePeriodSeconds": 1}}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [container], "terminationGracePeriodSeconds": grace_s}}
     spec = {"selector": {"matchLabels": labels}, "template": template}
     return {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": meta, "spec": spec}
 
@@ -76,6 +100,16 @@ def wait_web_servers(cluster: RealCluster) -> None:
     cluster.api.wait("apps/v1/DaemonSet", "web", done, "runs on every node", namespace="default", timeout_s=READY_S)
 
 
+def group_of(cluster: RealCluster, address: str) -> Json:
+    """The CarpGroup that has the address of a Service, once there is one."""
+    return wait_until(
+        lambda: next((group for group in cluster.api.list(GROUP) if address in group["spec"]["addresses"]), {}),
+        READY_S,
+        f"a group has {address}",
+        0.1,
+    )
+
+
 def wait_served(cluster: RealCluster, address: str) -> str:
     """Until every node could serve the address of a Service, and no health check moves it any more; the master.
 
@@ -84,8 +118,7 @@ def wait_served(cluster: RealCluster, address: str) -> str:
     """
 
     def master() -> str:
-        group = next(one for one in cluster.api.list(GROUP) if address in one["spec"]["addresses"])
-        status = group.get("status", {})
+        status = group_of(cluster, address).get("status", {})
         node: str = status.get("master", {}).get("node", "")
         settled = node and all(member["ready"] and not member["demotion"] for member in status["members"])
         ready = settled and cluster.holders(address) == [node] and ask(cluster, address) and all(map(answers, cluster.nodes.values()))
@@ -95,7 +128,7 @@ def wait_served(cluster: RealCluster, address: str) -> str:
         """Whether kube-proxy of the node knows the Service, at the port that each node has for it."""
         service = next(one for one in cluster.api.list(SERVICE, "default") if address in addresses_of(one))
         with contextlib.suppress(OSError):
-            connect(cluster, node.address, service["spec"]["ports"][0]["nodePort"]).close()
+            connect(cluster, node.host.address(ip_address(address).version), service["spec"]["ports"][0]["nodePort"]).close()
             return True
         return False
 
@@ -104,8 +137,7 @@ def wait_served(cluster: RealCluster, address: str) -> str:
 
 def connect(cluster: RealCluster, address: str, port: int, source: Host | None = None) -> socket.socket:
     """A new connection of ``source``, or else the client outside; OSError: refused, or no answer in time."""
-    connection: socket.socket = (source or cluster.client).namespace.socket(socket.AF_INET, socket.SOCK_STREAM)
-    connection.settimeout(TRY_S)
+    connection: socket.socket = new_socket((source or cluster.client).namespace, address, TRY_S)
     try:
         connection.connect((address, port))
     except OSError:
@@ -116,7 +148,7 @@ def connect(cluster: RealCluster, address: str, port: int, source: Host | None =
 
 def ask(cluster: RealCluster, address: str, path: str = "/", source: Host | None = None) -> str:
     """The node that answers ``source``, or else the client outside; empty: none, in time."""
-    with contextlib.closing(http.client.HTTPConnection(address, timeout=TRY_S)) as connection:
+    with contextlib.closing(http.client.HTTPConnection(address, 80, timeout=TRY_S)) as connection:
         try:
             connection.sock = connect(cluster, address, 80, source)
             connection.request("GET", path)

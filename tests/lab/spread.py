@@ -1,0 +1,81 @@
+"""A Service that all nodes of a real cluster serve, and the networks in which that is hard. For the tests and for the benchmark."""
+
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+from ipaddress import ip_address, ip_network
+
+from lab.connections import download
+from lab.manifests import condition
+from lab.namespace import wait_until
+from lab.node import GATEWAY
+from lab.pod_network import GATEWAY6
+from lab.real_cluster import READY_S
+from lab.services import SERVICE, assigned
+from lab.web_server import ask
+
+SPREAD = "kubecarp.io/Spread"
+DOWNLOADS, DOWNLOAD_BYTES, NARROW_MTU = 30, 1_000_000, 1300
+_ROUTED = {
+    4: (f"{GATEWAY}/24", ip_network("10.78.0.0/24"), "net.ipv4.ip_forward", "IcmpOutDestUnreachs"),
+    6: (f"{GATEWAY6}/64", ip_network("fd78::/64"), "net.ipv6.conf.all.forwarding", "Icmp6OutPktTooBigs"),
+}
+"""By IP version: the router's address, the network behind it, the setting that makes it a router, and the counter of its errors."""
+
+
+def switch(cluster, service, value):
+    """Nodes or None. Without a value, the pool decides."""
+    cluster.api.annotate(SERVICE, service, {"kubecarp.io/spread": value}, "default")
+
+
+def serving(cluster, address):
+    """The nodes whose pods answer. With the policy Local, these are the nodes that receive connections."""
+    return {ask(cluster, address) for _ in range(40)} - {""}
+
+
+def wait_serving(cluster, address, count):
+    wait_until(lambda: len(serving(cluster, address)) == count, READY_S, f"{count} nodes serve {address}", 0.2)
+
+
+def wait_spread(cluster, service):
+    """Until the condition of a Service with the policy Local is true, and every node serves it."""
+    is_spread = lambda body: condition(body, SPREAD)["status"] == "True"  # noqa: E731
+    cluster.api.wait(SERVICE, service, is_spread, "is spread", namespace="default", timeout_s=READY_S)
+    wait_serving(cluster, *assigned(cluster.api, service), len(cluster.nodes))
+
+
+@contextlib.contextmanager
+def slow_ports(cluster, mbit, queue):
+    """Each node's port carries so much in each direction. ``queue`` is that of its network card, and the switch has a short FIFO."""
+    limit = ["root", "handle", "1:", "tbf", "rate", f"{mbit}mbit", "burst", "32kb", "latency", "20ms"]
+    with contextlib.ExitStack() as stack:
+        for node in cluster.nodes.values():
+            for namespace, device in ((cluster.lab.switch, node.host.port().device), (node.host.namespace, "eth0")):
+                namespace.run("tc", "qdisc", "add", "dev", device, *limit)
+                stack.callback(namespace.run, "tc", "qdisc", "del", "dev", device, "root")
+            node.run("tc", "qdisc", "add", "dev", "eth0", "parent", "1:1", queue)
+        yield
+
+
+def narrow_downloads(cluster, address):
+    """Downloads through a router with a narrow link. The clients announce an MSS for 1500 bytes, so only its ICMP errors help.
+
+    Each download has a client address of its own, because a pod remembers the MTU of a path.
+    """
+    lab = cluster.lab
+    gateway, network, forwarding, counter = _ROUTED[ip_address(address).version]
+    inner, *sources = (network[number] for number in range(1, DOWNLOADS + 2))
+    router, far, behind = lab.host("router"), lab.host("far"), lab.segment("far")
+    lab.plug_in(router, cluster.client.port().segment, "eth0", gateway)
+    try:
+        lab.plug_in(router, behind, "eth1", f"{inner}/{network.prefixlen}")
+        lab.plug_in(far, behind, "eth0", *(f"{source}/{network.prefixlen}" for source in sources))
+        router.namespace.sysctl(forwarding, 1)
+        router.namespace.ip(f"link set eth1 mtu {NARROW_MTU}")
+        far.namespace.ip(f"route add default via {inner}")
+        wait_until(lambda: ask(cluster, address, source=far), READY_S, "a client behind the router is served", 0.2)
+        with ThreadPoolExecutor(3) as pool:
+            complete = list(pool.map(lambda source: download(far.namespace, address, str(source), DOWNLOAD_BYTES), sources))
+        errors = router.namespace.run("nstat", "--ignore", "--noupdate", "--zeros", counter).split()[-2]
+        return {f"stalled of {DOWNLOADS} downloads": complete.count(False), "ICMP errors": int(errors)}
+    finally:
+        lab.pull_out(router)
