@@ -15,7 +15,7 @@ sys.path[:0] = [str(ROOT / folder) for folder in ("operator", "sidecar", "tests"
 
 from carp_operator.api.crds import CRDS  # noqa: E402  the paths come first
 from carp_operator.api.group_schema import group_crd  # noqa: E402
-from carp_operator.api.reasons import ConditionType, EventReason, PoolReason, Reason, ServiceReason  # noqa: E402
+from carp_operator.api.reasons import ConditionType, EventReason, PoolReason, Reason, ServiceReason, SpreadReason  # noqa: E402
 from lab.documentation import markdown_pages  # noqa: E402
 from lab.publishing import VERSIONED, chart_file, page  # noqa: E402
 from lab.settings_page import with_settings  # noqa: E402
@@ -58,8 +58,9 @@ def reference() -> str:
     lines += [f"| `{kind}` | {_comment(ConditionType, kind.name)} |" for kind in ConditionType]
     lines += ["", "Reasons: " + ", ".join(f"`{reason}`" for reason in Reason) + "."]
     lines += ["", "Reasons of a CarpPool: " + ", ".join(f"`{reason}`" for reason in PoolReason) + "."]
-    words = ", ".join(f"`{reason}`" for reason in ServiceReason)
-    lines += ["", f"Reasons of the condition `kubecarp.io/AddressAssigned` of a Service: {words}."]
+    for condition, reasons in (("AddressAssigned", ServiceReason), ("Spread", SpreadReason)):
+        words = ", ".join(f"`{reason}`" for reason in reasons)
+        lines += ["", f"Reasons of the condition `kubecarp.io/{condition}` of a Service: {words}."]
     lines += ["", "Reasons of Events: " + ", ".join(f"`{reason}`" for reason in EventReason) + ".", ""]
     return "\n".join(lines)
 

@@ -155,6 +155,7 @@ class Agent:
                 self._reporter.hurry()
             case "sidecar", _:
                 self._receive_status(value)
+                self._view_file.follow(self._reporter.groups)
             case "detour", _:
                 self._reporter.detour = self.stats.detour = value
             case "applied", (outcome, node):

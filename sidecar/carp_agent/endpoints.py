@@ -10,6 +10,7 @@ import socket
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import product
 from socketserver import TCPServer
 from typing import Any
 
@@ -18,6 +19,7 @@ from carp_agent.errors import UsageError
 from carp_agent.kubeapi import Contact
 from carp_agent.logs import Log
 from carp_agent.times import read_time
+from carp_detour.plan.slots import SLOTS
 
 _HUNG_S = 60.0
 """Seconds without a turn of the loop, which turns every 10 s, after which it counts as hung."""
@@ -94,6 +96,10 @@ def _detour_metrics(status: dict[str, Any]) -> list[str]:
     for host in status.get("avoidedHosts", ()):
         labels = f'host="{host["name"]}",state="{host["state"]}"'
         lines.append(f"carp_agent_detour_avoided_since_seconds{{{labels}}} {read_time(host['since'])}")
+    lines += _head("detour_share", "gauge", "the share of the clients of a spread address that a node serves, as its master reports it")
+    for spread in status.get("spread", ()):
+        for address, node in product(spread["addresses"], spread["nodes"]):
+            lines.append(f'carp_agent_detour_share{{address="{address}",member="{node["name"]}"}} {node["slots"] / SLOTS}')
     return lines
 
 

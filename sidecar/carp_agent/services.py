@@ -1,6 +1,9 @@
 """Reads Nodes, Services and EndpointSlices as kube-proxy does, and joins them into frontends. Pure."""
 
-__all__ = ["Service", "Slice", "frontends", "read_node_untrusted", "read_service_untrusted", "read_slice_untrusted", "with_hosts"]
+__all__ = [
+    "Service", "Slice", "frontends", "read_group_untrusted", "read_node_untrusted", "read_service_untrusted", "read_slice_untrusted",
+    "with_hosts",
+]  # fmt: skip
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -8,7 +11,7 @@ from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
-from carp_detour.plan.view import PROTOCOLS, Endpoint, Frontend, Host, Obstacle, Rank
+from carp_detour.plan.view import PROTOCOLS, Endpoint, Frontend, Host, Obstacle, Rank, Spread
 
 _ASSIGNED = "kubecarp.io/AddressAssigned"
 _MOST_PODS, _MOST_ENTRIES = 2000, 20_000
@@ -58,6 +61,11 @@ def read_node_untrusted(body: Any) -> Host:
     status = body.get("status", {})
     addresses = tuple(str(ip_address(entry["address"])) for entry in status.get("addresses") or () if entry["type"] == "InternalIP")
     return Host(body["metadata"]["name"], addresses, _condition_untrusted(body, "Ready").get("status") == "True")
+
+
+def read_group_untrusted(body: Any) -> Spread:
+    spread = body["status"]["spread"]
+    return Spread(tuple(str(ip_address(text)) for text in spread["addresses"]), tuple(sorted(set(map(str, spread.get("nodes", ()))))))
 
 
 def _condition_untrusted(body: Any, kind: str) -> Any:
@@ -133,8 +141,10 @@ def frontends(name: str, service: Service, slices: Sequence[Slice], node: str, z
     is_too_large = _is_too_large(service, slices)
     for address in service.addresses:
         for port in service.ports:
+            frontend = Frontend(name, address.packed, port.protocol, port.number, (), address.external)
+            frontend = frontend._replace(policy_local=address.policy_local, has_affinity=service.has_affinity)
             if is_too_large:
-                yield Frontend(name, address.packed, port.protocol, port.number, (), address.external, obstacle=Obstacle.TOO_LARGE)
+                yield frontend._replace(obstacle=Obstacle.TOO_LARGE)
                 continue
             pods = _pods(slices, port, len(address.packed))
             ready = [pod for pod in pods.values() if pod.ready]
@@ -142,8 +152,8 @@ def frontends(name: str, service: Service, slices: Sequence[Slice], node: str, z
             by_node, by_zone = all(pod.for_nodes for pod in ready), all(pod.for_zones for pod in ready)
             preferred = node if by_node else "", zone if by_zone else ""
             endpoints = tuple(Endpoint(*target, pod.node, _rank(pod, *preferred)) for target, pod in sorted(pods.items()))
-            obstacle = _obstacle(service, address, port, lacks_zone=bool(ready) and by_zone and not zone)
-            yield Frontend(name, address.packed, port.protocol, port.number, endpoints, address.external, address.sources, obstacle)
+            obstacle = _obstacle(port, lacks_zone=bool(ready) and by_zone and not zone)
+            yield frontend._replace(endpoints=endpoints, sources=address.sources, obstacle=obstacle)
 
 
 def with_hosts(frontend: Frontend, owners: Mapping[bytes, str]) -> Frontend:
@@ -182,11 +192,7 @@ def _rank(pod: _Pod, node: str, zone: str) -> Rank:
     return Rank.READY
 
 
-def _obstacle(service: Service, address: Address, port: Port, *, lacks_zone: bool) -> Obstacle | None:
-    if address.policy_local:
-        return Obstacle.POLICY_LOCAL
-    if service.has_affinity:
-        return Obstacle.SESSION_AFFINITY  # only kube-proxy knows which client is bound to which pod
+def _obstacle(port: Port, *, lacks_zone: bool) -> Obstacle | None:
     if port.protocol == PROTOCOLS["SCTP"]:
         return Obstacle.PROTOCOL
     if lacks_zone:

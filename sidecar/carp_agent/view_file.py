@@ -18,12 +18,22 @@ from carp_agent import files
 from carp_agent.collection import Collection
 from carp_agent.kubeapi import Connection
 from carp_agent.logs import Log
-from carp_agent.services import Service, Slice, frontends, read_node_untrusted, read_service_untrusted, read_slice_untrusted, with_hosts
-from carp_detour.plan.view import REWRITE_S, VIEW_FILE, View, encode, encode_frontend
+from carp_agent.services import (
+    Service,
+    Slice,
+    frontends,
+    read_group_untrusted,
+    read_node_untrusted,
+    read_service_untrusted,
+    read_slice_untrusted,
+    with_hosts,
+)
+from carp_detour.plan.view import REWRITE_S, VIEW_FILE, Spread, View, encode, encode_frontend
 
 _NODES = "/api/v1/nodes", ""
 _SERVICES = "/api/v1/services", "!service.kubernetes.io/service-proxy-name"
 _SLICES = "/apis/discovery.k8s.io/v1/endpointslices", "!service.kubernetes.io/headless"
+_SPREAD_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/spread"
 _PAUSE_S = 0.5
 """Between two versions of the file. kube-proxy waits for 1 s."""
 
@@ -40,6 +50,8 @@ class ViewFile:
         self._services = Collection(connect(), *_SERVICES, read_service_untrusted, self._changed.set)
         self._slices = Collection(connect(), *_SLICES, partial(read_slice_untrusted, node), self._changed.set)
         self._hosts = Collection(connect(), *_NODES, read_node_untrusted, self._changed.set)
+        self._spread = Collection(connect(), *_SPREAD_GROUPS, read_group_untrusted, self._changed.set)
+        self._own_groups = frozenset[str]()
         self._watches_pods = False
         self._lines: dict[tuple[str, Service, tuple[Slice, ...], str], bytes] = {}
         """The lines of each Service, by all that they depend on apart from ``_owners``."""
@@ -51,6 +63,12 @@ class ViewFile:
     def start(self) -> None:
         self._start("the writer of the view", self._run)
         self._start("the watch of Services", self._services.run)
+
+    def follow(self, own_groups: frozenset[str]) -> None:
+        """Only a member of a group prepares to spread its addresses."""
+        if own_groups != self._own_groups:
+            self._own_groups = own_groups
+            self._changed.set()
 
     def end(self) -> None:
         self._ended.set()
@@ -80,11 +98,16 @@ class ViewFile:
             except OSError as error:
                 problem = f"{self._path} cannot be written: {error.strerror}"
                 self._remove()
-            if problem and problem != self._complaint:
-                self._log.warning(f"the pods of dead nodes are not avoided, because {problem}")
-            self._complaint = problem
+            self._complain(problem)
             if not ended.wait(_PAUSE_S):
                 self._changed.wait(REWRITE_S)
+
+    def _complain(self, problem: str) -> None:
+        loss = "the pods of dead nodes are not avoided" if problem else "no address is spread"
+        problem = problem or self._spread.problem
+        if problem and problem != self._complaint:
+            self._log.warning(f"{loss}, because {problem}")
+        self._complaint = problem
 
     def _remove(self) -> None:
         """No view is better than one that is out of date."""
@@ -105,6 +128,7 @@ class ViewFile:
             self._watches_pods = True
             self._start("the watch of EndpointSlices", self._slices.run)
             self._start("the watch of Nodes", self._hosts.run)
+            self._start("the watch of CarpGroups", self._spread.run)
         slices, hosts = self._slices.summaries(), self._hosts.summaries()
         if slices is None or hosts is None:
             return None
@@ -114,7 +138,12 @@ class ViewFile:
         owners = {ip_address(address).packed: host.name for host in by_readiness for address in host.addresses}
         if owners != self._owners:
             self._owners, self._lines = owners, {}
-        return [encode(head), *self._frontends(services, slices, set(ours))]
+        return [encode(head._replace(spread=self._own_spread())), *self._frontends(services, slices, set(ours))]
+
+    def _own_spread(self) -> tuple[Spread, ...]:
+        """If the groups cannot be read, masters serve alone, and the rest of the detour works on."""
+        groups = {} if self._spread.problem else self._spread.summaries() or {}
+        return tuple(spread for key, spread in sorted(groups.items()) if key.removeprefix("/") in self._own_groups)
 
     def _frontends(self, services: dict[str, Service], slices: dict[str, Slice], ours: set[bytes]) -> list[bytes]:
         zone = max((part.own_zone for part in slices.values()), default="")

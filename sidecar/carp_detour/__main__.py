@@ -13,19 +13,20 @@ from carp_agent.logs import LEVELS, Log
 from carp_detour.loop import Loop
 from carp_detour.older import PassingBack
 from carp_detour.part import Part
+from carp_detour.spreader import Spreader
 from carp_detour.translator import Translator
 from carp_protocol.output import printable
 from carp_sidecar import __version__
 
-_DESCRIPTION = """Leads new connections of Services around dead hosts, and keeps open ones alive when an address moves.
-It runs beside carp-agent on each node, and needs the capabilities NET_ADMIN and NET_RAW."""
+_DESCRIPTION = """Leads new connections of Services around dead hosts, keeps open ones alive when an address moves, and spreads
+them over the nodes. It runs beside carp-agent on each node, and needs the capabilities NET_ADMIN and NET_RAW."""
 _SWITCH_S = 0.0005
 """While the loop computes, the prober waits this long after each packet. Python's default is 5 ms."""
 
 
 def _parts(folder: Path) -> list[Part]:
     """The most urgent one comes first."""
-    return [Translator(), PassingBack(folder)]
+    return [Translator(), Spreader(), PassingBack(folder)]
 
 
 def build_parser() -> argparse.ArgumentParser:

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 
 from carp_detour.kernel.probes import Neighbors, Pings
+from carp_detour.plan.calls import RING, Calls
 from carp_detour.plan.hosts import Findings, Hosts, HostState
 from carp_detour.plan.view import View
 
@@ -18,7 +19,7 @@ class Prober:
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         self._on_change = on_change
-        self._hosts, self._pings, self._neighbors = Hosts(), Pings(), Neighbors()
+        self._hosts, self._calls, self._pings, self._neighbors = Hosts(), Calls(), Pings(), Neighbors()
         self.view: View | None = None
         self.findings: Findings | None = None
         """None until the hosts of the first view have had time to answer."""
@@ -28,23 +29,23 @@ class Prober:
         return self._pings.problem
 
     def run(self) -> None:
-        hosts, followed = self._hosts, None
+        hosts, calls, followed = self._hosts, self._calls, None
         while True:
             if (view := self.view) is not None and view is not followed:
                 if followed is None or view.hosts != followed.hosts:
                     self._greet(view)
                 hosts.follow(view, time.monotonic())
+                calls.follow(view)
                 followed = view
             # The time is taken first, so a verdict has seen every answer that arrived before it, however long this thread was held up.
             now = time.monotonic()
             self._receive(now)
-            questions = hosts.step(now)
-            if followed is not None and hosts.findings is not self.findings:
-                self.findings = hosts.findings
-                self._on_change()
-                if not hosts.findings.named(HostState.SILENT):
-                    self._neighbors.close()
+            questions, further = hosts.step(now), calls.step(now)
+            if followed is not None:
+                self._publish(hosts.findings._replace(answers=calls.answers))
             self._pings.send(questions.pings)
+            for address, word in further:
+                self._pings.send([address], word)
             for address in questions.neighbors:
                 if self._neighbors.ask(address):
                     hosts.asked_neighbor(address)
@@ -53,15 +54,26 @@ class Prober:
             else:
                 time.sleep(max(0.0, hosts.next_step - time.monotonic()))
 
+    def _publish(self, findings: Findings) -> None:
+        if findings != self.findings:
+            self.findings = findings
+            self._on_change()
+            self._calls.forget(findings.named(HostState.DEAD))
+            if not findings.named(HostState.SILENT):
+                self._neighbors.close()
+
     def _greet(self, view: View) -> None:
         """Let new hosts answer before they are reported, or each would be unknown for a moment."""
-        addresses = {host.addresses[0] for host in view.hosts if host.addresses and host.name != view.node}
-        self._pings.keep_only(addresses)
-        self._pings.send(addresses)
+        others = [host.addresses for host in view.hosts if host.addresses and host.name != view.node]
+        self._pings.send_from([own for size in (4, 16) if (own := view.node_addresses(size).get(view.node))])
+        self._pings.keep_only({address for addresses in others for address in addresses})
+        self._pings.send(addresses[0] for addresses in others)
         time.sleep(_ANSWER_S)
 
     def _receive(self, now: float) -> None:
-        for address in self._pings.answers_untrusted():
-            self._hosts.receive_echo(address, now)
+        for call, is_answered in self._pings.replies_untrusted():
+            self._calls.receive(call, is_answered=is_answered)
+            if call.word == RING:
+                self._hosts.receive_echo(call.address, now)
         for address in self._neighbors.answers_untrusted():
             self._hosts.receive_neighbor_answer(address, now)

@@ -1,4 +1,4 @@
-"""Counts the open connections that still need this node, although their address has moved to another one."""
+"""Counts the open connections that still need this node, although their address or their slot has moved to another one."""
 
 __all__ = ["OlderCount", "local_addresses"]
 
@@ -14,6 +14,8 @@ from carp_sidecar.kernel.nft_encoding import DUMP, HEADER, REQUEST
 _PAUSE_S = 1.5
 _PAUSE_FACTOR = 50
 """A count reads all translated connections of the node. The pause after it keeps that at 2 % of a core."""
+_LINGER_S = 2.0
+"""The master may learn later than this node that it has lost its slots, and sends it new connections until then."""
 _GETADDR, _IFA_ADDRESS = 22, 1  # linux/rtnetlink.h
 
 
@@ -22,9 +24,10 @@ class OlderCount:
 
     def __init__(self, netfilter: Netfilter) -> None:
         self._netfilter = netfilter
-        self._held: set[bytes] | None = None
+        self._held: frozenset[bytes] | None = None
         self._older: set[int] = set()
         self._count_at = 0.0
+        self._slots_until: dict[bytes, float] = {}
 
     @property
     def left(self) -> int:
@@ -32,22 +35,24 @@ class OlderCount:
 
     @property
     def has_addresses(self) -> bool:
-        """Whether the node had addresses of Services at the last look. Their connections are not in ``left``."""
+        """Whether the node served addresses of Services at the last look. Their connections are not in ``left``."""
         return bool(self._held)
 
-    def refresh(self, services: set[bytes]) -> None:
-        """Raises OSError."""
+    def refresh(self, services: frozenset[bytes], with_slots: set[bytes]) -> None:
+        """``with_slots``: the spread addresses that this node may serve without having them. Raises OSError."""
         if not services:
             self._held, self._older = None, set()
             return
-        held = services & {address for _, address in local_addresses()}
-        elsewhere = services - held
-        moved = elsewhere if self._held is None else elsewhere & self._held  # the former pod may have had any of them
-        if moved or (self._older and time.monotonic() >= self._count_at):
-            self._count(elsewhere, moved)
+        now = time.monotonic()
+        self._slots_until = {address: until for address, until in self._slots_until.items() if now < until}
+        self._slots_until |= dict.fromkeys(with_slots, now + _LINGER_S)
+        held = services.intersection([*self._slots_until, *(address for _, address in local_addresses())])
+        moved = (services if self._held is None else services & self._held) - held  # the former pod may have had any of them
+        if moved or (self._older and now >= self._count_at):
+            self._count(services - held, moved)
         self._held = held
 
-    def _count(self, elsewhere: set[bytes], moved: set[bytes]) -> None:
+    def _count(self, elsewhere: frozenset[bytes], moved: frozenset[bytes]) -> None:
         # Pods of this node connect to the addresses too. Connections that begin after the move are theirs, and must not keep us counting.
         began = time.thread_time()
         self._older = {

@@ -1,17 +1,20 @@
 """Sends pings, ARP requests and neighbor solicitations, and collects the answers. Nothing here waits."""
 
-__all__ = ["Neighbors", "Pings", "echo_checksum"]
+__all__ = ["Neighbors", "Pings"]
 
+import contextlib
 import os
 import socket
 import struct
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from carp_detour.kernel.call_rules import ON_LINK_TTL
+from carp_detour.plan.calls import ANSWER, RING, Call
 from carp_sidecar.kernel.socket_options import widen
 
-_ECHO = struct.Struct("!BxH4s8s")  # type, checksum, identifier with sequence number, token
-_TOKEN_BYTES = 8
+_ECHO = struct.Struct("!BxH4s16x4s8s")  # type, checksum, identifier with sequence number, room for the rules, call, token
+_TOKEN_BYTES, _ENDING = 8, slice(-12, None)
 _REQUEST4, _REPLY4, _REQUEST6, _REPLY6, _SOLICITATION, _ADVERTISEMENT = 8, 0, 128, 129, 135, 136
 _SOL_RAW, _ICMP_FILTER = 255, 1
 _ETH_P_ARP = 0x0806
@@ -22,43 +25,57 @@ _READ_AT_ONCE = 8192
 
 
 class Pings:
-    """Each address gets a random token, by which we recognise its answers."""
+    """Each call gets a random token, by which we recognise its replies."""
 
     def __init__(self) -> None:
         self._sockets: dict[socket.AddressFamily, socket.socket] = {}
-        self._requests: dict[str, tuple[socket.socket, bytes]] = {}
-        self._asked: dict[bytes, str] = {}
+        self._requests: dict[tuple[str, bytes], tuple[socket.socket, bytes]] = {}
+        self._replies: dict[bytes, tuple[Call, bool]] = {}
+        """By the ending of the packet."""
+        self._sources: list[str] = []
         self.problem = ""
 
-    def send(self, addresses: Iterable[str]) -> None:
+    def send_from(self, sources: list[str]) -> None:
+        """The rules know this node by these addresses. The kernel might prefer a temporary one."""
+        if sources != self._sources:
+            for channel in self._sockets.values():
+                channel.close()
+            self._sources, self._sockets, self._requests, self._replies = sources, {}, {}, {}
+
+    def send(self, addresses: Iterable[str], word: bytes = RING) -> None:
         for address in addresses:
             try:
-                channel, request = self._requests.get(address) or self._prepare(address)
+                channel, request = self._requests.get((address, word)) or self._prepare(Call(address, word))
                 channel.sendto(request, (address, 0))
             except OSError as error:  # A missing route is the same as no answer.
-                if address not in self._requests:
+                if (address, word) not in self._requests:
                     self.problem = f"{address} cannot be pinged: {error.strerror or error}; check the address and the capability NET_RAW"
 
-    def answers_untrusted(self) -> list[str]:
-        """The addresses that have answered since the last call."""
+    def replies_untrusted(self) -> list[tuple[Call, bool]]:
+        """The calls that have come back since the last time, and whether each has the answer."""
         packets = (packet for channel in self._sockets.values() for packet in _waiting(channel))
-        return [address for packet in packets if (address := self._asked.get(packet[-_TOKEN_BYTES:]))]
+        return [reply for packet in packets if (reply := self._replies.get(packet[_ENDING]))]
 
     def keep_only(self, addresses: set[str]) -> None:
-        self._requests = {address: request for address, request in self._requests.items() if address in addresses}
-        self._asked = {token: address for token, address in self._asked.items() if address in addresses}
+        self._requests = {call: request for call, request in self._requests.items() if call[0] in addresses}
+        self._replies = {ending: reply for ending, reply in self._replies.items() if reply[0].address in addresses}
         self.problem = ""
 
-    def _prepare(self, address: str) -> tuple[socket.socket, bytes]:
-        family, kind, reply = (socket.AF_INET6, _REQUEST6, _REPLY6) if ":" in address else (socket.AF_INET, _REQUEST4, _REPLY4)
-        socket.inet_pton(family, address)  # A Node may have any text as its address, and sendto would ask DNS for it.
+    def _prepare(self, call: Call) -> tuple[socket.socket, bytes]:
+        family, kind, reply = (socket.AF_INET6, _REQUEST6, _REPLY6) if ":" in call.address else (socket.AF_INET, _REQUEST4, _REPLY4)
+        socket.inet_pton(family, call.address)  # A Node may have any text as its address, and sendto would ask DNS for it.
         if family not in self._sockets:
             self._sockets[family] = _icmp_socket(family, reply)
+            for source in self._sources:
+                with contextlib.suppress(OSError):  # It is of the other IP version, or a router translates it.
+                    socket.inet_pton(family, source)
+                    self._sockets[family].bind((source, 0))
         token = os.urandom(_TOKEN_BYTES)
-        request = _ECHO.pack(kind, echo_checksum(_ECHO.pack(kind, 0, token, token)), token, token)  # The kernel corrects that of IPv6.
-        self._asked[token] = address
-        self._requests[address] = self._sockets[family], request
-        return self._requests[address]
+        # The checksum of ``carp_protocol.packet`` would load dataclasses and all that it needs. The kernel corrects that of IPv6.
+        checksum = -int.from_bytes(_ECHO.pack(kind, 0, token, call.word, token)) % 0xFFFF
+        self._replies |= {call.word + token: (call, False), ANSWER + token: (call, True)}
+        self._requests[call] = self._sockets[family], _ECHO.pack(kind, checksum, token, call.word, token)
+        return self._requests[call]
 
 
 class Neighbors:
@@ -114,15 +131,9 @@ class Neighbors:
             return False
         if self._discovery is None:
             self._discovery = _icmp_socket(socket.AF_INET6, _ADVERTISEMENT)
-            self._discovery.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, 255)  # RFC 4861 7.1.1
         self._asked[target] = address
         self._discovery.sendto(struct.pack("!B7x16s", _SOLICITATION, target), (address, 0))
         return True
-
-
-def echo_checksum(request: bytes) -> int:
-    """For a request of even length. Importing the checksum of ``carp_protocol.packet`` would load dataclasses and all that it needs."""
-    return -int.from_bytes(request) % 0xFFFF
 
 
 def _icmp_socket(family: socket.AddressFamily, received: int) -> socket.socket:
@@ -132,9 +143,11 @@ def _icmp_socket(family: socket.AddressFamily, received: int) -> socket.socket:
     if family == socket.AF_INET:
         channel = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMP)
         channel.setsockopt(_SOL_RAW, _ICMP_FILTER, struct.pack("=I", words[0]))
+        channel.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, ON_LINK_TTL)
     else:
         channel = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6)
         channel.setsockopt(socket.IPPROTO_ICMPV6, _ICMP_FILTER, struct.pack("=8I", *words))
+        channel.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, ON_LINK_TTL)  # Neighbor discovery needs it too.
     widen(channel, receive=_BUFFER_BYTES, send=_BUFFER_BYTES)
     return channel
 

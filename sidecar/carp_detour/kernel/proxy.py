@@ -28,13 +28,7 @@ def find_obstacle(netfilter: Netfilter) -> str:
 
 
 def _exists(netfilter: Netfilter, request: int, *names: bytes) -> bool:
-    for family in (IPV4, IPV6):
-        try:
-            netfilter.ask(message(request, ACK, family, *names))
-        except FileNotFoundError:
-            continue
-        return True
-    return False
+    return any(netfilter.finds(message(request, ACK, family, *names)) for family in (IPV4, IPV6))
 
 
 def _has_device(name: str) -> bool:

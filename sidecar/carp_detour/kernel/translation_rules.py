@@ -14,14 +14,14 @@ All frontends share the maps, because the kernel takes quadratic time to create 
 its key, and ``nft`` could not load a ruleset again that somebody has saved with it.
 """
 
-__all__ = ["LEASE_S", "POD_LINKS", "TABLE", "build", "end_lease", "renew"]
+__all__ = ["LEASE_S", "POD_LINKS", "TABLE", "build", "encode_key", "end_lease", "renew"]
 
 import struct
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Network, IPv6Network
 from typing import NamedTuple
 
-from carp_detour.plan.view import Frontend
+from carp_detour.plan.view import Frontend, FrontendKey
 from carp_sidecar.kernel import nft_encoding as nft
 from carp_sidecar.kernel.nft_encoding import element, expression, goto, lookup, match, number
 
@@ -129,7 +129,7 @@ def _pods(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
     """The chain that draws a pod. From the highest N down, it takes pod N with the chance 1/N if there is one, which is fair to all."""
     chain, value = f"draw{family.version}", family.address.then(nft.PORT)
     # The pods of a frontend share the beginning of their elements. We encode it once, because there may be 10 000.
-    waiting = [(element(_key(frontend), bytes(value.size))[: -value.size], frontend.endpoints) for frontend in frontends]
+    waiting = [(element(encode_key(frontend.key), bytes(value.size))[: -value.size], frontend.endpoints) for frontend in frontends]
     most = 0
     while waiting:
         elements = [start + pods[most].address + _PORT.pack(pods[most].port) for start, pods in waiting]
@@ -157,7 +157,7 @@ def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[b
         yield from (TABLE.rule(chain, _is_from(family, network), nft.verdict(_RETURN)) for network in sources)
         yield TABLE.rule(chain, nft.verdict(nft.ACCEPT))
     yield TABLE.set(name, family.key, nft.VERDICT)
-    yield from TABLE.elements(name, [element(_key(frontend), chain=chains[frontend.sources]) for frontend in restricted])
+    yield from TABLE.elements(name, [element(encode_key(frontend.key), chain=chains[frontend.sources]) for frontend in restricted])
     yield TABLE.chain(name)
     yield TABLE.rule(name, family.load_key(), lookup(name, into=nft.VERDICT_REGISTER))
     yield TABLE.rule("external", nft.verdict(nft.JUMP, name))
@@ -166,7 +166,7 @@ def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[b
 def _take(family: _Family, side: str, frontends: Sequence[Frontend], mark: int) -> Iterator[bytes]:
     name = f"{side}{family.version}"
     yield TABLE.set(name, family.key, size=len(frontends))
-    yield from TABLE.elements(name, [element(_key(frontend)) for frontend in frontends])
+    yield from TABLE.elements(name, [element(encode_key(frontend.key)) for frontend in frontends])
     yield TABLE.rule(side, family.load_key(), lookup(name), _add_mark(mark), goto(f"draw{family.version}"))
 
 
@@ -191,8 +191,9 @@ def _masquerade_internal(family: _Family, frontends: Sequence[Frontend], node: s
     yield from _masquerade(family, "internal", frontends, [to_itself, from_host])
 
 
-def _key(frontend: Frontend) -> bytes:
-    return frontend.address + struct.pack("!B3xH2x", frontend.protocol, frontend.port)
+def encode_key(key: FrontendKey) -> bytes:
+    address, protocol, port = key
+    return address + struct.pack("!B3xH2x", protocol, port)
 
 
 def _is_from(family: _Family, network: IPv4Network | IPv6Network) -> bytes:

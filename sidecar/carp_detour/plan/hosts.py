@@ -13,7 +13,7 @@ import math
 from enum import Enum
 from typing import NamedTuple
 
-from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.verdicts import Answers, Verdicts
 from carp_detour.plan.view import Host, View
 from carp_protocol.failure_detector import FailureDetector
 
@@ -49,6 +49,7 @@ class Findings(NamedTuple):
 
     states: dict[str, HostState]
     isolated: bool = False
+    answers: Answers = Answers()
 
     def named(self, *wanted: HostState) -> frozenset[str]:
         return frozenset(name for name, state in self.states.items() if state in wanted)
@@ -60,6 +61,7 @@ class Findings(NamedTuple):
             dead=self.named(HostState.SILENT, HostState.DEAD),
             certain=self.named(HostState.DEAD),
             returning=self.named(HostState.RETURNING),
+            answers=self.answers,
         )
 
 

@@ -1,30 +1,43 @@
 """The order in which nodes pass on a packet whose connection they do not know. Each IP version has its own ring."""
 
-__all__ = ["Ring", "rings_of"]
+__all__ = ["MOST_HOPS", "Ring", "ring_of"]
 
-from collections.abc import Iterator
-from ipaddress import ip_address
 from typing import NamedTuple
 
-from carp_detour.plan.view import View
+from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.view import View, packed, size_of
+
+MOST_HOPS = 100
 
 
 class Ring(NamedTuple):
     """As one node sees it. All addresses are packed."""
 
     own: bytes
-    others: tuple[bytes, ...]
-    """The other nodes, beginning with the one that follows this node."""
     services: frozenset[bytes]
+    hops: int = 0
+    """A round has one for each other node, in the ring or not. So it is long enough, even if the nodes disagree about who is."""
+    answering: tuple[bytes, ...] = ()
+    """The other nodes of the ring that answer now, beginning with the one that follows this node."""
+    doubtful: tuple[bytes, ...] = ()
+    """The nodes before the first of these. They are silent, but may live and know a connection."""
+
+    @property
+    def neighbor(self) -> bytes | None:
+        return self.answering[0] if self.answering else None
 
 
-def rings_of(view: View) -> Iterator[Ring]:
-    """The order is that of the nodes' addresses, so it is the same on every node, and no handover changes it."""
-    services = [ip_address(address).packed for address in view.addresses]
-    nodes = [(host.name, ip_address(address).packed) for host in view.hosts for address in reversed(host.addresses)]
-    for size in sorted({len(address) for address in services}):
-        first_addresses = {name: address for name, address in nodes if len(address) == size and address not in services}
-        if own := first_addresses.get(view.node):
-            members = sorted(set(first_addresses.values()))
-            place = members.index(own)
-            yield Ring(own, (*members[place + 1 :], *members[:place]), frozenset(address for address in services if len(address) == size))
+def ring_of(view: View, verdicts: Verdicts, size: int) -> Ring | None:
+    """For addresses of this size. The order is that of the nodes' addresses, so it is the same on every node, whoever is master."""
+    services = frozenset(packed(address) for address in view.addresses if size_of(address) == size)
+    addresses = view.node_addresses(size)
+    if not services or view.node not in addresses:
+        return None
+    own = packed(addresses.pop(view.node))
+    # Where our pings prove nothing, Kubernetes decides.
+    gone = verdicts.certain | ({host.name for host in view.hosts if not host.ready} - verdicts.alive - verdicts.dead)
+    members = {packed(address): node for node, address in addresses.items() if address in verdicts.answers.in_ring and node not in gone}
+    following = sorted(members.keys() - {own}, key=lambda address: (address < own, address))
+    answering = tuple(address for address in following if members[address] in verdicts.alive)
+    doubtful = following[: following.index(answering[0])] if answering else following
+    return Ring(own, services, min(len(addresses), MOST_HOPS), answering, tuple(doubtful))

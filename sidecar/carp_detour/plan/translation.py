@@ -99,6 +99,10 @@ def _chosen(endpoints: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
 
 
 def _obstacle(frontend: Frontend, living: tuple[Endpoint, ...], claims: int) -> Obstacle | None:
+    if frontend.policy_local:
+        return Obstacle.POLICY_LOCAL
+    if frontend.has_affinity:
+        return Obstacle.SESSION_AFFINITY  # only kube-proxy knows which client is bound to which pod
     if frontend.obstacle:
         return frontend.obstacle
     if claims > 1:

@@ -1,8 +1,19 @@
 """What this node has found out about the other hosts."""
 
-__all__ = ["Verdicts"]
+__all__ = ["Answers", "Verdicts"]
 
 from typing import NamedTuple
+
+
+class Answers(NamedTuple):
+    """Addresses of hosts, by what their rules have answered to the calls of ``plan/calls``."""
+
+    in_ring: frozenset[str] = frozenset()
+    """Their last reply came from the rules of a ring. A silence changes nothing here."""
+    reached: frozenset[str] = frozenset()
+    """They receive packets that this node sends with a foreign source address."""
+    filtered: frozenset[str] = frozenset()
+    """They do not. An address that is in neither set has not been tried long enough."""
 
 
 class Verdicts(NamedTuple):
@@ -16,6 +27,7 @@ class Verdicts(NamedTuple):
     """Those of the dead whose connections may be reset."""
     returning: frozenset[str] = frozenset()
     """Those of the living that were dead, and whose pods may not run yet."""
+    answers: Answers = Answers()
 
     @property
     def avoided(self) -> frozenset[str]:

@@ -14,10 +14,13 @@ __all__ = [
     "Host",
     "Obstacle",
     "Rank",
+    "Spread",
     "View",
     "decode_untrusted",
     "encode",
     "encode_frontend",
+    "packed",
+    "size_of",
 ]
 
 import io
@@ -90,10 +93,20 @@ class Frontend(NamedTuple):
     sources: tuple[IPv4Network | IPv6Network, ...] = ()
     """Who may connect. Empty: everybody."""
     obstacle: Obstacle | None = None
+    policy_local: bool = False
+    has_affinity: bool = False
 
     @property
     def key(self) -> FrontendKey:
         return self.address, self.protocol, self.port
+
+
+class Spread(NamedTuple):
+    """The spread addresses of a group that runs on this node."""
+
+    addresses: tuple[str, ...]
+    nodes: tuple[str, ...]
+    """The members that the operator allows to have slots."""
 
 
 class View(NamedTuple):
@@ -107,15 +120,36 @@ class View(NamedTuple):
     """Those that kubecarp has given to Services."""
     problem: str = ""
     """Why the view is empty."""
+    spread: tuple[Spread, ...] = ()
 
     def pods_on(self, host: str) -> frozenset[bytes]:
         """The addresses of the endpoints on a host."""
         return frozenset(endpoint.address for frontend in self.frontends for endpoint in frontend.endpoints if endpoint.host == host)
 
+    def sizes(self) -> set[int]:
+        """The IP versions of the addresses, as their sizes."""
+        return set(map(size_of, self.addresses))
+
+    def node_addresses(self, size: int) -> dict[str, str]:
+        """By node, its first InternalIP of this size. A kubelet may mistake the address of a Service for one."""
+        of_services = set(self.addresses)
+        candidates = ((host.name, address) for host in self.hosts for address in reversed(host.addresses))
+        return {name: address for name, address in candidates if size_of(address) == size and address not in of_services}
+
+
+def size_of(address: str) -> int:
+    """In bytes."""
+    return 16 if ":" in address else 4
+
+
+def packed(address: str) -> bytes:
+    """IPv4 takes a shorter way, because a verdict has to wait while a thread converts thousands."""
+    return ip_address(address).packed if ":" in address else bytes(map(int, address.split(".")))
+
 
 def encode(view: View) -> bytes:
     """The file. Further frontends can be appended."""
-    head = json.dumps([view.node, view.hosts, view.addresses, view.problem], separators=(",", ":")).encode()
+    head = json.dumps([view.node, view.hosts, view.addresses, view.problem, view.spread], separators=(",", ":")).encode()
     return b"".join([head, b"\n", *map(encode_frontend, view.frontends)])
 
 
@@ -130,13 +164,14 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
     known = {} if known is None else known
     try:
         lines = io.BytesIO(data)
-        node, listed, addresses, problem = json.loads(lines.readline())
+        node, listed, addresses, problem, groups = json.loads(lines.readline())
         hosts = tuple(Host(name, tuple(host_addresses), ready) for name, host_addresses, ready in listed)
+        spread = tuple(Spread(tuple(of_group), tuple(map(sys.intern, nodes))) for of_group, nodes in groups)
         # The lines themselves would need much memory. Python's hash has 64 bits and a random key.
         found = [(hash(line), known.get(hash(line)) or _frontend_untrusted(json.loads(line))) for line in lines]
         known.clear()
         known.update(found)
-        return View(node, hosts, tuple(frontend for _, frontend in found), tuple(addresses), problem)
+        return View(node, hosts, tuple(frontend for _, frontend in found), tuple(addresses), problem, spread)
     except (TypeError, KeyError, RecursionError) as error:
         raise ValueError(str(error)) from error
 
@@ -153,9 +188,9 @@ def _frontend_untrusted(fields: Any) -> Frontend:
     )
     obstacle = Obstacle(fields["obstacle"]) if fields["obstacle"] else None
     port = _port_untrusted(fields["port"])
-    return Frontend(
-        str(fields["service"]), address.packed, int(fields["protocol"]), port, endpoints, bool(fields["external"]), sources, obstacle
-    )
+    external, policy_local, has_affinity = (bool(fields[name]) for name in ("external", "policy_local", "has_affinity"))
+    key = address.packed, int(fields["protocol"]), port
+    return Frontend(str(fields["service"]), *key, endpoints, external, sources, obstacle, policy_local, has_affinity)
 
 
 @lru_cache(typed=True)  # so that the pods share one object

@@ -38,6 +38,14 @@ class Netfilter:
         """The attributes of each answer to a request with the flag ``ACK``."""
         return list(self.dump(request))
 
+    def finds(self, request: bytes) -> bool:
+        """Whether the object exists for which a request with the flag ``ACK`` asks."""
+        try:
+            self.ask(request)
+        except FileNotFoundError:
+            return False
+        return True
+
     def dump(self, request: bytes) -> Iterator[bytes]:
         """The attributes of each answer to a request with the flag ``DUMP``. Read them all before the next request."""
         try:

@@ -22,10 +22,12 @@ META_MARK, META_NFPROTO, META_L4PROTO = 3, 15, 16
 LINK_HEADER, NETWORK_HEADER, TRANSPORT_HEADER = range(3)
 EQUAL, NOT_EQUAL = 0, 1
 DROP, ACCEPT, JUMP, GOTO = 0, 1, -3, -4
-MAP, TIMEOUT, DYNAMIC = 0x8, 0x10, 0x20
+ANONYMOUS, CONSTANT, MAP, TIMEOUT, DYNAMIC = 0x1, 0x2, 0x8, 0x10, 0x20
 
 _NFTABLES, _BATCH_BEGIN, _BATCH_END = 10, 16, 17
-_NEWTABLE, _DELTABLE, _NEWCHAIN, _NEWRULE, _NEWSET, _NEWELEMENT, _DELELEMENT = 0, 2, 3, 6, 9, 12, 14
+_NEWTABLE, _GETTABLE, _DELTABLE, _NEWCHAIN, _DELCHAIN, _NEWRULE, _DELRULE = 0, 1, 2, 3, 5, 6, 8
+_NEWSET, _NEWELEMENT, _DELELEMENT = 9, 12, 14
+_KEYS_IN_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)  # NFTNL_UDATA_SET_KEYBYTEORDER
 _NESTED = 0x8000
 _FIRST_SMALL_REGISTER = 8
 _ELEMENTS_AT_ONCE = 500  # of at most 128 bytes: their list is an attribute, of at most 64 KiB
@@ -86,12 +88,22 @@ class Table(NamedTuple):
     def create(self) -> bytes:
         return self._message(_NEWTABLE, CREATE)
 
+    def find(self) -> bytes:
+        """A request that fails if the table does not exist. It waits for no transaction."""
+        return self._message(_GETTABLE, ACK)
+
     def remove(self) -> list[bytes]:
         """A table that does not exist cannot be deleted, but one that exists can be created."""
         return [self.create(), self._message(_DELTABLE, 0)]
 
     def chain(self, name: str) -> bytes:
         return self._message(_NEWCHAIN, CREATE, text(3, name))
+
+    def remove_chain(self, name: str) -> bytes:
+        return self._message(_DELCHAIN, 0, text(3, name))
+
+    def flush_rules(self) -> bytes:
+        return self._message(_DELRULE, 0)
 
     def base_chain(self, name: str, hook: int, priority: int, *, kind: str = "filter", device: str = "") -> bytes:
         place = nested(4, number(1, hook), number(2, priority), text(3, device) if device else b"")
@@ -106,6 +118,8 @@ class Table(NamedTuple):
         if value is not None:
             flags |= MAP
             parts += [number(6, value.code), number(7, value.size)]
+        if key == MARK:  # or ``nft list`` would show other numbers
+            parts.append(attribute(13, _KEYS_IN_HOST_ORDER))
         if size:
             parts.append(nested(9, number(1, size)))
         return self._message(_NEWSET, CREATE, number(3, flags), *parts)

@@ -4,6 +4,7 @@ import pytest
 
 from carp_detour.plan.hosts import Hosts
 from carp_detour.plan.report import HostReport
+from carp_detour.plan.verdicts import Verdicts
 from carp_detour.plan.view import Endpoint, Frontend, Host, View
 
 
@@ -47,7 +48,7 @@ def test_a_dead_host_is_avoided_at_once_and_certain_after_ten_seconds():
     assert network.run(9.5) == {"b": "Silent"}
     assert not network.hosts.findings.verdicts.certain
     assert network.run(2) == {"b": "Dead"}
-    assert network.hosts.findings.verdicts == ({"c", "d"}, {"b"}, {"b"}, set())
+    assert network.hosts.findings.verdicts == Verdicts({"c", "d"}, {"b"}, {"b"}, set())
 
 
 @pytest.mark.parametrize("phase_s", [0.0, 0.1, 0.2])

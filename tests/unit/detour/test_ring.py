@@ -8,7 +8,8 @@ from carp_agent.departure import Departure
 from carp_agent.errors import ApiError
 from carp_agent.logs import Log
 from carp_detour.departure import is_replaced
-from carp_detour.plan.ring import rings_of
+from carp_detour.plan.ring import ring_of
+from carp_detour.plan.verdicts import Answers, Verdicts
 from carp_detour.plan.view import Host, View
 
 HOSTS = (
@@ -28,12 +29,33 @@ HOSTS = (
     ],
 )
 def test_each_ip_version_has_a_ring_of_the_first_own_addresses(node, expected):
-    rings = rings_of(View(node, HOSTS, addresses=("10.0.0.100", "fd00::100")))
-    assert [[str(ip_address(other)) for other in ring.others] for ring in rings] == expected
+    view = View(node, HOSTS, addresses=("10.0.0.100", "fd00::100"))
+    verdicts = Verdicts(alive=frozenset("abc"), answers=Answers(frozenset(address for host in HOSTS for address in host.addresses)))
+    rings = filter(None, (ring_of(view, verdicts, size) for size in (4, 16)))
+    assert [[str(ip_address(other)) for other in ring.answering] for ring in rings] == expected
 
 
 def test_without_services_there_is_no_ring():
-    assert not list(rings_of(View("a", HOSTS)))
+    assert ring_of(View("a", HOSTS), Verdicts(), 4) is None
+
+
+@pytest.mark.parametrize(
+    "verdicts, is_ready, has_rules, is_doubtful",
+    [
+        ({"dead": {"b"}}, True, True, True),
+        ({"dead": {"b"}}, False, True, True),
+        ({}, True, True, True),
+        ({}, False, True, False),
+        ({"dead": {"b"}, "certain": {"b"}}, True, True, False),
+        ({"dead": {"b"}}, True, False, False),
+    ],
+    ids=["silent", "silent without a kubelet", "ignores pings", "given up by Kubernetes", "dead", "was never in the ring"],
+)
+def test_a_node_that_does_not_answer_gets_copies_until_it_is_certainly_gone(verdicts, is_ready, has_rules, is_doubtful):
+    hosts = Host("a", ("10.0.0.1",)), Host("b", ("10.0.0.2",), is_ready), Host("c", ("10.0.0.3",))
+    answers = Answers(frozenset(["10.0.0.3", *["10.0.0.2"] * has_rules]))
+    ring = ring_of(View("a", hosts, addresses=("10.0.0.100",)), Verdicts({"c"}, **verdicts, answers=answers), 4)
+    assert (ring.neighbor, ring.doubtful) == (bytes([10, 0, 0, 3]), (bytes([10, 0, 0, 2]),) * is_doubtful)
 
 
 class Api:

@@ -1,0 +1,106 @@
+"""The pieces of which the rules for the ring, the calls and the slots are made. They have a table for each IP version. No IO."""
+
+__all__ = [
+    "ACCEPT", "AT_MOST", "DROP", "FIB_IIF", "FIB_OIF", "GREATER", "LESS", "SEND_COPY", "VERSIONS", "Version", "constant", "fib",
+    "is_confirmed", "is_local", "is_new_or_invalid", "is_protocol", "store",
+]  # fmt: skip
+
+import struct
+from typing import NamedTuple
+
+from carp_sidecar.kernel import nft_encoding as nft
+
+ACCEPT, DROP = nft.verdict(nft.ACCEPT), nft.verdict(nft.DROP)
+SEND_COPY = nft.expression("dup", nft.number(1, nft.REGISTER))
+"""To the neighbor whose address is in the register. This lowers the TTL by one, and conntrack ignores the copy."""
+
+# linux/netfilter/nf_tables.h, linux/netfilter/nf_conntrack_common.h
+LESS, AT_MOST, GREATER = 2, 3, 4
+FIB_OIF, _FIB_ADDRESS_TYPE = 1, 3
+_FIB_DESTINATION, FIB_IIF = 2, 8
+_CT_STATE, _INVALID, _NEW = 0, 0x1, 0x8
+_CT_STATUS, _CONFIRMED = 2, 0x8
+_LOCAL = struct.pack("=I", 2)
+
+
+class Version(NamedTuple):
+    """What differs between IPv4 and IPv6."""
+
+    family: int
+    address: nft.Type
+    source_at: int
+    ttl_at: int
+    checksum_at: int
+    """0 if the header has none."""
+    icmp: int
+    echo_request: int
+    echo_reply: int
+    errors: tuple[int, ...]
+    """The ICMP types that concern a connection, such as the one that reports a smaller path MTU."""
+
+    def source(self) -> bytes:
+        return nft.payload(nft.NETWORK_HEADER, self.source_at, self.address.size)
+
+    def destination(self) -> bytes:
+        return nft.payload(nft.NETWORK_HEADER, self.source_at + self.address.size, self.address.size)
+
+    def is_icmp(self, kind: int) -> bytes:
+        return is_protocol(self.icmp) + nft.match(nft.payload(nft.TRANSPORT_HEADER, 0, 1), bytes([kind]))
+
+    def has_ttl(self, ttl: int, comparison: int = nft.EQUAL) -> bytes:
+        return nft.match(nft.payload(nft.NETWORK_HEADER, self.ttl_at, 1), bytes([ttl]), comparison)
+
+    def set_ttl(self, ttl: int) -> bytes:
+        if not self.checksum_at:
+            return constant(bytes([ttl])) + store(nft.NETWORK_HEADER, self.ttl_at, 1)
+        # The checksum is made of pairs of bytes, so the protocol is written again together with the TTL.
+        pair = nft.masked(nft.payload(nft.NETWORK_HEADER, self.ttl_at, 2), b"\0\xff", bytes([ttl, 0]))
+        return pair + store(nft.NETWORK_HEADER, self.ttl_at, 2, checksum_at=self.checksum_at)
+
+    def store_source(self) -> bytes:
+        return store(nft.NETWORK_HEADER, self.source_at, self.address.size, checksum_at=self.checksum_at, in_pseudo_header=True)
+
+
+VERSIONS = {
+    4: Version(nft.IPV4, nft.ADDRESS4, 12, 8, 10, 1, 8, 0, (3, 11, 12)),
+    16: Version(nft.IPV6, nft.ADDRESS6, 8, 7, 0, 58, 128, 129, (1, 2, 3, 4)),
+}
+"""By the size of an address. The family ``inet`` cannot copy packets."""
+
+
+def is_protocol(protocol: int) -> bytes:
+    return nft.match(nft.meta(nft.META_L4PROTO), bytes([protocol]))
+
+
+def is_new_or_invalid() -> bytes:
+    return _has_bit(_CT_STATE, _INVALID | _NEW)
+
+
+def is_confirmed() -> bytes:
+    """A connection that is new and confirmed is known, but not answered yet."""
+    return _has_bit(_CT_STATUS, _CONFIRMED)
+
+
+def _has_bit(key: int, bits: int) -> bytes:
+    return nft.match(nft.masked(nft.ct(key), struct.pack("=I", bits)), bytes(4), nft.NOT_EQUAL)
+
+
+def fib(result: int, flags: int = 0) -> bytes:
+    """Load what the routing table says about the destination."""
+    return nft.expression("fib", nft.number(1, nft.REGISTER), nft.number(2, result), nft.number(3, _FIB_DESTINATION | flags))
+
+
+def is_local(flags: int = 0) -> bytes:
+    """This host has the destination. With ``FIB_IIF``, the device at which the packet has arrived has it."""
+    return nft.match(fib(_FIB_ADDRESS_TYPE, flags), _LOCAL)
+
+
+def constant(value: bytes) -> bytes:
+    return nft.expression("immediate", nft.number(1, nft.REGISTER), nft.nested(2, nft.attribute(1, value)))
+
+
+def store(base: int, offset: int, size: int, *, checksum_at: int = 0, in_pseudo_header: bool = False) -> bytes:
+    """Write the register into the packet, and correct the checksums."""
+    place = nft.number(2, base), nft.number(3, offset), nft.number(4, size)
+    checksums = nft.number(6, bool(checksum_at)), nft.number(7, checksum_at), nft.number(8, in_pseudo_header)
+    return nft.expression("payload", *place, nft.number(5, nft.REGISTER), *checksums)

@@ -1,0 +1,121 @@
+"""The nftables rules by which a master passes a client's packets to the node that owns the client's slot. No IO.
+
+The owner receives the packet with all its addresses unchanged, so its kube-proxy, its NetworkPolicies and its firewall treat it as if that
+node were master. It answers the client directly. The rules stand on every member, but work only where the device that receives a packet
+has the address. So a failover needs no change, and the packets of pods and of the node itself are never passed on.
+
+The rules come after conntrack, which solves three problems. Fragments are one packet again, so all have a port. A connection that the
+master knows stays with it. And a packet whose owner does not know its connection, because the slot has moved, goes on into the ring. So
+does an ICMP error. A packet that was passed on has a TTL by which no second master passes it back, whatever its own table says.
+
+All addresses with the same owners share a chain. It has the table of slots, without those of this node.
+"""
+
+__all__ = ["LEASE_S", "RENEWAL", "RENEWAL_PORT", "TABLES", "Route", "add_chain", "begin", "lead"]
+
+import socket
+import struct
+from collections.abc import Iterator, Mapping
+from functools import cache
+from typing import NamedTuple
+
+from carp_detour.kernel import ip_rules as ip
+from carp_detour.kernel.ring_rules import RETURN_TTL, ROUND_TTLS
+from carp_detour.kernel.translation_rules import encode_key
+from carp_detour.plan.slots import SLOTS
+from carp_detour.plan.view import FrontendKey
+from carp_sidecar.kernel import nft_encoding as nft
+
+TABLES = {size: nft.Table(version.family, "kubecarp-slots") for size, version in ip.VERSIONS.items()}
+LEASE_S = 5.0
+"""Without the process nobody notices a dead owner, so the master serves alone then."""
+RENEWAL, RENEWAL_PORT = b"kubecarp", 9
+"""A datagram to this node renews the lease. A transaction each second would make kube-proxy read its own rules again and again."""
+
+_PASSED_TTL = ROUND_TTLS.stop
+_BEFORE_RING, _FIRST = -165, -500
+_SEED = 0xCA7B
+"""Without a seed, each kernel would choose its own."""
+_ETHER_TYPE = nft.Type(10, 2)
+
+_META_PROTOCOL, _UPDATE = 1, 1  # linux/netfilter/nf_tables.h
+
+
+class Route(NamedTuple):
+    """Where the clients of an address go."""
+
+    nodes: tuple[bytes | None, ...]
+    """The address of each node that serves, and None for this one."""
+    owners: bytes
+    """For each slot, the place of its owner in ``nodes``."""
+    by_address: bool
+    """All connections of a client have the same slot."""
+
+
+def begin(size: int) -> list[bytes]:
+    """Replaces the table with one that has no frontend and no lease."""
+    table, version = TABLES[size], ip.VERSIONS[size]
+    return [
+        *table.remove(),
+        table.create(),
+        table.set("lease", _ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=16),
+        table.set("frontends", version.address.then(nft.PROTOCOL).then(nft.PORT), nft.VERDICT),
+        *_received(table, version),
+        *_renewal(table),
+    ]
+
+
+def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
+    _, protocol, port = nft.registers(version.address, nft.PROTOCOL, nft.PORT)
+    load_key = version.destination() + nft.meta(nft.META_L4PROTO, protocol) + nft.payload(nft.TRANSPORT_HEADER, 2, 2, port)
+    has_lease = nft.meta(_META_PROTOCOL) + nft.lookup("lease")
+    yield table.base_chain("received", nft.PRE_ROUTING, _BEFORE_RING)
+    yield table.chain("unknown")
+    yield table.rule("received", ip.is_new_or_invalid(), has_lease, ip.is_local(ip.FIB_IIF), nft.goto("unknown"))
+    yield table.rule("unknown", ip.is_confirmed(), ip.ACCEPT)
+    yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), ip.ACCEPT)
+    yield table.rule("unknown", version.has_ttl(ROUND_TTLS.start - 1, ip.GREATER), version.has_ttl(_PASSED_TTL, ip.AT_MOST), ip.ACCEPT)
+    yield table.rule("unknown", load_key, nft.lookup("frontends", into=nft.VERDICT_REGISTER))
+
+
+def _renewal(table: nft.Table) -> Iterator[bytes]:
+    is_udp = ip.is_protocol(socket.IPPROTO_UDP)
+    is_renewal = nft.match(nft.payload(nft.TRANSPORT_HEADER, 2, 2), RENEWAL_PORT.to_bytes(2))
+    is_renewal += nft.match(nft.payload(nft.TRANSPORT_HEADER, 8, len(RENEWAL)), RENEWAL) + ip.is_local()
+    lasts = nft.attribute(6, struct.pack("!Q", round(1000 * LEASE_S)))
+    renew = nft.expression("dynset", nft.text(1, "lease"), nft.number(3, _UPDATE), nft.number(4, nft.REGISTER), lasts)
+    yield table.base_chain("sent", nft.LOCAL_OUT, _FIRST)
+    yield table.rule("sent", is_udp, is_renewal, nft.meta(_META_PROTOCOL), renew, ip.DROP)
+
+
+def add_chain(size: int, chain: str, route: Route) -> Iterator[bytes]:
+    """The table of slots belongs to its rule, and is removed with the chain."""
+    table, version = TABLES[size], ip.VERSIONS[size]
+    yield table.chain(chain)
+    yield table.rule(chain, version.set_ttl(_PASSED_TTL + 1))
+    starts = _element_starts(size)
+    elements = [starts[slot] + node for slot, owner in enumerate(route.owners) if (node := route.nodes[owner])]
+    yield table.set(chain, nft.MARK, version.address, flags=nft.ANONYMOUS | nft.CONSTANT, size=SLOTS)
+    yield from table.elements(chain, elements)
+    yield table.rule(chain, _slot(version, by_address=route.by_address), nft.lookup(chain, into=nft.REGISTER), ip.SEND_COPY, ip.DROP)
+
+
+@cache
+def _element_starts(size: int) -> list[bytes]:
+    """The element of each slot, without the address at its end. A death can change hundreds of tables."""
+    return [nft.element(struct.pack("=I", slot), bytes(size))[:-size] for slot in range(SLOTS)]
+
+
+def _slot(version: ip.Version, *, by_address: bool) -> bytes:
+    client, size = version.source(), version.address.size
+    if not by_address:
+        _, port = nft.registers(version.address, nft.PORT)
+        client, size = client + nft.payload(nft.TRANSPORT_HEADER, 0, 2, port), version.address.then(nft.PORT).size
+    registers = nft.number(1, nft.REGISTER), nft.number(2, nft.REGISTER)
+    return client + nft.expression("hash", *registers, nft.number(3, size), nft.number(4, SLOTS), nft.number(5, _SEED))
+
+
+def lead(size: int, chains: Mapping[FrontendKey, str]) -> list[bytes]:
+    """From now on, these frontends and no others are spread, each by its chain."""
+    elements = [nft.element(encode_key(key), chain=chain) for key, chain in chains.items()]
+    return [TABLES[size].flush_set("frontends"), *TABLES[size].elements("frontends", elements)]

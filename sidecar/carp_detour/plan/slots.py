@@ -1,0 +1,124 @@
+"""Decides which node serves which clients of a spread address.
+
+The kernel hashes each client to one of ``SLOTS`` slots. Each node bids for each slot with a number that follows from its name alone, and
+the highest bid wins (rendezvous hashing). So all members compute the same table without a word between them, and a node that comes or
+goes moves only its own slots.
+"""
+
+__all__ = ["SLOTS", "LeftOut", "Offer", "Share", "offers_of", "owners", "share_out"]
+
+from array import array
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
+from functools import lru_cache
+from typing import NamedTuple
+
+from carp_detour.plan.ring import MOST_HOPS
+from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.view import PROTOCOLS, Frontend, FrontendKey, Obstacle, Rank, View, packed
+
+SLOTS = 512
+"""With more of them the shares would be more equal, but each table would take longer to write."""
+_PRIME, _WORD = (1 << 61) - 1, (1 << 64) - 1
+
+
+class LeftOut(StrEnum):
+    """Why a node that could serve has no slots. The values are the words of the status."""
+
+    AVOIDED = "Avoided"
+    NO_DETOUR = "NoDetour"
+    FILTERED = "Filtered"
+
+
+class Offer(NamedTuple):
+    """A spread address, and the nodes that could serve it as far as Kubernetes knows."""
+
+    address: str
+    frontends: tuple[FrontendKey, ...] = ()
+    nodes: tuple[str, ...] = ()
+    has_affinity: bool = False
+    problem: str = ""
+
+
+class Share(NamedTuple):
+    """Who serves an address."""
+
+    nodes: tuple[str, ...] = ()
+    """They own the slots. Without any, the master serves alone."""
+    left_out: tuple[tuple[str, LeftOut], ...] = ()
+    problem: str = ""
+
+
+def offers_of(view: View) -> Iterator[Offer]:
+    spread = {packed(address): (address, one.nodes) for one in view.spread for address in one.addresses}
+    found: defaultdict[bytes, list[Frontend]] = defaultdict(list)
+    for frontend in view.frontends if spread else ():
+        if frontend.address in spread:
+            found[frontend.address].append(frontend)
+    for key, frontends in found.items():
+        yield _offer(*spread[key], frontends)
+
+
+def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> Offer:
+    """SCTP stays with the master, because the ring could not follow its connections when a slot moves."""
+    frontends = [frontend for frontend in frontends if frontend.protocol != PROTOCOLS["SCTP"]]
+    if not frontends:
+        return Offer(address, problem="it has only SCTP ports, and only TCP and UDP can be spread")
+    for frontend in frontends:
+        if frontend.policy_local and frontend.obstacle is Obstacle.TOO_LARGE:
+            return Offer(address, problem=f"{frontend.service} has too many endpoints to follow; use externalTrafficPolicy: Cluster")
+    keys = tuple(frontend.key for frontend in frontends)
+    return Offer(address, keys, _with_pods(nodes, frontends), any(frontend.has_affinity for frontend in frontends))
+
+
+def _with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, ...]:
+    """A pod that terminates still serves, so its node gives up its slots in time. A port that no pod offers excludes no node."""
+    if not any(frontend.policy_local for frontend in frontends):
+        return nodes
+    hosts = [{pod.host for pod in frontend.endpoints if pod.rank is not Rank.TERMINATING} for frontend in frontends]
+    offered = [ready for ready in hosts if ready] or [set()]
+    return tuple(node for node in nodes if all(node in ready for ready in offered))
+
+
+def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: Verdicts) -> Share:
+    """As ``node`` sees it. ``addresses``: that of each node, in the IP version of the offer."""
+    answers, avoided = verdicts.answers, verdicts.avoided
+    if offer.problem:
+        return Share(problem=offer.problem)
+    if node not in addresses:
+        return Share(problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one")
+    if len(answers.in_ring.intersection(addresses.values())) > MOST_HOPS:
+        return Share(problem=f"the network has more than {MOST_HOPS + 1} nodes, so open connections would break when a slot moves")
+    serving, left_out = [], []
+    for name in offer.nodes:
+        address = addresses.get(name)
+        if name == node:
+            serving.append(name)
+        elif name in avoided:
+            left_out.append((name, LeftOut.AVOIDED))
+        elif name not in verdicts.alive or address not in answers.in_ring:
+            left_out.append((name, LeftOut.NO_DETOUR))
+        elif address in answers.filtered:
+            left_out.append((name, LeftOut.FILTERED))
+        elif address in answers.reached:
+            serving.append(name)
+    return Share(tuple(serving), tuple(left_out))
+
+
+@lru_cache(256)
+def owners(nodes: tuple[str, ...]) -> bytes:
+    """For each slot, the place of its owner in ``nodes``."""
+    return bytes(bids.index(max(bids)) for bids in zip(*map(_bids, nodes), strict=True))
+
+
+@lru_cache(256)
+def _bids(node: str) -> "array[int]":
+    """The generator SplitMix64. Nodes with different versions of kubecarp or Python have to get the same numbers."""
+    state, bids = int.from_bytes(node.encode()) % _PRIME, array("Q")
+    for _ in range(SLOTS):
+        state = bid = state + 0x9E3779B97F4A7C15 & _WORD
+        bid = (bid ^ bid >> 30) * 0xBF58476D1CE4E5B9 & _WORD
+        bid = (bid ^ bid >> 27) * 0x94D049BB133111EB & _WORD
+        bids.append(bid ^ bid >> 31)
+    return bids

@@ -1,0 +1,132 @@
+"""The part that lets several nodes serve one address. While no address is spread, it has nothing in the kernel."""
+
+__all__ = ["Spreader"]
+
+import contextlib
+import socket
+from collections import Counter, defaultdict
+from itertools import count
+from typing import Any
+
+from carp_detour.kernel import slot_rules as rules
+from carp_detour.kernel.older_count import local_addresses
+from carp_detour.plan.slots import Offer, Share, offers_of, owners, share_out
+from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.view import FrontendKey, View, packed, size_of
+from carp_sidecar.kernel.netfilter import Netfilter
+
+_MOST_REPORTS, _MOST_ADDRESSES = 256, 1024
+"""Limits of the schema of CarpNode."""
+_MODULES = {4: "nft_hash, nft_dup_ipv4 and nft_fib_ipv4", 16: "nft_hash, nft_dup_ipv6 and nft_fib_ipv6"}
+
+_Routes = dict[FrontendKey, rules.Route]
+
+
+class Spreader:
+    """A ``Part``."""
+
+    def __init__(self) -> None:
+        self._netfilter = Netfilter()
+        self._tables = {size: _Table(self._netfilter, size) for size in rules.TABLES}
+        self._shares: dict[str, Share] = {}
+        self._reports: list[dict[str, Any]] = []
+
+    def update(self, view: View, verdicts: Verdicts) -> None:
+        offers = list(offers_of(view))
+        self._shares = {}
+        for size, table in self._tables.items():
+            of_version = [offer for offer in offers if size_of(offer.address) == size]
+            addresses = view.node_addresses(size) if of_version else {}
+            table.own, table.wanted = addresses.get(view.node, ""), {}
+            for offer in of_version:
+                share = self._shares[offer.address] = share_out(offer, view.node, addresses, verdicts)
+                if set(share.nodes) - {view.node}:
+                    table.wanted |= dict.fromkeys(offer.frontends, _route(offer, share, view.node, addresses))
+        self.renew()
+
+    def renew(self) -> None:
+        shares = dict(self._shares)
+        for size, table in self._tables.items():
+            try:
+                table.keep()
+            except OSError as error:
+                refused = Share(problem=f"the kernel refuses the rules ({error.strerror or error}); it needs {_MODULES[size]}")
+                shares |= {address: refused for address in shares if size_of(address) == size}
+        held = {address for _, address in local_addresses()} if shares else set()
+        self._reports = _reports({address: share for address, share in shares.items() if packed(address) in held})
+
+    def status(self) -> dict[str, Any]:
+        """Only the master reports an address, so that a pod that starts changes one CarpNode."""
+        return {"spread": self._reports} if self._reports else {}
+
+    def close(self, view: View | None) -> None:  # noqa: ARG002  these rules never outlast the process
+        with contextlib.closing(self._netfilter):
+            for table in self._tables.values():
+                table.wanted = {}
+                table.keep()
+
+
+def _route(offer: Offer, share: Share, own: str, addresses: dict[str, str]) -> rules.Route:
+    nodes = tuple(None if node == own else packed(addresses[node]) for node in share.nodes)
+    return rules.Route(nodes, owners(share.nodes), by_address=offer.has_affinity)
+
+
+def _reports(shares: dict[str, Share]) -> list[dict[str, Any]]:
+    alike: defaultdict[Share, list[str]] = defaultdict(list)
+    for address, share in sorted(shares.items()):
+        alike[share].append(address)
+    reports = []
+    for share, addresses in list(alike.items())[:_MOST_REPORTS]:
+        slots = Counter(owners(share.nodes))
+        nodes = [{"name": name, "slots": slots[place]} for place, name in enumerate(share.nodes)]
+        nodes += [{"name": name, "slots": 0, "reason": reason.value} for name, reason in share.left_out]
+        reports.append({"addresses": addresses[:_MOST_ADDRESSES], "nodes": nodes} | ({"problem": share.problem} if share.problem else {}))
+    return reports
+
+
+class _Table:
+    """The rules of one IP version. Set ``own`` and ``wanted``, and call ``keep``."""
+
+    def __init__(self, netfilter: Netfilter, size: int) -> None:
+        self.own = ""
+        self.wanted: _Routes = {}
+        self._netfilter, self._size, self._table = netfilter, size, rules.TABLES[size]
+        self._in_kernel: _Routes | None = None
+        """None if that is unknown: at the start, and after an error."""
+        self._chains: dict[rules.Route, str] = {}
+        self._numbers = count(1)
+
+    def keep(self) -> None:
+        """Write what differs, and renew the lease. Raises OSError."""
+        before, self._in_kernel = self._in_kernel, None
+        if self.wanted:
+            has_table = bool(before) and self._renew()
+            if not has_table or self.wanted != before:
+                self._write(has_table=has_table)
+                self._renew()
+        elif before != {} and self._netfilter.finds(self._table.find()):
+            self._netfilter.commit(self._table.remove())
+        self._in_kernel = self.wanted
+
+    def _write(self, *, has_table: bool) -> None:
+        """A table of slots that has not changed stays, because there may be hundreds."""
+        messages = [] if has_table else rules.begin(self._size)
+        unused, self._chains = self._chains if has_table else {}, {}
+        for route in dict.fromkeys(self.wanted.values()):
+            if route in unused:
+                self._chains[route] = unused.pop(route)
+            else:
+                self._chains[route] = f"slots-{next(self._numbers)}"
+                messages += rules.add_chain(self._size, self._chains[route], route)
+        messages += rules.lead(self._size, {key: self._chains[route] for key, route in self.wanted.items()})
+        messages += map(self._table.remove_chain, unused.values())
+        self._netfilter.commit(messages)
+
+    def _renew(self) -> bool:
+        """Whether the rules stand. They drop the datagram, and the kernel reports that."""
+        with socket.socket(socket.AF_INET if self._size == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as channel:
+            try:
+                channel.sendto(rules.RENEWAL, (self.own, rules.RENEWAL_PORT))
+            except PermissionError:
+                return self._netfilter.finds(self._table.find())  # It may have been a firewall.
+        return False

@@ -1,0 +1,149 @@
+"""Hosts of the lab as nodes: each has a real sidecar and detour, a pod, and a stand-in for kube-proxy with the traffic policy Local.
+
+A pod answers a datagram or a piece of a stream with the name of its node. It answers "large" with many bytes, and "client" with the
+address of the client.
+"""
+
+import contextlib
+import selectors
+import socket
+import threading
+
+from carp_detour.departure import DEPARTURE_FILE
+from carp_detour.plan.view import Host, View
+from lab.detour import Detour
+from lab.sidecar import CALM, VIP4, VIP6, start_cluster, wait_single_master
+
+ADDRESSES = (VIP4, VIP6)
+LARGE = 20_000
+WAIT_S = 15
+NO_PINGS = "table inet firewall {{ chain input {{ type filter hook input priority 0; {source} icmp type echo-request drop; }}; }}"
+_TRANSLATION = """table {family} kube-proxy {{
+    chain services {{
+        type nat hook prerouting priority dstnat; {family} daddr {address} meta l4proto {{ tcp, udp }} th dport 80 dnat to {pod};
+    }}
+    chain forwarded {{ type filter hook forward priority 0; ct state invalid drop; }}
+}}
+"""
+
+
+def ask(connection, question=b"?"):
+    connection.send(question)
+    return connection.recv(100).decode()
+
+
+def behind_a_small_mtu(lab):
+    """Makes the client a router, and returns a host behind it. That announces segments for 1500 bytes, but its link takes only 1300."""
+    router, far = lab.client.namespace, lab.host("far").namespace
+    for setting, value in (("ipv4.ip_forward", 1), ("ipv6.conf.all.forwarding", 1), ("ipv6.conf.default.accept_dad", 0)):
+        router.sysctl(f"net.{setting}", value)
+    router.ip(f"link add far mtu 1300 type veth peer name eth0 mtu 1500 netns {far.pid}", "link set far up")
+    router.ip("addr add 10.88.0.1/24 dev far", "addr add fd88::1/64 dev far")
+    far.ip("link set eth0 up", "addr add 10.88.0.2/24 dev eth0", "addr add fd88::2/64 dev eth0 nodad")
+    far.ip("route add default via 10.88.0.1", "route add default via fd88::1")
+    for name in "abc":
+        lab[name].namespace.ip("route add default via 10.77.0.200", "route add default via fd77::200")
+    return far
+
+
+class Nodes(contextlib.ExitStack):
+    """``view``: further fields of the view that each detour gets."""
+
+    def __init__(self, lab, names="abc"):
+        super().__init__()
+        self.lab, self.names = lab, names
+        self.view, self.detours = {}, {}
+        self._selector, self._stop = self.enter_context(selectors.DefaultSelector()), threading.Event()
+        for name in names:
+            self._add_pod(lab[name])
+            self.start(name)
+        server = threading.Thread(target=self._serve, daemon=True)
+        server.start()
+        self.callback(self._close_pods, server)
+
+    def _add_pod(self, host):
+        pod = self.lab.host(f"pod-{host.name}").namespace
+        for namespace in (host.namespace, pod):
+            namespace.sysctl("net.ipv6.conf.default.accept_dad", 0)
+        host.namespace.ip(f"link add pod type veth peer name eth0 netns {pod.pid}", "link set pod up")
+        host.namespace.ip("addr add 10.244.0.1/24 dev pod", "addr add fd44::1/64 dev pod")
+        pod.ip("link set eth0 up", "addr add 10.244.0.2/24 dev eth0", "addr add fd44::2/64 dev eth0")
+        pod.ip("route add default via 10.244.0.1", "route add default via fd44::1")
+        for setting in ("ipv4.ip_forward", "ipv6.conf.all.forwarding", "ipv4.conf.all.rp_filter"):
+            host.namespace.sysctl(f"net.{setting}", 1)
+        for family, address, target in (("ip", VIP4, "10.244.0.2"), ("ip6", VIP6, "fd44::2")):
+            host.namespace.run("nft", "-f", "-", stdin=_TRANSLATION.format(family=family, address=address, pod=target))
+        listener = pod.call(lambda: socket.create_server(("::", 80), family=socket.AF_INET6, dualstack_ipv6=True))
+        datagrams = pod.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+        datagrams.bind(("::", 80))
+        self._selector.register(listener, selectors.EVENT_READ, (self._accept, host.name))
+        self._selector.register(datagrams, selectors.EVENT_READ, (self._reply, host.name))
+
+    def _serve(self):
+        while not self._stop.is_set():
+            for key, _ in self._selector.select(0.05):
+                handle, name = key.data
+                handle(key.fileobj, name)
+
+    def _accept(self, listener, name):
+        self._selector.register(listener.accept()[0], selectors.EVENT_READ, (self._answer, name))
+
+    def _reply(self, datagrams, name):
+        datagrams.sendto(name.encode(), datagrams.recvfrom(1)[1])
+
+    def _answer(self, connection, name):
+        with contextlib.suppress(OSError):
+            if request := connection.recv(100):
+                answers = {b"large": bytes(LARGE), b"client": connection.getpeername()[0].removeprefix("::ffff:").encode()}
+                connection.sendall(answers.get(request, name.encode()))
+                return
+        self._selector.unregister(connection).fileobj.close()
+
+    def _close_pods(self, server):
+        self._stop.set()
+        server.join()
+        for key in list(self._selector.get_map().values()):
+            key.fileobj.close()
+
+    def start(self, name):
+        self.detours[name] = Detour(self.lab, self.lab[name])
+        self.show(name)
+
+    def show(self, name, **fields):
+        hosts = tuple(Host(other, (self.lab[other].address(4), self.lab[other].address(6))) for other in self.names)
+        self.detours[name].show(View(name, hosts, addresses=ADDRESSES, **self.view | fields))
+
+    def stop(self, name, departure):
+        detour = self.detours[name]
+        (detour.folder / DEPARTURE_FILE).write_bytes(departure)
+        assert detour.stop() == 0
+        (detour.folder / "status.json").unlink()
+
+    def wait(self, name, **fields):
+        self.detours[name].wait(lambda status: fields.items() <= status.items(), f"{name} reports {fields}")
+
+    def wait_ring(self, names):
+        for name, following in zip(names, names[1:] + names[0], strict=True):
+            self.wait(name, neighbors=[self.lab[following].address(4), self.lab[following].address(6)])
+
+    def elect(self, **fields):
+        """The first node becomes master. The group has three members."""
+        self.sidecars = start_cluster(self.lab, 3, addresses=list(ADDRESSES), host_ports="Closed", **CALM, **fields)
+        self.wait_ring(self.names)
+
+    def move_to(self, name):
+        wait_single_master(self.sidecars).request("handover", group="web", to=self.lab[name].address())
+        self.sidecars["abc".index(name)].wait_state("MASTER")
+        wait_single_master(self.sidecars)
+
+    def connect(self, address, kind=socket.SOCK_STREAM, origin=None, port=0):
+        """A socket that is closed with the nodes."""
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        connection = self.enter_context((origin or self.lab.client.namespace).socket(family, kind))
+        connection.settimeout(WAIT_S)
+        connection.bind(("", port))
+        connection.connect((address, 80))
+        return connection
+
+    def rules(self, name):
+        return self.lab[name].namespace.run("nft", "list ruleset")

@@ -1,0 +1,221 @@
+"""Several nodes serve one address: real sidecars and detours, and a pod behind each host."""
+
+import signal
+import socket
+
+import pytest
+
+from carp_detour.departure import REPLACED
+from carp_detour.plan.view import Endpoint, Frontend, Rank, Spread, packed
+from lab.detour_nodes import ADDRESSES, LARGE, Nodes, ask, behind_a_small_mtu
+from lab.namespace import wait_until
+from lab.sidecar import VIP4, VIP6, wait_single_master
+
+pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
+
+TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
+COUNT = 40
+"""Of so many clients, one of three nodes gets none in one of three million runs."""
+SOURCE_GUARD = """table bridge guard { chain wire { type filter hook forward priority 0;
+    oifname "lan.3" ip saddr != 10.77.0.0/24 drop
+    oifname "lan.3" ip6 saddr != { fd77::/64, fe80::/64, :: } drop; }; }"""
+
+
+@pytest.fixture
+def nodes(lab):
+    with Nodes(lab) as nodes:
+        yield nodes
+
+
+def fields(members="abc", terminating="", **settings):
+    pods = tuple(Endpoint(b"", 80, name, Rank.TERMINATING if name in terminating else Rank.READY) for name in "abc")
+    frontends = [
+        Frontend("default/web", packed(address), protocol, 80, tuple(pod._replace(address=packed(address)) for pod in pods), **settings)
+        for address in ADDRESSES
+        for protocol in (socket.IPPROTO_TCP, socket.IPPROTO_UDP)
+    ]
+    spread = (Spread(ADDRESSES, tuple(members)),) if members else ()
+    return {"frontends": tuple(frontend._replace(policy_local=True) for frontend in frontends), "spread": spread}
+
+
+def spread(nodes, *arguments, **settings):
+    nodes.view = fields(*arguments, **settings)
+    for name in nodes.names:
+        nodes.show(name)
+
+
+def wait_shares(nodes, master, serving, **left_out):
+    """Until the master reports this for both addresses."""
+    expected = [(list(ADDRESSES), dict.fromkeys(serving) | left_out)] if serving else []
+
+    def shares(status):
+        return [(one["addresses"], {node["name"]: node.get("reason") for node in one["nodes"]}) for one in status.get("spread", ())]
+
+    nodes.detours[master].wait(lambda status: shares(status) == expected, f"{master} reports {expected}")
+
+
+def served(nodes, expected, kind=TCP, **options):
+    """New connections to both addresses, each with the node that answers it. Together they reach exactly the expected nodes."""
+    found = {}
+    for address in ADDRESSES:
+        connections = [nodes.connect(address, kind, **options) for _ in range(COUNT)]
+        found |= {connection: ask(connection) for connection in connections}
+        assert {found[connection] for connection in connections} == set(expected), address
+    return found
+
+
+def again(connections):
+    return {connection: ask(connection) for connection in connections}
+
+
+@pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual MAC", "interface MAC"])
+def test_all_nodes_serve_and_no_planned_change_breaks_a_connection(lab, nodes, virtual_mac):
+    nodes.elect(virtual_mac=virtual_mac)
+    connections = served(nodes, "a")
+    spread(nodes, "ab")
+    wait_shares(nodes, "a", "ab")
+    connections |= served(nodes, "ab")
+    spread(nodes)
+    wait_shares(nodes, "a", "abc")
+    connections |= served(nodes, "abc")
+    assert again(connections) == connections
+    assert {ask(connection, b"client") for connection in connections} == {lab.client.address(4), lab.client.address(6)}
+    assert "spread" not in nodes.detours["b"].status()
+
+    neighbors = lab.client.namespace.ip_json("neigh")
+    for name in "bc":  # They have to ask for the client, and must not do so in the name of the address.
+        lab[name].namespace.ip("neigh flush dev eth0")
+    assert again(connections) == connections
+    macs = [
+        {entry["dst"]: entry["lladdr"] for entry in table if entry["dst"] in ADDRESSES}
+        for table in (neighbors, lab.client.namespace.ip_json("neigh"))
+    ]
+    assert macs[0] == macs[1]
+
+    nodes.move_to("b")
+    wait_shares(nodes, "b", "abc")
+    spread(nodes, terminating="c")
+    wait_shares(nodes, "b", "ab")
+    connections |= served(nodes, "ab")
+    nodes.wait("c", hasAddresses=False, olderConnections=list(connections.values()).count("c"))
+    lab["b"].namespace.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{nodes.rules('b')}")
+
+    spread(nodes, "")
+    wait_shares(nodes, "b", "")
+    assert "kubecarp-slots" not in nodes.rules("b")
+    served(nodes, "b")
+    assert again(connections) == connections
+
+
+@pytest.mark.parametrize("dead", "ac", ids=["the master", "another node"])
+def test_a_death_costs_only_the_connections_of_that_node(lab, nodes, dead):
+    nodes.elect()
+    spread(nodes)
+    wait_shares(nodes, "a", "abc")
+    connections = served(nodes, "abc")
+    living = [name for name in "abc" if name != dead]
+    others = {connection: name for connection, name in connections.items() if name != dead}
+    lab.cut(lab[dead])
+    master = wait_single_master([sidecar for sidecar in nodes.sidecars if sidecar.host.name != dead]).host.name
+    wait_shares(nodes, master, living, **{dead: "Avoided"})
+    served(nodes, living)
+    assert again(others) == others
+    for name in living:
+        nodes.detours[name].wait_avoided(**{dead: "Dead"})
+    for connection in connections.keys() - others.keys():
+        with pytest.raises(ConnectionResetError):
+            ask(connection)
+
+
+def test_large_packets_pass_in_both_directions(lab, nodes):
+    far = behind_a_small_mtu(lab)
+    nodes.elect()
+    spread(nodes)
+    wait_shares(nodes, "a", "abc")
+    for connection in served(nodes, "abc", origin=far):
+        connection.sendall(b"large")
+        with connection.makefile("rb") as answer:
+            assert len(answer.read(LARGE)) == LARGE
+
+    flows = served(nodes, "abc", UDP)
+    for name in "abc":  # as with a tunnel
+        lab[name].namespace.ip("link set pod mtu 1400")
+    assert {flow: ask(flow, bytes(5000)) for flow in flows if flow.family == socket.AF_INET}.items() <= flows.items()
+    for name in "abc":
+        lab[name].namespace.ip("link set pod mtu 1500")
+    assert {flow: ask(flow, bytes(5000)) for flow in flows} == flows
+
+
+def test_a_client_with_affinity_has_one_node_whoever_is_master(lab, nodes):
+    sources = [f"10.77.0.{number}" for number in range(201, 221)]
+    lab.client.namespace.ip(*(f"addr add {source}/24 dev eth0" for source in sources))
+    nodes.elect()
+    spread(nodes, has_affinity=True)
+    found = {source: set() for source in sources}
+    for master in "ab":
+        wait_shares(nodes, master, "abc")
+        for source in sources * 3:
+            with lab.client.namespace.call(socket.create_connection, (VIP4, 80), 15, (source, 0)) as connection:
+                found[source].add(ask(connection))
+        nodes.move_to("b" if master == "a" else "a")
+    assert {"".join(names) for names in found.values()} == set("abc")
+
+
+def test_two_masters_with_different_tables_pass_a_packet_on_once(lab, nodes):
+    nodes.wait_ring("abc")
+    for name, other in ("ab", "ba"):
+        lab[name].namespace.ip(*(f"addr add {address} dev eth0 nodad preferred_lft 0" for address in ADDRESSES))
+        nodes.show(name, **fields(other))
+        wait_shares(nodes, name, other)
+    lab.client.namespace.ip(*(f"neigh replace {address} lladdr {lab['a'].port().mac} dev eth0" for address in ADDRESSES))
+    lab["b"].namespace.ip(f"neigh replace {lab.client.address(6)} lladdr {lab.client.port().mac} dev eth0")
+    served(nodes, "b")
+
+
+def test_pods_and_closed_ports_stay_with_the_master(lab, nodes):
+    nodes.elect()
+    spread(nodes, "bc")
+    wait_shares(nodes, "a", "bc")
+    lab["a"].namespace.run(
+        "nft", "add chain ip kube-proxy pods { type nat hook postrouting priority 100; }; add rule ip kube-proxy pods oif pod masquerade"
+    )
+    assert ask(nodes.connect(VIP4, origin=lab["pod-a"].namespace)) == "a"
+    for address in ADDRESSES:
+        with pytest.raises(ConnectionRefusedError):
+            lab.client.namespace.call(socket.create_connection, (address, 81), 15)
+
+
+def test_a_node_gets_no_slots_unless_packets_reach_it_and_its_rules(lab, nodes):
+    nodes.elect()
+    lab.switch.run("nft", SOURCE_GUARD)
+    spread(nodes)
+    wait_shares(nodes, "a", "ab", c="Filtered")
+    served(nodes, "ab")
+    lab.switch.run("nft", "delete table bridge guard")
+    wait_shares(nodes, "a", "abc")
+
+    nodes.stop("b", REPLACED)
+    lab["b"].namespace.run("nft", "delete table ip kubecarp-older; delete table ip6 kubecarp-older")  # as with an older kubecarp
+    assert "kubecarp-slots" not in nodes.rules("b")
+    wait_shares(nodes, "a", "ac", b="NoDetour")
+    served(nodes, "ac")
+
+
+def test_the_master_serves_alone_while_its_detour_hangs_and_repairs_lost_rules(lab, nodes):
+    nodes.elect()
+    spread(nodes, "bc")
+    wait_shares(nodes, "a", "bc")
+    connections = served(nodes, "bc")
+
+    def wait_served_by(names):
+        wait_until(lambda: all(ask(nodes.connect(address)) in names for address in (VIP4, VIP6)), 30, f"{names} serve", 0.2)
+
+    nodes.detours["a"].process.send_signal(signal.SIGSTOP)
+    try:
+        wait_served_by("a")
+        assert again(connections) == connections
+    finally:
+        nodes.detours["a"].process.send_signal(signal.SIGCONT)
+    wait_served_by("bc")
+    lab["a"].namespace.run("nft", "delete table ip kubecarp-slots; flush table ip6 kubecarp-slots")
+    wait_served_by("bc")

@@ -1,0 +1,87 @@
+"""Which node serves which clients of a spread address."""
+
+from collections import Counter
+from zlib import crc32
+
+import pytest
+
+from carp_agent.services import frontends, read_group_untrusted, read_service_untrusted, read_slice_untrusted
+from carp_detour.plan.calls import RING, TRIAL, Call, Calls
+from carp_detour.plan.slots import SLOTS, Offer, offers_of, owners, share_out
+from carp_detour.plan.verdicts import Answers, Verdicts
+from carp_detour.plan.view import Host, Spread, View, decode_untrusted, encode
+from lab.endpoint_slices import endpoint, endpoint_slice, service
+
+VIP = "192.0.2.1"
+A, B, C = (endpoint(f"10.0.0.{number}", node) for number, node in enumerate("abc", 1))
+TERMINATING = {"conditions": {"ready": False, "serving": True, "terminating": True}}
+LOCAL = {"externalTrafficPolicy": "Local"}
+TWO_PORTS = {"ports": [{"name": "http", "port": 80}, {"name": "admin", "port": 81}]}
+
+
+def table(*nodes):
+    return [nodes[place] for place in owners(nodes)]
+
+
+@pytest.mark.parametrize("count", [2, 3, 5, 10, 30])
+def test_a_node_that_comes_or_goes_moves_only_its_own_slots(count):
+    nodes = [f"node-{number}" for number in range(1, count + 1)]
+    whole = table(*nodes)
+    assert max(Counter(whole).values()) < SLOTS / count + 3 * (SLOTS / count) ** 0.5
+    assert table(*reversed(nodes)) == whole
+    for gone in nodes:
+        rest = table(*(node for node in nodes if node != gone))
+        assert {before for before, after in zip(whole, rest, strict=True) if before != after} == {gone}
+
+
+def test_every_version_computes_the_same_table():
+    """Otherwise each failover during an upgrade would move most slots."""
+    assert crc32(owners(("node-1", "node-2", "node-3"))) == 596557943
+
+
+@pytest.mark.parametrize(
+    "spec, slices, expected",
+    [
+        ({}, [[A]], "abc"),
+        (LOCAL, [[A, B | TERMINATING, C]], "ac"),
+        (LOCAL, [[A | TERMINATING]], ""),
+        (LOCAL, [[A, endpoint("10.0.0.9", "no member")]], "a"),
+        (LOCAL | TWO_PORTS, [[A, B, C], [B, C]], "bc"),
+        (LOCAL | TWO_PORTS, [[A, B]], "ab"),
+    ],
+)
+def test_with_the_policy_local_only_members_with_a_ready_pod_serve(spec, slices, expected):
+    ports = zip(slices, ("http", "admin"), strict=False)
+    read = [read_slice_untrusted("a", endpoint_slice("web", *pods, port_name=name)) for pods, name in ports]
+    web = read_service_untrusted(service("web", VIP, clusterIPs=["10.96.0.9"], sessionAffinity="ClientIP", **spec))
+    spread = read_group_untrusted({"status": {"spread": {"addresses": [VIP], "nodes": list("cba")}}})
+    view = View("a", frontends=tuple(frontends("default/web", web, read, "a", "")), spread=(spread,))
+    (offer,) = offers_of(decode_untrusted(encode(view)))
+    assert (offer.address, "".join(offer.nodes), offer.has_affinity) == (VIP, expected, True)
+
+
+@pytest.mark.parametrize("others, node, words", [(3, "unlisted", "no InternalIP"), (101, "0", "more than 101 nodes")])
+def test_the_master_serves_alone_where_the_ring_cannot_follow(others, node, words):
+    addresses = {str(number): f"10.0.0.{number}" for number in range(others + 1)}
+    answering = frozenset(addresses.values()) - {"10.0.0.0"}
+    verdicts = Verdicts(frozenset(addresses), answers=Answers(answering, answering))
+    share = share_out(Offer(VIP, (), ("0", "1")), node, addresses, verdicts)
+    assert (share.nodes, words in share.problem) == ((), True)
+
+
+def test_only_a_node_with_rules_that_may_get_slots_is_tried_and_few_lost_trials_change_nothing():
+    hosts = tuple(Host(name, (f"10.0.0.{number}",)) for number, name in enumerate("abcd", 1))
+    calls, trial = Calls(), Call("10.0.0.2", TRIAL)
+    calls.follow(View("a", hosts, addresses=(VIP,), spread=(Spread((VIP,), tuple("abc")),)))
+    for host, is_answered in zip(hosts[1:], (True, False, True), strict=True):
+        calls.receive(Call(host.addresses[0], RING), is_answered=is_answered)
+    assert calls.step(0) == [trial]
+    calls.receive(trial, is_answered=True)
+    for now in range(1, 6):
+        calls.step(now)
+        assert calls.answers[1:] == ({trial.address}, set())
+    calls.step(6)
+    assert calls.answers[1:] == (set(), {trial.address})
+
+    calls.follow(View("a", hosts, addresses=(VIP,)))
+    assert (calls.step(7), calls.answers[1:]) == ([], (set(), set()))
