@@ -29,15 +29,14 @@ RUN cd /opt/kubecarp/lib/python3.*/site-packages \
  && /opt/kubecarp/bin/python -m compileall -q -j 0 --invalidation-mode unchecked-hash .
 
 COPY . .
-# Every node downloads this layer at each upgrade, so its bytecode has line numbers but no columns. And it is optimized,
+# Every node downloads this layer at each upgrade, so it has only bytecode, with line numbers but no columns. That is optimized,
 # except in the modules whose docstrings click shows as help.
 RUN /build/bin/pip wheel --no-cache-dir --no-build-isolation --no-deps --wheel-dir /wheels . \
  && /build/bin/pip --python /opt/kubecarp/bin/python install --no-cache-dir --no-compile --no-index --no-deps --prefix /ours /wheels/*.whl \
- && compile="/opt/kubecarp/bin/python -X no_debug_ranges -m compileall -q --invalidation-mode unchecked-hash -s /ours -p /opt/kubecarp" \
+ && compile="/opt/kubecarp/bin/python -X no_debug_ranges -m compileall -q -b --invalidation-mode unchecked-hash -s /ours -p /opt/kubecarp" \
  && $compile -o 2 /ours/lib \
- && for file in $(find /ours -name '*.opt-2.pyc'); do mv "$file" "${file%.opt-2.pyc}.pyc"; done \
  && $compile -f $(grep -rlx --include='*.py' 'import click' /ours/lib) \
- && find /ours \( -name '*.md' -o -name RECORD \) -delete
+ && find /ours \( -name '*.py' -o -name '*.md' -o -name RECORD \) -delete
 
 FROM debian:trixie-slim
 RUN apt-get update \
