@@ -113,6 +113,7 @@ bench-hosts: $(VENV)/.all programs ## measure hosts with 8160 addresses or 1000 
 bench-detour: $(VENV)/.all programs ## measure the detour with 1000 Services and 10 000 pods on 100 nodes (a minute)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour $(ARGS)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_probes
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.detour_slots
 
 bench-costs: $(VENV)/.all ## measure processor time, memory and packets of a sidecar (a quarter of an hour)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.load

@@ -7,6 +7,7 @@ import gc
 import os
 import signal
 import sys
+from functools import partial
 from pathlib import Path
 
 from carp_agent.logs import LEVELS, Log
@@ -22,6 +23,8 @@ _DESCRIPTION = """Leads new connections of Services around dead hosts, keeps ope
 them over the nodes. It runs beside carp-agent on each node, and needs the capabilities NET_ADMIN and NET_RAW."""
 _SWITCH_S = 0.0005
 """While the loop computes, the prober waits this long after each packet. Python's default is 5 ms."""
+_FORMATTER = partial(argparse.HelpFormatter, width=78)
+"""To find the width of the terminal, argparse would load shutil and three compression libraries."""
 
 
 def _parts(folder: Path) -> list[Part]:
@@ -31,10 +34,10 @@ def _parts(folder: Path) -> list[Part]:
 
 def build_parser() -> argparse.ArgumentParser:
     """The parser."""
-    parser = argparse.ArgumentParser("carp-detour", description=_DESCRIPTION)
+    parser = argparse.ArgumentParser("carp-detour", description=_DESCRIPTION, formatter_class=_FORMATTER)
     parser.add_argument("--version", action="version", version=f"carp-detour {__version__}")
     commands = parser.add_subparsers(dest="command", metavar="COMMAND", required=True, title="commands")
-    run = commands.add_parser("run", help="run in the foreground until SIGTERM or SIGINT")
+    run = commands.add_parser("run", help="run in the foreground until SIGTERM or SIGINT", formatter_class=_FORMATTER)
     run.add_argument("--folder", required=True, type=_folder, help="the folder that `carp-agent run --detour-folder` names")
     run.add_argument("--log-level", choices=tuple(LEVELS), default="info", help="(default: info)")
     return parser

@@ -5,6 +5,7 @@ __all__ = ["Spreader"]
 import contextlib
 import socket
 from collections import Counter, defaultdict
+from functools import cache, partial
 from itertools import count
 from typing import Any
 
@@ -38,10 +39,10 @@ class Spreader:
             of_version = [offer for offer in offers if size_of(offer.address) == size]
             addresses = view.node_addresses(size) if of_version else {}
             table.own, table.wanted = addresses.get(view.node, ""), {}
+            decide = cache(partial(_decide, view.node, addresses, verdicts))  # Thousands of addresses may have the same nodes.
             for offer in of_version:
-                share = self._shares[offer.address] = share_out(offer, view.node, addresses, verdicts)
-                if set(share.nodes) - {view.node}:
-                    table.wanted |= dict.fromkeys(offer.frontends, _route(offer, share, view.node, addresses))
+                self._shares[offer.address], route = decide(offer._replace(address="", frontends=()))
+                table.wanted |= dict.fromkeys(offer.frontends, route) if route else {}
         self.renew()
 
     def renew(self) -> None:
@@ -66,9 +67,11 @@ class Spreader:
                 table.keep()
 
 
-def _route(offer: Offer, share: Share, own: str, addresses: dict[str, str]) -> rules.Route:
+def _decide(own: str, addresses: dict[str, str], verdicts: Verdicts, offer: Offer) -> tuple[Share, rules.Route | None]:
+    """There is no route if this node would pass nothing on."""
+    share = share_out(offer, own, addresses, verdicts)
     nodes = tuple(None if node == own else packed(addresses[node]) for node in share.nodes)
-    return rules.Route(nodes, owners(share.nodes), by_address=offer.has_affinity)
+    return share, rules.Route(nodes, owners(share.nodes), by_address=offer.has_affinity) if any(nodes) else None
 
 
 def _reports(shares: dict[str, Share]) -> list[dict[str, Any]]:

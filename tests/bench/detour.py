@@ -4,6 +4,7 @@ The other nodes are addresses of one host, and die when it drops their packets.
 """
 
 import argparse
+import compileall
 import contextlib
 import os
 import sys
@@ -29,7 +30,7 @@ from lab.groups import CARP_NODE
 from lab.namespace import become_root, wait_until
 from lab.network import Lab
 from lab.sealing import seal_keys
-from lab.sidecar import ENVIRONMENT, KEY, MALLOC
+from lab.sidecar import ENVIRONMENT, KEY, MALLOC, SOURCES
 
 INTERVAL_MS = 100
 DEATHS = 3
@@ -178,6 +179,7 @@ def main():
     parser.add_argument("--cluster-ips", action="store_true")
     options = parser.parse_args()
     become_root()
+    compileall.compile_dir(SOURCES, quiet=1)  # As in the image. A process that has compiled its modules keeps some of that memory.
     os.environ |= MALLOC  # for the agent, as in the image
     with contextlib.closing(ControlPlane(CRDS)) as plane, Lab.simple(1) as lab, plane.plugged_into(lab):
         bench = Bench(plane, lab, options)

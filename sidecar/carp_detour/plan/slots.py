@@ -78,7 +78,7 @@ def _with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, 
         return nodes
     hosts = [{pod.host for pod in frontend.endpoints if pod.rank is not Rank.TERMINATING} for frontend in frontends]
     offered = [ready for ready in hosts if ready] or [set()]
-    return tuple(node for node in nodes if all(node in ready for ready in offered))
+    return tuple(sorted(set(nodes).intersection(*offered)))
 
 
 def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: Verdicts) -> Share:
@@ -88,7 +88,7 @@ def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: V
         return Share(problem=offer.problem)
     if node not in addresses:
         return Share(problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one")
-    if len(answers.in_ring.intersection(addresses.values())) > MOST_HOPS:
+    if len(addresses) > MOST_HOPS and len(answers.in_ring.intersection(addresses.values())) > MOST_HOPS:
         return Share(problem=f"the network has more than {MOST_HOPS + 1} nodes, so open connections would break when a slot moves")
     serving, left_out = [], []
     for name in offer.nodes:
@@ -106,7 +106,7 @@ def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: V
     return Share(tuple(serving), tuple(left_out))
 
 
-@lru_cache(256)
+@lru_cache(1024)
 def owners(nodes: tuple[str, ...]) -> bytes:
     """For each slot, the place of its owner in ``nodes``."""
     return bytes(bids.index(max(bids)) for bids in zip(*map(_bids, nodes), strict=True))

@@ -1,0 +1,57 @@
+"""How long a member takes to bring its tables of slots up to date, in a real kernel, among 100 nodes.
+
+A network has room for 255 Services with the policy Local, and each has its own table. Services with the policy Cluster share one.
+"""
+
+import random
+import statistics
+import time
+from ipaddress import ip_address
+
+from bench.hosts import show
+from carp_detour.plan.verdicts import Answers, Verdicts
+from carp_detour.plan.view import Endpoint, Frontend, Host, Spread, View, packed
+from carp_detour.spreader import Spreader
+from lab.namespace import become_root
+from lab.network import Lab
+
+HOSTS = tuple(Host(f"node-{number}", (f"10.77.0.{number}",)) for number in range(1, 101))
+NAMES = tuple(sorted(host.name for host in HOSTS))
+ANSWERING = frozenset(host.addresses[0] for host in HOSTS[1:])
+ALIVE = Verdicts(frozenset(NAMES), answers=Answers(ANSWERING, ANSWERING))
+
+
+def view_of(services, *, policy_local):
+    """Each Service has 10 pods on nodes of its own."""
+    chance = random.Random(1)
+    addresses = tuple(str(ip_address("10.88.0.1") + number) for number in range(services))
+    pods = [tuple(Endpoint(bytes(4), 80, name) for name in chance.sample(NAMES, 10)) for _ in addresses]
+    frontends = (Frontend("web", packed(at), 6, 80, own, policy_local=policy_local) for at, own in zip(addresses, pods, strict=True))
+    return View("node-1", HOSTS, tuple(frontends), addresses, spread=(Spread(addresses, NAMES),))
+
+
+def measure(title, view):
+    def update_ms(verdicts):
+        began = time.monotonic()
+        spreader.update(view, verdicts)
+        return 1000 * (time.monotonic() - began)
+
+    spreader = Spreader()
+    show(f"{title}: switch on", update_ms(ALIVE), "ms")
+    show(f"{title}: a change of the view that moves no slot", update_ms(ALIVE), "ms")
+    deaths = [update_ms(ALIVE._replace(dead=frozenset(NAMES[1:last]))) for last in range(2, 7)]
+    show(f"{title}: a node dies, median of five", statistics.median(deaths), "ms")
+    netfilter, table = spreader._netfilter, spreader._tables[4]._table
+    assert netfilter.finds(table.find()), "the kernel has refused the rules"
+    spreader.close(None)
+
+
+def main():
+    become_root()
+    with Lab.simple(1) as lab:
+        lab["a"].namespace.call(measure, "255 Services with the policy Local", view_of(255, policy_local=True))
+        lab["a"].namespace.call(measure, "1000 Services with the policy Cluster", view_of(1000, policy_local=False))
+
+
+if __name__ == "__main__":
+    main()
