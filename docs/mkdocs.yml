@@ -12,6 +12,7 @@ nav:
       - Install: docs/install.md
       - Services: docs/services.md
       - Connections that survive: docs/detour.md
+      - Every node serves: docs/spread.md
       - Groups in Kubernetes: docs/kubernetes.md
       - Control plane: docs/control-plane.md
       - Two gateways: examples/gateway/README.md
