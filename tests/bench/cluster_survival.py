@@ -101,15 +101,19 @@ def _balance(cluster, _contender, master):
         return {"lost": len(connections.lost()), "of": connections.count, "addresses moved": moved}
 
 
-def _preemption(cluster, contender, master):
+def _preemption(cluster, contender, _master):
+    """The best node loses the address by a cordon, because it would not preempt after a handover."""
     best = max(group_of(cluster, VIP)["status"]["members"], key=lambda member: member["priority"])["node"]
 
     def preempt(*_):
         cluster.api.patch(POOL, "web", {"spec": {"group": {"preemption": {"enabled": True}}}})
         wait_until(lambda: cluster.holders(VIP) == [best], READY_S, f"{best} takes the address", 0.2)
 
-    if master == best:
+    while cluster.holders(VIP) != [best]:
         survival.hand_over(cluster, VIP)
+    cluster.plane.kubectl("cordon", best)
+    wait_until(lambda: best not in cluster.holders(VIP), READY_S, f"the address leaves {best}", 0.2)
+    cluster.plane.kubectl("uncordon", best)
     try:
         return _planned(preempt, cluster, contender, find_master(cluster, contender))
     finally:
