@@ -38,7 +38,7 @@ def wait_detours(cluster, address):
     nodes, version = list(cluster.nodes.values()), ip_address(address).version
 
     def is_ready(node, following):
-        rules = node.run("nft", "list", "table", "ip6" if version == 6 else "ip", "kubecarp-older", check=False)
+        rules = node.run("nft", "list", "table", "ip6" if version == 6 else "ip", "kubecarp-older", check=False).replace("\n", " ")
         status = detour(cluster, node.name)
         is_calm = status.get("active") and not status.get("avoidedHosts") and not status.get("unknownHosts")
         return is_calm and f"{address} timeout" in rules and f"dup to {following.host.address(version)} " in rules
