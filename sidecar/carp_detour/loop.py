@@ -108,14 +108,22 @@ class Loop:
         try:
             found = path.stat()
         except FileNotFoundError:
-            if self._view is not None:  # The agent removes a file that it cannot bring up to date.
-                self._view = View(self._view.node, problem=_NO_VIEW)
+            self._distrust(_NO_VIEW)  # The agent removes a file that it cannot bring up to date.
             return
         if (version := (found.st_ino, found.st_mtime_ns)) != self._file_version:
-            self._view = decode_untrusted(path.read_bytes(), self._frontends)
+            view = decode_untrusted(path.read_bytes(), self._frontends)
             self._file_version, self._stale_at = version, time.monotonic() + _STALE_S
+            if view.problem and self._view is not None:
+                self._distrust(view.problem)
+            else:
+                self._view = view
         elif self._view is not None and self._view.frontends and time.monotonic() > self._stale_at:
-            self._view = self._view._replace(frontends=(), problem=_NO_VIEW)  # The ring needs no pods, and goes on.
+            self._distrust(_NO_VIEW)
+
+    def _distrust(self, problem: str) -> None:
+        """Forget the pods. The ring needs none and goes on, because the connections of a spread address depend on it."""
+        if self._view is not None and self._view.problem != problem:
+            self._view = self._view._replace(frontends=(), problem=problem)
 
     def _apply(self) -> bool:
         """Give the parts what has changed. Whether anything has."""

@@ -12,7 +12,8 @@ from typing import Any
 
 from carp_detour.departure import is_replaced
 from carp_detour.kernel import ring_rules
-from carp_detour.kernel.older_count import OlderCount, local_addresses
+from carp_detour.kernel.older_count import OlderCount
+from carp_detour.kernel.uplink import Uplink, find_uplink, local_addresses
 from carp_detour.plan.ring import Ring, ring_of
 from carp_detour.plan.slots import offers_of
 from carp_detour.plan.verdicts import Verdicts
@@ -78,14 +79,14 @@ class PassingBack:
 
     def _work(self, view: View, verdicts: Verdicts, now: float) -> dict[str, Any]:
         self._plan(view, verdicts)
-        problems = []
+        problems, addresses = [], local_addresses() if self._rings else []
         for size, table in self._tables.items():
             try:
-                table.keep(self._rings.get(size), now)
+                table.keep(self._rings.get(size), addresses, now)
             except OSError as error:
                 modules = "nft_dup_ipv4 and nft_fib_ipv4" if size == 4 else "nft_dup_ipv6 and nft_fib_ipv6"
                 problems.append(f"open connections break in a handover, because the kernel refuses rules ({error}); it needs {modules}")
-        self._count.refresh(self._services, self._with_slots)
+        self._count.refresh(self._services, (address for _, address in addresses), self._with_slots)
         neighbors = [table.ring.neighbor for table in self._tables.values() if table.ring]
         return {
             "olderConnections": self._count.left,
@@ -109,6 +110,7 @@ class _Table:
     def __init__(self, netfilter: Netfilter, size: int) -> None:
         self.ring: Ring | None = None
         """As it is in the kernel."""
+        self._uplink = Uplink()
         self._netfilter = netfilter
         self._table = ring_rules.TABLES[size]
         self._begin_at = self._rewrite_at = math.inf
@@ -121,7 +123,7 @@ class _Table:
         if self.exists():
             self._netfilter.commit(self._table.remove())
 
-    def keep(self, ring: Ring | None, now: float) -> None:
+    def keep(self, ring: Ring | None, addresses: list[tuple[int, bytes]], now: float) -> None:
         """Write the rules if they differ, are gone, or need a new lease. Without a ring, remove them."""
         if ring is None:
             self.remove()
@@ -129,7 +131,7 @@ class _Table:
         self._begin_at = min(self._begin_at, now + _LISTEN_S)
         if now < self._begin_at:
             return
-        if ring != self.ring or now > self._rewrite_at or not self.exists():
-            own_links = [index for index, address in local_addresses() if address == ring.own]
-            self._netfilter.commit(ring_rules.build(ring, own_links))
-            self.ring, self._rewrite_at = ring, now + _REWRITE_S
+        uplink = find_uplink(ring.own, addresses)
+        if (ring, uplink) != (self.ring, self._uplink) or now > self._rewrite_at or not self.exists():
+            self._netfilter.commit(ring_rules.build(ring, uplink))
+            self.ring, self._uplink, self._rewrite_at = ring, uplink, now + _REWRITE_S

@@ -10,7 +10,7 @@ from itertools import count
 from typing import Any
 
 from carp_detour.kernel import slot_rules as rules
-from carp_detour.kernel.older_count import local_addresses
+from carp_detour.kernel.uplink import find_uplink, local_addresses
 from carp_detour.plan.slots import Offer, Share, offers_of, owners, share_out
 from carp_detour.plan.verdicts import Verdicts
 from carp_detour.plan.view import FrontendKey, View, packed, size_of
@@ -19,6 +19,8 @@ from carp_sidecar.kernel.netfilter import Netfilter
 _MOST_REPORTS, _MOST_ADDRESSES = 256, 1024
 """Limits of the schema of CarpNode."""
 _MODULES = {4: "nft_hash, nft_dup_ipv4 and nft_fib_ipv4", 16: "nft_hash, nft_dup_ipv6 and nft_fib_ipv6"}
+
+_BRIDGE = "the master has its InternalIP on a bridge, where the rules cannot tell clients from pods; switch spread off"
 
 _Routes = dict[FrontendKey, rules.Route]
 
@@ -47,13 +49,11 @@ class Spreader:
 
     def renew(self) -> None:
         shares = dict(self._shares)
+        addresses = local_addresses() if shares else []
         for size, table in self._tables.items():
-            try:
-                table.keep()
-            except OSError as error:
-                refused = Share(problem=f"the kernel refuses the rules ({error.strerror or error}); it needs {_MODULES[size]}")
-                shares |= {address: refused for address in shares if size_of(address) == size}
-        held = {address for _, address in local_addresses()} if shares else set()
+            if problem := _keep(table, addresses):
+                shares |= {address: Share(problem=problem) for address in shares if size_of(address) == size}
+        held = {address for _, address in addresses}
         self._reports = _reports({address: share for address, share in shares.items() if packed(address) in held})
 
     def status(self) -> dict[str, Any]:
@@ -63,8 +63,17 @@ class Spreader:
     def close(self, view: View | None) -> None:  # noqa: ARG002  these rules never outlast the process
         with contextlib.closing(self._netfilter):
             for table in self._tables.values():
-                table.wanted = {}
-                table.keep()
+                table.keep({})
+
+
+def _keep(table: "_Table", addresses: list[tuple[int, bytes]]) -> str:
+    """Returns why the table cannot be as it is wanted."""
+    is_bridge = bool(table.wanted) and find_uplink(packed(table.own), addresses).is_bridge
+    try:
+        table.keep({} if is_bridge else table.wanted)
+    except OSError as error:
+        return f"the kernel refuses the rules ({error.strerror or error}); it needs {_MODULES[size_of(table.own)]}"
+    return _BRIDGE if is_bridge else ""
 
 
 def _decide(own: str, addresses: dict[str, str], verdicts: Verdicts, offer: Offer) -> tuple[Share, rules.Route | None]:
@@ -88,7 +97,7 @@ def _reports(shares: dict[str, Share]) -> list[dict[str, Any]]:
 
 
 class _Table:
-    """The rules of one IP version. Set ``own`` and ``wanted``, and call ``keep``."""
+    """The rules of one IP version. ``own`` is the address of this node, and ``wanted`` what the plan has for the table."""
 
     def __init__(self, netfilter: Netfilter, size: int) -> None:
         self.own = ""
@@ -99,29 +108,29 @@ class _Table:
         self._chains: dict[rules.Route, str] = {}
         self._numbers = count(1)
 
-    def keep(self) -> None:
+    def keep(self, routes: _Routes) -> None:
         """Write what differs, and renew the lease. Raises OSError."""
         before, self._in_kernel = self._in_kernel, None
-        if self.wanted:
+        if routes:
             has_table = bool(before) and self._renew()
-            if not has_table or self.wanted != before:
-                self._write(has_table=has_table)
+            if not has_table or routes != before:
+                self._write(routes, has_table=has_table)
                 self._renew()
         elif before != {} and self._netfilter.finds(self._table.find()):
             self._netfilter.commit(self._table.remove())
-        self._in_kernel = self.wanted
+        self._in_kernel = routes
 
-    def _write(self, *, has_table: bool) -> None:
+    def _write(self, routes: _Routes, *, has_table: bool) -> None:
         """A table of slots that has not changed stays, because there may be hundreds."""
         messages = [] if has_table else rules.begin(self._size)
         unused, self._chains = self._chains if has_table else {}, {}
-        for route in dict.fromkeys(self.wanted.values()):
+        for route in dict.fromkeys(routes.values()):
             if route in unused:
                 self._chains[route] = unused.pop(route)
             else:
                 self._chains[route] = f"slots-{next(self._numbers)}"
                 messages += rules.add_chain(self._size, self._chains[route], route)
-        messages += rules.lead(self._size, {key: self._chains[route] for key, route in self.wanted.items()})
+        messages += rules.lead(self._size, {key: self._chains[route] for key, route in routes.items()})
         messages += map(self._table.remove_chain, unused.values())
         self._netfilter.commit(messages)
 

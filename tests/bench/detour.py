@@ -19,6 +19,7 @@ from bench.contenders import WIDE
 from bench.hosts import missed, recorded, show
 from carp_detour.kernel import ring_rules
 from carp_detour.kernel.translation_rules import TABLE
+from carp_detour.kernel.uplink import Uplink
 from carp_detour.plan.ring import Ring
 from carp_operator.api.crds import CRDS
 from carp_sidecar.kernel import nft_encoding as nft
@@ -58,7 +59,7 @@ def join_ring():
     """Give node 0 the rules of a detour, so that our node finds a neighbor as in a real cluster."""
     own, other, address = (ip_address(text).packed for text in (node_address(0), "10.88.0.1", "10.88.128.0"))
     with contextlib.closing(Netfilter()) as netfilter:
-        netfilter.commit(ring_rules.build(Ring(own, frozenset([address]), 1, (other,))))
+        netfilter.commit(ring_rules.build(Ring(own, frozenset([address]), 1, (other,)), Uplink()))
 
 
 def processor_s(pid):

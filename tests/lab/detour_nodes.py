@@ -1,7 +1,7 @@
 """Hosts of the lab as nodes: each has a real sidecar and detour, a pod, and a stand-in for kube-proxy with the traffic policy Local.
 
 A pod answers a datagram or a piece of a stream with the name of its node. It answers "large" with many bytes, and "client" with the
-address of the client.
+address of the client. After "hold" it keeps its side of the connection open.
 """
 
 import contextlib
@@ -96,6 +96,8 @@ class Nodes(contextlib.ExitStack):
             if request := connection.recv(100):
                 answers = {b"large": bytes(LARGE), b"client": connection.getpeername()[0].removeprefix("::ffff:").encode()}
                 connection.sendall(answers.get(request, name.encode()))
+                if request == b"hold":
+                    self.enter_context(self._selector.unregister(connection).fileobj)
                 return
         self._selector.unregister(connection).fileobj.close()
 

@@ -75,6 +75,23 @@ def test_only_the_connections_of_a_node_that_is_certainly_dead_are_reset(lab, no
         nodes.wait_ring("ab")
 
 
+def test_a_former_master_counts_half_closed_connections_and_forgets_closed_ones(lab, nodes):
+    """The entry of a closed one would claim the packets of a later connection that has its port."""
+
+    def tracked():
+        return lab["a"].namespace.run("conntrack", "--dump", "--proto", "tcp")
+
+    nodes.elect()
+    for question in (b"hold", b"?"):
+        connection = nodes.connect(ADDRESSES[0])
+        ask(connection, question)
+        connection.shutdown(socket.SHUT_WR)
+    wait_until(lambda: "TIME_WAIT" in tracked(), 20, "the second connection is closed", 0.1)
+    nodes.move_to("b")
+    nodes.wait("a", olderConnections=1, hasAddresses=False)
+    assert "TIME_WAIT" not in tracked()
+
+
 def test_in_a_ring_of_five_a_silent_node_loses_no_connection_and_holds_up_none(lab):
     for number, name in enumerate("de", 4):
         lab.plug_in(lab.host(name), lab["a"].port().segment, "eth0", f"10.77.0.{number}/24", f"fd77::{number}/64")
@@ -92,6 +109,8 @@ def test_in_a_ring_of_five_a_silent_node_loses_no_connection_and_holds_up_none(l
         nodes.wait("b", unknownHosts=["c"])
         assert "".join(map(ask, older * 2)) == "aaccaacc"
 
+        lab["e"].namespace.ip("addr del fd77::5/64 dev eth0")  # It still answers the pings that search for dead hosts.
+        nodes.wait("d", neighbors=["10.77.0.5", "fd77::1"])
         lab.cut(lab["e"])
         nodes.wait("d", neighbors=["10.77.0.1", "fd77::1"])
         assert "".join(map(ask, older * 2)) == "aaccaacc"

@@ -17,8 +17,8 @@ TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
 COUNT = 40
 """Of so many clients, one of three nodes gets none in one of three million runs."""
 SOURCE_GUARD = """table bridge guard { chain wire { type filter hook forward priority 0;
-    oifname "lan.3" ip saddr != 10.77.0.0/24 drop
-    oifname "lan.3" ip6 saddr != { fd77::/64, fe80::/64, :: } drop; }; }"""
+    oifname "lan.2" ip saddr != 10.77.0.0/24 drop
+    oifname "lan.2" ip6 saddr != { fd77::/64, fe80::/64, :: } drop; }; }"""
 
 
 @pytest.fixture
@@ -186,12 +186,22 @@ def test_pods_and_closed_ports_stay_with_the_master(lab, nodes):
 
 
 def test_a_node_gets_no_slots_unless_packets_reach_it_and_its_rules(lab, nodes):
+    far = behind_a_small_mtu(lab)
     nodes.elect()
     lab.switch.run("nft", SOURCE_GUARD)
     spread(nodes)
-    wait_shares(nodes, "a", "ab", c="Filtered")
-    served(nodes, "ab")
+    wait_shares(nodes, "a", "ac", b="Filtered")
+    connections = served(nodes, "ac", origin=far)
+    spread(nodes, "a")
+    wait_shares(nodes, "a", "a")
+    assert again(connections) == connections, "the ring has to skip b"
     lab.switch.run("nft", "delete table bridge guard")
+    spread(nodes)
+    wait_shares(nodes, "a", "abc")
+
+    lab["b"].namespace.ip("route replace default via 10.244.0.2")  # With its strict rp_filter, b drops distant clients now.
+    nodes.detours["a"].wait(lambda status: "Filtered" in str(status.get("spread")), "b fails the trial")
+    lab["b"].namespace.sysctl("net.ipv4.conf.eth0.rp_filter", 2)
     wait_shares(nodes, "a", "abc")
 
     nodes.stop("b", REPLACED)
@@ -199,6 +209,16 @@ def test_a_node_gets_no_slots_unless_packets_reach_it_and_its_rules(lab, nodes):
     assert "kubecarp-slots" not in nodes.rules("b")
     wait_shares(nodes, "a", "ac", b="NoDetour")
     served(nodes, "ac")
+
+
+def test_a_master_on_a_bridge_serves_alone_and_says_so(lab, nodes):
+    node = lab["a"].namespace
+    node.ip("link add br0 type bridge", "link set eth0 master br0", "link set br0 up", "addr flush dev eth0")
+    node.ip(*(f"addr add {address} dev br0 nodad" for address in lab["a"].port().addresses))
+    nodes.elect()
+    spread(nodes)
+    nodes.detours["a"].wait(lambda status: ["bridge" in one.get("problem", "") for one in status.get("spread", ())] == [True], "a says why")
+    assert "kubecarp-slots" not in nodes.rules("a")
 
 
 def test_the_master_serves_alone_while_its_detour_hangs_and_repairs_lost_rules(lab, nodes):

@@ -11,10 +11,10 @@ from carp_operator.api.node import CarpNode, DetourReport, SpreadReport
 from carp_operator.api.reasons import SpreadReason
 
 _REMEDIES: Mapping[str, str] = {
-    SpreadReason.FILTERED: "packets with a client's source address do not arrive there; let the switch, hypervisor or firewall pass them",
+    SpreadReason.FILTERED: "packets of clients do not arrive there; let switch, hypervisor, firewall and rp_filter pass their addresses",
     SpreadReason.NO_DETOUR: "no detour of this version answers there; run it, allow pings, and keep the InternalIPs in one subnet",
     SpreadReason.OTHER_NETWORK: "the InternalIP is not on the interface of the group; use a pool in the network of the InternalIPs",
-    SpreadReason.AVOIDED: "pings get no answer now; check the host",
+    SpreadReason.AVOIDED: "it is silent or has just come back; kubectl carp status says more",
 }
 """The faults for which a node has no share, the most lasting first."""
 _NO_NETWORK = (
@@ -57,7 +57,7 @@ def sharing_of(address: str, group: str, status: Mapping[str, Any], carp_nodes: 
         return Sharing(SpreadReason.DETOUR_OFF, f"the detour of the master is off: {detour.reason}" if detour.reason else _NO_DETOUR)
     report = detour.spread.get(address)
     if problem := _problem(detour, report):
-        return Sharing(SpreadReason.DETOUR_PROBLEM, f"{problem}; the log of the detour on {master} says more")
+        return Sharing(SpreadReason.DETOUR_PROBLEM, problem)
     if not spread.get("nodes"):
         return Sharing(SpreadReason.OTHER_NETWORK, _NO_NETWORK)
     if report is None:
@@ -69,8 +69,10 @@ def sharing_of(address: str, group: str, status: Mapping[str, Any], carp_nodes: 
 
 
 def _problem(detour: DetourReport, report: SpreadReport | None) -> str:
-    """A detour that fails as a whole may never get as far as a report about the address."""
-    return report.problem if report else "; ".join(detour.problems)
+    """If another part of the detour fails, such as the ring, that is the likely reason why the master serves alone."""
+    if report and (report.problem or sum(map(bool, report.slots.values())) > 1):
+        return report.problem
+    return "; ".join(detour.problems)
 
 
 def _listed(report: SpreadReport) -> Iterator[Share]:

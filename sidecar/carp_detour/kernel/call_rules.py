@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterator
 from ipaddress import ip_address
 
-from carp_detour.kernel.ip_rules import ACCEPT, VERSIONS, constant, store
+from carp_detour.kernel.ip_rules import ACCEPT, DROP, FIB_IIF, FIB_SOURCE, VERSIONS, constant, has_route, store
 from carp_detour.plan.calls import ANSWER, RING, TRIAL
 from carp_sidecar.kernel import nft_encoding as nft
 
@@ -30,12 +30,13 @@ def hooks(table: nft.Table) -> list[bytes]:
     ]
 
 
-def answer_calls(table: nft.Table, own: bytes) -> Iterator[bytes]:
-    """The table needs the ``hooks``, and a set ``own`` with the address of this node."""
+def answer_calls(table: nft.Table, own: bytes, *, is_strict: bool) -> Iterator[bytes]:
+    """The table needs the ``hooks``, and a set ``own`` with the address of this node. ``is_strict``: as in ``Uplink``."""
     size, version = len(own), VERSIONS[len(own)]
     is_request, is_reply = version.is_icmp(version.echo_request), version.is_icmp(version.echo_reply)
     is_for_us = version.has_ttl(ON_LINK_TTL) + version.destination() + nft.lookup("own")
     is_from_us = version.source() + nft.lookup("own")
+    is_trial = is_request + _has_word(TRIAL) + is_for_us + nft.match(version.source(), _FOREIGN[size])
     answer = constant(ANSWER) + store(nft.TRANSPORT_HEADER, _WORD_AT, len(ANSWER), checksum_at=_CHECKSUM_AT)
     hide_source = constant(own) + store(nft.TRANSPORT_HEADER, _SOURCE_AT, size, checksum_at=_CHECKSUM_AT)
     hide_source += constant(_FOREIGN[size]) + version.store_source()
@@ -44,7 +45,9 @@ def answer_calls(table: nft.Table, own: bytes) -> Iterator[bytes]:
     go_first = constant(_CONTROL) + nft.expression("meta", nft.number(2, _META_PRIORITY), nft.number(3, nft.REGISTER))
 
     yield table.rule("called", is_request, _has_word(RING), is_for_us, answer)
-    yield table.rule("called", is_request, _has_word(TRIAL), is_for_us, nft.match(version.source(), _FOREIGN[size]), restore_source, answer)
+    if is_strict:  # The kernel checks only the restored source, but would drop the packets of all distant clients.
+        yield table.rule("called", is_trial, has_route(FIB_SOURCE), has_route(FIB_SOURCE | FIB_IIF, exists=False), DROP)
+    yield table.rule("called", is_trial, restore_source, answer)
     yield table.rule("calling", nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL), ACCEPT)
     yield table.rule("calling", is_request, _has_word(RING), is_from_us, go_first)
     yield table.rule("calling", is_request, _has_word(TRIAL), is_from_us, go_first, hide_source)

@@ -1,8 +1,8 @@
 """The pieces of which the rules for the ring, the calls and the slots are made. They have a table for each IP version. No IO."""
 
 __all__ = [
-    "ACCEPT", "AT_MOST", "DROP", "FIB_IIF", "FIB_OIF", "GREATER", "LESS", "SEND_COPY", "VERSIONS", "Version", "constant", "fib",
-    "is_confirmed", "is_local", "is_new_or_invalid", "is_protocol", "store",
+    "ACCEPT", "AT_MOST", "DROP", "FIB_DESTINATION", "FIB_IIF", "FIB_SOURCE", "GREATER", "LESS", "SEND_COPY", "VERSIONS", "Version",
+    "constant", "has_route", "is_confirmed", "is_local", "is_new_or_invalid", "is_protocol", "store",
 ]  # fmt: skip
 
 import struct
@@ -16,8 +16,8 @@ SEND_COPY = nft.expression("dup", nft.number(1, nft.REGISTER))
 
 # linux/netfilter/nf_tables.h, linux/netfilter/nf_conntrack_common.h
 LESS, AT_MOST, GREATER = 2, 3, 4
-FIB_OIF, _FIB_ADDRESS_TYPE = 1, 3
-_FIB_DESTINATION, FIB_IIF = 2, 8
+_FIB_OIF, _FIB_ADDRESS_TYPE = 1, 3
+FIB_SOURCE, FIB_DESTINATION, FIB_IIF = 1, 2, 8
 _CT_STATE, _INVALID, _NEW = 0, 0x1, 0x8
 _CT_STATUS, _CONFIRMED = 2, 0x8
 _LOCAL = struct.pack("=I", 2)
@@ -85,14 +85,18 @@ def _has_bit(key: int, bits: int) -> bytes:
     return nft.match(nft.masked(nft.ct(key), struct.pack("=I", bits)), bytes(4), nft.NOT_EQUAL)
 
 
-def fib(result: int, flags: int = 0) -> bytes:
-    """Load what the routing table says about the destination."""
-    return nft.expression("fib", nft.number(1, nft.REGISTER), nft.number(2, result), nft.number(3, _FIB_DESTINATION | flags))
+def has_route(flags: int, *, exists: bool = True) -> bytes:
+    """To ``FIB_SOURCE`` or ``FIB_DESTINATION``. With ``FIB_IIF``, by the device at which the packet has arrived."""
+    return nft.match(_fib(_FIB_OIF, flags), bytes(4), nft.NOT_EQUAL if exists else nft.EQUAL)
 
 
 def is_local(flags: int = 0) -> bytes:
     """This host has the destination. With ``FIB_IIF``, the device at which the packet has arrived has it."""
-    return nft.match(fib(_FIB_ADDRESS_TYPE, flags), _LOCAL)
+    return nft.match(_fib(_FIB_ADDRESS_TYPE, FIB_DESTINATION | flags), _LOCAL)
+
+
+def _fib(result: int, flags: int) -> bytes:
+    return nft.expression("fib", nft.number(1, nft.REGISTER), nft.number(2, result), nft.number(3, flags))
 
 
 def constant(value: bytes) -> bytes:

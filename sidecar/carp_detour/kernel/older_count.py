@@ -1,22 +1,25 @@
-"""Counts the open connections that still need this node, although their address or their slot has moved to another one."""
+"""Counts the open connections that still need this node, although their address or their slot has moved to another one.
 
-__all__ = ["OlderCount", "local_addresses"]
+Each count also forgets those that are closed. A NAT may use their ports again through another node. If the ring then brings such a
+connection here, the old entry would claim its packets, and our pod would reset it.
+"""
 
-import contextlib
-import socket
-import sys
+__all__ = ["OlderCount"]
+
 import time
+from collections.abc import Iterable
 
 from carp_sidecar.kernel import conntrack
-from carp_sidecar.kernel.netfilter import Netfilter, attributes
-from carp_sidecar.kernel.nft_encoding import DUMP, HEADER, REQUEST
+from carp_sidecar.kernel.netfilter import Netfilter
 
 _PAUSE_S = 1.5
 _PAUSE_FACTOR = 50
 """A count reads all translated connections of the node. The pause after it keeps that at 2 % of a core."""
+_OPEN = conntrack.ESTABLISHED, conntrack.FIN_WAIT, conntrack.CLOSE_WAIT
+_MOST_FORGOTTEN = 5000
+"""In one count, because the rules of the ring wait meanwhile."""
 _LINGER_S = 2.0
 """The master may learn later than this node that it has lost its slots, and sends it new connections until then."""
-_GETADDR, _IFA_ADDRESS = 22, 1  # linux/rtnetlink.h
 
 
 class OlderCount:
@@ -38,7 +41,7 @@ class OlderCount:
         """Whether the node served addresses of Services at the last look. Their connections are not in ``left``."""
         return bool(self._held)
 
-    def refresh(self, services: frozenset[bytes], with_slots: set[bytes]) -> None:
+    def refresh(self, services: frozenset[bytes], local: Iterable[bytes], with_slots: set[bytes]) -> None:
         """``with_slots``: the spread addresses that this node may serve without having them. Raises OSError."""
         if not services:
             self._held, self._older = None, set()
@@ -46,7 +49,7 @@ class OlderCount:
         now = time.monotonic()
         self._slots_until = {address: until for address, until in self._slots_until.items() if now < until}
         self._slots_until |= dict.fromkeys(with_slots, now + _LINGER_S)
-        held = services.intersection([*self._slots_until, *(address for _, address in local_addresses())])
+        held = services.intersection([*self._slots_until, *local])
         moved = (services if self._held is None else services & self._held) - held  # the former pod may have had any of them
         if moved or (self._older and now >= self._count_at):
             self._count(services - held, moved)
@@ -55,24 +58,16 @@ class OlderCount:
     def _count(self, elsewhere: frozenset[bytes], moved: frozenset[bytes]) -> None:
         # Pods of this node connect to the addresses too. Connections that begin after the move are theirs, and must not keep us counting.
         began = time.thread_time()
-        self._older = {
-            hash(connection.identity)
-            for connection in conntrack.connections(self._netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED)
-            if connection.tcp_state == conntrack.ESTABLISHED
-            and connection.original.destination in elsewhere
-            and (connection.original.destination in moved or hash(connection.identity) in self._older)
-        }
+        older: set[int] = set()
+        closed: list[conntrack.Connection] = []
+        for connection in conntrack.connections(self._netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED):
+            address, identity = connection.original.destination, hash(connection.identity)
+            if address not in elsewhere:
+                continue
+            if connection.tcp_state in _OPEN and (address in moved or identity in self._older):
+                older.add(identity)
+            elif connection.tcp_state == conntrack.TIME_WAIT and len(closed) < _MOST_FORGOTTEN:
+                closed.append(connection)
+        conntrack.forget(self._netfilter, closed)
+        self._older = older
         self._count_at = time.monotonic() + max(_PAUSE_S, _PAUSE_FACTOR * (time.thread_time() - began))
-
-
-def local_addresses() -> list[tuple[int, bytes]]:
-    """Each with the index of its device. Raises OSError."""
-    request = HEADER.pack(HEADER.size + 8, _GETADDR, REQUEST | DUMP, 0, 0) + bytes(8)
-    with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
-        return [
-            (
-                int.from_bytes(answer[:4], sys.byteorder),
-                next((value for kind, value in attributes(answer[4:]) if kind == _IFA_ADDRESS), b""),
-            )
-            for answer in kernel.dump(request)
-        ]

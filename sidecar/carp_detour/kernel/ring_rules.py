@@ -28,6 +28,7 @@ from collections.abc import Iterable, Iterator
 from carp_detour.kernel import call_rules
 from carp_detour.kernel import ip_rules as ip
 from carp_detour.kernel.translation_rules import POD_LINKS
+from carp_detour.kernel.uplink import Uplink
 from carp_detour.plan.ring import MOST_HOPS, Ring
 from carp_sidecar.kernel import nft_encoding as nft
 
@@ -48,11 +49,8 @@ _SYN = b"\x02"
 _RETURN = nft.verdict(-5)
 
 
-def build(ring: Ring, own_links: Iterable[int] = ()) -> list[bytes]:
-    """The messages that write the table, with a new lease. The hook stays in place, or a packet could slip between the old and the new.
-
-    ``own_links``: the indexes of the devices that have the address of this node.
-    """
+def build(ring: Ring, uplink: Uplink) -> list[bytes]:
+    """The messages that write the table, with a new lease. The hook stays in place, or a packet could slip between the old and the new."""
     table, version = TABLES[len(ring.own)], ip.VERSIONS[len(ring.own)]
     messages = [table.create(), table.base_chain("received", nft.PRE_ROUTING, _AFTER_CONNTRACK), *call_rules.hooks(table)]
     messages += map(table.chain, ("service", "unknown", "virtual", "onward", "nowhere"))
@@ -60,10 +58,10 @@ def build(ring: Ring, own_links: Iterable[int] = ()) -> list[bytes]:
     for name, addresses in (("own", [ring.own]), ("services", sorted(ring.services))):
         messages += [table.set(name, version.address, flags=nft.TIMEOUT), table.flush_set(name)]
         messages += table.elements(name, [nft.element(address, lasts_ms=1000 * LEASE_S) for address in addresses])
-    messages += call_rules.answer_calls(table, ring.own)
+    messages += call_rules.answer_calls(table, ring.own, is_strict=uplink.is_strict)
     if ring.answering or ring.doubtful:
         messages += _recognize(table, version)
-        messages += _leave_pods(table, own_links)
+        messages += _leave_pods(table, uplink.indexes)
         messages += _count_down(table, version, ring)
         messages += _pass_on(table, version, ring)
     return messages
@@ -87,7 +85,7 @@ def _leave_pods(table: nft.Table, own_links: Iterable[int]) -> Iterator[bytes]:
     for index in own_links:
         yield table.rule("virtual", nft.match(nft.meta(_META_IIF), struct.pack("=I", index)), _RETURN)
     yield table.rule("virtual", ip.is_local(ip.FIB_IIF), _RETURN)
-    yield table.rule("virtual", nft.match(ip.fib(ip.FIB_OIF, ip.FIB_IIF), bytes(4), nft.NOT_EQUAL), _RETURN)
+    yield table.rule("virtual", ip.has_route(ip.FIB_DESTINATION | ip.FIB_IIF), _RETURN)
     yield table.rule("virtual", ip.ACCEPT)
 
 

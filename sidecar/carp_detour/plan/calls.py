@@ -9,7 +9,6 @@ with the answer proves more than that the host lives. A host that has just boote
 
 __all__ = ["ANSWER", "RING", "TRIAL", "Call", "Calls"]
 
-from collections import Counter
 from typing import NamedTuple
 
 from carp_detour.plan.verdicts import Answers
@@ -20,7 +19,7 @@ RING, TRIAL, ANSWER = b"ring", b"slot", b"here"
 _SHORTEST_INTERVAL_S = 0.2
 _CALLS_PER_S = 100
 _ATTEMPTS = 5
-"""A host counts as filtered after so many trials in a row without the answer."""
+"""An address counts as filtered after so many calls in a row without a reply."""
 
 
 class Call(NamedTuple):
@@ -37,7 +36,8 @@ class Calls:
         self._further: list[Call] = []
         self._in_ring: set[str] = set()
         self._reached: set[str] = set()
-        self._unanswered: Counter[str] = Counter()
+        self._missed: dict[Call, int] = {}
+        """How often each call was sent since its last reply."""
         self._ask_at = 0.0
         self.answers = Answers()
 
@@ -48,9 +48,9 @@ class Calls:
             nodes = view.node_addresses(size)
             nodes.pop(view.node, None)
             self._nodes |= {address: node for node, address in nodes.items()}
-            serving = {node for spread in view.spread if size in map(size_of, spread.addresses) for node in spread.nodes}
             self._further += [Call(address, RING) for address in nodes.values() if address not in probed]
-            self._further += [Call(address, TRIAL) for node, address in nodes.items() if node in serving]
+            if any(size in map(size_of, spread.addresses) for spread in view.spread):
+                self._further += [Call(address, TRIAL) for address in nodes.values()]  # A node without slots is in the ring too.
         self._in_ring.intersection_update(self._nodes)
 
     def forget(self, dead: frozenset[str]) -> None:
@@ -58,10 +58,11 @@ class Calls:
         self._in_ring = {address for address in self._in_ring if self._nodes[address] not in dead}
 
     def receive(self, call: Call, *, is_answered: bool) -> None:
+        """A trial without the answer has left with its real source, because our own rules are missing. It proves nothing."""
+        self._missed.pop(call, None)
         if call.word == TRIAL:
             if is_answered:
                 self._reached.add(call.address)
-                self._unanswered[call.address] = 0
         elif not is_answered:
             self._in_ring.discard(call.address)
         elif call.address in self._nodes:
@@ -74,15 +75,12 @@ class Calls:
             self._ask_at = now + max(_SHORTEST_INTERVAL_S, len(self._further) / _CALLS_PER_S)
             # A host without the rules would reply to the foreign source, so it gets no trial.
             due = [call for call in self._further if call.word == RING or call.address in self._in_ring]
-            self._count([call.address for call in due if call.word == TRIAL])
-        filtered = {address for address, trials in self._unanswered.items() if trials > _ATTEMPTS}
+            # What is known from a call that is no longer sent would become out of date, so it is forgotten.
+            self._missed = {call: self._missed.get(call, 0) + 1 for call in due}
+            self._reached.intersection_update(call.address for call in due if call.word == TRIAL)
+        filtered = frozenset(call.address for call, count in self._missed.items() if count > _ATTEMPTS)
         self._reached -= filtered
-        answers = Answers(frozenset(self._in_ring), frozenset(self._reached), frozenset(filtered))
+        answers = Answers(frozenset(self._in_ring), frozenset(self._reached), filtered)
         if answers != self.answers:
             self.answers = answers
         return due
-
-    def _count(self, tried: list[str]) -> None:
-        """What is known of a host that is no longer tried would become out of date, so it is forgotten."""
-        self._unanswered = Counter({address: self._unanswered[address] + 1 for address in tried})
-        self._reached.intersection_update(tried)

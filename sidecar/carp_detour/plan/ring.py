@@ -8,6 +8,8 @@ from carp_detour.plan.verdicts import Verdicts
 from carp_detour.plan.view import View, packed, size_of
 
 MOST_HOPS = 100
+_MOST_DOUBTFUL = 8
+"""Each gets a copy of each packet, which a node that has lost all others could not afford."""
 
 
 class Ring(NamedTuple):
@@ -20,7 +22,7 @@ class Ring(NamedTuple):
     answering: tuple[bytes, ...] = ()
     """The other nodes of the ring that answer now, beginning with the one that follows this node."""
     doubtful: tuple[bytes, ...] = ()
-    """The nodes before the first of these. They are silent, but may live and know a connection."""
+    """The nodes before the first of these. They are silent or filtered, but may live and know a connection."""
 
     @property
     def neighbor(self) -> bytes | None:
@@ -38,6 +40,7 @@ def ring_of(view: View, verdicts: Verdicts, size: int) -> Ring | None:
     gone = verdicts.certain | ({host.name for host in view.hosts if not host.ready} - verdicts.alive - verdicts.dead)
     members = {packed(address): node for node, address in addresses.items() if address in verdicts.answers.in_ring and node not in gone}
     following = sorted(members.keys() - {own}, key=lambda address: (address < own, address))
-    answering = tuple(address for address in following if members[address] in verdicts.alive)
+    filtered = set(map(packed, verdicts.answers.filtered))
+    answering = tuple(address for address in following if members[address] in verdicts.alive and address not in filtered)
     doubtful = following[: following.index(answering[0])] if answering else following
-    return Ring(own, services, min(len(addresses), MOST_HOPS), answering, tuple(doubtful))
+    return Ring(own, services, min(len(addresses), MOST_HOPS), answering, tuple(doubtful[:_MOST_DOUBTFUL]))

@@ -95,9 +95,9 @@ def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: V
         address = addresses.get(name)
         if name == node:
             serving.append(name)
-        elif name in avoided:
+        elif name in avoided or (address in answers.in_ring and name not in verdicts.alive):
             left_out.append((name, LeftOut.AVOIDED))
-        elif name not in verdicts.alive or address not in answers.in_ring:
+        elif address not in answers.in_ring:
             left_out.append((name, LeftOut.NO_DETOUR))
         elif address in answers.filtered:
             left_out.append((name, LeftOut.FILTERED))

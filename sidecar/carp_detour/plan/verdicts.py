@@ -13,7 +13,7 @@ class Answers(NamedTuple):
     reached: frozenset[str] = frozenset()
     """They receive packets that this node sends with a foreign source address."""
     filtered: frozenset[str] = frozenset()
-    """They do not. An address that is in neither set has not been tried long enough."""
+    """They do not, or they receive nothing at all. An address that is in neither set has not been tried long enough."""
 
 
 class Verdicts(NamedTuple):

@@ -119,7 +119,7 @@ class View(NamedTuple):
     addresses: tuple[str, ...] = ()
     """Those that kubecarp has given to Services."""
     problem: str = ""
-    """Why the view is empty."""
+    """Why the view has no frontends."""
     spread: tuple[Spread, ...] = ()
 
     def pods_on(self, host: str) -> frozenset[bytes]:

@@ -4,7 +4,10 @@ A request to delete always names one connection. New kernels can delete by a fil
 all connections of the host instead.
 """
 
-__all__ = ["ASSURED", "ESTABLISHED", "SEEN_REPLY", "TRANSLATED", "Connection", "Direction", "connections", "forget"]
+__all__ = [
+    "ASSURED", "CLOSE_WAIT", "ESTABLISHED", "FIN_WAIT", "SEEN_REPLY", "TIME_WAIT", "TRANSLATED", "Connection", "Direction", "connections",
+    "forget",
+]  # fmt: skip
 
 import contextlib
 import socket
@@ -17,7 +20,8 @@ from carp_sidecar.kernel.nft_encoding import ACK, DUMP, IPV4, IPV6, attribute, m
 
 SEEN_REPLY, ASSURED, TRANSLATED = 0x2, 0x4, 0x20
 """Bits of the status. The last one means that the destination is translated."""
-ESTABLISHED = 3
+ESTABLISHED, FIN_WAIT, CLOSE_WAIT, TIME_WAIT = 3, 4, 5, 7
+"""States of TCP. In the middle two, one side has closed and the other may still send."""
 
 # linux/netfilter/nfnetlink_conntrack.h
 _CONNTRACK, _GET, _DELETE = 1, 1, 2

@@ -9,7 +9,7 @@ from carp_agent import collection, view_file
 from carp_agent.errors import ApiError
 from carp_agent.logs import Log
 from carp_detour import loop
-from carp_detour.plan.view import VIEW_FILE, Frontend, View, encode
+from carp_detour.plan.view import VIEW_FILE, Frontend, Host, View, encode
 from lab.endpoint_slices import service
 from lab.namespace import wait_until
 
@@ -79,6 +79,18 @@ def test_the_detour_forgets_the_pods_while_no_agent_writes_the_view(tmp_path, mo
         assert detour._view == view
         detour._read_view()
         assert (detour._view.frontends, detour._view.addresses) == ((), view.addresses)
+
+
+def test_the_detour_keeps_the_ring_while_the_agent_is_refused(tmp_path):
+    detour = loop.Loop(tmp_path, [], Log())
+    view = View("a", (Host("b", ("10.0.0.2",)),), (Frontend("default/web", bytes([192, 0, 2, 1]), 6, 80, ()),), ("192.0.2.1",))
+    for written in (view, View("a", problem="forbidden")):
+        view_file.files.replace(tmp_path / VIEW_FILE, encode(written))
+        detour._read_view()
+    assert detour._view == view._replace(frontends=(), problem="forbidden")
+    (tmp_path / VIEW_FILE).unlink()
+    detour._read_view()
+    assert (detour._view.hosts, detour._view.addresses) == (view.hosts, view.addresses)
 
 
 def test_a_defect_empties_the_view(api, tmp_path):

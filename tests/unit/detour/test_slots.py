@@ -69,19 +69,27 @@ def test_the_master_serves_alone_where_the_ring_cannot_follow(others, node, word
     assert (share.nodes, words in share.problem) == ((), True)
 
 
-def test_only_a_node_with_rules_that_may_get_slots_is_tried_and_few_lost_trials_change_nothing():
-    hosts = tuple(Host(name, (f"10.0.0.{number}",)) for number, name in enumerate("abcd", 1))
+def test_a_node_that_is_out_of_reach_is_not_blamed_for_its_version():
+    verdicts = Verdicts(answers=Answers(frozenset(["10.0.0.2"])))
+    share = share_out(Offer(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts)
+    assert share == (("a",), (("b", "Avoided"), ("c", "NoDetour")), "")
+
+
+def test_only_a_node_with_rules_is_tried_and_few_lost_trials_change_nothing():
+    hosts = tuple(Host(name, (f"10.0.0.{number}",)) for number, name in enumerate("abc", 1))
     calls, trial = Calls(), Call("10.0.0.2", TRIAL)
     calls.follow(View("a", hosts, addresses=(VIP,), spread=(Spread((VIP,), tuple("abc")),)))
-    for host, is_answered in zip(hosts[1:], (True, False, True), strict=True):
+    for host, is_answered in zip(hosts[1:], (True, False), strict=True):
         calls.receive(Call(host.addresses[0], RING), is_answered=is_answered)
-    assert calls.step(0) == [trial]
+    for now in range(10):  # Our own rules do not stand yet.
+        assert (calls.step(now), calls.answers[1:]) == ([trial], (set(), set()))
+        calls.receive(trial, is_answered=False)
     calls.receive(trial, is_answered=True)
-    for now in range(1, 6):
+    for now in range(11, 16):
         calls.step(now)
         assert calls.answers[1:] == ({trial.address}, set())
-    calls.step(6)
+    calls.step(16)
     assert calls.answers[1:] == (set(), {trial.address})
 
     calls.follow(View("a", hosts, addresses=(VIP,)))
-    assert (calls.step(7), calls.answers[1:]) == ([], (set(), set()))
+    assert (calls.step(17), calls.answers[1:]) == ([], (set(), set()))

@@ -57,14 +57,14 @@ def carp(cluster, *argv):
 @pytest.mark.parametrize(
     "report, reason, sentence",
     [
-        (detour(a=256, b=256, c="Filtered"), "Spread", "2 nodes serve the address; no share for c: packets with a client's source address"),
+        (detour(a=256, b=256, c="Filtered"), "Spread", "2 nodes serve the address; no share for c: packets of clients do not arrive"),
         (detour(a=256, b=256), "Spread", "2 nodes serve the address; no share for 1 more"),
         (detour(a=512, b="Avoided", c="Filtered"), "Filtered", "no share for c: packets"),
         (detour(a=512, b="NoDetour", c="NoDetour"), "NoDetour", "no share for b and 1 more: no detour of this version"),
-        (detour(a=512, b="Avoided"), "Avoided", "no share for b: pings"),
+        (detour(a=512, b="Avoided"), "Avoided", "no share for b: it is silent"),
         (detour(b="OfALaterVersion", c="OfALaterVersion"), "OneNode", "only one node can serve"),
         (detour(a=512), "Pending", "waiting for the master to report"),
-        (detour("the kernel refuses the rules", **EVEN), "DetourProblem", "the kernel refuses the rules; the log of the detour on a"),
+        (detour("the kernel refuses the rules", **EVEN), "DetourProblem", "the kernel refuses the rules"),
         ({"active": True, "problems": ["it hangs"]}, "DetourProblem", "it hangs"),
         ({"active": False, "reason": "kube-proxy uses IPVS"}, "DetourOff", "the detour of the master is off: kube-proxy uses IPVS"),
         ({}, "DetourOff", "the master reports no detour; set detour.enabled=true"),
