@@ -31,7 +31,7 @@ from lab.real_cluster import READY_S, SIDECAR_PORT, VIP
 from lab.services import POOL
 from lab.web_server import wait_served, wait_web_servers
 
-PORT_MBIT, TRANSFERS, TRANSFER_S = 20, 30, 15
+PORT_MBIT, TRANSFERS, TRANSFER_S = 20, 30, 20
 GRACE_S = 30
 AGENT_PORT = 10113
 
@@ -63,18 +63,15 @@ def _watch(cluster, seconds):
 
 
 def _throughput(cluster, contender, _master, *, path, queue="pfifo_fast"):
-    """The rate leaves out the first seconds, in which the connections find their share. Moves count from the start."""
+    """The rate includes the slow start, because bytes that wait behind a lost packet would count for a later period."""
     watch = partial(_watch, cluster) if contender.name == "kubecarp" else lambda seconds: time.sleep(seconds) or {}
-    idle = watch(TRANSFER_S / 2)
+    idle = watch(TRANSFER_S / 4)
     with spread.slow_ports(cluster, PORT_MBIT, queue), Transfers(cluster.client.namespace, VIP, path, TRANSFERS) as transfers:
-        start = watch(REST_S)
         began, before = time.monotonic(), transfers.carried()
         busy = watch(TRANSFER_S)
         mbit = 8e-6 * (transfers.carried() - before) / (time.monotonic() - began)
     counts = {"Mbit/s": round(mbit, 1), "nodes that serve": len(transfers.nodes)} | busy
-    if idle:
-        counts |= {name: start[name] + busy[name] for name in ("address moves", "hosts avoided")} | {"without load": idle["% of a core"]}
-    return counts
+    return counts | ({"without load": idle["% of a core"]} if idle else {})
 
 
 def _under_load(change, cluster, contender, master):
