@@ -115,6 +115,8 @@ class DetourReport:
     problems: tuple[str, ...] = ()
     avoided: Mapping[str, str] = field(default_factory=dict)
     """Since when, by host."""
+    host_states: Mapping[str, str] = field(default_factory=dict)
+    """Each avoided host is Silent, Dead or Returning."""
     unknown: tuple[str, ...] = ()
     older_connections: int | None = None
     """None: the node does not count them."""
@@ -239,6 +241,7 @@ def _read_detour(entry: Mapping[str, Any]) -> DetourReport:
         reason=str(entry.get("reason", "")),
         problems=tuple(map(str, entry.get("problems") or ())),
         avoided={str(host["name"]): str(host["since"]) for host in entry.get("avoidedHosts") or ()},
+        host_states={str(host["name"]): str(host.get("state", "Silent")) for host in entry.get("avoidedHosts") or ()},
         unknown=tuple(map(str, entry.get("unknownHosts") or ())),
         older_connections=int(entry["olderConnections"]) if "olderConnections" in entry else None,
         has_addresses=bool(entry.get("hasAddresses")),

@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from carp_operator.api.names import CORDON_DEMOTION
-from carp_operator.plan.successor import successor
 
 from .snapshot import GroupSeen
 from .text import listed
@@ -61,7 +60,7 @@ def simulate(node: str, groups: Iterable[GroupSeen]) -> Drain:
 
 
 def _moves(node: str, group: GroupSeen) -> Iterable[Move]:
-    best, note = _best(group, {node}), ""
+    best, note = group.best({node}), ""
     taker = group.member(best)
     if not best:
         said = [f"{one.node}: {one.message or one.reason or 'not ready'}" for one in group.members if one.node != node]
@@ -76,12 +75,4 @@ def _moves(node: str, group: GroupSeen) -> Iterable[Move]:
 def _stay_note(node: str, group: GroupSeen) -> str:
     if not group.master:
         return "no node has it now"
-    return "" if _best(group, {node, group.master}) else f"without a backup for {group.master} then"
-
-
-def _best(group: GroupSeen, without: set[str]) -> str:
-    waiting = {one.node: (one.demotion, 255 - one.priority) for one in group.members if one.ready and one.node not in without}
-    best = successor(waiting, group.mode, group.dialect)
-    if not best and len(group.members) < group.member_count and group.successor not in without:
-        return group.successor  # a member that the status has no room for
-    return best
+    return "" if group.best({node, group.master}) else f"without a backup for {group.master} then"

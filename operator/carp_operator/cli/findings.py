@@ -17,7 +17,7 @@ from carp_operator.api.service import Service
 from carp_operator.plan.avoided_hosts import find_avoided
 from carp_operator.plan.masters import find_masters
 
-from .snapshot import GroupSeen, Snapshot
+from .snapshot import GroupSeen, MemberSeen, Snapshot
 from .text import age, count, listed, span
 
 _LAG_S = 10.0
@@ -26,6 +26,8 @@ _SILENT_S = 60.0
 """The operator renews its lease every 5 s. Its clock may differ from that of the API server by some seconds."""
 _NO_FAULTS = (SpreadReason.PENDING, SpreadReason.ONE_NODE)
 """A master may serve a spread address alone for these reasons although all is well."""
+_AVOIDED = "Avoided"
+_RESET = ", and its open connections are reset"
 
 
 class Level(IntEnum):
@@ -107,17 +109,17 @@ def worst(findings: Iterable[Finding]) -> Level:
 
 def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
     """Everything that is to be said; with ``names``, only of these groups and their nodes. ``now``: seconds since 1970."""
-    wanted = set(names)
+    wanted, silent = set(names), snapshot.silent_hosts()
     found: dict[str, tuple[Finding, ...]] = {}
     groups = []
-    for group in (_without_dead(one, snapshot.nodes or {}) for one in snapshot.groups if not wanted or one.name in wanted):
+    for group in (_without_dead(one, snapshot.nodes or {}, silent) for one in snapshot.groups if not wanted or one.name in wanted):
         late = _late(group, snapshot, now)
         groups.append(replace(group, master=late[0], since=late[1], successor="") if late else group)
         found[group.name] = tuple(_of_group(group, late, now))
     groups.sort(key=lambda group: (-worst(found[group.name]), group.name))
     judged = _nodes_of(groups, snapshot) if wanted else snapshot.nodes or {}
     nodes = {name: tuple(_of_node(node, snapshot.carp_nodes.get(name), wanted)) for name, node in sorted(judged.items())}
-    for name, finding in _of_detours(snapshot, now):
+    for name, finding in _of_detours(snapshot, silent, now):
         if name in nodes:
             nodes[name] += (finding,)
     return Verdict(
@@ -135,19 +137,25 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
 # ---- groups ---------------------------------------------------------------------------------------------------
 
 
-def _without_dead(group: GroupSeen, nodes: Mapping[str, Node]) -> GroupSeen:
-    """The group, whose members on nodes that are not ready cannot take over. The status says so too, unless the operator is silent."""
-    dead = {name for name, node in nodes.items() if not node.ready}
-    if not any(member.ready and member.node in dead for member in group.members):
-        return group
-    members = tuple(
-        replace(member, ready=False, message="Kubernetes says that the node is not ready")
-        if member.ready and member.node in dead
-        else member
-        for member in group.members
-    )
-    successor = "" if group.successor in dead else group.successor
-    return replace(group, members=members, ready_count=sum(member.ready for member in members), successor=successor)
+def _without_dead(group: GroupSeen, nodes: Mapping[str, Node], silent: Mapping[str, str]) -> GroupSeen:
+    """The group, whose members cannot take over if their nodes are not ready or answer no ping. The status needs up to 60 s for that."""
+    members = tuple(_as_found(member, nodes, silent) for member in group.members)
+    lost = sum(member.ready for member in group.members) - sum(member.ready for member in members)
+    group = replace(group, members=members, ready_count=max(0, group.ready_count - lost))
+    if group.successor in silent or (group.successor in nodes and not nodes[group.successor].ready):
+        return replace(group, successor=group.best({group.master, group.successor}))
+    return group
+
+
+def _as_found(member: MemberSeen, nodes: Mapping[str, Node], silent: Mapping[str, str]) -> MemberSeen:
+    if member.ready and member.node in nodes and not nodes[member.node].ready:
+        member = replace(member, ready=False, message="Kubernetes says that the node is not ready")
+    if member.node not in silent:
+        return member
+    if member.ready:
+        message = "it does not answer pings" + (_RESET if silent[member.node] == "Dead" else "")
+        member = replace(member, ready=False, reason=_AVOIDED, message=message)
+    return replace(member, state=silent[member.node], since="")
 
 
 def _of_group(group: GroupSeen, late: tuple[str, str] | None, now: float) -> Iterable[Finding]:
@@ -159,6 +167,10 @@ def _of_group(group: GroupSeen, late: tuple[str, str] | None, now: float) -> Ite
     if group.observed_generation < group.generation:
         yield Finding(Level.LOOK, "NotSeen", "the operator has not looked at its newest version yet; does it run?")
     findings = [*_of_conditions(group)]
+    if avoided := [member.node for member in group.members if member.reason == _AVOIDED]:
+        verb = "do" if avoided[1:] else "does"
+        sentence = f"{listed(avoided)} {verb} not answer pings; the status and the conditions of the group do not show that yet"
+        findings.append(Finding(Level.LOOK if group.ready_count else Level.DOWN, _AVOIDED, sentence))
     if group.master and group.members and not group.ready_count and not findings:
         sentence = f"Kubernetes calls none of its nodes ready, so its addresses are probably offline; {group.master} had them last"
         findings.append(Finding(Level.DOWN, Reason.NO_READY_NODE, sentence))
@@ -246,11 +258,14 @@ def _of_node(node: Node, carp_node: CarpNode | None, groups: Iterable[str]) -> I
         yield Finding(Level.NOTE, "Cordoned", "it hands over what it has, except groups with onCordon: Keep")
 
 
-def _of_detours(snapshot: Snapshot, now: float) -> Iterable[tuple[str, Finding]]:
+def _of_detours(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> Iterable[tuple[str, Finding]]:
     """Each with its node. Faults of the detour itself are only notes, because no address depends on it."""
     nodes = snapshot.nodes or {}
     for name, (since, first) in find_avoided(nodes, snapshot.carp_nodes).items():
-        yield name, Finding(Level.LOOK, "Avoided", f"it stopped answering {first} {age(since, now)} ago, so new connections avoid its pods")
+        sentence = f"it stopped answering {first} {age(since, now)} ago, so new connections avoid its pods"
+        if name not in silent and snapshot.carp_nodes[first].detour.host_states[name] == "Returning":
+            sentence = "it answers again, but new connections still avoid its pods until Kubernetes has dropped the former ones"
+        yield name, Finding(Level.LOOK, _AVOIDED, sentence + (_RESET if silent.get(name) == "Dead" else ""))
     ready = {name for name, node in nodes.items() if node.ready}
     off: dict[str, list[str]] = {}
     for name in sorted(ready & snapshot.carp_nodes.keys()):

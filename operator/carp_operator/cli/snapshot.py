@@ -5,7 +5,7 @@ A status is what the operator last wrote. ``Snapshot`` holds what the nodes repo
 
 __all__ = ["ConditionSeen", "EventSeen", "GroupSeen", "MemberSeen", "OperatorSeen", "Snapshot", "read_event", "read_operator", "see_group"]
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -17,6 +17,7 @@ from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType
 from carp_operator.api.service import Service
 from carp_operator.plan.shares import Sharing, sharing_of
+from carp_operator.plan.successor import successor
 from carp_protocol.config import DEFAULT_INTERVAL_S, Dialect, MacAddress, Mode, PeerMode
 from carp_protocol.document import format_duration_s
 
@@ -93,6 +94,14 @@ class GroupSeen:
     def member(self, node: str) -> MemberSeen | None:
         return next((member for member in self.members if member.node == node), None)
 
+    def best(self, without: set[str]) -> str:
+        """The member that would take over if these nodes could not. It is empty if there is none."""
+        waiting = {one.node: (one.demotion, 255 - one.priority) for one in self.members if one.ready and one.node not in without}
+        best = successor(waiting, self.mode, self.dialect)
+        if not best and len(self.members) < self.member_count and self.successor not in without:
+            return self.successor  # The status has no room for this member.
+        return best
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventSeen:
@@ -130,6 +139,17 @@ class Snapshot:
     def group(self, name: str) -> GroupSeen | None:
         return next((group for group in self.groups if group.name == name), None)
 
+    def silent_hosts(self) -> dict[str, str]:
+        """The state of each host that the detours find Silent or Dead. A host that is Dead for one of them is Dead."""
+        if self.nodes is None:
+            ready = {member.node for group in self.groups for member in group.members if member.ready}
+        else:
+            ready = {name for name, node in self.nodes.items() if node.ready}
+        reports = {name: one.detour.host_states for name, one in self.carp_nodes.items() if name in ready}
+        # A node that dies leaves its last report behind, so the report of a silent node does not count.
+        suspects = _silent(reports.values())
+        return _silent(states for name, states in reports.items() if name not in suspects)
+
     def sharing_of(self, group: GroupSeen) -> dict[str, Sharing]:
         """By spread address of the group: which nodes serve it."""
         spread = (group.status.get("spread") or {}).get("addresses") or ()
@@ -145,6 +165,11 @@ class Snapshot:
             for address in map(str, service.addresses):
                 users.setdefault(address, []).append(service.key)
         return {address: sorted(users[address]) for address in group.addresses if address in users}
+
+
+def _silent(reports: Iterable[Mapping[str, str]]) -> dict[str, str]:
+    found = {pair for states in reports for pair in states.items()}
+    return {host: state for wanted in ("Silent", "Dead") for host, state in found if state == wanted}
 
 
 def _text(entry: Mapping[str, Any], name: str, otherwise: str = "") -> str:

@@ -94,10 +94,11 @@ def _wrong(verdict: Verdict) -> Iterator[tuple[str, str, str]]:
 def _nodes(verdict: Verdict, snapshot: Snapshot) -> list[RenderableType]:
     cells: list[tuple[object, ...]] = []
     said: list[tuple[str, str, str]] = []
+    silent = snapshot.silent_hosts()
     for name, findings in verdict.node_findings.items():
         node, style = (snapshot.nodes or {})[name], LEVEL_STYLES[worst(findings)]
         has = [group.name for group in verdict.groups if group.master == name]
-        state = _state(node, snapshot.carp_nodes.get(name))
+        state = _state(node, snapshot.carp_nodes.get(name)) + (f",{silent[name]}" if name in silent else "")
         cells.append((styled(name, style), state, ",".join(has), ",".join(one.word for one in findings)))
         said += [(name, one.sentence, LEVEL_STYLES[one.level]) for one in findings if one.word not in ("Maintenance", "Cordoned")]
     table: list[RenderableType] = [rows(_NODE_HEADERS, cells)]

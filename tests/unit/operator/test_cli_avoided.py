@@ -1,0 +1,81 @@
+"""What ``kubectl carp`` shows after a node has died, while Kubernetes still calls it ready."""
+
+import json
+import re
+
+import pytest
+
+from carp_operator.kube import paths
+from unit.operator.fake_cluster import NODES, FakeApi, ago, carp_node, group, member, members, node, run
+
+
+def avoiding(name, **states):
+    """The CarpNode of a node whose detour avoids these hosts, which have an underscore in their names here."""
+    body = carp_node(name)
+    hosts = [{"name": host.replace("_", "-"), "state": state, "since": ago(15)} for host, state in states.items()]
+    body["status"]["detour"] = {"avoidedHosts": hosts}
+    return body
+
+
+def cluster(*bodies):
+    """The node node-a has taken over from node-b, whose last report still claims the addresses."""
+    return FakeApi(*map(node, NODES), group("web", *members(node_b={"state": "Master"})), *bodies)
+
+
+def described(api):
+    return json.loads(run(api, "describe", "web", "-o", "json")[1])
+
+
+@pytest.mark.parametrize("state", ["Silent", "Dead"])
+def test_an_avoided_member_is_neither_successor_nor_a_second_master(state):
+    api = cluster(avoiding("node-a", node_b="Silent"), avoiding("node-c", node_b=state))
+    code, shown, _ = run(api, "status", "--check")
+    assert code == 1
+    assert re.search(r"node-a +1h +node-c +2/3 +Avoided\n", shown)
+    assert re.search(rf"node-b +Ready,{state} +- +Avoided\n", shown)
+    assert ("its open connections are reset" in shown) is (state == "Dead")
+    text = run(api, "describe", "web")[1]
+    assert "Successor:     node-c\n" in text
+    assert "(2 of 3 could have the addresses)" in text
+    assert re.findall(r"\n  node-. +(\w+)", text) == ["Master", state, "Backup"]
+    assert described(api)["next"] == "node-c"
+
+
+def test_a_host_that_answers_again_can_take_over():
+    api = cluster(group("web", *members()), avoiding("node-a", node_b="Returning"))
+    assert (described(api)["successor"], described(api)["readyCount"]) == ("node-b", 3)
+    assert "it answers again, but new connections still avoid its pods" in run(api, "status")[1]
+
+
+def test_the_last_report_of_a_dead_node_does_not_count():
+    api = cluster(avoiding("node-a", node_b="Dead"), avoiding("node-b", node_c="Silent"))
+    assert described(api)["successor"] == "node-c"
+    api = cluster(group("web", *members()), node("node-c", ready=False), avoiding("node-c", node_b="Dead"))
+    assert described(api)["successor"] == "node-b"
+
+
+def test_a_user_who_may_not_list_nodes_sees_the_death_too():
+    api = cluster(avoiding("node-a", node_b="Dead"))
+    api.forbidden.add(paths.nodes())
+    assert described(api)["successor"] == "node-c"
+    assert "node-b does not answer pings" in run(api, "status")[1]
+
+
+def test_members_that_the_status_has_no_room_for_stay_in_the_count():
+    api = cluster(group("web", *members(), memberCount=80, readyCount=80), avoiding("node-a", node_b="Dead"))
+    assert described(api)["readyCount"] == 79
+
+
+def test_a_group_whose_only_member_is_dead_does_not_blame_kubernetes():
+    api = cluster(group("web", member("node-b", "Master")), avoiding("node-a", node_b="Dead"))
+    assert [(one["level"], one["word"]) for one in described(api)["findings"]] == [("Down", "Avoided")]
+
+
+def test_a_drain_does_not_rely_on_a_dead_node():
+    api = cluster(avoiding("node-a", node_b="Dead", node_c="Dead"))
+    assert "successor" not in described(api)
+    assert run(api, "drain", "--simulate", "node-a")[0] == 1
+
+
+def test_the_next_member_replaces_a_successor_that_is_not_ready():
+    assert described(cluster(node("node-b", ready=False)))["successor"] == "node-c"
