@@ -17,6 +17,14 @@ _REMEDIES: Mapping[str, str] = {
     SpreadReason.AVOIDED: "it is silent or has just come back; kubectl carp status says more",
 }
 """The faults for which a node has no share, the most lasting first."""
+_NOT_READY, _DEMOTED, _NO_POD = "NotReady", "Demoted", "NoPod"
+_CAUSES: Mapping[str, str] = {
+    _NOT_READY: "it is not a ready member",
+    _DEMOTED: "it is demoted, for example by a cordon or maintenance",
+    SpreadReason.PENDING: "the master is still testing the way there, or knows no ready pod there",
+}
+"""Other reasons for which a node has no share. The message of a member may name the master, so a condition does not quote it."""
+_WITHOUT_POD = "it has no ready pod of the Service"
 _NO_NETWORK = (
     "nodes pass packets on between their InternalIPs, but clients reach this address by another network; "
     "use a pool without group.network, whose interface has the InternalIPs"
@@ -88,17 +96,23 @@ def _unlisted(group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, Ca
     lowest = min((member.get("demotion", 0) for member in members if member.get("ready")), default=0)
     for member in members:
         node = member["node"]
-        report = carp_nodes[node].groups.get(group) if node in carp_nodes else None
         if not member.get("ready"):
-            yield Share(node, 0.0, "NotReady", member.get("message", ""))
-        elif report and ENDPOINT_CHECK in report.failing_checks:
-            yield Share(node, 0.0, "NoPod", "it has no ready pod of the Service")
+            yield Share(node, 0.0, _NOT_READY, member.get("message", ""))
+        elif node in carp_nodes and _lacks_pod(carp_nodes[node], group):
+            yield Share(node, 0.0, _NO_POD, _WITHOUT_POD)
         elif member.get("demotion", 0) > lowest:
-            yield Share(node, 0.0, "Demoted", "it is cordoned, in maintenance or excluded from load balancers")
+            yield Share(node, 0.0, _DEMOTED, "it is cordoned, in maintenance or excluded from load balancers")
         elif node not in status["spread"]["nodes"]:
             yield Share(node, 0.0, SpreadReason.OTHER_NETWORK.value, _REMEDIES[SpreadReason.OTHER_NETWORK])
         else:
-            yield Share(node, 0.0, SpreadReason.PENDING.value, "the master is still testing the way there, or knows no ready pod there")
+            yield Share(node, 0.0, SpreadReason.PENDING.value, _CAUSES[SpreadReason.PENDING])
+    if len(members) < status.get("memberCount", 0):  # A status lists only 64 members, and in a large cluster most others have no pod.
+        others = carp_nodes.keys() - {member["node"] for member in members}
+        yield from (Share(node, 0.0, _NO_POD, _WITHOUT_POD) for node in others if _lacks_pod(carp_nodes[node], group))
+
+
+def _lacks_pod(carp_node: CarpNode, group: str) -> bool:
+    return group in carp_node.groups and ENDPOINT_CHECK in carp_node.groups[group].failing_checks
 
 
 def _judge(shares: tuple[Share, ...]) -> Sharing:
@@ -107,14 +121,27 @@ def _judge(shares: tuple[Share, ...]) -> Sharing:
     faults = [f"no share for {_some(nodes)}: {_REMEDIES[reason]}" for reason, nodes in left_out.items()]
     serving = sum(share.percent > 0 for share in shares)
     if serving > 1:
-        if others := len(shares) - serving - sum(map(len, left_out.values())):
-            faults.append(f"no share for {others} more: not ready, demoted or without a ready pod")
-        return Sharing(SpreadReason.SPREAD, "; ".join([f"{serving} nodes serve the address", *faults]), shares)
+        return Sharing(SpreadReason.SPREAD, "; ".join([f"{serving} nodes serve the address", *faults, *_other_causes(shares)]), shares)
     if left_out:
         return Sharing(SpreadReason(next(iter(left_out))), "; ".join(faults), shares)
     if any(share.reason == SpreadReason.PENDING for share in shares):
         return Sharing(SpreadReason.PENDING, _NO_REPORT, shares)
     return Sharing(SpreadReason.ONE_NODE, _ONE_NODE, shares)
+
+
+def _other_causes(shares: tuple[Share, ...]) -> Iterator[str]:
+    """One sentence for each reason that has no remedy. Nodes without a pod come last, because they are normal with the policy Local."""
+    idle: dict[str, list[str]] = {reason: [] for reason in _CAUSES}
+    for share in shares:
+        if not share.percent and share.reason not in _REMEDIES:
+            idle.setdefault(share.reason, []).append(share.node)
+    without_pod = idle.pop(_NO_POD, [])
+    for reason, nodes in idle.items():
+        if nodes:
+            cause = _CAUSES.get(reason) or f"the master reports {reason or 'no reason'}"
+            yield f"no share for {_some(nodes)}: {cause}"
+    if without_pod:
+        yield f"no share is needed for {_some(without_pod)}: the Service has no ready pod there"
 
 
 def _some(nodes: list[str]) -> str:

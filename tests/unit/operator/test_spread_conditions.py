@@ -11,6 +11,7 @@ from unit.operator.fake_cluster import FakeApi, run
 
 ADDRESS = "10.77.0.200"
 EVEN = {"a": 171, "b": 171, "c": 170}
+NO_POD = {"healthChecks": [{"name": "endpoint", "passing": False}], "demotion": {"total": 254}}
 
 
 @pytest.fixture
@@ -58,7 +59,7 @@ def carp(cluster, *argv):
     "report, reason, sentence",
     [
         (detour(a=256, b=256, c="Filtered"), "Spread", "2 nodes serve the address; no share for c: packets of clients do not arrive"),
-        (detour(a=256, b=256), "Spread", "2 nodes serve the address; no share for 1 more"),
+        (detour(a=256, b=256), "Spread", "2 nodes serve the address; no share for c: the master is still testing the way there"),
         (detour(a=512, b="Avoided", c="Filtered"), "Filtered", "no share for c: packets"),
         (detour(a=512, b="NoDetour", c="NoDetour"), "NoDetour", "no share for b and 1 more: no detour of this version"),
         (detour(a=512, b="Avoided"), "Avoided", "no share for b: it is silent"),
@@ -102,6 +103,40 @@ def test_a_handover_writes_no_condition(cluster):
     assert cluster.objects[Kind.SERVICE]["web"] is before
 
 
+def test_the_condition_names_the_nodes_without_a_share_by_reason(cluster):
+    for number, name in enumerate("defgh", 4):
+        cluster.add_node(name, f"10.77.0.{number}")
+    cluster.rest()
+    cluster.add_node("d", cordoned=True)
+    cluster.add_node("e", ready=False)
+    for name in "fg":
+        cluster.agents[name].seen["lan-1"] = NO_POD
+    report = cluster.agents["a"].detour = detour(**EVEN, h="OfALaterVersion")
+    cluster.rest()
+    assert said(cluster)[1].split("; ") == [
+        "3 nodes serve the address",
+        "no share for e: it is not a ready member",
+        "no share for d: it is demoted, for example by a cordon or maintenance",
+        "no share for h: the master reports OfALaterVersion",
+        "no share is needed for f and 1 more: the Service has no ready pod there",
+    ]
+    before = cluster.objects[Kind.SERVICE]["web"]
+    cluster.agents["a"].set_state("lan-1", "Backup")
+    cluster.agents["b"].set_state("lan-1", "Master")
+    cluster.agents["a"].detour, cluster.agents["b"].detour = {"active": True}, report
+    wait(cluster)
+    assert cluster.status("lan-1")["master"]["node"] == "b"
+    assert cluster.objects[Kind.SERVICE]["web"] is before
+
+
+def test_nodes_without_a_pod_count_even_if_the_status_has_no_room_for_them(cluster):
+    for number in range(10, 80):
+        cluster.add_node(f"n{number}", f"10.77.0.{number}")
+        cluster.agents[f"n{number}"].seen["lan-1"] = NO_POD
+    cluster.rest()
+    assert said(cluster)[1] == "3 nodes serve the address; no share is needed for n10 and 69 more: the Service has no ready pod there"
+
+
 def test_a_wrong_word_is_answered_at_once(cluster):
     cluster.service("web", annotations={SPREAD_ANNOTATION: "true"})
     cluster.rest()
@@ -140,7 +175,7 @@ def test_describe_shows_each_share_and_why_a_member_has_none(cluster):
     cluster.rest()
     cluster.add_node("d", cordoned=True)
     cluster.add_node("e", ready=False)
-    cluster.agents["f"].seen["lan-1"] = {"healthChecks": [{"name": "endpoint", "passing": False}], "demotion": {"total": 254}}
+    cluster.agents["f"].seen["lan-1"] = NO_POD
     cluster.agents["a"].detour = detour(a=171, b=171, c="Filtered", g=170)
     cluster.rest()
     shown = carp(cluster, "describe", "lan-1")
