@@ -2,7 +2,6 @@
 
 __all__ = ["command"]
 
-import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
 import click
@@ -67,10 +66,12 @@ def _logs(cluster: Cluster, nodes: set[str]) -> tuple[dict[str, list[str]], dict
         try:
             logs[node] = cluster.log(pod, "sidecar")
             del missing[node]
-            with contextlib.suppress(OperatorError):  # The pod has no such container if the detour is switched off.
-                logs[node] += cluster.log(pod, "detour")
+            logs[node] += cluster.log(pod, "detour")
         except OperatorError as error:
-            missing[node] = "the node does not answer" if getattr(error, "reason", "") == "Unreachable" else str(error)
+            if node not in logs:
+                missing[node] = str(error)
+            elif getattr(error, "reason", "") == "Unreachable":  # A refusal is normal, because the detour may be switched off.
+                missing[f"the detour on {node}"] = str(error)
 
     with ThreadPoolExecutor(max_workers=16) as threads:
         for node, pod in cluster.agent_pods().items():

@@ -227,7 +227,13 @@ class Api:
 
     def text(self, path: str, query: Mapping[str, str]) -> str:
         """Get an answer that is text, such as a log. Raises ApiError."""
-        answer = self._ask("GET", path, query, header_params={"Accept": "*/*"}, _request_timeout=_TEXT_TIMEOUT_S)
+        try:
+            answer = self._ask("GET", path, query, header_params={"Accept": "*/*"}, _request_timeout=_TEXT_TIMEOUT_S)
+        except ApiError as error:
+            if not isinstance(error.__cause__, urllib3.exceptions.ReadTimeoutError):
+                raise
+            # The API server has accepted the connection. We cannot know whether it, the node or the way between them is slow.
+            raise ApiError(0, error.reason, f"the API server did not deliver it within {_TEXT_TIMEOUT_S[1]:g} s") from error
         return answer.decode(errors="replace")
 
     def _ask(self, method: str, path: str, query: Mapping[str, str], **options: Any) -> bytes:

@@ -1,6 +1,7 @@
 """What an API server, or a program in front of it, refuses with, and what a user reads then."""
 
 import json
+import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -146,3 +147,12 @@ def test_the_clock_of_the_server_is_read_from_its_answer(answering):
     api = answering(200, "OK", b"{}", first=[(200, {"Date": formatdate(time.time() - 3600, usegmt=True)}, {})])
     api.get(PATH)
     assert api.ahead_s == pytest.approx(-3600, abs=60)
+
+
+def test_a_log_that_comes_too_late_blames_neither_node_nor_network(answering, monkeypatch):
+    monkeypatch.setattr("carp_operator.kube.api._TEXT_TIMEOUT_S", (5.0, 0.1))
+    api = answering(200, "OK", b"")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        api.configuration.host = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        with pytest.raises(ApiError, match=r"^the API server did not deliver it within 0\.1 s$"):
+            api.text("/log", {})

@@ -14,7 +14,22 @@ from carp_operator.cli.detail import capture_command
 from carp_operator.cli.snapshot import see_group
 from carp_operator.plan.successor import successor
 from carp_protocol.config import Dialect, Mode
-from unit.operator.fake_cluster import NODES, FakeApi, FakeClock, carp_node, entry, event, group, lease, member, members, node, report, run
+from unit.operator.fake_cluster import (
+    NODES,
+    FakeApi,
+    FakeClock,
+    Refused,
+    carp_node,
+    entry,
+    event,
+    group,
+    lease,
+    member,
+    members,
+    node,
+    report,
+    run,
+)
 
 
 def described(*bodies: dict[str, Any]) -> str:
@@ -296,6 +311,19 @@ def test_timeline_reads_the_logs_of_the_members_and_names_those_that_have_none()
     code, out, err = run(api, "timeline", "intranet")
     assert (code, out) == (1, "")
     assert "intranet: the logs of node-a show no failover; no log of node-b" in err
+
+
+@pytest.mark.parametrize("container, whose", [("sidecar", "node-a"), ("detour", "the detour on node-a")])
+def test_timeline_says_why_a_request_for_a_log_failed(monkeypatch, container, whose):
+    def text(_path, query):
+        if query["container"] == container:
+            raise Refused(0, "the API server did not deliver it within 5 s", "Unreachable")
+        return ""
+
+    api = FakeApi(group("intranet", member("node-a")))
+    api.logs = {"node-a": ""}
+    monkeypatch.setattr(api, "text", text)
+    assert run(api, "timeline", "intranet")[2].endswith(f"; no log of {whose}: the API server did not deliver it within 5 s\n")
 
 
 def test_doctor_merges_what_the_nodes_found(monkeypatch: pytest.MonkeyPatch) -> None:
