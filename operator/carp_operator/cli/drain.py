@@ -3,6 +3,7 @@
 __all__ = ["command"]
 
 from collections.abc import Iterator
+from dataclasses import asdict
 from typing import Any
 
 import click
@@ -32,8 +33,8 @@ _HELP = """Shows what would happen to each address if you drained a node and it 
 it over, and whether it would be lost. In that case the exit code is 1, and also if the operator is silent, because the state is then old.
 Nothing is changed.
 
-To drain the node, use `kubectl drain`. A cordoned node hands its addresses over, but it still carries the connections to Services that
-were open then. --wait returns when these have ended, or with exit code 1 after --timeout.
+To drain the node, use `kubectl drain`. A cordoned node hands its addresses and its shares of spread addresses over, but it still carries
+the connections to Services that were open then. --wait returns when these have ended, or with exit code 1 after --timeout.
 
 \b
 examples:
@@ -70,7 +71,7 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
     left = _detour(snapshot.carp_nodes.get(node)).older_connections
     for finding in verdict.operator_findings:
         click.echo(f"note: {clean(finding.sentence)}", err=True)
-    drain = simulate(node, verdict.groups)
+    drain = simulate(node, verdict.groups, snapshot)
     if output == "table":
         screen.show(*_picture(drain))
         if left:
@@ -87,7 +88,7 @@ def _detour(node: CarpNode | None) -> DetourReport:
 
 
 def _carried(node: str, left: int) -> str:
-    return f"{node} still carries {count(left, 'open connection', 'open connections')} to addresses that have moved"
+    return f"{node} still carries {count(left, 'open connection', 'open connections')} to addresses that other nodes serve now"
 
 
 def _refuse_futile_wait(snapshot: Snapshot, node: str) -> None:
@@ -109,7 +110,9 @@ def _wait(session: Session, screen: Screen, node: str, timeout_s: float) -> None
                 reason = detour.reason or listed(detour.problems) or _IS_IT_ON
                 obstacle = f"{node} does not count its connections: {reason}"
             elif detour.has_addresses:
-                obstacle = f"{node} still has addresses of Services; `kubectl cordon {shell_word(node)}` moves them"
+                obstacle = (
+                    f"{node} still serves addresses of Services, as master or with a share; `kubectl cordon {shell_word(node)}` ends that"
+                )
             elif detour.older_connections:
                 obstacle = _carried(node, detour.older_connections)
             else:
@@ -123,6 +126,10 @@ def _picture(drain: Drain) -> Iterator[RenderableType]:
     if drain.moves:
         yield Text()
         yield prose(("ADDRESS", "GROUP", "CURRENT", "", "SUCCESSOR", "NOTE"), (_row(drain.node, move) for move in drain.moves))
+    if drain.shares:
+        yield Text()
+        cells = ((share.address, share.group, f"{share.percent:.1f}%", share.note) for share in drain.shares)
+        yield prose(("SPREAD ADDRESS", "GROUP", "SHARE", "NOTE"), cells)
     if drain.stays:
         yield Text()
         yield prose(("GROUP", "STAYS ON", "NOTE"), ((stay.group, stay.master, stay.note) for stay in drain.stays))
@@ -133,6 +140,9 @@ def _headline(drain: Drain) -> str:
         return f"draining {drain.node} would take offline: {listed(drain.lost)}"
     if drain.moves:
         return f"{count(len(drain.moves), 'address', 'addresses')} would move, none would be lost"
+    if drain.shares:
+        spread = count(len(drain.shares), "spread address", "spread addresses")
+        return f"{drain.node} is not a master, but its share of {spread} would go to the other nodes"
     return f"{drain.node} has no addresses: nothing would move"
 
 
@@ -150,4 +160,5 @@ def _document(drain: Drain) -> dict[str, Any]:
             for move in drain.moves
         ],
         "stays": [{"group": stay.group, "master": stay.master or None, "note": stay.note} for stay in drain.stays],
+        "shares": [asdict(share) for share in drain.shares],
     }

@@ -3,15 +3,17 @@
 By the reported state, and by the order in which members take over (``plan.successor``).
 """
 
-__all__ = ["Drain", "Move", "Stay", "simulate"]
+__all__ = ["Drain", "LostShare", "Move", "Stay", "simulate"]
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 
 from carp_operator.api.names import CORDON_DEMOTION
 
-from .snapshot import GroupSeen
+from .snapshot import GroupSeen, Snapshot
 from .text import listed
+
+_KEEPS = "when the node goes down: onCordon is Keep"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,12 +37,23 @@ class Stay:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class LostShare:
+    """The node's share of a spread address, which would go to the other nodes."""
+
+    address: str
+    group: str
+    percent: float
+    note: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Drain:
     """The outcome."""
 
     node: str
     moves: tuple[Move, ...]
     stays: tuple[Stay, ...]
+    shares: tuple[LostShare, ...]
 
     @property
     def lost(self) -> list[str]:
@@ -48,15 +61,25 @@ class Drain:
         return [move.address for move in self.moves if not move.next]
 
 
-def simulate(node: str, groups: Iterable[GroupSeen]) -> Drain:
+def simulate(node: str, groups: Iterable[GroupSeen], snapshot: Snapshot) -> Drain:
     moves: list[Move] = []
     stays: list[Stay] = []
+    shares: list[LostShare] = []
     for group in sorted(groups, key=lambda one: one.name):
+        shares += _shares(node, group, snapshot)
         if group.master == node:
             moves += _moves(node, group)
         elif group.member(node) is not None:
             stays.append(Stay(group=group.name, master=group.master, note=_stay_note(node, group)))
-    return Drain(node=node, moves=tuple(moves), stays=tuple(stays))
+    return Drain(node=node, moves=tuple(moves), stays=tuple(stays), shares=tuple(shares))
+
+
+def _shares(node: str, group: GroupSeen, snapshot: Snapshot) -> Iterable[LostShare]:
+    note = _KEEPS if group.keeps_on_cordon else ""
+    for address, sharing in snapshot.sharing_of(group).items():
+        for share in sharing.shares:
+            if share.node == node and 0 < share.percent < 100:  # A master that serves alone has a move instead.
+                yield LostShare(address=address, group=group.name, percent=share.percent, note=note)
 
 
 def _moves(node: str, group: GroupSeen) -> Iterable[Move]:
@@ -66,7 +89,7 @@ def _moves(node: str, group: GroupSeen) -> Iterable[Move]:
         said = [f"{one.node}: {one.message or one.reason or 'not ready'}" for one in group.members if one.node != node]
         note = listed(said) or "it has no other member"
     elif group.keeps_on_cordon:
-        note = "when the node goes down: onCordon is Keep"
+        note = _KEEPS
     elif taker is not None and taker.demotion >= CORDON_DEMOTION:
         note = f"when the node goes down: {best} is demoted by {taker.demotion}"
     return [Move(address=address, group=group.name, next=best, note=note) for address in group.addresses]

@@ -245,8 +245,11 @@ def test_drain_shows_older_connections_and_waits_for_the_last_one():
 @pytest.mark.parametrize(
     "detour, obstacle",
     [
-        ({"olderConnections": 1}, "still carries 1 open connection to"),
-        ({"olderConnections": 0, "hasAddresses": True}, "still has addresses of Services; `kubectl cordon node-a`"),
+        ({"olderConnections": 1}, "still carries 1 open connection to addresses that other nodes serve now"),
+        (
+            {"olderConnections": 0, "hasAddresses": True},
+            "still serves addresses of Services, as master or with a share; `kubectl cordon node-a`",
+        ),
         ({"olderConnections": 0, "reason": "kube-proxy uses IPVS"}, "does not count its connections: kube-proxy uses IPVS"),
     ],
 )

@@ -186,6 +186,18 @@ def test_describe_shows_each_share_and_why_a_member_has_none(cluster):
     assert [one.get("reason", one["percent"]) for one in spread["nodes"]] == [33.4, 33.4, "Filtered", "Demoted", "NotReady", "NoPod", 33.2]
 
 
+def test_drain_shows_the_share_of_a_node_that_is_not_master(cluster):
+    shown = carp(cluster, "drain", "--simulate", "b")
+    assert shown.startswith("b is not a master, but its share of 1 spread address would go to the other nodes\n")
+    assert f"{ADDRESS}      lan-1   33.4%   -\n" in shown
+    document = json.loads(carp(cluster, "drain", "--simulate", "b", "-o", "json"))
+    assert (document["moves"], document["shares"]) == ([], [{"address": ADDRESS, "group": "lan-1", "percent": 33.4, "note": ""}])
+    assert carp(cluster, "drain", "--simulate", "a").startswith("1 address would move, none would be lost\n")
+    cluster.agents["a"].detour = detour(a=256, b="Filtered", c=256)
+    cluster.rest()
+    assert carp(cluster, "drain", "--simulate", "b").startswith("b has no addresses: nothing would move\n")
+
+
 def test_status_has_a_note_only_for_a_fault(cluster):
     for name in "bc":
         cluster.add_node(name, cordoned=True)
