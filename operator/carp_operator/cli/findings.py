@@ -59,7 +59,11 @@ class Verdict:
     """Only of nodes about which there is something to say."""
     operator_findings: tuple[Finding, ...]
     service_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
-    """Only of Services that wait for an address or are not spread, as namespace/name."""
+    """Only of Services that do not get what they ask for, as namespace/name."""
+    without_address: frozenset[str] = frozenset()
+    """The Services that have no address."""
+    not_spread: int = 0
+    """How many Services one node serves alone because of a fault. One finding may stand for several of them."""
     pool_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
     """Only of CarpPools with something wrong."""
     unreported: tuple[str, ...] = ()
@@ -83,17 +87,24 @@ class Verdict:
     def headline(self) -> str:
         """One line that says whether to go on sleeping."""
         groups, wrong = len(self.groups), len(self.wrong_groups)
-        waiting = sum(worst(findings) > Level.NOTE for findings in self.service_findings.values())
-        waits = [f"{count(waiting, 'Service')} wait{'s' if waiting == 1 else ''} for an address"] if waiting else []
         if not groups:
-            return ", ".join(["no CarpGroups", *waits])
+            return ", ".join(["no CarpGroups", *self._about_services()])
         nodes = sum(worst(findings) > Level.NOTE for findings in self.node_findings.values())
         parts = [f"{wrong if groups > 1 else 'it'} need{'s' if wrong == 1 else ''} attention"] if wrong else []
         parts += [f"{count(nodes, 'node')} in trouble"] if nodes else []
         parts += [f"{count(len(self.pool_findings), 'pool')} in trouble"] if self.pool_findings else []
-        parts += waits
+        parts += self._about_services()
         parts += ["the operator is silent"] if self.operator_findings else []
         return f"{count(groups, 'group')}, {', '.join(parts) if parts else 'all is well'}"
+
+    def _about_services(self) -> list[str]:
+        wrong = {name for name, findings in self.service_findings.items() if worst(findings) > Level.NOTE}
+        parts = (
+            (len(wrong & self.without_address), "Service waits for an address", "Services wait for an address"),
+            (len(wrong - self.without_address), "Service needs attention", "Services need attention"),
+            (self.not_spread, "Service is not spread", "Services are not spread"),
+        )
+        return [count(number, one, several) for number, one, several in parts if number]
 
     def _all(self) -> Iterable[tuple[Finding, ...]]:
         yield from self.group_findings.values()
@@ -128,6 +139,8 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
         node_findings={name: findings for name, findings in nodes.items() if findings},
         operator_findings=tuple(_of_operator(snapshot, now)),
         service_findings={} if wanted else _of_services(snapshot.services),
+        without_address=frozenset(one.key for one in snapshot.services if not one.addresses),
+        not_spread=0 if wanted else sum(map(_is_not_spread, snapshot.services)),
         pool_findings={} if wanted else {one.name: wrong for one in snapshot.pools if (wrong := tuple(_of_pool(one)))},
         unreported=tuple(sorted(name for name in snapshot.nodes or () if not _reports(snapshot.carp_nodes.get(name)))),
         hidden=frozenset() if snapshot.nodes is not None else frozenset({"nodes"}),
@@ -285,13 +298,16 @@ def _of_services(services: Sequence[Service]) -> dict[str, tuple[Finding, ...]]:
     found = {service.key: waits for service in services if (waits := tuple(_of_service(service)))}
     alone: dict[str, list[str]] = {}
     for service in services:
-        condition = service.spread_condition
-        if condition.get("status") == "False" and condition.get("reason") not in _NO_FAULTS:
-            alone.setdefault(str(condition.get("message", "")), []).append(service.key)
+        if _is_not_spread(service):
+            alone.setdefault(str(service.spread_condition.get("message", "")), []).append(service.key)
     for sentence, (key, *others) in alone.items():  # One fault usually concerns all Services of a pool.
         also = f" (also {listed(others)})" if others else ""
         found[key] = (*found.get(key, ()), Finding(Level.NOTE, "NotSpread", f"one node serves it alone: {sentence}{also}"))
     return found
+
+
+def _is_not_spread(service: Service) -> bool:
+    return service.spread_condition.get("status") == "False" and service.spread_condition.get("reason") not in _NO_FAULTS
 
 
 def _of_service(service: Service) -> Iterable[Finding]:

@@ -209,5 +209,20 @@ def test_status_has_a_note_only_for_a_fault(cluster):
     cluster.agents["a"].detour = detour(a=512, b="Filtered")
     cluster.rest()
     shown = carp(cluster, "status", "--check")
-    assert shown.startswith("1 group, all is well")
+    assert shown.startswith("1 group, 1 Service is not spread\n")
     assert "default/web   one node serves it alone: no share for b: packets" in shown
+
+
+def test_status_counts_all_services_that_one_fault_concerns(cluster):
+    cluster.pool("lan", ADDRESS, "10.77.0.201", spread="Nodes")
+    for name in ("web", "mail"):
+        cluster.service(name, annotations={SPREAD_ANNOTATION: "true"})
+    cluster.rest()
+    assert carp(cluster, "status", "--check").splitlines()[0].endswith(", 2 Services are not spread")
+
+
+def test_a_service_that_keeps_its_address_does_not_wait_for_one(cluster):
+    cluster.service("web", annotations={"kubecarp.io/spred": "Nodes"})
+    cluster.rest()
+    document = json.loads(carp(cluster, "status", "-o", "json"))
+    assert (document["headline"], document["healthy"]) == ("1 group, 1 Service needs attention", False)
