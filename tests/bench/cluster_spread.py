@@ -59,7 +59,7 @@ def _watch(cluster, seconds):
         avoided |= {(node, since) for node, _, since in _metric(cluster, AGENT_PORT, "carp_agent_detour_avoided_since_seconds")}
         time.sleep(0.5)
     share = (sum(processor_s(pids).values()) - used_s) / (time.monotonic() - began)
-    return {"address moves": _takeovers(cluster) - takeovers, "hosts avoided": len(avoided), "% of a core": round(100 * share, 1)}
+    return {"takeovers": _takeovers(cluster) - takeovers, "hosts avoided": len(avoided), "% of a core": round(100 * share, 1)}
 
 
 def _throughput(cluster, contender, _master, *, path, queue="pfifo_fast"):
@@ -193,9 +193,11 @@ _OF_METALLB = ("downloads", "uploads", "upgrade", "rolling update", "another nod
 
 def _prepare(cluster, contender):
     contender.prepare(cluster, GRACE_S)
+    cluster.apply(contender.service(externalTrafficPolicy="Local"))
     if contender.name == "kubecarp":
         cluster.api.patch(POOL, "web", {"spec": {"spread": "Nodes"}})
-    cluster.apply(contender.service(externalTrafficPolicy="Local"))
+        wait_served(cluster, VIP)
+        survival.hand_over(cluster, VIP)  # The first master of a group may give way to a better node after 30 s, which a row would count.
 
 
 def _settle(cluster, contender):
