@@ -10,6 +10,7 @@ from .arguments import complete_groups
 from .detail import Detail, detail_picture
 from .documents import as_text, event_documents, group_document, spread_documents
 from .findings import judge
+from .lookup import find_group
 from .rotation_progress import read_rotation
 from .session import DONE, Session, for_cluster, output_option
 from .terminal import Screen
@@ -17,10 +18,14 @@ from .terminal import Screen
 _HELP = """Shows everything about a group: its members in the order in which they take over, each node's share of a spread address, the
 conditions as sentences, the progress of a key rotation, the last Events, and a command that shows its adverts on the network.
 
+If no group has that name, GROUP may be an address, or the NAME or NAMESPACE/NAME of a Service.
+
 \b
 examples:
   kubectl carp describe intranet
   kubectl carp describe intranet -o yaml
+  kubectl carp describe 192.0.2.10
+  kubectl carp describe default/web
 """
 
 
@@ -32,7 +37,7 @@ examples:
 def command(session: Session, group: str, output: str) -> int:
     """The command."""
     cluster, screen = session.cluster, Screen()
-    cluster.group(group)  # an error that names the others
+    group = find_group(cluster, group)
     snapshot, events = cluster.snapshot(), cluster.events(group)
     now = session.cluster_time()
     verdict = judge(snapshot, now, [group])

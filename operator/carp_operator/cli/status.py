@@ -40,6 +40,7 @@ columns:
   SUCCESSOR  the node that takes over if the master fails now
   MEMBERS    how many members could have the addresses, and how many there are
   SERVICES   Services of type LoadBalancer that use the addresses, if there are any
+  SPREAD     how many nodes serve a spread address, if there is one
   NOTE       a word for each problem that is explained below
 
 \b

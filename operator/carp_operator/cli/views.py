@@ -9,7 +9,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from carp_operator.api.node import CarpNode, Node
-from carp_operator.api.reasons import ConditionType
+from carp_operator.api.reasons import ConditionType, SpreadReason
 
 from .findings import Finding, Level, Verdict, worst
 from .snapshot import GroupSeen, Snapshot
@@ -47,14 +47,28 @@ def _shorten(words: Sequence[str], *, wide: bool) -> str:
 
 
 def _groups(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bool) -> Rows:
-    """The table of groups, with a column for Services if there are any."""
+    """The table of groups, with columns for Services and spread addresses if there are any."""
     headers = _WIDE_HEADERS if wide else _HEADERS
     cells = [_row(group, verdict.group_findings[group.name], now, wide=wide) for group in verdict.groups]
     services = [list(dict.fromkeys(chain(*snapshot.services_of(group).values()))) for group in verdict.groups]
     if any(services):
         headers = (*headers, "SERVICES")
         cells = [[*row[:-1], _shorten(names, wide=wide), row[-1]] for row, names in zip(cells, services, strict=True)]
+    spread = [_spread(group, snapshot) for group in verdict.groups]
+    if any(spread):
+        headers = (*headers, "SPREAD")
+        cells = [[*row[:-1], nodes, row[-1]] for row, nodes in zip(cells, spread, strict=True)]
     return rows((*headers, "NOTE"), cells)
+
+
+def _spread(group: GroupSeen, snapshot: Snapshot) -> str:
+    """How many nodes serve its spread addresses. It is empty if the master serves all addresses alone."""
+    spread = [one for one in snapshot.sharing_of(group).values() if one.reason is SpreadReason.SPREAD]
+    counts = sorted({sum(share.percent > 0 for share in one.shares) for one in spread})
+    if not counts:
+        return ""
+    nodes = f"{counts[0]}-{counts[-1]} nodes" if counts[1:] else f"{counts[0]} nodes"
+    return nodes if len(spread) == len(group.addresses) else f"{nodes} ({len(spread)} of {len(group.addresses)} addresses)"
 
 
 def _row(group: GroupSeen, findings: tuple[Finding, ...], now: float, *, wide: bool) -> list[object]:

@@ -107,6 +107,8 @@ class FakeApi:
         self._check(path)
         if fields.startswith("metadata.name="):
             return [body for place, body in self.objects.items() if place == f"{path}/{fields.partition('=')[2]}"], 1
+        if path == paths.services():
+            return copy.deepcopy([one for one in self.objects.values() if one["kind"] == "Service"]), 1
         if fields or labels:
             return self.request("GET", path, query={"fieldSelector": fields, "labelSelector": labels})["items"], 1
         found = [copy.deepcopy(body) for place, body in sorted(self.objects.items()) if place.rpartition("/")[0] == path]
@@ -116,8 +118,6 @@ class FakeApi:
         self, method: str, path: str, body: Mapping[str, Any] | None = None, *, kind: str = "json", query: Mapping[str, str] | None = None
     ) -> Any:
         self._check(path)
-        if method == "GET" and path == paths.services():
-            return {"items": copy.deepcopy([one for one in self.objects.values() if one["kind"] == "Service"])}
         if method == "GET" and path == paths.pods("kubecarp-system"):
             return {"items": [{"metadata": {"name": f"agent-{node}"}, "spec": {"nodeName": node}} for node in self.logs]}
         if method == "GET" and query:

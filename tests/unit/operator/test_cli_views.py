@@ -29,6 +29,7 @@ from unit.operator.fake_cluster import (
     node,
     report,
     run,
+    service,
 )
 
 
@@ -108,6 +109,44 @@ def test_describe_as_a_document() -> None:
     document = json.loads(run(api, "describe", "intranet", "-o", "json")[1])
     assert document["events"] == [{"time": "2026-03-01T11:59:00Z", "type": "Warning", "reason": "Handover", "note": "it was requested"}]
     assert yaml.safe_load(run(api, "describe", "intranet", "-o", "yaml")[1]) == document
+
+
+def with_services():
+    twin = service("shop", "10.0.0.6")
+    twin["metadata"]["namespace"] = "test"
+    return FakeApi(
+        group("copy", conditions={"Accepted": ("False", "AddressConflict", "taken")}),
+        group("lan-1", *members()),
+        group("lan-2", *members(), addresses=("10.0.0.6", "fd00::6")),
+        group("mail", *members(), addresses=("10.0.0.7",)),
+        *(service(name, "10.0.0.5") for name in ("web", "mail", "shop")),
+        service("dual", "10.0.0.5", "fd00::6"),
+        service("new", waiting="CarpPool lan is full"),
+        twin,
+    )
+
+
+@pytest.mark.parametrize(
+    "word, name",
+    [("10.0.0.5", "lan-1"), ("FD00:0::6", "lan-2"), ("web", "lan-1"), ("test/shop", "lan-2"), ("mail", "mail"), ("default/mail", "lan-1")],
+)
+def test_describe_finds_the_group_of_an_address_or_a_service(word, name):
+    assert json.loads(run(with_services(), "describe", word, "-o", "json")[1])["name"] == name
+
+
+@pytest.mark.parametrize(
+    "word, sentence",
+    [
+        ("shop", "several Services have the name shop; name one of default/shop and test/shop"),
+        ("dual", "several CarpGroups match dual; name one of lan-1 and lan-2"),
+        ("new", "Service default/new has no address of a CarpGroup; `kubectl carp status` says more"),
+        ("10.0.0.9", "no CarpGroup has the address 10.0.0.9"),
+        ("lan-22", "there is no CarpGroup lan-22; did you mean lan-2?"),
+        ("test/web", "there is no CarpGroup test/web; no Service of type LoadBalancer that you may list has that name either"),
+    ],
+)
+def test_describe_says_why_it_finds_no_single_group(word, sentence):
+    assert run(with_services(), "describe", word) == (1, "", f"kubectl carp: {sentence}\n")
 
 
 def test_describe_a_group_that_never_ran() -> None:

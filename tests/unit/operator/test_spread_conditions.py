@@ -226,3 +226,11 @@ def test_a_service_that_keeps_its_address_does_not_wait_for_one(cluster):
     cluster.rest()
     document = json.loads(carp(cluster, "status", "-o", "json"))
     assert (document["headline"], document["healthy"]) == ("1 group, 1 Service needs attention", False)
+
+
+def test_status_shows_over_how_many_nodes_an_address_is_spread(cluster):
+    assert "SERVICES      SPREAD    NOTE\n" in carp(cluster, "status")
+    assert "default/web   3 nodes   -\n" in carp(cluster, "status")
+    cluster.agents["a"].detour = detour(a=512, b="Filtered", c="Filtered")
+    cluster.rest()
+    assert "SPREAD" not in carp(cluster, "status")
