@@ -25,7 +25,7 @@ from bench.cluster_survival import (
     upgrade,
 )
 from lab import spread, survival
-from lab.connections import NewConnections, OpenConnections, Transfers, open_connection
+from lab.connections import Call, NewConnections, OpenConnections, Transfers, open_connection
 from lab.namespace import wait_until
 from lab.real_cluster import READY_S, SIDECAR_PORT, VIP
 from lab.services import POOL
@@ -75,14 +75,24 @@ def _throughput(cluster, contender, _master, *, path, queue="pfifo_fast"):
 
 
 def _under_load(change, cluster, contender, master):
-    """``change`` gets a function that opens further connections."""
+    """``change`` gets a function that opens further connections. Those that cannot be opened count as failed new ones."""
+    unopened = []
+
+    def open_more(count):
+        for _ in range(count):
+            asked = time.monotonic()
+            try:
+                connections.open(VIP, 1)
+            except OSError:
+                unopened.append(Call(asked, time.monotonic() - asked, answered=False))
+
     with OpenConnections(cluster.client.namespace) as connections, NewConnections(cluster.client.namespace, VIP) as new:
         connections.open(VIP, OPEN)
         began = time.monotonic()
-        change(cluster, contender, master, partial(connections.open, VIP))
+        change(cluster, contender, master, open_more)
         time.sleep(REST_S)
         counts = {"lost": len(connections.lost()), "of open": connections.count, "finished by their pods": connections.finished}
-    return failures(new.calls, began) | counts | {"nodes that serve": len(spread.serving(cluster, VIP))}
+    return failures(new.calls + unopened, began) | counts | {"nodes that serve": len(spread.serving(cluster, VIP))}
 
 
 def _handovers(cluster, _contender, _master, open_more):
