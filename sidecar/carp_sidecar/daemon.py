@@ -531,6 +531,7 @@ class Daemon:
             runner.engine.restraint.lift()
             runner.demote(_MANUAL, 0)
             runner.demote(_RESIGNED, 0)
+            runner.breaker.call(runner.placement.check_sysctls)  # The user may have just repaired one, and the kernel reports none.
         return await self._store.keep()
 
     def resign(self, group: str | None) -> str | None:

@@ -81,6 +81,10 @@ def test_a_host_that_would_not_answer_knows_it_as_a_backup_and_hands_over_as_a_m
     wait_master(third, first, second)
     wait_reached(lab)
 
+    second.host.namespace.sysctl("net.ipv6.conf.carp1-2.disable_ipv6", 0)
+    second.request("undemote")
+    assert second.group()["demotion"]["reasons"] == []
+
 
 @pytest.mark.parametrize("owner_is_first", [True, False])
 def test_no_member_takes_the_own_address_of_another_one(lab, owner_is_first):
