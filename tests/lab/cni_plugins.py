@@ -124,6 +124,7 @@ class Calico(Plugin):
             "FELIX_NFTABLESMODE": "Disabled",  # what it chooses beside kube-proxy's default mode, iptables
             "FELIX_USAGEREPORTINGENABLED": "false",  # would contact its makers
             "FELIX_XDPENABLED": "false",  # needs compiled BPF objects, and only speeds up untracked policies
+            "FELIX_DebugSkipCTLBCleanup": "true",  # needs BPF objects too, and a new node has nothing to clean up
         }
         return {"calico-node": self._confined(environment, "sh", "-c", self.SCRIPT)}
 
