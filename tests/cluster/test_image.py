@@ -35,7 +35,7 @@ __all__ = ["control_plane", "crds", "shared_control_plane"]
 pytestmark = [pytest.mark.needs("machines", "buildah", "mmdebstrap"), pytest.mark.timeout(1500)]
 
 LIMIT_MB = 70
-"""The documentation says 64 MB. That is compressed; unpacked, the image takes 180 MB."""
+"""The documentation says 63 MB. That is compressed; unpacked, the image takes 180 MB."""
 OURS_LIMIT_MB = 1.5
 """The layer that changes from version to version."""
 PACKAGES = Path("opt/kubecarp/lib/python3.13/site-packages")

@@ -10,14 +10,14 @@ from lab.real_cluster import READY_S
 from lab.services import assigned
 from lab.spread import switch, wait_serving, wait_spread
 from lab.survival import hand_over, kubectl_carp, wait_detours
-from lab.web_server import ask, group_of, wait_served, web_service
+from lab.web_server import ask, wait_served, web_service
 
 pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"), pytest.mark.timeout(420)]
 
 
-def shares(cluster, address):
+def shares(cluster, service):
     """The nodes for which kubectl carp describe shows a share."""
-    text = kubectl_carp(cluster, "describe", group_of(cluster, address)["metadata"]["name"])
+    text = kubectl_carp(cluster, "describe", service)
     return set(re.findall(r"(node-\d) +[1-9][\d.]*%", text))
 
 
@@ -36,7 +36,7 @@ def test_all_nodes_serve_and_no_open_connection_is_lost_when_that_begins_moves_a
         wait_spread(web, "web")
         seen = {f"{node} {web.client.address()}" for node in web.nodes}
         wait_until(lambda: {ask(web, address, "/both") for _ in range(30)} - {""} == seen, READY_S, "every pod sees the client", 0.2)
-        wait_until(lambda: shares(web, address) == set(web.nodes), READY_S, "describe shows the share of every node", 0.5)
+        wait_until(lambda: shares(web, "web") == set(web.nodes), READY_S, "describe shows the share of every node", 0.5)
         assert connections.lost() == []
 
         connections.open(address, 15)
