@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
 
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
 COUNT = 40
-"""Of so many clients, one of three nodes gets none in one of three million runs."""
+"""Of 40 clients, one of three nodes gets none in one of three million runs."""
 SOURCE_GUARD = """table bridge guard { chain wire { type filter hook forward priority 0;
     oifname "lan.2" ip saddr != 10.77.0.0/24 drop
     oifname "lan.2" ip6 saddr != { fd77::/64, fe80::/64, :: } drop; }; }"""

@@ -13,7 +13,7 @@ The TTL says where a packet is on its way. Clients start with 64, 128 or 255, so
     24 and less               in a quiet round. It counts down to 8, and is then dropped
 
 A round becomes quiet where it skips a node that is silent but may live. That node gets a copy of its own, and may well know the connection,
-so nobody must reset it. If the node is dead, the connections of the nodes behind it go on without a pause.
+so no node must reset it. If the node is dead, the connections of the nodes behind it go on without a pause.
 
 A copy leaves the node, and enters the next one through its network card. So it passes every filter there, and a SYN is never copied.
 Nor is a packet of one of our pods, because its copy would pass by the pod's NetworkPolicies.

@@ -28,7 +28,7 @@ from carp_sidecar.kernel import nft_encoding as nft
 
 TABLES = {size: nft.Table(version.family, "kubecarp-slots") for size, version in ip.VERSIONS.items()}
 LEASE_S = 5.0
-"""Without the process nobody notices a dead owner, so the master serves alone then."""
+"""Without the process, a dead owner would keep its slots, so the master serves alone then."""
 RENEWAL, RENEWAL_PORT = b"kubecarp", 9
 """A datagram to this node renews the lease. A transaction each second would make kube-proxy read its own rules again and again."""
 

@@ -19,7 +19,7 @@ RING, TRIAL, ANSWER = b"ring", b"slot", b"here"
 _SHORTEST_INTERVAL_S = 0.2
 _CALLS_PER_S = 100
 _ATTEMPTS = 5
-"""An address counts as filtered after so many calls in a row without a reply."""
+"""An address counts as filtered after five calls in a row without a reply."""
 
 
 class Call(NamedTuple):

@@ -30,7 +30,7 @@ class Ring(NamedTuple):
 
 
 def ring_of(view: View, verdicts: Verdicts, size: int) -> Ring | None:
-    """For addresses of this size. The order is that of the nodes' addresses, so it is the same on every node, whoever is master."""
+    """For addresses of this size. The order is that of the nodes' addresses, so it is the same on every node and for every master."""
     services = frozenset(packed(address) for address in view.addresses if size_of(address) == size)
     addresses = view.node_addresses(size)
     if not services or view.node not in addresses:
