@@ -329,7 +329,7 @@ def _user_input(group: CarpGroup) -> tuple[object, ...]:
 
 
 def _seen_by_services(node: CarpNode) -> tuple[object, ...]:
-    """What the addresses and conditions of Services depend on, although no group's status shows it."""
+    """The addresses and conditions of Services depend on these fields, although no group's status shows them."""
     return node.links_down, node.detour.reported, node.detour.reason, node.detour.problems, node.detour.spread
 
 

@@ -32,3 +32,12 @@ def test_the_metrics_name_the_host_and_the_time():
     lines = page("/metrics", stats, 0)[1].splitlines()
     assert 'carp_agent_detour_avoided_since_seconds{host="b",state="Silent"} 60.5' in lines
     assert "carp_agent_detour_active 1" in lines
+
+
+def test_the_metrics_have_the_share_of_each_node():
+    stats = Stats(Contact(Log()))
+    nodes = [{"name": "a", "slots": 384}, {"name": "b", "slots": 128}, {"name": "c", "slots": 0, "reason": "Avoided"}]
+    stats.detour = {"active": True, "spread": [{"addresses": ["192.0.2.1"], "nodes": nodes}]}
+    lines = [line for line in page("/metrics", stats, 0)[1].splitlines() if line.startswith("carp_agent_detour_share")]
+    shares = {"a": 0.75, "b": 0.25, "c": 0.0}
+    assert lines == [f'carp_agent_detour_share{{address="192.0.2.1",member="{name}"}} {share}' for name, share in shares.items()]

@@ -67,6 +67,8 @@ def carp(cluster, *argv):
         (detour(a=512), "Pending", "waiting for the master to report"),
         (detour("the kernel refuses the rules", **EVEN), "DetourProblem", "the kernel refuses the rules"),
         ({"active": True, "problems": ["it hangs"]}, "DetourProblem", "it hangs"),
+        (detour(a=512, b="NoDetour") | {"problems": ["the ring fails"]}, "DetourProblem", "the ring fails"),
+        (detour(**EVEN) | {"problems": ["the count fails"]}, "Spread", "3 nodes serve"),
         ({"active": False, "reason": "kube-proxy uses IPVS"}, "DetourOff", "the detour of the master is off: kube-proxy uses IPVS"),
         ({}, "DetourOff", "the master reports no detour; set detour.enabled=true"),
         ({"active": True}, "Pending", "waiting for the master to report"),
