@@ -7,8 +7,8 @@ from pathlib import Path
 
 import click
 
+from carp_common.output import printable
 from carp_operator import __version__
-from carp_protocol.output import printable
 
 _NAMESPACE_FILE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 _DEFAULT_NAMESPACE = "kubecarp-system"

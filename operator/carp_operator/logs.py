@@ -7,7 +7,7 @@ import sys
 from datetime import UTC, datetime
 from typing import Any
 
-from carp_protocol.output import escape_unencodable, json_text, printable
+from carp_common.output import escape_unencodable, json_text, printable
 
 _NOISY = {"kopf": logging.CRITICAL, "urllib3": logging.WARNING, "aiohttp": logging.WARNING, "asyncio": logging.WARNING}
 """Libraries whose logs repeat ours. kopf logs a traceback when a watch fails, and we log the cause."""

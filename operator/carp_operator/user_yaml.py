@@ -8,8 +8,8 @@ from typing import Any
 
 import yaml
 
+from carp_common.user_files import MB, read_text
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.user_files import MB, read_text
 from carp_protocol.user_text import MAX_DEPTH, odd_characters
 
 _MAX_BYTES = 16 * MB

@@ -15,8 +15,8 @@ from pathlib import Path
 from carp_agent import __version__
 from carp_agent.agent import Options
 from carp_agent.errors import UsageError
+from carp_common.output import printable
 from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR
-from carp_protocol.output import printable
 
 _PROGRAM = "carp-agent"
 _ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"

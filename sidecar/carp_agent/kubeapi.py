@@ -20,7 +20,7 @@ from typing import Any, Self
 
 from carp_agent.errors import ApiError, TooLong, UsageError
 from carp_agent.logs import Log
-from carp_protocol.user_files import MB, BadFile, read_text
+from carp_common.user_files import MB, BadFile, read_text
 
 APPLY_TIMEOUT_S = 10.0
 """Seconds for one request and its answer; an API server that is well takes milliseconds."""

@@ -12,7 +12,7 @@ import threading
 import time
 from typing import Any
 
-from carp_protocol.output import json_text
+from carp_common.output import json_text
 
 LEVELS = {"debug": 10, "info": 20, "warning": 30, "error": 40}
 _MAX_LINE_BYTES = 4096

@@ -11,7 +11,7 @@ from typing import Any
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.document import KeyName
-from carp_protocol.sealed_keys import sealing_context
+from carp_common.sealed_keys import sealing_context
 
 _LIMIT_S = 20.0
 """The program needs 0.1 s, and more on a busy node."""

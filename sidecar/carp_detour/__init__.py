@@ -2,4 +2,6 @@
 
 __all__ = ["STATUS_FILE"]
 
+import carp_compat  # noqa: F401 - old imports keep working
+
 STATUS_FILE = "status.json"

@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from carp_agent.logs import LEVELS, Log
+from carp_common.output import printable
 from carp_detour.loop import Loop
 from carp_detour.older import PassingBack
 from carp_detour.part import Part
@@ -20,7 +21,6 @@ from carp_detour.resetter import Resetter
 from carp_detour.spreader import Spreader
 from carp_detour.translator import Translator
 from carp_protocol.durations import parse_duration_s
-from carp_protocol.output import printable
 from carp_sidecar import __version__
 
 _DESCRIPTION = """Leads new connections of Services around dead hosts, keeps open ones alive when an address moves, and spreads

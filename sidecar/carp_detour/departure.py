@@ -5,7 +5,7 @@ __all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "is_replaced"]
 import time
 from pathlib import Path
 
-from carp_protocol.departure import DEPARTURE_FILE, REMOVED, REPLACED
+from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED
 
 _WAIT_S = 8.0
 """Both containers get SIGTERM at about the same time, and the agent reports within 5 s."""

@@ -9,7 +9,7 @@ def main() -> int:
     """Run one command. ``run`` starts as two processes, and the guardian never gets beyond ``supervise``."""
     guardian = None
     if sys.argv[1:2] == ["run"]:
-        from carp_sidecar.guardian import supervise
+        from carp_sidecar.guardian.supervisor import supervise
 
         guardian = supervise()
     from carp_sidecar.cli import main as run_command

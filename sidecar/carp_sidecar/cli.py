@@ -9,13 +9,13 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from carp_common.output import escape_unencodable, printable
 from carp_protocol.config import DEFAULT_CONTROL_SOCKET
 from carp_protocol.errors import CarpError, ConfigError
-from carp_protocol.output import escape_unencodable, printable
 from carp_sidecar import __version__
 
 if TYPE_CHECKING:  # it imports sockets, which `key` and `check` do not need
-    from carp_sidecar.guardian import Connection
+    from carp_sidecar.guardian.supervisor import Connection
 
 _PROGRAM = "carp-sidecar"
 _DEFAULT_CONFIG = "/etc/kubecarp/sidecar.toml"
@@ -306,7 +306,7 @@ def _dispatch(arguments: argparse.Namespace, commands: dict[str, argparse.Argume
     match arguments.command:
         case "run":
             gc.disable()  # until everything is loaded: collecting meanwhile costs a tenth of the start (measured)
-            from carp_sidecar.process import run
+            from carp_sidecar.daemon.process import run
 
             return run(arguments.config, arguments.agent_group, guardian, allow_exec=arguments.allow_exec)
         case "check":
@@ -359,8 +359,8 @@ def _check(arguments: argparse.Namespace) -> int:
     import shutil
     import socket
 
-    from carp_sidecar.config_file import load
     from carp_sidecar.console.views import check_table, expected_side_effects
+    from carp_sidecar.daemon.config_file import load
 
     as_json = arguments.output == "json"
     try:

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 from carp_protocol.config import Authentication, GroupConfig, Mode
 from carp_protocol.timing import HANDOVER_LIMIT_S, timing_of, widest_rank_delay_s
-from carp_sidecar.guardian import LINGER_S
+from carp_sidecar.guardian.supervisor import LINGER_S
 
 REACTION_S = 0.15
 """From a packet to an address that is there or gone, on a machine that does other things: an attach takes 0.3 ms alone, a device that is

@@ -9,7 +9,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from carp_agent.key_program import open_untrusted
-from carp_protocol.sealed_keys import sealing_context
+from carp_common.sealed_keys import sealing_context
 from chart.helm import CHART, NAMESPACE, RELEASE, Helm
 from lab import objects
 from lab.control_plane import LOCAL_SERVER, ControlPlane

@@ -14,7 +14,7 @@ from typing import Any
 
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.console.webserver import Page, _Handler
-from carp_sidecar.state_file import State, StateDir
+from carp_sidecar.host.state_file import State, StateDir
 from unit.fake_daemon import FakeDaemon, group_status
 
 TIMEOUT_S = 20.0

@@ -13,7 +13,7 @@ from carp_operator.cli.snapshot import see_group
 from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
 from carp_sidecar.console.control import _line
-from carp_sidecar.state_file import StateDir
+from carp_sidecar.host.state_file import StateDir
 
 HALF = json.loads('"\\ud800"')
 STRICT = {"key": "9f" * 32}

@@ -15,7 +15,7 @@ from carp_protocol.errors import BadPacket
 from carp_protocol.packet import HEADER_LENGTH, checksum, decode_untrusted, looks_like_vrrp_untrusted
 from carp_protocol.strict import Extension
 from carp_sidecar.console.control import BadRequest, Request, parse_request_untrusted
-from carp_sidecar.health_http import _parse_status_line_untrusted
+from carp_sidecar.group.health_http import _parse_status_line_untrusted
 from carp_sidecar.packets.frames import (
     AdvertHeader,
     arp_request,

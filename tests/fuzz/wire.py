@@ -12,7 +12,7 @@ from carp_protocol.config import Mode
 from carp_protocol.errors import BadPacket
 from carp_protocol.messages import Origin
 from carp_protocol.packet import decode_untrusted, looks_like_vrrp_untrusted
-from carp_sidecar.health_http import Answer
+from carp_sidecar.group.health_http import Answer
 from carp_sidecar.packets.frames import (
     AdvertHeader,
     ReceivedAdvert,

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from carp_sidecar.vhid_users import LISTEN_S
+from carp_sidecar.host.vhid_users import LISTEN_S
 from lab.capture import Capture
 from lab.namespace import wait_until
 from lab.peers import Keepalived

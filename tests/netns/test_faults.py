@@ -264,9 +264,9 @@ def test_a_wrong_key_is_another_group(lab: Lab) -> None:
 
 _WITH_BUG = """
 import signal, sys
-from carp_sidecar.guardian import supervise
+from carp_sidecar.guardian.supervisor import supervise
 connection = supervise()
-from carp_sidecar import process
+from carp_sidecar.daemon import process
 from carp_sidecar.console import endpoints
 from carp_sidecar.kernel import netlink, requests
 def strike(daemon):

@@ -170,7 +170,7 @@ def test_nothing_is_left_of_a_killed_sidecar_whose_groups_have_no_device_of_thei
 
 VANISHED = """
 import socket, subprocess
-from carp_sidecar import guardian
+from carp_sidecar.guardian import supervisor as guardian
 from carp_sidecar.kernel.requests import encode_address_del
 from ipaddress import ip_address
 

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.needs("netns")
 
 COUNTING = """
 import os, pkgutil, sys, time
-from carp_sidecar.guardian import supervise
+from carp_sidecar.guardian.supervisor import supervise
 guardian = supervise()
 from carp_sidecar.cli import main
 

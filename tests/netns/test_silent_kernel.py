@@ -18,7 +18,7 @@ pytestmark = pytest.mark.needs("netns")
 
 _WITH_LOCK = """
 import os, sys, time
-from carp_sidecar import process
+from carp_sidecar.daemon import process
 from carp_sidecar.kernel import netlink
 exchange = netlink._Channel._exchange_once
 def waits(channel, requests):

@@ -9,7 +9,6 @@ import contextlib
 import importlib
 import inspect
 import json
-import pkgutil
 import re
 import socket
 from pathlib import Path
@@ -28,24 +27,24 @@ import carp_agent.endpoints
 import carp_detour.__main__
 import carp_operator.__main__
 import carp_operator.program
-import carp_protocol
 import carp_sidecar.cli
+from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES
 from carp_operator.api import names
 from carp_operator.cli.main import carp
 from carp_operator.metrics import Metrics
 from carp_protocol.config_reader import Fields, read_document
 from carp_protocol.errors import ConfigError
 from carp_sidecar.console.endpoints import Endpoints
-from carp_sidecar.measurements import Measurements
+from carp_sidecar.runtime.measurements import Measurements
 from lab.namespace import wait_until
 from lab.sidecar import Sidecar, group
 from released.ports import reserved_port
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, group_status
 from unit.operator import fake_cluster
 
-ROOT = Path(carp_protocol.__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "charts" / "kubecarp"
-PROGRAMS = ("carp_sidecar", "carp_agent", "carp_detour", "carp_operator")
+PROGRAMS = ("carp_common", "carp_sidecar", "carp_agent", "carp_detour", "carp_operator")
 ROUTES = ("/metrics", "/healthz", "/readyz", "/groups/intranet/master")
 """No server lists its routes, so we try these. Add a new route here."""
 TABLES = ("authentication", "preemption", "peers")
@@ -283,30 +282,35 @@ def _fields(place, value):
 
 def library():
     """The names that carp_protocol exports, and the public members of its classes. A function has its parameters in brackets."""
-    for found in pkgutil.iter_modules(carp_protocol.__path__):
-        module = importlib.import_module(f"carp_protocol.{found.name}")
-        for name in module.__all__:
-            exported = getattr(module, name)
-            yield found.name, name + _parameters(exported)
-            if not inspect.isclass(exported):
-                continue
-            for base in exported.__mro__:
-                if base.__module__.startswith("carp_protocol"):
-                    members = [member for member in (*vars(base), *inspect.get_annotations(base)) if not member.startswith("_")]
-                    yield from ((f"{found.name}.{name}", member + _parameters(getattr(exported, member, None))) for member in members)
+    for place, name, exported in _exported("carp_protocol"):
+        module = place.removeprefix("carp_protocol.")
+        yield module, name + _parameters(exported)
+        if not inspect.isclass(exported):
+            continue
+        for base in exported.__mro__:
+            if base.__module__.startswith("carp_"):
+                members = [member for member in (*vars(base), *inspect.get_annotations(base)) if not member.startswith("_")]
+                yield from ((f"{module}.{name}", member + _parameters(getattr(exported, member, None))) for member in members)
 
 
 def exports():
     """The functions and classes that the modules of the programs export, each with its parameters."""
     for package in PROGRAMS:
-        folder = Path(importlib.import_module(package).__file__).parent
-        for path in sorted(folder.rglob("*.py")):
-            place = ".".join(path.relative_to(folder.parent).with_suffix("").parts).removesuffix(".__init__")
-            module = importlib.import_module(place)
-            for name in getattr(module, "__all__", ()):
-                exported = getattr(module, name)
-                if callable(exported):
-                    yield place, name + _parameters(exported)
+        for place, name, exported in _exported(package):
+            if callable(exported):
+                yield place, name + _parameters(exported)
+
+
+def _exported(package):
+    """Module, name and object of all that can be imported from a package, also under an old name."""
+    folder = Path(importlib.import_module(package).__file__).parent
+    files = [path.relative_to(folder.parent).with_suffix("") for path in folder.rglob("*.py")]
+    present = {".".join(file.parts).removesuffix(".__init__") for file in files}
+    old = {place for place in (*MOVED_MODULES, *MOVED_NAMES) if place.startswith(f"{package}.")}
+    for place in sorted(present | old):
+        module = importlib.import_module(place)
+        for name in sorted({*getattr(module, "__all__", ()), *MOVED_NAMES.get(place, ())}):
+            yield place, name, getattr(module, name)
 
 
 def _parameters(exported):

@@ -16,7 +16,7 @@ from unittest.mock import patch
 
 import yaml
 
-from carp_sidecar.daemon import StateDir
+from carp_sidecar.daemon.daemon import StateDir
 from lab import world
 from lab.namespace import become_root
 from lab.network import Lab

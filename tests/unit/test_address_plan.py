@@ -10,10 +10,10 @@ import pytest
 
 from carp_protocol.config import GroupConfig, MacAddress, PeerMode, Peers
 from carp_protocol.routes import parse_route
+from carp_sidecar.daemon.status import interfaces
 from carp_sidecar.kernel import address_plan, requests
 from carp_sidecar.kernel.links import Address, Change, ChangeKind, Link, Links
 from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias, device_name, owner
-from carp_sidecar.status import interfaces
 
 STATE_DIR = "/var/lib/kubecarp"
 MARK = DeviceAlias(STATE_DIR, "web", ArpSettings(0, 1))

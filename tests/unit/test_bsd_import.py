@@ -14,14 +14,14 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from carp_common.user_files import MB
 from carp_operator.plan.ranks import rank_members
 from carp_protocol.auth import CompatibleDigest
 from carp_protocol.config import Dialect, MacAddress, Mode
 from carp_protocol.errors import ConfigError
-from carp_protocol.user_files import MB
 from carp_sidecar.bsd.command import convert
 from carp_sidecar.cli import main
-from carp_sidecar.config_file import load
+from carp_sidecar.daemon.config_file import load
 from lab import bsd_files as files
 from lab.bsd_files import PASSWORD, read_carp_groups, read_groups
 
@@ -518,8 +518,8 @@ def test_wrong_use(words, sentence, folder, capsys):
 
 
 def test_the_daemon_does_not_load_the_import():
-    script = "import sys, carp_sidecar.cli, carp_sidecar.process; print(*sys.modules)"
+    script = "import sys, carp_sidecar.cli, carp_sidecar.daemon.process; print(*sys.modules)"
     environment = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
     loaded = subprocess.run([sys.executable, "-c", script], env=environment, capture_output=True, text=True, timeout=60, check=True).stdout
-    assert "carp_sidecar.daemon" in loaded.split()
+    assert "carp_sidecar.daemon.daemon" in loaded.split()
     assert not {"carp_sidecar.importer", "carp_sidecar.bsd", "carp_sidecar.keepalived", "pyexpat"} & set(loaded.split())

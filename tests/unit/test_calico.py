@@ -2,7 +2,7 @@
 
 from ipaddress import IPv6Interface
 
-from carp_sidecar.calico import _node_addresses, found_before_the_node
+from carp_sidecar.host.calico import _node_addresses, found_before_the_node
 from carp_sidecar.kernel.links import Address, Link, Links
 
 CARD, LATER = (Link(index=index, name=f"eth{index}", mac="02:00:00:00:00:01", up=True, running=True) for index in (2, 257))

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import cast
 
 from carp_protocol.config import GroupConfig
-from carp_sidecar.carriers import Carriers, Verdict
+from carp_sidecar.group.carriers import Carriers, Verdict
 from carp_sidecar.kernel.links import Link
 
 GROUP = GroupConfig(name="web", vhid=1, addresses=(ip_address("10.0.0.9"),), ignore_carrier=True)

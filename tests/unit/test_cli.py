@@ -20,10 +20,10 @@ from typing import Any
 import pytest
 
 from carp_protocol.effects import Reason
-from carp_sidecar import config_file
 from carp_sidecar.cli import _DEFAULT_CONFIG, build_parser, main
 from carp_sidecar.console import client as client_module
 from carp_sidecar.console.control import ControlSocket
+from carp_sidecar.daemon import config_file
 from unit.fake_daemon import FakeDaemon, group_status, transition
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -518,7 +518,7 @@ def test_the_path_to_run_imports_nothing_heavy() -> None:
         "http.server",
         "prometheus_client",
         "pyroute2",
-        "carp_sidecar.process",
+        "carp_sidecar.daemon.process",
     )
     done = subprocess.run(
         [sys.executable, "-c", f"HEAVY = {heavy!r}; {script}"],

@@ -17,11 +17,11 @@ import pytest
 from carp_protocol.config import GroupConfig, SidecarConfig
 from carp_protocol.effects import State, SuccessorReady
 from carp_protocol.health import Standing
-from carp_sidecar import daemon as module
-from carp_sidecar.daemon import Daemon
-from carp_sidecar.group import GroupRunner
-from carp_sidecar.guardian_link import GuardianLink
-from carp_sidecar.state_file import StateDir
+from carp_sidecar.daemon import daemon as module
+from carp_sidecar.daemon.daemon import Daemon
+from carp_sidecar.group.runner import GroupRunner
+from carp_sidecar.guardian.link import GuardianLink
+from carp_sidecar.host.state_file import StateDir
 from unit.fake_daemon import DEADLINE_S
 
 GROUP = GroupConfig(name="web", vhid=7, addresses=(ip_address("10.77.0.100"),), interface="eth0")

@@ -16,7 +16,7 @@ from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
 from carp_sidecar.console import endpoints, webserver
 from carp_sidecar.console.endpoints import Endpoints, parse_address
-from carp_sidecar.measurements import Measurements
+from carp_sidecar.runtime.measurements import Measurements
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, group_status, until
 
 
@@ -238,7 +238,7 @@ def test_bad_addresses_are_problems_of_the_configuration(text: str) -> None:
 def test_everything_is_loaded_before_the_first_election() -> None:
     """Importing takes the interpreter from the event loop. A new master with adverts every 10 ms stepped down because of that."""
     libraries = ("http.server", "prometheus_client")
-    script = f"import sys, carp_sidecar.process; print([name for name in {libraries} if name not in sys.modules])"
+    script = f"import sys, carp_sidecar.daemon.process; print([name for name in {libraries} if name not in sys.modules])"
     done = subprocess.run(
         [sys.executable, "-c", script], capture_output=True, text=True, timeout=60, check=True, env={"PYTHONPATH": ":".join(sys.path)}
     )

@@ -15,7 +15,7 @@ import yaml
 
 from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, GroupConfig, SidecarConfig
 from carp_sidecar import __version__
-from carp_sidecar.config_file import DEFAULT_PATH, load
+from carp_sidecar.daemon.config_file import DEFAULT_PATH, load
 from lab.sidecar import MALLOC
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -20,18 +20,18 @@ from carp_protocol.effects import State
 from carp_protocol.engine import Engine
 from carp_protocol.messages import Origin
 from carp_protocol.strict import Peer
-from carp_sidecar.group import GroupRunner
-from carp_sidecar.guardian import Cleanup
-from carp_sidecar.host_services import HostServices
+from carp_sidecar.group.runner import GroupRunner
+from carp_sidecar.guardian.supervisor import Cleanup
+from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias
 from carp_sidecar.kernel.netlink import Task
 from carp_sidecar.kernel.requests import FENCED_LIFETIME_S, LIFETIME_S
-from carp_sidecar.logs import RejectedPackets
-from carp_sidecar.measurements import Measurements
 from carp_sidecar.packets.frames import gratuitous_arp_reply
-from carp_sidecar.timers import IdleQueue, Timers
+from carp_sidecar.runtime.logs import RejectedPackets
+from carp_sidecar.runtime.measurements import Measurements
+from carp_sidecar.runtime.timers import IdleQueue, Timers
 from unit.fake_daemon import until
 
 STATE_DIR = "/var/lib/kubecarp"
@@ -395,7 +395,7 @@ async def test_a_kernel_without_macvlan_is_no_reason_to_wait_unless_the_user_wan
 
 async def test_the_network_is_tested_when_the_interface_has_a_carrier_and_an_address(monkeypatch: pytest.MonkeyPatch) -> None:
     """At boot, both come after the interface. A network without IPv4 cannot be tested, so the group does not wait forever."""
-    monkeypatch.setattr("carp_sidecar.mac_choice._ADDRESS_S", 0.05)
+    monkeypatch.setattr("carp_sidecar.group.mac_choice._ADDRESS_S", 0.05)
     for comes, chosen in ((True, MacAddress.VIRTUAL), (False, MacAddress.INTERFACE)):
         host = Host(config(mac_address=MacAddress.AUTO))
         host.snapshot.replace([replace(ETH0, running=False)], [])
@@ -520,7 +520,7 @@ async def test_of_two_members_with_one_rank_the_one_that_was_seen_last_is_meant(
 
 @pytest.mark.parametrize("part, method", [("wire", "send"), ("wire", "bow_outs"), ("_reports", "note"), ("placement", "_furnish")])
 async def test_a_master_gives_up_its_addresses_although_a_part_keeps_failing_and_returns_later(monkeypatch, part, method):
-    monkeypatch.setattr("carp_sidecar.breaker._FIRST_PAUSE_S", 0.05)
+    monkeypatch.setattr("carp_sidecar.group.breaker._FIRST_PAUSE_S", 0.05)
     host = Host(config(advertisement_interval_s=1.0))
     host.runner.start()
     await until(lambda: host.runner.ownership.took_s is not None)

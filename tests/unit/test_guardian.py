@@ -11,7 +11,7 @@ import pytest
 
 from carp_protocol.ownership import YIELDING_S
 from carp_protocol.timing import HANDOVER_LIMIT_S
-from carp_sidecar.guardian import LINGER_S, SUCCESSOR_LIMIT_S, Cleanup, Orders
+from carp_sidecar.guardian.supervisor import LINGER_S, SUCCESSOR_LIMIT_S, Cleanup, Orders
 
 SOURCES = Path(__file__).resolve().parents[2] / "sidecar"
 TIMEOUT_S = 20
@@ -19,7 +19,7 @@ TIMEOUT_S = 20
 
 def supervised(sidecar: str) -> "subprocess.Popen[str]":
     """A guardian, and Python code in the place of the sidecar."""
-    code = f"import os, signal, sys, time\nfrom carp_sidecar.guardian import supervise\nguardian = supervise()\n{sidecar}"
+    code = f"import os, signal, sys, time\nfrom carp_sidecar.guardian.supervisor import supervise\nguardian = supervise()\n{sidecar}"
     return subprocess.Popen([sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, stderr=subprocess.PIPE, text=True)
 
 
@@ -76,7 +76,7 @@ def test_a_sidecar_that_does_not_end_is_killed_before_a_supervisor_would_kill_ev
 
 def test_a_sidecar_that_waits_for_its_successor_has_longer_to_end() -> None:
     waits = "guardian.orders.allow_stop(time.monotonic() + 2); signal.signal(signal.SIGTERM, signal.SIG_IGN); print('x', file=sys.stderr)"
-    start = "import carp_sidecar.guardian as module, signal, sys, time; module.STOP_LIMIT_S = 1; guardian = module.supervise()"
+    start = "import carp_sidecar.guardian.supervisor as module, signal, sys, time; module.STOP_LIMIT_S = 1; guardian = module.supervise()"
     code = f"{start}; {waits}; time.sleep(60)"
     with subprocess.Popen([sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, stderr=subprocess.PIPE, text=True) as guardian:
         assert guardian.stderr is not None
@@ -106,7 +106,7 @@ def test_a_signal_that_interrupts_no_system_call_reaches_the_sidecar():
     """It happens if the signal comes just before the guardian waits. Here another thread receives it, which has the same effect."""
     code = """
 import signal, sys, threading, time
-from carp_sidecar.guardian import supervise
+from carp_sidecar.guardian.supervisor import supervise
 
 def reload():
     while not callable(signal.getsignal(signal.SIGHUP)):
@@ -125,7 +125,7 @@ sys.exit(7 if signal.sigtimedwait([signal.SIGHUP], 10) else 0)
 def test_it_works_with_more_than_1024_inherited_files():
     code = """
 import os, resource, sys
-from carp_sidecar.guardian import supervise
+from carp_sidecar.guardian.supervisor import supervise
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (2048, 2048))
 for _ in range(1024):

@@ -23,10 +23,11 @@ import pytest
 from carp_protocol.config import Action, Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_protocol.errors import BadPacket
 from carp_protocol.health import Standing
-from carp_sidecar import health, subprocesses
-from carp_sidecar.health import HealthChecker
-from carp_sidecar.health_http import _parse_status_line_untrusted
+from carp_sidecar.group import health
+from carp_sidecar.group.health import HealthChecker
+from carp_sidecar.group.health_http import _parse_status_line_untrusted
 from carp_sidecar.kernel.links import Link, Links
+from carp_sidecar.runtime import subprocesses
 from unit.fake_daemon import DEADLINE_S, until
 
 Changes = asyncio.Queue[tuple[str, bool, str]]
@@ -632,7 +633,7 @@ async def test_close_kills_a_running_program(tmp_path: Path) -> None:
 
 async def test_an_internal_error_fails_a_check_which_is_then_tried_again(monkeypatch):
     results = iter([1, 0])
-    monkeypatch.setattr("carp_sidecar.health._link_up", lambda *_: (bool(1 / next(results, 1)), "has a carrier"))
+    monkeypatch.setattr("carp_sidecar.group.health._link_up", lambda *_: (bool(1 / next(results, 1)), "has a carrier"))
     changes = Changes()
     checker = await checker_with(changes, check(LinkUp(interface="eth0"), period_s=0.01, success_threshold=1, failure_threshold=1))
     try:

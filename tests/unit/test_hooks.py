@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from carp_sidecar.hooks import HookRunner
+from carp_sidecar.group.hooks import HookRunner
 from unit.fake_daemon import DEADLINE_S, transition, until
 
 RECORD = """

@@ -161,11 +161,11 @@ def test_the_dockerfile_says_the_version() -> None:
 
 @pytest.mark.parametrize("path", sorted((ROOT / "sidecar" / "carp_protocol").rglob("*.py")), ids=short)
 def test_protocol_imports_the_standard_library_only(path: Path) -> None:
-    assert imported(path) <= sys.stdlib_module_names | {"carp_protocol"}
+    assert imported(path) <= sys.stdlib_module_names | {"carp_protocol", "carp_compat"}
 
 
 def test_guardian_runs_without_any_installed_package() -> None:
-    assert imported(ROOT / "sidecar" / "carp_sidecar" / "guardian.py") <= sys.stdlib_module_names
+    assert imported(ROOT / "sidecar" / "carp_sidecar" / "guardian" / "supervisor.py") <= sys.stdlib_module_names
 
 
 def test_functions_are_short() -> None:

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from carp_sidecar.host.state_file import StateDir
 from carp_sidecar.packets.announce import Announcer
-from carp_sidecar.state_file import StateDir
 
 
 class Timeline:
@@ -68,7 +68,7 @@ def test_an_address_that_joins_others_is_announced_alone() -> None:
 
 def test_a_clock_that_is_set_back_makes_no_epoch_smaller(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The date is asked for once, by a member that has no state; from then on it counts."""
-    monkeypatch.setattr("carp_sidecar.state_file.time.time", lambda: 1_800_000_000.0)
+    monkeypatch.setattr("carp_sidecar.host.state_file.time.time", lambda: 1_800_000_000.0)
     epochs = []
     for _ in range(3):
         folder = StateDir(str(tmp_path))
@@ -76,6 +76,6 @@ def test_a_clock_that_is_set_back_makes_no_epoch_smaller(tmp_path: Path, monkeyp
         epochs.append(loaded.epoch)
         folder.save(loaded)
         folder.close()
-        monkeypatch.setattr("carp_sidecar.state_file.time.time", lambda: 5.0)
+        monkeypatch.setattr("carp_sidecar.host.state_file.time.time", lambda: 5.0)
     assert epochs == [1_800_000_000, 1_800_000_001, 1_800_000_002]
     assert json.loads((tmp_path / "state.json").read_text())["epoch"] == epochs[-1]

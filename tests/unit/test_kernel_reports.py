@@ -11,7 +11,7 @@ import pytest
 
 from carp_protocol.config import Authentication, GroupConfig, HealthCheck, LinkUp
 from carp_protocol.routes import Route
-from carp_sidecar.concerns import Concerns
+from carp_sidecar.daemon.concerns import Concerns
 from carp_sidecar.kernel.links import Address, ChangeKind, Link, Links
 from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.packets import sockets

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from carp_sidecar import logs
-from carp_sidecar.logs import Logs, RejectedPackets, configure, iso_time, log_change, log_event
+from carp_sidecar.runtime import logs
+from carp_sidecar.runtime.logs import Logs, RejectedPackets, configure, iso_time, log_change, log_event
 from unit.fake_daemon import transition
 
 LOGGER = logging.getLogger("carp_sidecar.test")

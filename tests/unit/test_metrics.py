@@ -12,7 +12,7 @@ from carp_agent.kubeapi import Contact
 from carp_agent.logs import Log
 from carp_operator.metrics import Metrics as OperatorMetrics
 from carp_sidecar.console.metrics import render
-from carp_sidecar.measurements import Histogram, Measurements
+from carp_sidecar.runtime.measurements import Histogram, Measurements
 from unit.fake_daemon import group_status, status_document
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "monitoring.md"

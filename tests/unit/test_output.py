@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from carp_protocol.output import shell_word
+from carp_common.output import shell_word
 
 TEXT = "caf\xe9 \u65e5\U0001f511 \x1b[2J\x9b2J\u202e\nnext \udce9"
 SIDECAR = "from carp_sidecar import logs; logs.configure({!r}, 'info'); logging.info(text)"

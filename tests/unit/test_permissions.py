@@ -4,7 +4,7 @@ import os
 import stat
 from pathlib import Path
 
-from carp_sidecar.permissions import share_folder
+from carp_sidecar.runtime.permissions import share_folder
 
 
 def test_a_folder_is_shared_where_the_set_group_id_bit_is_forbidden(tmp_path, monkeypatch):

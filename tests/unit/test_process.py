@@ -4,7 +4,7 @@ import resource
 
 import pytest
 
-from carp_sidecar import process
+from carp_sidecar.daemon import process
 
 
 @pytest.mark.parametrize(

@@ -8,11 +8,11 @@ import pytest
 
 from carp_protocol.config import HostPorts
 from carp_protocol.routes import Rule
-from carp_sidecar import servers
+from carp_sidecar.host import servers
+from carp_sidecar.host.servers import Servers, udp_ports
 from carp_sidecar.kernel import survey
 from carp_sidecar.kernel.bound_sockets import BoundSocket
 from carp_sidecar.kernel.rule_sets import RuleSet
-from carp_sidecar.servers import Servers, udp_ports
 from unit.test_address_plan import ETH0, address, group, link, snapshot
 
 WIREGUARD = replace(link(3, "wg0", kind="wireguard"), mac="")

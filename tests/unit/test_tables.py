@@ -5,7 +5,7 @@ import pytest
 from carp_protocol.effects import Reason
 from carp_sidecar.console.tables import clean, cut, format_duration, format_interval, format_table
 from carp_sidecar.console.views import change_line, group_detail, paint_status, status_table
-from carp_sidecar.event_text import describe_change, describe_reason
+from carp_sidecar.runtime.event_text import describe_change, describe_reason
 from unit.fake_daemon import group_status, status_document, transition
 
 

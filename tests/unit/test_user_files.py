@@ -7,13 +7,13 @@ import subprocess
 import pytest
 import yaml
 
+from carp_common import user_files
+from carp_common.user_files import MB, BadFile, read_text
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.user_yaml import read_yaml
-from carp_protocol import user_files
 from carp_protocol.errors import ConfigError
-from carp_protocol.user_files import MB, BadFile, read_text
 from carp_sidecar.cli import main
-from carp_sidecar.config_file import load
+from carp_sidecar.daemon.config_file import load
 
 KEY = "9f" * 32
 TOML = """node = "caf\xe9" # the caf\xe9\u2019s \u201cweb\u201d

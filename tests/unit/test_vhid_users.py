@@ -5,9 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_protocol.config import Authentication
-from carp_sidecar.mac_choice import UNVERIFIED, MacChoice
+from carp_sidecar.group.mac_choice import UNVERIFIED, MacChoice
+from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.packets.frames import ReceivedAdvert
-from carp_sidecar.vhid_users import VhidUsers
 from simulation.members import STRICT_KEY, Member
 
 VIRTUAL, CARD = bytes.fromhex("00005e000101"), bytes.fromhex("020000000009")

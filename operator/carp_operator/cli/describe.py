@@ -4,7 +4,7 @@ __all__ = ["command"]
 
 import click
 
-from carp_protocol.output import write_document
+from carp_common.output import write_document
 
 from .arguments import complete_groups
 from .detail import Detail, detail_picture

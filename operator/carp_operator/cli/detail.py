@@ -9,11 +9,11 @@ from ipaddress import ip_address
 from rich.console import RenderableType
 from rich.text import Text
 
+from carp_common.output import shell_word
 from carp_operator.api.node import Node
 from carp_operator.api.reasons import ConditionType, SpreadReason
 from carp_operator.plan.shares import Sharing
 from carp_protocol.config import MacAddress, PeerMode
-from carp_protocol.output import shell_word
 
 from .findings import Finding, Level
 from .rotation_progress import Phase, Rotation

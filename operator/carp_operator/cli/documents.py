@@ -11,9 +11,9 @@ from typing import Any
 
 import yaml
 
+from carp_common.output import json_text
 from carp_operator.api.node import Node
 from carp_operator.plan.shares import Sharing
-from carp_protocol.output import json_text
 
 from .findings import Finding, Level, Verdict, worst
 from .snapshot import EventSeen, GroupSeen, MemberSeen, Snapshot

@@ -10,10 +10,10 @@ import click
 from rich.console import RenderableType
 from rich.text import Text
 
+from carp_common.output import shell_word, write_document
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.node import CarpNode, DetourReport
 from carp_operator.plan.avoided_hosts import find_avoided
-from carp_protocol.output import shell_word, write_document
 
 from .arguments import complete_nodes
 from .documents import as_text

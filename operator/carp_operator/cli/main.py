@@ -10,9 +10,9 @@ from importlib import import_module
 
 import click
 
+from carp_common.output import escape_unencodable, printable
 from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
-from carp_protocol.output import escape_unencodable, printable
 
 from .completion import COMPLETE_COMMAND, COMPLETE_VARIABLE, complete
 from .session import FAILED, Session, for_cluster

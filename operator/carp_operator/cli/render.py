@@ -12,11 +12,11 @@ import click
 import tomli_w
 import yaml
 
+from carp_common.output import json_text, shell_word, write_document
 from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
 from carp_protocol.config import MacAddress, Mode
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.output import json_text, shell_word, write_document
 
 from .session import DONE, UNUSABLE
 from .static.configurations import Rendered, StaticSettings, render_static

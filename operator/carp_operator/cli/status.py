@@ -10,8 +10,8 @@ import click
 from rich.console import RenderableType
 from rich.text import Text
 
+from carp_common.output import json_text, write_document
 from carp_operator.api.errors import OperatorError
-from carp_protocol.output import json_text, write_document
 
 from .arguments import complete_groups
 from .documents import as_text, status_document

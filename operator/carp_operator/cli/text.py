@@ -6,8 +6,8 @@ import difflib
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 
+from carp_common.output import printable as clean
 from carp_operator.api.group import parse_time
-from carp_protocol.output import printable as clean
 
 _UNITS = ((86_400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 _SHOWN = 8

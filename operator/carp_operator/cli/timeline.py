@@ -6,10 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import click
 
+from carp_common.output import write_document
+from carp_common.timeline import Failover, last_failover
+from carp_common.timeline_page import timeline_page
 from carp_operator.api.errors import OperatorError
-from carp_protocol.output import write_document
-from carp_protocol.timeline import Failover, last_failover
-from carp_protocol.timeline_page import timeline_page
 
 from .arguments import complete_groups
 from .cluster import Cluster

@@ -1,4 +1,4 @@
-"""Encrypts the keys of groups for single nodes, so that no node can read those of other groups. See ``carp_protocol.sealed_keys``."""
+"""Encrypts the keys of groups for single nodes, so that no node can read those of other groups. See ``carp_common.sealed_keys``."""
 
 __all__ = ["seal"]
 
@@ -10,9 +10,9 @@ import logging
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PublicKey
 from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
+from carp_common.sealed_keys import sealing_context
 from carp_operator.api.node import SealedKeys
 from carp_operator.plan.keys import NodeKeys
-from carp_protocol.sealed_keys import sealing_context
 
 _SUITE = Suite(KEM.X25519, KDF.HKDF_SHA256, AEAD.CHACHA20_POLY1305)
 

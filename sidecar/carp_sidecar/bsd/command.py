@@ -6,8 +6,8 @@ from argparse import Namespace
 from collections.abc import Mapping
 from pathlib import Path, PurePath
 
+from carp_common.output import printable
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.output import printable
 from carp_sidecar.bsd.documents import Documents, for_host, for_kubernetes
 from carp_sidecar.bsd.formats import read_host
 from carp_sidecar.bsd.host import Host, System

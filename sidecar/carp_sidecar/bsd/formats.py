@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from enum import Enum
 
-from carp_protocol.user_files import MB
+from carp_common.user_files import MB
 from carp_protocol.user_text import odd_characters
 from carp_sidecar.bsd import shell, ucarp
 from carp_sidecar.bsd.firewall import read_firewall

@@ -13,8 +13,8 @@ from argparse import Namespace
 from collections import deque
 from typing import Any
 
+from carp_common.output import json_text, printable
 from carp_protocol.errors import CarpError
-from carp_protocol.output import json_text, printable
 from carp_protocol.reason import Reason
 from carp_sidecar.console import views
 from carp_sidecar.console.connection import Connection

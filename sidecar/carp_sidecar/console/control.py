@@ -26,8 +26,8 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from carp_protocol.errors import CarpError
-from carp_sidecar.logs import log_event
-from carp_sidecar.permissions import CannotShare, give_to_group, share_folder
+from carp_sidecar.runtime.logs import log_event
+from carp_sidecar.runtime.permissions import CannotShare, give_to_group, share_folder
 
 DEFAULT_DEMOTION = 128
 """What ``demote`` adds when no amount is given; the default of a failing health check."""

@@ -16,9 +16,9 @@ from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.console.control import StatusSource, groups_in_steps
 from carp_sidecar.console.metrics import render
 from carp_sidecar.console.webserver import Page, WebServer
-from carp_sidecar.logs import log_event
-from carp_sidecar.measurements import Measurements
-from carp_sidecar.timers import in_slices
+from carp_sidecar.runtime.logs import log_event
+from carp_sidecar.runtime.measurements import Measurements
+from carp_sidecar.runtime.timers import in_slices
 
 _LOOP_ANSWER_S = 2.0
 """Seconds after which a loop that does not answer counts as hung: far above any delay after which a master may stay master."""

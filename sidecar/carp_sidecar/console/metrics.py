@@ -19,8 +19,8 @@ from prometheus_client.metrics_core import (
 from prometheus_client.registry import Collector
 
 from carp_protocol.effects import State
-from carp_sidecar.measurements import Measurements
-from carp_sidecar.old_names import OLD_METRICS
+from carp_sidecar.runtime.measurements import Measurements
+from carp_sidecar.runtime.old_names import OLD_METRICS
 
 _Samples = Iterable[tuple[tuple[str, ...], float]]
 

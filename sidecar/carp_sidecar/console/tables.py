@@ -5,7 +5,7 @@ __all__ = ["clean", "cut", "format_duration", "format_interval", "format_table"]
 import re
 from collections.abc import Callable, Sequence
 
-from carp_protocol.output import printable as clean
+from carp_common.output import printable as clean
 
 _GAP = "   "
 _COLOUR_CODE = re.compile(r"(\x1b\[[0-9;]*m)")

@@ -8,10 +8,10 @@ import sys
 from argparse import Namespace
 from pathlib import Path
 
-from carp_protocol.output import write_document
-from carp_protocol.timeline import Failover, last_failover
-from carp_protocol.timeline_page import timeline_page
-from carp_protocol.user_files import MB, BadFile, read_text
+from carp_common.output import write_document
+from carp_common.timeline import Failover, last_failover
+from carp_common.timeline_page import timeline_page
+from carp_common.user_files import MB, BadFile, read_text
 from carp_sidecar.console.client import CommandFailed
 from carp_sidecar.console.tables import clean, format_table
 

@@ -16,10 +16,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from carp_protocol.config import GroupConfig, MacAddress
+from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.console.tables import clean, format_duration, format_interval, format_table
-from carp_sidecar.event_text import describe_change, describe_reason
-from carp_sidecar.old_names import current_fence_name
-from carp_sidecar.side_effects import side_effects
+from carp_sidecar.runtime.event_text import describe_change, describe_reason
+from carp_sidecar.runtime.old_names import current_fence_name
 
 _HEADERS = ("GROUP", "VHID", "INTERFACE", "ADDRESSES", "STATE", "SINCE", "MASTER", "HEALTH", "NOTE")
 _WIDE_HEADERS = (*_HEADERS[:-1], "PRIORITY", "MODE", "INTERVAL", "MAC", "PEERS", "TRANSITIONS", "NOTE")

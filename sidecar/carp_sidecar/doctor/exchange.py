@@ -17,6 +17,7 @@ from typing import Any, Self
 
 from carp_protocol.errors import BadPacket
 from carp_sidecar.doctor.diagnosis import VIRTUAL_MACS, Kind, Report
+from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.socket_options import attach, doctor_filter
 from carp_sidecar.packets.frames import (
     BROADCAST_MAC,
@@ -30,7 +31,6 @@ from carp_sidecar.packets.frames import (
     mac_from_bytes,
     mac_to_bytes,
 )
-from carp_sidecar.vhid_users import VhidUsers
 
 PORT = 9114
 _VIRTUAL_MAC = "00:00:5e:00:01:00"

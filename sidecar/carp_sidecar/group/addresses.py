@@ -15,17 +15,17 @@ from ipaddress import ip_address
 from carp_protocol.effects import AddAddresses, State
 from carp_protocol.ownership import Possession
 from carp_protocol.rate_limit import TokenBucket
-from carp_sidecar.calico import found_before_the_node
 from carp_sidecar.group.lease import Lease
 from carp_sidecar.group.parking import Parking
+from carp_sidecar.group.route_keeper import RouteKeeper
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.wire import Wire
-from carp_sidecar.guardian import Cleanup
+from carp_sidecar.guardian.supervisor import Cleanup
+from carp_sidecar.host.calico import found_before_the_node
 from carp_sidecar.kernel.address_plan import AddressPlan, held, refusal
 from carp_sidecar.kernel.links import Address, Link
 from carp_sidecar.kernel.macvlan import set_down
 from carp_sidecar.kernel.requests import LIFETIME_S, encode_address_add, encode_address_del
-from carp_sidecar.route_keeper import RouteKeeper
 
 _SETTLED_S = 1.0
 """After a change of state, reports about our own requests have arrived within this time, and a first election is over."""

@@ -14,19 +14,19 @@ from dataclasses import replace
 from carp_protocol.config import GroupConfig, HostPorts, MacAddress, PeerMode
 from carp_protocol.effects import State
 from carp_protocol.ownership import Possession
-from carp_sidecar.calico import mac_obstacle
-from carp_sidecar.carriers import CARRIER, Carriers
-from carp_sidecar.device import Device
 from carp_sidecar.group.addresses import Addresses
+from carp_sidecar.group.carriers import CARRIER, Carriers
+from carp_sidecar.group.device import Device
+from carp_sidecar.group.mac_choice import UNVERIFIED, MacChoice
 from carp_sidecar.group.objections import Objections
 from carp_sidecar.group.route_watch import RouteWatch
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.wanted import Host, OwnAddress, Wanted, mac_clash, wanted_state, without
 from carp_sidecar.group.wire import Wire
+from carp_sidecar.host.calico import mac_obstacle
 from carp_sidecar.kernel.address_plan import Missing, find_device
 from carp_sidecar.kernel.macvlan import owner
 from carp_sidecar.kernel.sysctls import Sysctls
-from carp_sidecar.mac_choice import UNVERIFIED, MacChoice
 
 HOST = "host"
 """The demotion of a member whose host has an obstacle."""

@@ -18,7 +18,7 @@ from carp_protocol.effects import (
 )
 from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.group.state import GroupState
-from carp_sidecar.logs import iso_time
+from carp_sidecar.runtime.logs import iso_time
 
 
 class Reports:

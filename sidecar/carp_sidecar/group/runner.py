@@ -21,8 +21,9 @@ from carp_protocol.fitness import Fitness
 from carp_protocol.health import Standing, health_demotions, health_fitness
 from carp_protocol.messages import Origin
 from carp_protocol.ownership import Ownership, Possession
-from carp_sidecar.breaker import Breaker, contained
 from carp_sidecar.group.addresses import Addresses
+from carp_sidecar.group.breaker import Breaker, contained
+from carp_sidecar.group.health import HealthChecker
 from carp_sidecar.group.lease import Lease
 from carp_sidecar.group.mismatches import Mismatches
 from carp_sidecar.group.objections import Objections
@@ -32,11 +33,10 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.succession import Succession
 from carp_sidecar.group.wanted import Wanted
 from carp_sidecar.group.wire import Wire
-from carp_sidecar.health import HealthChecker
-from carp_sidecar.host_services import HostServices
+from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.address_plan import AddressPlan, moves
 from carp_sidecar.kernel.links import Address, Link
-from carp_sidecar.timers import Urgency
+from carp_sidecar.runtime.timers import Urgency
 
 FENCE = "fence"
 """The demotion of a group that requires a fence where there is none."""

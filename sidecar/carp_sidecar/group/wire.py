@@ -8,7 +8,7 @@ from carp_protocol.compatible import ROLLOUT_S
 from carp_protocol.config import Mode, PeerMode
 from carp_protocol.effects import MasterDead, State
 from carp_sidecar.group.state import GroupState
-from carp_sidecar.interface import Interface, Member
+from carp_sidecar.host.interface import Interface, Member
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.packets.announce import Announcer
 from carp_sidecar.packets.frames import AdvertHeader, unsolicited_neighbor_advert

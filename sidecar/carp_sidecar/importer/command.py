@@ -5,8 +5,8 @@ __all__ = ["import_files"]
 import re
 from argparse import Namespace
 
+from carp_common.user_files import MB, BadFile, read_text
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.user_files import MB, BadFile, read_text
 from carp_sidecar.bsd.command import import_bsd
 from carp_sidecar.bsd.formats import recognize
 from carp_sidecar.keepalived.command import NO_INSTANCE, import_text

@@ -8,8 +8,8 @@ import tempfile
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
+from carp_common.output import printable, write_document
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.output import printable, write_document
 from carp_sidecar.importer.lines import Line
 
 _LEFT = 1

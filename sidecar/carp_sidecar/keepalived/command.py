@@ -9,8 +9,8 @@ from argparse import Namespace
 from collections.abc import Iterator
 from pathlib import Path
 
-from carp_protocol.output import printable
-from carp_protocol.user_files import read_text
+from carp_common.output import printable
+from carp_common.user_files import read_text
 from carp_protocol.user_text import odd_characters
 from carp_sidecar.importer.output import write_configuration, write_list
 from carp_sidecar.importer.toml import write_groups

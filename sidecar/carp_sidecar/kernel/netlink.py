@@ -31,7 +31,7 @@ from carp_protocol.errors import CarpError
 from carp_sidecar.kernel import macvlan, reports, requests
 from carp_sidecar.kernel.links import Address, Change, ChangeKind, Link, Links
 from carp_sidecar.kernel.socket_options import attach, kernel_change_filter, widen
-from carp_sidecar.timers import URGENT_SLICE_S, IdleQueue
+from carp_sidecar.runtime.timers import URGENT_SLICE_S, IdleQueue
 
 log = logging.getLogger(__name__)
 

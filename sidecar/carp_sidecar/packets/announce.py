@@ -6,7 +6,7 @@ import asyncio
 from bisect import bisect
 from collections.abc import Callable, Collection, Mapping, Sequence
 
-from carp_sidecar.timers import Timers, Urgency
+from carp_sidecar.runtime.timers import Timers, Urgency
 
 _BURST_S = (0.0, 0.001, 0.003, 0.007, 0.015, 0.031, 0.063, 1.0, 2.0, 4.0)
 """After a takeover. The milliseconds correct switches that a late answer of the predecessor misled, the seconds are for lost packets."""

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from carp_agent.logs import Log
-from carp_sidecar import logs as sidecar_logs
+from carp_sidecar.runtime import logs as sidecar_logs
 
 
 class Pipe:

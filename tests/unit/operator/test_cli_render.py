@@ -15,7 +15,7 @@ from carp_operator.cli.main import main
 from carp_operator.cli.static.schema_check import check, with_defaults
 from carp_operator.cli.static.schema_rules import RULES, RULES_ABOUT_CHANGES
 from carp_protocol.config import Detection, MacAddress, Mode, PeerMode, SidecarConfig
-from carp_sidecar import config_file
+from carp_sidecar.daemon import config_file
 from lab.manifests import REFUSED_AT_APPLY, Refused
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -6,12 +6,12 @@ import json
 import pytest
 
 from carp_agent.key_program import open_untrusted
+from carp_common.sealed_keys import sealing_context
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.node import NO_KEYS, SealedKeys
 from carp_operator.controller.cache import Kind
 from carp_operator.kube.sealing import seal
 from carp_operator.plan.keys import NodeKeys
-from carp_protocol.sealed_keys import sealing_context
 from lab.sealing import PRIVATE_KEY, PUBLIC_KEY
 from lab.world import Cluster
 

@@ -3,8 +3,8 @@
 import json
 from typing import Any
 
-from carp_protocol.timeline import last_failover
-from carp_protocol.timeline_page import timeline_page
+from carp_common.timeline import last_failover
+from carp_common.timeline_page import timeline_page
 
 
 def line(second: float, **fields: Any) -> str:

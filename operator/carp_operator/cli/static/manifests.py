@@ -13,13 +13,13 @@ from typing import Any
 
 import yaml
 
+from carp_common.user_files import UnreadableFile
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import CarpGroup, read_group
 from carp_operator.api.group_schema import group_crd
 from carp_operator.api.names import GROUP, VERSION
 from carp_operator.user_yaml import read_yaml
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.user_files import UnreadableFile
 
 from .schema_check import check, with_defaults
 

@@ -21,7 +21,7 @@ from carp_sidecar.demo.real.host import Host
 from carp_sidecar.demo.real.namespace import COMMAND_TIMEOUT_S, Namespace, NamespaceError, leave_network
 from carp_sidecar.demo.scenes import GROUP, PATIENCE_S, Scene, SceneFailed, Stage, Unavailable, new_story
 from carp_sidecar.demo.story import Outcome
-from carp_sidecar.event_text import describe_change, describe_reason
+from carp_sidecar.runtime.event_text import describe_change, describe_reason
 
 _ERRORS = (NamespaceError, CommandFailed, OSError, subprocess.SubprocessError)
 _ERRORS_SHOWN = 3

@@ -15,7 +15,7 @@ from carp_sidecar.demo.scenes import ADDRESS, GROUP, INTERVAL_S, RANKS, SceneFai
 from carp_sidecar.demo.simulated.host import Violation
 from carp_sidecar.demo.simulated.world import CLIENT, World
 from carp_sidecar.demo.story import PROBE_EVERY_S
-from carp_sidecar.event_text import describe_change
+from carp_sidecar.runtime.event_text import describe_change
 
 AHEAD_S = 0.01
 """The simulation pauses when it is this far ahead of the wall clock."""

@@ -29,6 +29,7 @@ from ipaddress import IPv6Interface, ip_address
 from typing import NamedTuple
 
 from carp_protocol.config import GroupConfig, MacAddress
+from carp_sidecar.host.state_file import State, StateStore
 from carp_sidecar.kernel import macvlan
 from carp_sidecar.kernel import nft_encoding as nft
 from carp_sidecar.kernel.address_plan import own_source
@@ -38,10 +39,9 @@ from carp_sidecar.kernel.netfilter import Netfilter
 from carp_sidecar.kernel.netlink import Netlink, Task
 from carp_sidecar.kernel.requests import encode_tentative_add, encode_tentative_del
 from carp_sidecar.kernel.sysctls import Sysctls
-from carp_sidecar.logs import log_event
-from carp_sidecar.state_file import State, StateStore
+from carp_sidecar.runtime.logs import log_event
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.calico")
 
 _CALICO_DEVICE = re.compile(r"cali[0-9a-f]{11}$|.*\.cali(co)?$")
 _SKIPPED = re.compile(

@@ -5,7 +5,7 @@ __all__ = ["REPORT_LIMIT_S", "Departure"]
 import asyncio
 from pathlib import Path
 
-from carp_protocol.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
+from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
 
 REPORT_LIMIT_S = 6.0
 """Both containers get SIGTERM at about the same time, and the agent reports within 5 s."""

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from carp_sidecar.kernel import reports
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.route_record")
 
 _DELROUTE, _DELRULE = 25, 33  # linux/rtnetlink.h
 _CONSEQUENCE = "routes of a master that is killed together with its guardian may stay"

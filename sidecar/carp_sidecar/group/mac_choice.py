@@ -14,11 +14,11 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from carp_protocol.config import GroupConfig, MacAddress
-from carp_sidecar.interface import Interface
+from carp_sidecar.host.interface import Interface
+from carp_sidecar.host.vhid_users import LISTEN_S, VhidUser, VhidUsers
 from carp_sidecar.kernel.address_plan import own_source
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.packets.mac_test import ALONE
-from carp_sidecar.vhid_users import LISTEN_S, VhidUser, VhidUsers
 
 UNVERIFIED = "the group was running before this host could listen for routers with its number; if there is none, choose the MAC Virtual"
 _ADDRESS_S = 5.0

@@ -5,8 +5,8 @@ __all__ = ["Listeners"]
 import contextlib
 from collections.abc import Sequence
 
-from carp_sidecar.host_services import HostServices
-from carp_sidecar.interface import Interface
+from carp_sidecar.host.host_services import HostServices
+from carp_sidecar.host.interface import Interface
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.packets.sockets import CannotListen
 

@@ -12,8 +12,8 @@ from functools import partial
 from typing import Any
 
 from carp_protocol.config import GroupConfig
-from carp_sidecar.breaker import Breaker
-from carp_sidecar.host_services import HostServices
+from carp_sidecar.group.breaker import Breaker
+from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel import macvlan
 from carp_sidecar.kernel.address_plan import AddressPlan, plan_addresses
 from carp_sidecar.kernel.links import Link
@@ -21,9 +21,9 @@ from carp_sidecar.kernel.macvlan import DeviceAlias
 from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.kernel.requests import Sysctl, encode_device_sysctls, encode_link_mtu
 from carp_sidecar.kernel.sysctls import read_sysctl
-from carp_sidecar.logs import log_event
+from carp_sidecar.runtime.logs import log_event
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.device")
 
 _REMOVE_LIMIT_S = 15.0
 """The kernel needs 15 ms to make or remove a macvlan, and 255 groups may leave together that have just started."""

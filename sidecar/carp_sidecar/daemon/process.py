@@ -14,20 +14,20 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn
 
+from carp_common.output import printable
 from carp_protocol.config import SidecarConfig
 from carp_protocol.errors import CarpError, ConfigError
-from carp_protocol.output import printable
-from carp_sidecar import logs
-from carp_sidecar.config_file import load, load_from_agent
 from carp_sidecar.console.control import ControlSocketError
-from carp_sidecar.daemon import Daemon
-from carp_sidecar.guardian import Connection
-from carp_sidecar.guardian_link import GuardianLink
-from carp_sidecar.logs import log_event
-from carp_sidecar.permissions import CannotShare, share_folder
-from carp_sidecar.state_file import StateDir, StateDirInUse
+from carp_sidecar.daemon.config_file import load, load_from_agent
+from carp_sidecar.daemon.daemon import Daemon
+from carp_sidecar.guardian.link import GuardianLink
+from carp_sidecar.guardian.supervisor import Connection
+from carp_sidecar.host.state_file import StateDir, StateDirInUse
+from carp_sidecar.runtime import logs
+from carp_sidecar.runtime.logs import log_event
+from carp_sidecar.runtime.permissions import CannotShare, share_folder
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.process")
 
 _GIL_SWITCH_S = 0.0005
 """How long another thread may compute while the event loop waits. With Python's default of 5 ms, a takeover took 30 ms beside a busy

@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from carp_sidecar.logs import log_event
-from carp_sidecar.subprocesses import Outcome, run_program
+from carp_sidecar.runtime.logs import log_event
+from carp_sidecar.runtime.subprocesses import Outcome, run_program
 
 _HOOK_TIMEOUT_S = 30.0
 """Seconds after which a hook is killed: long enough to restart a service, short enough not to miss the next transition."""
@@ -19,7 +19,7 @@ _PENDING_PER_GROUP = 4
 _AT_ONCE = 16
 """How many hooks run at the same time. To start a process takes about a millisecond of the thread that elects."""
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.hooks")
 
 
 class _Job(NamedTuple):

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial, wraps
 from typing import Any, Protocol, TypeVar, cast
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.breaker")
 
 _Result = TypeVar("_Result")
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 2.0, 60.0

@@ -12,14 +12,14 @@ from carp_protocol.fitness import Fitness
 from carp_protocol.interop import rank_warnings
 from carp_protocol.messages import MasterSeen
 from carp_protocol.preemption import Suspension
-from carp_sidecar.group import GroupRunner
-from carp_sidecar.interface import Interface
+from carp_sidecar.console.side_effects import side_effects
+from carp_sidecar.group.runner import GroupRunner
+from carp_sidecar.group.statistics import Sighting
+from carp_sidecar.host.interface import Interface
 from carp_sidecar.kernel.address_plan import held, own_subnets
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX
-from carp_sidecar.logs import iso_time
-from carp_sidecar.side_effects import side_effects
-from carp_sidecar.statistics import Sighting
+from carp_sidecar.runtime.logs import iso_time
 
 _RIVAL_INTERVALS = 4
 """A second master is shown for this many intervals after its last advert, which is one more than its dead time."""

@@ -7,15 +7,15 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, cast
 
-from carp_sidecar.concerns import Concerns
-from carp_sidecar.group import GroupRunner
-from carp_sidecar.host_services import HostServices
-from carp_sidecar.interface import Interface
+from carp_sidecar.daemon.concerns import Concerns
+from carp_sidecar.daemon.listeners import Listeners
+from carp_sidecar.daemon.status import interface_status, sorted_interfaces
+from carp_sidecar.group.runner import GroupRunner
+from carp_sidecar.host.host_services import HostServices
+from carp_sidecar.host.interface import Interface
 from carp_sidecar.kernel.links import Address, Change, ChangeKind
 from carp_sidecar.kernel.macvlan import SYSCTLS, is_ours
 from carp_sidecar.kernel.requests import encode_device_sysctls
-from carp_sidecar.listeners import Listeners
-from carp_sidecar.status import interface_status, sorted_interfaces
 
 _INTERFACES_S = 1.0
 """The interfaces are reported at most this often, however often they change."""

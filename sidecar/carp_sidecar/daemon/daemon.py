@@ -21,40 +21,41 @@ from carp_protocol.errors import ConfigError
 from carp_protocol.health import Standing
 from carp_protocol.preparation import PREPARE_LIMIT_S
 from carp_protocol.sync_group import UNABLE
-from carp_sidecar import __version__, logs
-from carp_sidecar.calico import Signpost
-from carp_sidecar.concerns import Concerns
-from carp_sidecar.config_file import load, load_from_agent
+from carp_sidecar import __version__
 from carp_sidecar.console.control import Callback, ControlSocket
 from carp_sidecar.console.endpoints import Endpoints
-from carp_sidecar.departure import REPORT_LIMIT_S, Departure
-from carp_sidecar.device import apply_settings
-from carp_sidecar.fence import Fence
-from carp_sidecar.group import GroupRunner
-from carp_sidecar.guardian import STOP_LIMIT_S
-from carp_sidecar.guardian_link import GuardianLink
-from carp_sidecar.hooks import HookRunner
-from carp_sidecar.host_changes import HostChanges
-from carp_sidecar.host_services import HostServices
-from carp_sidecar.interface import Interface
+from carp_sidecar.daemon.concerns import Concerns
+from carp_sidecar.daemon.config_file import load, load_from_agent
+from carp_sidecar.daemon.departure import REPORT_LIMIT_S, Departure
+from carp_sidecar.daemon.host_changes import HostChanges
+from carp_sidecar.daemon.status import group_status, vhids_in_use
+from carp_sidecar.daemon.sync_groups import SyncGroups
+from carp_sidecar.group.device import apply_settings
+from carp_sidecar.group.hooks import HookRunner
+from carp_sidecar.group.runner import GroupRunner
+from carp_sidecar.guardian.link import GuardianLink
+from carp_sidecar.guardian.supervisor import STOP_LIMIT_S
+from carp_sidecar.host.calico import Signpost
+from carp_sidecar.host.fence import Fence
+from carp_sidecar.host.host_services import HostServices
+from carp_sidecar.host.interface import Interface
+from carp_sidecar.host.servers import Servers
+from carp_sidecar.host.state_file import StateDir, StateStore
+from carp_sidecar.host.vhid_users import LISTEN_S
 from carp_sidecar.kernel.address_plan import choose_interface, parked_removals, sweep
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.macvlan import owner, remove, set_down
 from carp_sidecar.kernel.netlink import Netlink
-from carp_sidecar.logs import RejectedPackets, iso_time, log_change, log_event
-from carp_sidecar.measurements import Measurements
-from carp_sidecar.old_names import FIRST_METRICS_ADDRESS, with_old_fields
 from carp_sidecar.packets.probe import Responder
 from carp_sidecar.packets.sockets import check_room
-from carp_sidecar.servers import Servers
-from carp_sidecar.state_file import StateDir, StateStore
-from carp_sidecar.status import group_status, vhids_in_use
-from carp_sidecar.sync_groups import SyncGroups
-from carp_sidecar.timers import IdleQueue, Timers, in_slices
-from carp_sidecar.vhid_users import LISTEN_S
+from carp_sidecar.runtime import logs
+from carp_sidecar.runtime.logs import RejectedPackets, iso_time, log_change, log_event
+from carp_sidecar.runtime.measurements import Measurements
+from carp_sidecar.runtime.old_names import FIRST_METRICS_ADDRESS, with_old_fields
+from carp_sidecar.runtime.timers import IdleQueue, Timers, in_slices
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.daemon")
 
 _RENEW_S = 0.6
 """Three renewals fit into a lifetime of 2 s, so one of them may be late."""

@@ -13,8 +13,8 @@ from datetime import UTC, datetime
 from queue import Empty, Full, Queue
 from typing import Any, TextIO
 
-from carp_protocol.output import escape_unencodable, json_text, printable
-from carp_sidecar.event_text import LOUD_EVENTS, describe_change
+from carp_common.output import escape_unencodable, json_text, printable
+from carp_sidecar.runtime.event_text import LOUD_EVENTS, describe_change
 
 _QUEUED_LINES = 1000
 """Lines that wait for a slow reader; beyond it lines are dropped and counted."""

@@ -14,14 +14,14 @@ from carp_protocol.errors import BadPacket
 from carp_protocol.failure_detector import ProbeAnswer
 from carp_protocol.messages import Origin
 from carp_protocol.rate_limit import Budgets
+from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.packets.frames import ArpObjection, ArpRequest, Frame, ReceivedAdvert, mac_from_bytes
 from carp_sidecar.packets.mac_test import ALONE, find_obstacle
 from carp_sidecar.packets.probe import Prober, Responder
 from carp_sidecar.packets.sockets import PacketSockets, join_solicited_nodes
-from carp_sidecar.vhid_users import VhidUsers
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.interface")
 
 
 class Member(Protocol):

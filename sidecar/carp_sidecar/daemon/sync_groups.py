@@ -10,8 +10,8 @@ from functools import partial
 from carp_protocol.effects import State
 from carp_protocol.fitness import Fitness
 from carp_protocol.sync_group import UNABLE, Situation, SyncGroup, shared_fitness
-from carp_sidecar.group import SYNC_GROUP, GroupRunner
-from carp_sidecar.timers import IdleQueue
+from carp_sidecar.group.runner import SYNC_GROUP, GroupRunner
+from carp_sidecar.runtime.timers import IdleQueue
 
 
 class SyncGroups:

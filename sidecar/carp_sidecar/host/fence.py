@@ -23,10 +23,10 @@ from ipaddress import ip_address
 from carp_sidecar.kernel.nft import HANDOVER, OPEN, FencedGroup, Tables, errnos
 from carp_sidecar.kernel.nft_portmap import Exemptions
 from carp_sidecar.kernel.socket_options import widen
-from carp_sidecar.logs import log_event
-from carp_sidecar.timers import in_slices
+from carp_sidecar.runtime.logs import log_event
+from carp_sidecar.runtime.timers import in_slices
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.fence")
 
 _CHECK_S = 2.0
 """How often we look whether another program has removed the tables. It takes 0.1 ms, and 3 ms with 255 groups."""

@@ -10,8 +10,8 @@ import os
 import stat
 from pathlib import Path
 
+from carp_common.output import shell_word
 from carp_protocol.errors import CarpError
-from carp_protocol.output import shell_word
 
 
 class CannotShare(CarpError):

@@ -14,13 +14,13 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
+from carp_common.output import shell_word
+from carp_common.user_files import MB, BadFile, read_bytes
 from carp_protocol.config import GroupConfig, Mode, SidecarConfig
 from carp_protocol.config_agent import Reading, read_agent_document
 from carp_protocol.config_reader import read_document, read_key
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.interop import doubtful_settings
-from carp_protocol.output import shell_word
-from carp_protocol.user_files import MB, BadFile, read_bytes
 from carp_protocol.user_text import MAX_DEPTH, odd_characters, secret_bytes, secret_oddity, to_text
 
 DEFAULT_PATH = "/etc/kubecarp/sidecar.toml"

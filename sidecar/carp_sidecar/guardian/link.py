@@ -7,9 +7,9 @@ import logging
 import time
 from collections.abc import Callable
 
-from carp_sidecar.guardian import Cleanup, Connection
+from carp_sidecar.guardian.supervisor import Cleanup, Connection
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("carp_sidecar.guardian_link")
 
 
 class GuardianLink:

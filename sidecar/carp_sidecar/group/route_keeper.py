@@ -6,12 +6,12 @@ import errno
 import logging
 from collections.abc import Sequence
 
-from carp_sidecar.breaker import Breaker
-from carp_sidecar.host_services import HostServices
+from carp_sidecar.group.breaker import Breaker
+from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.route_requests import RoutePlan
-from carp_sidecar.logs import log_event
+from carp_sidecar.runtime.logs import log_event
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.route_keeper")
 
 _AGAIN_S = 3.0
 """Routes are added again this often. The kernel removes some without a report, for example when their interface goes down for a moment."""

@@ -14,11 +14,11 @@ from typing import Any
 from carp_protocol.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_protocol.errors import BadPacket
 from carp_protocol.health import Standing, Thresholds
-from carp_sidecar.health_http import Answer, request, server_name
+from carp_sidecar.group.health_http import Answer, request, server_name
 from carp_sidecar.kernel.links import Links
 from carp_sidecar.packets.names import look_up
 from carp_sidecar.packets.ping import ping
-from carp_sidecar.subprocesses import run_program
+from carp_sidecar.runtime.subprocesses import run_program
 
 _START_SPREAD_S = 0.1
 """The first checks are spread over this many seconds, so that those of many groups are not one burst."""
@@ -33,7 +33,7 @@ OnChange = Callable[[str, bool, str], None]
 """Called with the check's name, whether it passes now, and why."""
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.health")
 
 
 class CheckFailed(Exception):

@@ -12,8 +12,8 @@ import stat
 import sys
 from pathlib import Path
 
+from carp_common.output import shell_word
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.output import shell_word
 from carp_protocol.user_text import to_text
 
 MB = 1024 * 1024

@@ -28,10 +28,10 @@ from typing import Any
 from carp_protocol.config import MacAddress, SidecarConfig
 from carp_protocol.counter import Identity
 from carp_protocol.errors import CarpError
-from carp_sidecar.logs import log_event
-from carp_sidecar.route_record import RouteRecord
+from carp_sidecar.host.route_record import RouteRecord
+from carp_sidecar.runtime.logs import log_event
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("carp_sidecar.state_file")
 
 _MAX_BYTES = 1_048_576
 """255 groups with demotions are below 64 KiB."""

@@ -4,7 +4,7 @@ __all__ = ["timeline_page"]
 
 from html import escape
 
-from .timeline import Failover
+from carp_common.timeline import Failover
 
 _PAGE = """\
 <!doctype html>

@@ -1,0 +1,61 @@
+"""Where the modules and names of earlier releases are today. Whatever moves gets a row here."""
+
+__all__ = ["MOVED_MODULES", "MOVED_NAMES"]
+
+MOVED_MODULES = {
+    "carp_protocol.output": "carp_common.output",
+    "carp_protocol.sealed_keys": "carp_common.sealed_keys",
+    "carp_protocol.timeline": "carp_common.timeline",
+    "carp_protocol.timeline_page": "carp_common.timeline_page",
+    "carp_protocol.user_files": "carp_common.user_files",
+    "carp_sidecar.breaker": "carp_sidecar.group.breaker",
+    "carp_sidecar.calico": "carp_sidecar.host.calico",
+    "carp_sidecar.carriers": "carp_sidecar.group.carriers",
+    "carp_sidecar.concerns": "carp_sidecar.daemon.concerns",
+    "carp_sidecar.config_file": "carp_sidecar.daemon.config_file",
+    "carp_sidecar.device": "carp_sidecar.group.device",
+    "carp_sidecar.event_text": "carp_sidecar.runtime.event_text",
+    "carp_sidecar.fence": "carp_sidecar.host.fence",
+    "carp_sidecar.guardian_link": "carp_sidecar.guardian.link",
+    "carp_sidecar.health": "carp_sidecar.group.health",
+    "carp_sidecar.hooks": "carp_sidecar.group.hooks",
+    "carp_sidecar.host_changes": "carp_sidecar.daemon.host_changes",
+    "carp_sidecar.host_services": "carp_sidecar.host.host_services",
+    "carp_sidecar.interface": "carp_sidecar.host.interface",
+    "carp_sidecar.listeners": "carp_sidecar.daemon.listeners",
+    "carp_sidecar.logs": "carp_sidecar.runtime.logs",
+    "carp_sidecar.mac_choice": "carp_sidecar.group.mac_choice",
+    "carp_sidecar.measurements": "carp_sidecar.runtime.measurements",
+    "carp_sidecar.old_names": "carp_sidecar.runtime.old_names",
+    "carp_sidecar.permissions": "carp_sidecar.runtime.permissions",
+    "carp_sidecar.process": "carp_sidecar.daemon.process",
+    "carp_sidecar.route_keeper": "carp_sidecar.group.route_keeper",
+    "carp_sidecar.route_record": "carp_sidecar.host.route_record",
+    "carp_sidecar.state_file": "carp_sidecar.host.state_file",
+    "carp_sidecar.statistics": "carp_sidecar.group.statistics",
+    "carp_sidecar.status": "carp_sidecar.daemon.status",
+    "carp_sidecar.subprocesses": "carp_sidecar.runtime.subprocesses",
+    "carp_sidecar.sync_groups": "carp_sidecar.daemon.sync_groups",
+    "carp_sidecar.timers": "carp_sidecar.runtime.timers",
+    "carp_sidecar.vhid_users": "carp_sidecar.host.vhid_users",
+}
+"""Modules that no longer have a file, and the module that has their names."""
+
+MOVED_NAMES = {
+    "carp_sidecar.daemon": {
+        "Daemon": "carp_sidecar.daemon.daemon:Daemon",
+    },
+    "carp_sidecar.group": {
+        "FENCE": "carp_sidecar.group.runner:FENCE",
+        "GroupRunner": "carp_sidecar.group.runner:GroupRunner",
+        "SYNC_GROUP": "carp_sidecar.group.runner:SYNC_GROUP",
+    },
+    "carp_sidecar.guardian": {
+        "Cleanup": "carp_sidecar.guardian.supervisor:Cleanup",
+        "Connection": "carp_sidecar.guardian.supervisor:Connection",
+        "Orders": "carp_sidecar.guardian.supervisor:Orders",
+        "close_early": "carp_sidecar.guardian.supervisor:close_early",
+        "supervise": "carp_sidecar.guardian.supervisor:supervise",
+    },
+}
+"""For each old module, the names that have left it, as ``module:name``. The old module may still exist, have moved, or be gone."""
