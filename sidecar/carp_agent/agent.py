@@ -58,6 +58,7 @@ class Options:
     """Empty: no detour runs on this node."""
     detour_cluster_ips: bool = False
     daemon_set: str = ""
+    detour_always_probe: bool = False
 
 
 class Agent:
@@ -84,6 +85,7 @@ class Agent:
             connect,
             log,
             cluster_ips=options.detour_cluster_ips,
+            always_probe=options.detour_always_probe,
             on_change=partial(self._inbox.put, "view"),
         )
         self._detour_status = DetourStatus(options.detour_folder, partial(self._inbox.put, "detour"))

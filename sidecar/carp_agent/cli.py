@@ -119,6 +119,7 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
     text = "watch Nodes, Services and EndpointSlices for the carp-detour that uses this folder (default: none)"
     detour.add_argument("--detour-folder", metavar="FOLDER", default="", help=text)
     detour.add_argument("--detour-cluster-ips", action="store_true", help="include the ClusterIPs of all Services")
+    detour.add_argument("--detour-always-probe", action="store_true", help="probe the nodes even if no Service has an address of kubecarp")
     text = "the DaemonSet of this pod; while it exists, rules and parked addresses stay for the next pod (default: none)"
     detour.add_argument("--daemon-set", metavar="NAMESPACE/NAME", default="", help=text)
 
@@ -182,6 +183,8 @@ def _options(arguments: argparse.Namespace) -> Options:
         raise UsageError(f"{arguments.node!r} is not the name of a node; give --node, or NODE_NAME in the environment")
     if arguments.detour_cluster_ips and not arguments.detour_folder:
         raise UsageError("--detour-cluster-ips has no effect alone; give --detour-folder too")
+    if arguments.detour_always_probe and not arguments.detour_folder:
+        raise UsageError("--detour-always-probe has no effect alone; give --detour-folder too")
     if arguments.daemon_set and not all(map(_NAME.fullmatch, arguments.daemon_set.partition("/")[::2])):
         raise UsageError(f"{arguments.daemon_set!r} does not name a DaemonSet; give --daemon-set as NAMESPACE/NAME")
     own_socket = arguments.control_socket if arguments.control_socket != DEFAULT_CONTROL_SOCKET else ""
@@ -200,6 +203,7 @@ def _options(arguments: argparse.Namespace) -> Options:
         gone_after_s=arguments.gone_after,
         detour_folder=arguments.detour_folder,
         detour_cluster_ips=arguments.detour_cluster_ips,
+        detour_always_probe=arguments.detour_always_probe,
         daemon_set=arguments.daemon_set,
     )
 

@@ -57,7 +57,10 @@ class _Rendered(NamedTuple):
 
 
 class ViewFile:
-    """It lists the Services at the addresses of kubecarp, and with ``cluster_ips`` all ClusterIPs."""
+    """It lists the Services at the addresses of kubecarp, and with ``cluster_ips`` all ClusterIPs.
+
+    It lists all nodes if it has such a Service, and with ``always_probe`` also if it has none.
+    """
 
     def __init__(
         self,
@@ -67,6 +70,7 @@ class ViewFile:
         log: Log,
         *,
         cluster_ips: bool,
+        always_probe: bool = False,
         on_change: Callable[[ViewNews], None] = lambda _: None,
     ) -> None:
         self._on_change = on_change
@@ -75,6 +79,7 @@ class ViewFile:
         self._node = node
         self._log = log
         self._cluster_ips = cluster_ips
+        self._always_probe = always_probe
         self._changed, self._ended = threading.Event(), threading.Event()
         self._services = Collection(connect(), *_SERVICES, read_service_untrusted, self._changed.set)
         self._slices = Collection(connect(), *_SLICES, partial(read_slice_untrusted, node), self._changed.set)
@@ -82,6 +87,7 @@ class ViewFile:
         self._spread = Collection(connect(), *_SPREAD_GROUPS, read_group_untrusted, self._changed.set)
         self._own_groups = frozenset[str]()
         self._watches_pods = False
+        self._watches_hosts = False
         self._lines: dict[tuple[str, Service, tuple[Slice, ...], str], _Rendered] = {}
         """The lines of each Service, by all that they depend on apart from ``_owners``."""
         self._owners: dict[bytes, str] = {}
@@ -160,15 +166,20 @@ class ViewFile:
         if services is None:
             return None
         ours = dict(address for service in services.values() for address in service.assigned)
-        if not ours and not self._cluster_ips:
+        needs_pods = bool(ours) or self._cluster_ips
+        if not needs_pods and not self._always_probe:
             self._lines = {}
             return [encode(View(self._node))]
-        if not self._watches_pods:  # only now, so that a cluster without such Services does not pay for it
+        # The watches begin only now, so that a cluster that does not need them does not pay for them.
+        if not self._watches_hosts:
+            self._watches_hosts = True
+            self._start("the watch of Nodes", self._hosts.run)
+        if needs_pods and not self._watches_pods:
             self._watches_pods = True
             self._start("the watch of EndpointSlices", self._slices.run)
-            self._start("the watch of Nodes", self._hosts.run)
             self._start("the watch of CarpGroups", self._spread.run)
-        slices, hosts = self._slices.summaries(), self._hosts.summaries()
+        slices = self._slices.summaries() if needs_pods else {}
+        hosts = self._hosts.summaries()
         if slices is None or hosts is None:
             return None
         head = View(self._node, tuple(sorted(host for host in hosts.values() if host.addresses)), addresses=tuple(sorted(ours.values())))

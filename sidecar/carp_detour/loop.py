@@ -23,6 +23,7 @@ from carp_detour.kernel.uplink import own_subnets
 from carp_detour.part import RENEW_S, Part
 from carp_detour.plan.hosts import RESET_AFTER_S, Findings
 from carp_detour.plan.report import HostReport
+from carp_detour.plan.verdicts import Verdicts
 from carp_detour.plan.view import REWRITE_S, VIEW_FILE, Frontend, View, decode_untrusted, packed
 from carp_detour.prober import Prober
 from carp_sidecar.kernel.netfilter import Netfilter
@@ -114,7 +115,7 @@ class Loop:
         self._trust_proxy_until = time.monotonic() + _TRUST_PROXY_S
         before, self._obstacle = self._obstacle, find_obstacle(self._netfilter)
         if self._obstacle != before:
-            self._log.info(f"the detour is off, because {self._obstacle}" if self._obstacle else "the detour is on")
+            self._log.info(f"the detour only reports dead hosts, because {self._obstacle}" if self._obstacle else "the detour is on")
 
     def _read_view(self) -> None:
         path = self._folder / VIEW_FILE
@@ -152,32 +153,36 @@ class Loop:
         """Give the parts what has changed. Whether anything has."""
         if self._completed is None:
             return False
-        view = self._completed
-        if self._obstacle:
-            view = View(view.node)
-        self._prober.view = view
+        # Only the rules need kube-proxy. The verdicts also serve the operator, which marks the pods of dead hosts for every proxy.
+        self._prober.view = self._completed
+        view = View(self._completed.node) if self._obstacle else self._completed
         findings = self._prober.findings
         if findings is None or (view, findings) == self._applied:
             return False
         self._applied = view, findings
         for part in self._parts:
-            self._attempt(part, "changing the rules", partial(part.update, view, findings.verdicts))
-        for host, sentence in self._report.follow(findings, write_time(time.time())).items():
+            self._attempt(part, "changing the rules", partial(self._update, part, view, findings))
+        changes = self._report.follow(findings, write_time(time.time()), has_rules=not self._obstacle)
+        for host, sentence in changes.items():
             self._log.info(sentence, event="host", host=host)
         return True
+
+    def _update(self, part: Part, view: View, findings: Findings) -> None:
+        part.update(view, Verdicts() if self._obstacle else findings.verdicts)
 
     def _renew(self) -> None:
         if self._applied is None:
             return
         view, findings = self._applied
         for part in self._parts:
-            step = partial(part.update, view, findings.verdicts) if part in self._problems else part.renew
+            step = partial(self._update, part, view, findings) if part in self._problems else part.renew
             self._attempt(part, "changing the rules", step)
 
     def _write_status(self) -> None:
         """Also without a change, so that the agent sees that this process works."""
         reason = self._obstacle or (self._applied[0].problem if self._applied else _NO_VIEW)
-        status: dict[str, Any] = {"active": not reason} | self._report.status()
+        is_probing = bool(self._applied and self._completed and self._completed.hosts)
+        status: dict[str, Any] = {"active": not reason, "probing": is_probing} | self._report.status()
         problems = [*self._problems.values(), self._prober.problem]
         for part in self._parts:
             status |= part.status()

@@ -67,8 +67,8 @@ def test_a_host_behind_a_router_is_dead_only_if_it_ignores_the_port_of_its_kubel
     detour.wait_avoided(far="Dead")
 
 
-def test_it_says_why_it_is_off_and_outlives_a_bad_file(lab):
-    node, detour = lab["a"].namespace, Detour(lab, lab["a"])
+def test_without_kube_proxy_it_only_reports_and_it_outlives_a_bad_file(lab):
+    node, detour = lab["a"].namespace, Detour(lab, lab["a"], flags=["--reset-after=1s"])
 
     def wait_off(words):
         detour.wait(lambda status: words in status.get("reason", "") and not status["active"], words)
@@ -77,13 +77,20 @@ def test_it_says_why_it_is_off_and_outlives_a_bad_file(lab):
     node.ip("link add cilium_host type veth peer name cilium_net")
     detour.show(view_of(lab, "a"))
     wait_off("Cilium runs without kube-proxy")
+    detour.wait(lambda status: status["probing"] and "unknownHosts" not in status, "all hosts have answered")
+    lab.cut(lab["c"])
+    detour.wait_avoided(c="Dead")
+    assert node.run("nft", "list tables") == ""
+    assert "avoid" not in detour.log.read_text()
+    lab.heal(lab["c"])
+    detour.wait_avoided()
     node.run("nft", "add table ip nat; add chain ip nat KUBE-SERVICES")
     detour.wait_active()
     (detour.folder / VIEW_FILE).write_text("[")
     detour.wait(lambda status: "reading view.json failed" in str(status.get("problems")), "the file is reported")
     lab.cut(lab["b"])
-    detour.wait_avoided(b="Silent")
+    detour.wait_avoided(b="Dead")
     node.ip("link set cilium_net name kube-ipvs0")
     wait_off("IPVS")
-    detour.wait_avoided()
+    assert detour.avoided() == {"b": "Dead"}
     assert "Traceback" not in detour.log.read_text()

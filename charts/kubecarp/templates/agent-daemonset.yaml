@@ -121,6 +121,9 @@ spec:
             {{- if .Values.detour.clusterIPs }}
             - --detour-cluster-ips
             {{- end }}
+            {{- if .Values.detour.markPods }}
+            - --detour-always-probe
+            {{- end }}
             {{- end }}
             {{- with .Values.agent.extraArgs }}
             {{- toYaml . | nindent 12 }}

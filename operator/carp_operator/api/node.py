@@ -135,6 +135,10 @@ class DetourReport:
     """By address."""
     handover_warnings: tuple[str, ...] = ()
     """Why a planned move would reset open connections."""
+    probing: bool = False
+    """It looks for dead hosts, so a host that it does not list has answered or is unknown. It may be off all the same."""
+    cannot_copy: bool = False
+    """The kernel refuses the rules of the ring."""
 
 
 class SealedKeys(NamedTuple):
@@ -261,6 +265,8 @@ def _read_detour(entry: Mapping[str, Any]) -> DetourReport:
         has_addresses=bool(entry.get("hasAddresses")),
         spread=dict(pair for one in entry.get("spread") or () for pair in _read_spread(one)),
         handover_warnings=tuple(map(str, entry.get("handoverWarnings") or ())),
+        probing=bool(entry.get("probing", entry.get("active"))),  # Earlier releases probe only while they are active.
+        cannot_copy=bool(entry.get("cannotCopy")),
     )
 
 

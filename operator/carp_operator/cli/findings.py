@@ -125,7 +125,11 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
     wanted, silent = set(names), snapshot.silent_hosts()
     found: dict[str, tuple[Finding, ...]] = {}
     groups = []
-    for group in (_without_dead(one, snapshot.nodes or {}, silent) for one in snapshot.groups if not wanted or one.name in wanted):
+    resets = any(node.detour.avoided and not node.detour.reason for node in snapshot.carp_nodes.values())
+    for seen in snapshot.groups:
+        if wanted and seen.name not in wanted:
+            continue
+        group = _without_dead(seen, snapshot.nodes or {}, silent, resets=resets)
         late = _late(group, snapshot, now)
         groups.append(replace(group, master=late[0], since=late[1], successor="") if late else group)
         found[group.name] = tuple(_of_group(group, late, now))
@@ -152,9 +156,9 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
 # ---- groups ---------------------------------------------------------------------------------------------------
 
 
-def _without_dead(group: GroupSeen, nodes: Mapping[str, Node], silent: Mapping[str, str]) -> GroupSeen:
+def _without_dead(group: GroupSeen, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool) -> GroupSeen:
     """The group, whose members cannot take over if their nodes are not ready or answer no ping. The status needs up to 60 s for that."""
-    members = tuple(_as_found(member, nodes, silent) for member in group.members)
+    members = tuple(_as_found(member, nodes, silent, resets=resets) for member in group.members)
     lost = sum(member.ready for member in group.members) - sum(member.ready for member in members)
     group = replace(group, members=members, ready_count=max(0, group.ready_count - lost))
     if group.successor in silent or (group.successor in nodes and not nodes[group.successor].ready):
@@ -162,13 +166,13 @@ def _without_dead(group: GroupSeen, nodes: Mapping[str, Node], silent: Mapping[s
     return group
 
 
-def _as_found(member: MemberSeen, nodes: Mapping[str, Node], silent: Mapping[str, str]) -> MemberSeen:
+def _as_found(member: MemberSeen, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool) -> MemberSeen:
     if member.ready and member.node in nodes and not nodes[member.node].ready:
         member = replace(member, ready=False, message="Kubernetes says that the node is not ready")
     if member.node not in silent:
         return member
     if member.ready:
-        message = "it does not answer pings" + (_RESET if silent[member.node] == "Dead" else "")
+        message = "it does not answer pings" + (_RESET if silent[member.node] == "Dead" and resets else "")
         member = replace(member, ready=False, reason=_AVOIDED, message=message)
     return replace(member, state=silent[member.node], since="")
 
@@ -280,11 +284,16 @@ def _of_node(node: Node, carp_node: CarpNode | None, groups: Iterable[str]) -> I
 def _of_detours(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> Iterable[tuple[str, Finding]]:
     """Each with its node. Faults of the detour itself are only notes, because no address depends on it."""
     nodes = snapshot.nodes or {}
-    for name, (since, first) in find_avoided(nodes, snapshot.carp_nodes).items():
-        sentence = f"it stopped answering {first} {age(since, now)} ago, so new connections avoid its pods"
-        if name not in silent and snapshot.carp_nodes[first].detour.host_states[name] == "Returning":
+    for name, (since, first, has_rules) in find_avoided(nodes, snapshot.carp_nodes).items():
+        is_returning = name not in silent and snapshot.carp_nodes[first].detour.host_states[name] == "Returning"
+        if is_returning and not has_rules:
+            continue
+        sentence = f"it stopped answering {first} {age(since, now)} ago"
+        if is_returning:
             sentence = "it answers again, but new connections still avoid its pods until Kubernetes has dropped the former ones"
-        yield name, Finding(Level.LOOK, _AVOIDED, sentence + (_RESET if silent.get(name) == "Dead" else ""))
+        elif has_rules:
+            sentence += ", so new connections avoid its pods" + (_RESET if silent.get(name) == "Dead" else "")
+        yield name, Finding(Level.LOOK, _AVOIDED, sentence)
     ready = {name for name, node in nodes.items() if node.ready}
     off: dict[str, list[str]] = {}
     for name in sorted(ready & snapshot.carp_nodes.keys()):

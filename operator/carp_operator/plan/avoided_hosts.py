@@ -16,6 +16,8 @@ class Avoidance(NamedTuple):
 
     since: str
     first: str
+    has_rules: bool = True
+    """False if the first node only reports, as it does without kube-proxy."""
 
 
 def find_avoided(nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]) -> dict[str, Avoidance]:
@@ -24,16 +26,19 @@ def find_avoided(nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]) 
     for name, carp_node in carp_nodes.items():
         for host, since in carp_node.detour.avoided.items():
             if host in nodes and name in nodes and nodes[name].ready:
-                avoidance = Avoidance(since, name)
+                avoidance = Avoidance(since, name, has_rules=not carp_node.detour.reason)
                 found[host] = min(avoidance, found.get(host, avoidance))
     return found
 
 
 def tell_avoided(nodes: Mapping[str, Node], before: Mapping[str, Avoidance], now: Mapping[str, Avoidance]) -> Iterator[Event]:
     for host in sorted((before.keys() ^ now.keys()) & nodes.keys()):
-        since, first = now.get(host) or before[host]
+        since, first, has_rules = now.get(host) or before[host]
         if host in now:
-            reason, note = EventReason.HOST_AVOIDED, f"{host} has not answered {first} since {since}, so new connections avoid its pods"
+            reason = EventReason.HOST_AVOIDED
+            consequence = ", so new connections avoid its pods" if has_rules else ""
+            note = f"{host} has not answered {first} since {since}{consequence}"
         else:
-            reason, note = EventReason.HOST_USED_AGAIN, f"no node avoids the pods of {host} any more"
+            reason = EventReason.HOST_USED_AGAIN
+            note = f"no node avoids the pods of {host} any more" if has_rules else f"no node reports {host} as silent any more"
         yield Event(kind="Node", group=host, uid=nodes[host].uid, reason=reason, action="Probe", note=note, when=since, warning=host in now)

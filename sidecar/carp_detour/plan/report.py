@@ -17,6 +17,14 @@ _SENTENCES = {
     HostState.UNKNOWN: "{} is no longer avoided, because it lives and only ignores pings; allow them between the nodes",
     HostState.OUT_OF_REACH: "{} is no longer avoided, because most hosts do not answer; check the network of this node",
 }
+_SENTENCES_WITHOUT_RULES = {
+    HostState.SILENT: "{} does not answer",
+    HostState.DEAD: "{} is dead",
+    HostState.RETURNING: "{} answers again",
+    HostState.ALIVE: "{} counts as alive again",
+    HostState.UNKNOWN: "{} lives and only ignores pings; allow them between the nodes",
+    HostState.OUT_OF_REACH: "{} no longer counts as silent, because most hosts do not answer; check the network of this node",
+}
 
 
 class HostReport:
@@ -26,13 +34,15 @@ class HostReport:
         self._findings = Findings({})
         self._since: dict[str, str] = {}
 
-    def follow(self, findings: Findings, time: str) -> dict[str, str]:
-        """What has changed, by host."""
-        before, self._findings = self._findings, findings
+    def follow(self, findings: Findings, time: str, *, has_rules: bool = True) -> dict[str, str]:
+        """What has changed, by host. Without rules this node avoids nobody, so its sentences promise nothing."""
+        before = self._findings
+        self._findings = findings
         avoided = findings.named(*_AVOIDED)
         changed = [name for name in sorted(avoided.union(self._since)) if findings.states.get(name) is not before.states.get(name)]
         self._since = {name: self._since.get(name, time) for name in sorted(avoided)}
-        return {name: _SENTENCES[findings.states.get(name, HostState.ALIVE)].format(name) for name in changed}
+        sentences = _SENTENCES if has_rules else _SENTENCES_WITHOUT_RULES
+        return {name: sentences[findings.states.get(name, HostState.ALIVE)].format(name) for name in changed}
 
     def status(self) -> dict[str, Any]:
         findings = self._findings

@@ -21,6 +21,7 @@ class Api:
     def __init__(self):
         self.address, self.error, self.failures = "192.0.2.1", None, 0
         self.others, self.slices, self.most = [], [], 100
+        self.nodes = []
         self.news = []
 
     def request(self, method, url):
@@ -28,6 +29,7 @@ class Api:
             self.failures += 1
             raise error
         objects = {"services": [*self.others, service("web", self.address, clusterIPs=["10.96.0.9"])], "endpointslices": self.slices}
+        objects["nodes"] = self.nodes
         items, query = objects.get(urlsplit(url).path.rpartition("/")[2], []), parse_qs(urlsplit(url).query)
         start = int(query.get("continue", ["0"])[0])
         end = start + int(query["limit"][0])
@@ -69,6 +71,19 @@ def test_the_view_outlasts_an_outage_and_catches_up(api, tmp_path):
     wait_for(tmp_path, "192.0.2.1")  # It is written again and again, or the detour would stop trusting it.
     api.address, api.error = "192.0.2.2", None
     wait_for(tmp_path, "192.0.2.2")
+
+
+def test_on_request_the_nodes_are_probed_although_no_service_has_an_address(api, tmp_path):
+    api.address, folder = "", tmp_path / "always"
+    folder.mkdir()
+    api.nodes = [{"metadata": {"name": "b"}, "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.2"}]}}]
+    writer = view_file.ViewFile(str(folder), "a", lambda: api, Log(), cluster_ips=False, always_probe=True)
+    writer.start()
+    try:
+        wait_for(folder, "10.0.0.2")
+    finally:
+        writer.end()
+    assert (folder / VIEW_FILE).read_bytes() == encode(View("a", (Host("b", ("10.0.0.2",), ready=False),)))
 
 
 def test_large_objects_of_others_do_not_make_the_view_old(api, tmp_path):

@@ -563,6 +563,12 @@ spec:
                     type: string
                     maxLength: 1024
                     description: Why it cannot.
+                  probing:
+                    type: boolean
+                    description: It looks for dead hosts. That works without kube-proxy too.
+                  cannotCopy:
+                    type: boolean
+                    description: The kernel refuses the rules that keep open connections alive and spread an address.
                   problems:
                     type: array
                     maxItems: 8
@@ -577,7 +583,8 @@ spec:
                   avoidedHosts:
                     type: array
                     maxItems: 64
-                    description: Hosts whose pods get no new connections from this node.
+                    description: Hosts that have fallen silent. If the detour is active, their pods get no new connections
+                      from this node.
                     items:
                       type: object
                       description: One host.
