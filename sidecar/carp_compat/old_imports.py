@@ -42,6 +42,50 @@ MOVED_MODULES = {
 """Modules that no longer have a file, and the module that has their names."""
 
 MOVED_NAMES = {
+    "carp_operator.cli.completion": {
+        "main": "carp_compat.adapters:complete_kubectl",
+    },
+    "carp_protocol.config": {
+        "SHORTEST_GATED_S": "carp_protocol.config:SHORTEST_FENCED_S",
+    },
+    "carp_protocol.config_probes": {
+        "read_health_checks": "carp_protocol.config_reader:read_health_checks",
+    },
+    "carp_protocol.counter": {
+        "Budgets": "carp_protocol.rate_limit:Budgets",
+        "TokenBucket": "carp_protocol.rate_limit:TokenBucket",
+    },
+    "carp_protocol.demotion": {
+        "Demotions": "carp_protocol.election:Demotions",
+    },
+    "carp_protocol.election": {
+        "Standing": "carp_protocol.election:Rank",
+        "own_standing": "carp_protocol.election:own_rank",
+    },
+    "carp_protocol.fields": {
+        "Fields": "carp_protocol.document:Fields",
+        "Problems": "carp_protocol.document:Problems",
+        "format_duration_s": "carp_protocol.durations:format_duration_s",
+        "parse_duration_s": "carp_protocol.durations:parse_duration_s",
+    },
+    "carp_protocol.heard": {
+        "Heard": "carp_protocol.messages:Message",
+        "Kind": "carp_protocol.messages:Kind",
+        "MasterSeen": "carp_protocol.messages:MasterSeen",
+        "Origin": "carp_protocol.messages:Origin",
+        "Trust": "carp_protocol.messages:Trust",
+    },
+    "carp_protocol.patterns": {
+        "pattern_problem": "carp_protocol.config_reader:pattern_problem",
+    },
+    "carp_protocol.spelling": {
+        "camel": "carp_protocol.key_case:camel",
+        "snake": "carp_protocol.key_case:snake",
+    },
+    "carp_protocol.suspicion": {
+        "Evidence": "carp_protocol.failure_detector:ProbeAnswer",
+        "Suspicion": "carp_protocol.failure_detector:FailureDetector",
+    },
     "carp_sidecar.daemon": {
         "Daemon": "carp_sidecar.daemon.daemon:Daemon",
     },
@@ -56,6 +100,9 @@ MOVED_NAMES = {
         "Orders": "carp_sidecar.guardian.supervisor:Orders",
         "close_early": "carp_sidecar.guardian.supervisor:close_early",
         "supervise": "carp_sidecar.guardian.supervisor:supervise",
+    },
+    "carp_sidecar.keepalived.values": {
+        "demotion": "carp_compat.adapters:demotion_of_weight",
     },
 }
 """For each old module, the names that have left it, as ``module:name``. The old module may still exist, have moved, or be gone."""

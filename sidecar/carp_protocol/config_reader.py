@@ -3,7 +3,7 @@
 ``config_table`` describes the settings. This module adds the rules between them. It reads no file: keys come through ``load_key``.
 """
 
-__all__ = ["LoadKey", "find_clashes", "pattern_problem", "read_document", "read_group", "read_key", "read_settings"]
+__all__ = ["LoadKey", "find_clashes", "pattern_problem", "read_document", "read_group", "read_health_checks", "read_key", "read_settings"]
 
 import base64
 import binascii
@@ -113,7 +113,7 @@ def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
         advertisement_interval_s=_read_interval_s(fields, authentication.mode),
         authentication=authentication,
         peers=_read_peers(fields.table("peers")),
-        health_checks=_read_health_checks(fields),
+        health_checks=read_health_checks(fields),
         routes=_read_all(fields, "routes", parse_route),
         rules=_read_all(fields, "rules", parse_rule),
         network=_read_network(fields.table("network"), list(addresses)),
@@ -370,7 +370,7 @@ def read_key(data: bytes, mode: Mode) -> bytes:
     return key
 
 
-def _read_health_checks(group: Fields) -> tuple[HealthCheck, ...]:
+def read_health_checks(group: Fields) -> tuple[HealthCheck, ...]:
     checks = []
     for index, table in enumerate(group.tables("health_checks")):
         fields = Fields(table, f"{group.place}.health_checks[{index}]", group.problems)

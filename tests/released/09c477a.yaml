@@ -418,6 +418,231 @@ library:
   timing.Timing: advert_interval_s(self,sent_advskew,master_interval_s=) advskew dead_time_s(self,master_interval_s) interval_s
     lease_s(self,state=) next_advert_at(self,sent_advskew,now) phase rank_delay_s(self,mine) skew_unit_s skewed_dead_time
     stall_limit_s
+all_names:
+  carp_agent.__main__: main
+  carp_agent.agent: Agent Options
+  carp_agent.backoff: Backoff jittered
+  carp_agent.carpnode: CarpNode Event PATH parse_event_untrusted parse_list_untrusted
+  carp_agent.cli: build_parser main
+  carp_agent.configurator: Configurator Outcome
+  carp_agent.document: KeyName Settings encode keep_entries render_untrusted
+  carp_agent.endpoints: Endpoints Stats page
+  carp_agent.errors: AgentError ApiError BadAnswer BadNode SidecarGone SidecarRefused UsageError
+  carp_agent.files: read remove replace sync_folder written_at
+  carp_agent.gateways: default_gateways
+  carp_agent.handovers: Handovers Request
+  carp_agent.inbox: Inbox Worker start_thread
+  carp_agent.key_program: main open_untrusted
+  carp_agent.kubeapi: APPLY_TIMEOUT_S Connection Contact Server
+  carp_agent.logs: LEVELS Log
+  carp_agent.poll_schedule: PollSchedule RateLimiter
+  carp_agent.report: StatusInput build_untrusted unreadable
+  carp_agent.reporter: Report Reporter write
+  carp_agent.rollout: Attempt Rollout
+  carp_agent.sealed_keys: KeyChain
+  carp_agent.sidecar: Control Follower handover reload
+  carp_agent.times: read_time write_time
+  carp_agent.watcher: Listener Watcher
+  carp_operator.__main__: main
+  carp_operator.api.conditions: Condition merge_conditions
+  carp_operator.api.crds: CRDS crds_yaml
+  carp_operator.api.errors: BadObject OperatorError
+  carp_operator.api.group: CarpGroup GroupStatus HANDOVER_LIFE_S HandoverRequest MadeFor MasterRecord format_time parse_time
+    read_addresses read_group read_unreadable
+  carp_operator.api.group_schema: CONDITIONS FENCE_RULE GROUP_FIELDS group_crd
+  carp_operator.api.names: ADDRESSES_ANNOTATION ASSIGNED_CONDITION CATEGORY CONTROLLER CORDON_DEMOTION ENDPOINT_CHECK EXCLUDED_DEMOTION
+    EXCLUDE_LABEL FIELD_MANAGER GROUP HANDOVER_ANNOTATION HANDOVER_TO_ANNOTATION KEY_RING_TYPE LEASE_NAME LOAD_BALANCER_CLASS
+    MAINTENANCE_ANNOTATION MAINTENANCE_DEMOTION MANAGED_BY MAX_GROUPS_OF_A_NODE POOL_ANNOTATION POOL_LABEL ROTATE_KEY_ANNOTATION
+    SHARE_ANNOTATION VERSION key_ring_name
+  carp_operator.api.node: CarpNode GroupReport Interface NO_KEYS Node SealedKeys read_carp_node read_node
+  carp_operator.api.node_schema: node_crd
+  carp_operator.api.pool: AddressRange CarpPool read_pool read_range
+  carp_operator.api.pool_schema: pool_crd
+  carp_operator.api.reasons: ConditionType EventReason PoolReason Reason ServiceReason
+  carp_operator.api.schema: DURATION IP_NETWORK LABEL_SELECTOR Schema atomic_list boolean definition integer items map_list
+    record rule text time
+  carp_operator.api.selector: Selector
+  carp_operator.api.service: Service read_service
+  carp_operator.cli.arguments: complete_groups complete_nodes
+  carp_operator.cli.balance: Move command plan_moves
+  carp_operator.cli.cluster: Cluster Requests
+  carp_operator.cli.completion: command main
+  carp_operator.cli.describe: command
+  carp_operator.cli.detail: Detail capture_command detail_picture
+  carp_operator.cli.doctor: command
+  carp_operator.cli.documents: as_text event_documents group_document status_document
+  carp_operator.cli.drain: command
+  carp_operator.cli.drain_plan: Drain Move Stay simulate
+  carp_operator.cli.findings: Finding Level Verdict judge worst
+  carp_operator.cli.handover: TIMEOUT_S command hand_over
+  carp_operator.cli.main: carp main
+  carp_operator.cli.maintenance: command
+  carp_operator.cli.reassign: command
+  carp_operator.cli.render: command
+  carp_operator.cli.rotate_key: command
+  carp_operator.cli.rotation_progress: Phase Rotation read_rotation
+  carp_operator.cli.session: DONE FAILED Session UNUSABLE for_cluster output_option wait_options
+  carp_operator.cli.snapshot: ConditionSeen EventSeen GroupSeen MemberSeen OperatorSeen Snapshot read_event read_operator
+    see_group
+  carp_operator.cli.static.configurations: Rendered StaticSettings render_static
+  carp_operator.cli.static.manifests: Document Manifest read_documents read_groups
+  carp_operator.cli.static.node_list: StaticNode parse_node read_node_documents
+  carp_operator.cli.static.pod: PodSettings static_pod
+  carp_operator.cli.static.schema_check: check with_defaults
+  carp_operator.cli.static.schema_rules: RULES RULES_ABOUT_CHANGES
+  carp_operator.cli.status: command
+  carp_operator.cli.terminal: Rows Screen Sentences facts prose rows sentences styled
+  carp_operator.cli.text: age clean count listed local_time span unknown
+  carp_operator.cli.timeline: command
+  carp_operator.cli.views: LEVEL_STYLES addresses differences group_line status_picture
+  carp_operator.cli.waiting: Clock Patience
+  carp_operator.controller.cache: Cache Kind
+  carp_operator.controller.reconciler: Reconciler
+  carp_operator.controller.watch: GROUPS SERVICES WatchError Watches learn relist
+  carp_operator.endpoints: serve
+  carp_operator.kube.api: Api ApiError Json SOCKET_OPTIONS trusting
+  carp_operator.kube.bodies: carp_node_body event_body group_body pool_status_body read_ring read_secret ring_body service_status_patch
+    status_body
+  carp_operator.kube.lease: Lease
+  carp_operator.kube.paths: api_servers carp_group carp_groups carp_node carp_nodes carp_pool carp_pools events lease leases
+    namespaces nodes pods secret secrets service services
+  carp_operator.kube.sealing: seal
+  carp_operator.kube.session: open_session
+  carp_operator.logs: configure
+  carp_operator.metrics: Metrics
+  carp_operator.plan.allocation: Claim Running allocate
+  carp_operator.plan.decision: Decision carry_on decide
+  carp_operator.plan.entries: Entry demotion_of entries_for is_stamped refresh_entry refuse_invalid source_address with_handover
+  carp_operator.plan.events: Event tell_complaints tell_handover tell_keys tell_transitions
+  carp_operator.plan.keys: KEY_FIELDS NodeKeys keys_for next_ring source_key
+  carp_operator.plan.masters: ANSWER_S Claims Masters SETTLE_S find_masters recall_claims
+  carp_operator.plan.membership: Membership runs_here select_members
+  carp_operator.plan.memory: GroupMemory Memory lacks_status
+  carp_operator.plan.networks: Place carrier networks_of place_of place_of_entry
+  carp_operator.plan.planner: CarpNodeWrite Plan Planner
+  carp_operator.plan.pool_status: pool_statuses
+  carp_operator.plan.ranks: Balance MAX_MEMBERS WIDEST_STEP rank_members
+  carp_operator.plan.service_addresses: Address Assignment Pools Waiting assign
+  carp_operator.plan.service_groups: MAX_ADDRESSES Place place
+  carp_operator.plan.services: GroupWrite ServicePlan ServicePlanner ServiceWrite
+  carp_operator.plan.status: Complaint StatusInput build_status complaints_of
+  carp_operator.plan.stored: Altered compare
+  carp_operator.plan.subnets: Subnets
+  carp_operator.plan.successor: successor
+  carp_operator.plan.world: Changes KeyRing Member Refusal World key_number
+  carp_operator.program: Settings run
+  carp_operator.scripts: carp_operator kubectl_carp kubectl_complete_carp
+  carp_protocol.auth: CompatibleDigest PASSWORD_LENGTH STRICT_KEY_LENGTH StrictDigest
+  carp_protocol.compatible: CompatibleCodec
+  carp_protocol.config: Action Authentication DEFAULT_CONTROL_SOCKET DEFAULT_DETECTION DEFAULT_INTERVAL_S DEFAULT_STATE_DIR
+    Detection Dialect Exec Fence GroupConfig HealthCheck HostPorts HttpGet LinkUp MacAddress Mode PeerMode Peers Ping Preemption
+    SHORTEST_FENCED_S SidecarConfig TcpSocket default_failure_threshold
+  carp_protocol.config_agent: Reading read_agent_document
+  carp_protocol.config_reader: LoadKey find_clashes pattern_problem read_document read_group read_key read_settings
+  carp_protocol.config_writer: WriteKeys camel group_to_document key_texts snake to_document
+  carp_protocol.conflict: ConflictDetector DEFEND_INTERVAL_S
+  carp_protocol.counter: Counter Identity
+  carp_protocol.document: Fields Problems format_duration_s is_name parse_duration_s
+  carp_protocol.effects: AddAddresses AddressConflict AddressesFree AddressesHeld Announce DemotionChanged Effect IdentityChanged
+    LeaveToSuccessor MasterDead PacketRejected Prepare ProbeAddress ProbeMaster Reason ReleaseAddresses RemoveAddresses SplitBrain
+    State StateChanged SuccessorReady TakeAddresses Trouble
+  carp_protocol.election: Demotions Rank TRANSITIONS Takeover as_backup as_master gives_way may next_state own_rank
+  carp_protocol.engine: Engine
+  carp_protocol.errors: BadPacket CarpError ConfigError Problem
+  carp_protocol.failure_detector: FailureDetector ProbeAnswer
+  carp_protocol.health: Standing Thresholds health_demotions
+  carp_protocol.key_case: camel snake
+  carp_protocol.messages: Kind MasterSeen Message Origin Trust
+  carp_protocol.ownership: KERNEL Ownership Possession TRANSITIONS
+  carp_protocol.packet: BOW_OUT HEADER_LENGTH Header PROTOCOL checksum decode_untrusted looks_like_vrrp_untrusted signed_part
+    with_digest
+  carp_protocol.preemption: PROVISIONAL_S Restraint Suspension
+  carp_protocol.preparation: Assignment PREPARE_LIMIT_S Preparation
+  carp_protocol.rate_limit: Budgets TokenBucket
+  carp_protocol.routes: MAIN_TABLE RULE_PRIORITY Route Rule parse_route parse_rule
+  carp_protocol.sealed_keys: sealing_context
+  carp_protocol.strict: Extension Peer StrictCodec
+  carp_protocol.sync_group: APART Situation SyncGroup UNABLE
+  carp_protocol.timeline: Failover Moment last_failover
+  carp_protocol.timeline_page: timeline_page
+  carp_protocol.timing: FOLLOW_UP_S HANDOVER_LIMIT_S RACE_S SOLICIT_COUNT SOLICIT_SPACING_S Timing VERIFY_WAIT_S timing_of
+    widest_rank_delay_s
+  carp_sidecar: __version__
+  carp_sidecar.__main__: main
+  carp_sidecar.carriers: CARRIER Carriers Verdict
+  carp_sidecar.cli: build_parser main
+  carp_sidecar.config_file: DEFAULT_PATH load load_from_agent
+  carp_sidecar.console.client: Client CommandFailed act handover reload status watch
+  carp_sidecar.console.completion: script
+  carp_sidecar.console.control: BadRequest Callback ControlSocket ControlSocketError DEFAULT_DEMOTION Daemon Request StatusSource
+    groups_in_steps parse_request_untrusted
+  carp_sidecar.console.endpoints: Endpoints LoopHangs ServedDaemon parse_address
+  carp_sidecar.console.metrics: render
+  carp_sidecar.console.tables: clean cut format_duration format_interval format_table
+  carp_sidecar.console.timeline: timeline
+  carp_sidecar.console.views: change_line check_table group_detail paint_status status_table
+  carp_sidecar.console.webserver: Page WebServer
+  carp_sidecar.daemon: Daemon
+  carp_sidecar.device: Device
+  carp_sidecar.doctor.command: doctor
+  carp_sidecar.doctor.diagnosis: Kind Report VIRTUAL_MACS diagnose
+  carp_sidecar.doctor.exchange: ask_interface exchange
+  carp_sidecar.event_text: LOUD_EVENTS describe_change describe_reason
+  carp_sidecar.fence: Fence
+  carp_sidecar.group: FENCE GroupRunner SYNC_GROUP
+  carp_sidecar.guardian: Cleanup Connection Orders close_early supervise
+  carp_sidecar.guardian_link: GuardianLink
+  carp_sidecar.health: CheckState HealthChecker OnChange
+  carp_sidecar.hooks: HookRunner
+  carp_sidecar.host_services: HostServices
+  carp_sidecar.interface: Interface Member
+  carp_sidecar.keepalived.checks: Check read_process read_script
+  carp_sidecar.keepalived.command: convert import_keepalived
+  carp_sidecar.keepalived.differences: explain is_unneeded
+  carp_sidecar.keepalived.expansion: Line NotKeepalived ReadFiles expand
+  carp_sidecar.keepalived.groups: Group KEY_FILE Maker
+  carp_sidecar.keepalived.instance: Instance
+  carp_sidecar.keepalived.report: Report
+  carp_sidecar.keepalived.scripts: STATES action check_user command hook process_runs
+  carp_sidecar.keepalived.statements: Statement parse
+  carp_sidecar.keepalived.toml: write_groups
+  carp_sidecar.keepalived.translation: translate
+  carp_sidecar.keepalived.values: Address demotion interface number read_address read_peer read_route read_rule seconds
+  carp_sidecar.kernel.address_plan: AddressPlan Missing Sweep choose_advert_interface choose_interface has_moved held moves
+    others_in_subnet own_source own_subnets plan_addresses refusal subnet_of sweep
+  carp_sidecar.kernel.arp_sysctls: ArpSysctls
+  carp_sidecar.kernel.links: Address Change ChangeKind Link Links
+  carp_sidecar.kernel.macvlan: ArpSettings DEVICE_PREFIX DeviceAlias SYSCTLS device_name interface_of is_ours make owner remove
+    set_down
+  carp_sidecar.kernel.netlink: Netlink NetlinkFailed Task
+  carp_sidecar.kernel.nft: FencedGroup HANDOVER OPEN Tables errnos
+  carp_sidecar.kernel.requests: FENCED_LIFETIME_S LIFETIME_S PROTOCOL_CARP Sysctl acknowledgements encode_address_add encode_address_del
+    encode_device_sysctls encode_link_down encode_link_up numbered remaining_errno
+  carp_sidecar.kernel.route_requests: NO_ROUTES RoutePlan plan_routes
+  carp_sidecar.kernel.socket_options: attach doctor_filter drop_all frame_filter kernel_change_filter reply_filter tunnel_filter
+    widen
+  carp_sidecar.logs: Logs RejectedPackets configure iso_time log_change log_event
+  carp_sidecar.mac_choice: MacChoice
+  carp_sidecar.measurements: Histogram Measurements Step
+  carp_sidecar.packets.announce: Announcer
+  carp_sidecar.packets.frames: AdvertHeader ArpReply ArpRequest BROADCAST_MAC Frame GROUP_IPV4 GROUP_IPV6 GROUP_MAC_IPV4 GROUP_MAC_IPV6
+    HOP_LIMIT LOW_DELAY NeighborAdvert PROTOCOL_CARP ReceivedAdvert arp_request decode_frame_untrusted frame_of_tunnel gratuitous_arp_reply
+    gratuitous_arp_request ipv4_frame mac_from_bytes mac_to_bytes neighbor_solicitation unsolicited_neighbor_advert
+  carp_sidecar.packets.mac_test: find_obstacle
+  carp_sidecar.packets.names: look_up
+  carp_sidecar.packets.ping: ping
+  carp_sidecar.packets.probe: Prober Responder
+  carp_sidecar.packets.sockets: CannotListen PacketSockets join_solicited_nodes
+  carp_sidecar.packets.templates: FrameTemplates make_templates
+  carp_sidecar.permissions: CannotShare give_to_group share_folder
+  carp_sidecar.process: run
+  carp_sidecar.route_keeper: RouteKeeper
+  carp_sidecar.state_file: State StateDir StateDirInUse StateStore
+  carp_sidecar.statistics: Sighting Statistics
+  carp_sidecar.status: fence_status group_status interfaces
+  carp_sidecar.subprocesses: Outcome run_program
+  carp_sidecar.sync_groups: SyncGroups
+  carp_sidecar.timers: IdleQueue Owner Timers
 sidecar_json:
   check: groups problems
   check.problems[]: message place

@@ -838,6 +838,337 @@ exports:
   carp_sidecar.sync_groups: SyncGroups(loop,idle_queue,runners)
   carp_sidecar.timers: IdleQueue(loop) Owner(*args,**kwargs) Timers(loop,is_kernel_behind=) Urgency in_slices(loop,function,*arguments)
   carp_sidecar.vhid_users: VhidUser(vhid,protocol,source,has_virtual_mac,seen_at,destination,packet) VhidUsers()
+all_names:
+  carp_agent.__main__: main
+  carp_agent.agent: Agent Options
+  carp_agent.backoff: Backoff jittered
+  carp_agent.carpnode: CarpNode Event PATH parse_event_untrusted parse_list_untrusted
+  carp_agent.cli: build_parser main
+  carp_agent.collection: Collection
+  carp_agent.configurator: Configurator Outcome
+  carp_agent.departure: Departure
+  carp_agent.detour_status: DetourStatus
+  carp_agent.document: KeyName Settings encode keep_entries render_untrusted
+  carp_agent.endpoints: Endpoints Stats page
+  carp_agent.errors: AgentError ApiError BadAnswer BadNode SidecarGone SidecarRefused UsageError
+  carp_agent.files: read remove replace sync_folder written_at
+  carp_agent.gateways: Gateways default_gateways
+  carp_agent.handovers: Handovers Request
+  carp_agent.inbox: Inbox Worker start_thread
+  carp_agent.key_program: main open_untrusted
+  carp_agent.kubeapi: APPLY_TIMEOUT_S Connection Contact Server
+  carp_agent.logs: LEVELS Log
+  carp_agent.poll_schedule: PollSchedule RateLimiter
+  carp_agent.report: StatusInput build_untrusted unreadable
+  carp_agent.reporter: Report Reporter write
+  carp_agent.rollout: Attempt Rollout
+  carp_agent.sealed_keys: KeyChain
+  carp_agent.services: Service Slice frontends read_group_untrusted read_node_untrusted read_service_untrusted read_slice_untrusted
+    with_hosts
+  carp_agent.sidecar: Control Follower handover reload
+  carp_agent.times: read_time write_time
+  carp_agent.view_file: ViewFile
+  carp_agent.watcher: Listener Watcher
+  carp_detour: STATUS_FILE
+  carp_detour.__main__: build_parser main
+  carp_detour.departure: DEPARTURE_FILE REMOVED REPLACED is_replaced
+  carp_detour.kernel.call_rules: ON_LINK_TTL answer_calls hooks
+  carp_detour.kernel.forward_mark: forward_mark
+  carp_detour.kernel.ip_rules: ACCEPT AT_MOST DROP FIB_DESTINATION FIB_IIF FIB_SOURCE GREATER LESS SEND_COPY VERSIONS Version
+    constant has_route is_confirmed is_local is_new_or_invalid is_protocol store
+  carp_detour.kernel.older_count: OlderCount
+  carp_detour.kernel.probes: Neighbors Pings
+  carp_detour.kernel.proxy: find_obstacle
+  carp_detour.kernel.ring_rules: LEASE_S RETURN_TTL ROUND_TTLS TABLES build
+  carp_detour.kernel.slot_rules: LEASE_S RENEWAL RENEWAL_PORT Route TABLES add_chain begin lead
+  carp_detour.kernel.translation_rules: LEASE_S POD_LINKS TABLE build encode_key end_lease renew
+  carp_detour.kernel.uplink: Uplink find_uplink local_addresses
+  carp_detour.loop: Loop
+  carp_detour.older: PassingBack
+  carp_detour.part: Part RENEW_S
+  carp_detour.plan.calls: ANSWER Call Calls RING TRIAL
+  carp_detour.plan.hosts: Findings HostState Hosts Questions
+  carp_detour.plan.report: HostReport
+  carp_detour.plan.ring: MOST_HOPS Ring ring_of
+  carp_detour.plan.slots: LeftOut Offer SLOTS Share offers_of owners share_out
+  carp_detour.plan.translation: PROXY_LAG_S Plan Planner Target stale_flows
+  carp_detour.plan.verdicts: Answers Verdicts
+  carp_detour.plan.view: Endpoint Frontend FrontendKey Host Obstacle PROTOCOLS REWRITE_S Rank Spread VIEW_FILE View decode_untrusted
+    encode encode_frontend packed size_of
+  carp_detour.prober: Prober
+  carp_detour.spreader: Spreader
+  carp_detour.translator: Translator
+  carp_operator.__main__: main
+  carp_operator.api.conditions: Condition merge_conditions writable
+  carp_operator.api.crds: CRDS crds_yaml
+  carp_operator.api.errors: BadObject OperatorError
+  carp_operator.api.group: CarpGroup GroupStatus HANDOVER_LIFE_S HandoverRequest MadeFor MasterRecord format_time parse_time
+    read_addresses read_group read_unreadable
+  carp_operator.api.group_schema: CONDITIONS FENCE_RULE GROUP_FIELDS group_crd
+  carp_operator.api.names: ADDRESSES_ANNOTATION ADDRESS_LABEL_PREFIX ASSIGNED_CONDITION CATEGORY CONTROLLER CORDON_DEMOTION
+    ENDPOINT_CHECK EXCLUDED_DEMOTION EXCLUDE_LABEL FIELD_MANAGER GROUP GROUP_LABEL HANDOVER_ANNOTATION HANDOVER_TO_ANNOTATION
+    KEY_RING_TYPE LEASE_NAME LOAD_BALANCER_CLASS MAINTENANCE_ANNOTATION MAINTENANCE_DEMOTION MANAGED_BY MAX_GROUPS_OF_A_NODE
+    POOL_ANNOTATION POOL_LABEL ROTATE_KEY_ANNOTATION SHARE_ANNOTATION SPREAD_ADDRESSES_ANNOTATION SPREAD_ANNOTATION SPREAD_CONDITION
+    SPREAD_LABEL SPREAD_OFF SPREAD_ON VERSION address_label key_ring_name
+  carp_operator.api.node: CarpNode DetourReport GroupReport Interface NO_KEYS Node SealedKeys SpreadReport read_carp_node
+    read_node
+  carp_operator.api.node_addresses: CALICO_REMEDY DetectedAddress read_detected
+  carp_operator.api.node_schema: node_crd
+  carp_operator.api.old_spellings: entry_for_first_agent entry_of_today read_old_handover spec_of_today without_prefix
+  carp_operator.api.pool: AddressRange CarpPool read_pool read_range
+  carp_operator.api.pool_schema: pool_crd
+  carp_operator.api.reasons: ConditionType EventReason PoolReason Reason ServiceReason SpreadReason
+  carp_operator.api.schema: DURATION IP_NETWORK IS_ADDRESS LABEL_SELECTOR RULES Schema atomic_list boolean definition integer
+    items map_list record rule text time
+  carp_operator.api.selector: Selector
+  carp_operator.api.service: Service read_service
+  carp_operator.api.settings: read_config
+  carp_operator.api.settings_schema: fields_of old_field
+  carp_operator.cli.arguments: complete_groups complete_nodes
+  carp_operator.cli.balance: Move command plan_moves
+  carp_operator.cli.cluster: Cluster Requests
+  carp_operator.cli.combinations: of_calico of_cilium of_host_endpoints of_kube_proxy of_nodes
+  carp_operator.cli.completion: COMPLETE_COMMAND COMPLETE_VARIABLE command complete
+  carp_operator.cli.describe: command
+  carp_operator.cli.detail: Detail capture_command detail_picture
+  carp_operator.cli.doctor: command
+  carp_operator.cli.documents: as_text event_documents group_document spread_documents status_document
+  carp_operator.cli.drain: command
+  carp_operator.cli.drain_plan: Drain LostShare Move Stay simulate
+  carp_operator.cli.findings: Finding Level Verdict judge worst
+  carp_operator.cli.handover: TIMEOUT_S command hand_over
+  carp_operator.cli.lookup: find_group
+  carp_operator.cli.main: carp main
+  carp_operator.cli.maintenance: command
+  carp_operator.cli.reassign: command
+  carp_operator.cli.render: command
+  carp_operator.cli.rotate_key: command
+  carp_operator.cli.rotation_progress: Phase Rotation read_rotation
+  carp_operator.cli.session: DONE FAILED Session UNUSABLE for_cluster output_option timeout_option wait_options
+  carp_operator.cli.snapshot: ConditionSeen EventSeen GroupSeen MemberSeen OperatorSeen Snapshot read_event read_operator
+    see_group
+  carp_operator.cli.static.configurations: Rendered StaticSettings render_static
+  carp_operator.cli.static.manifests: Document Manifest read_documents read_groups
+  carp_operator.cli.static.node_list: StaticNode parse_node read_node_documents
+  carp_operator.cli.static.pod: PodSettings static_pod
+  carp_operator.cli.static.schema_check: check with_defaults
+  carp_operator.cli.static.schema_rules: RULES RULES_ABOUT_CHANGES
+  carp_operator.cli.status: command
+  carp_operator.cli.terminal: Rows Screen Sentences facts prose rows sentences styled
+  carp_operator.cli.text: age clean count listed local_time span unknown
+  carp_operator.cli.timeline: command
+  carp_operator.cli.views: LEVEL_STYLES addresses differences group_line status_picture
+  carp_operator.cli.waiting: Clock Patience
+  carp_operator.controller.cache: Cache Kind
+  carp_operator.controller.node_labels: NodeLabels
+  carp_operator.controller.reconciler: Reconciler
+  carp_operator.controller.watch: GROUPS SERVICES WatchError Watches learn relist
+  carp_operator.endpoints: serve
+  carp_operator.kube.api: Api ApiError Json PAGE SOCKET_OPTIONS trusting
+  carp_operator.kube.bodies: carp_node_body event_body group_body pool_status_body read_ring read_secret ring_body service_status_patch
+    spread_status_patch status_body
+  carp_operator.kube.kubeconfig: load_kubeconfig
+  carp_operator.kube.lease: Lease
+  carp_operator.kube.paths: api_servers carp_group carp_groups carp_node carp_nodes carp_pool carp_pools config_maps daemon_sets
+    events host_endpoints lease leases namespaces nodes pods secret secrets service services
+  carp_operator.kube.sealing: seal
+  carp_operator.kube.session: open_session
+  carp_operator.logs: configure
+  carp_operator.metrics: Metrics
+  carp_operator.plan.allocation: Claim Running Supply allocate supply_of
+  carp_operator.plan.avoided_hosts: Avoidance find_avoided tell_avoided
+  carp_operator.plan.continuity: choose_members objection_to stand_ins wanted_members why_nobody_serves working_nodes
+  carp_operator.plan.decision: Decision carry_on decide
+  carp_operator.plan.entries: Entry demotion_of entries_for is_stamped refresh_entry refuse_invalid source_address spelled_for
+    with_addresses with_handover with_members
+  carp_operator.plan.events: Event tell_complaints tell_handover tell_keys tell_transitions
+  carp_operator.plan.keys: KEY_FIELDS NodeKeys keys_for next_ring source_key
+  carp_operator.plan.masters: ANSWER_S Claims Masters SETTLE_S find_masters recall_claims
+  carp_operator.plan.membership: Membership runs_here select_members
+  carp_operator.plan.memory: GroupMemory Memory lacks_status
+  carp_operator.plan.networks: Place carrier need_of_node_address networks_of place_of place_of_entry
+  carp_operator.plan.node_labels: label_changes
+  carp_operator.plan.planner: CarpNodeWrite Plan Planner
+  carp_operator.plan.pool_status: pool_statuses
+  carp_operator.plan.ranks: Balance MAX_MEMBERS WIDEST_STEP rank_members shuffled
+  carp_operator.plan.rollout: has_rolled_out pool_obstacle reconciling stalled with_obstacle
+  carp_operator.plan.service_addresses: Address Assignment Pools Waiting assign
+  carp_operator.plan.service_groups: Layout MAX_ADDRESSES Place PlannedGroup new_name place
+  carp_operator.plan.service_ownership: own_addresses own_groups
+  carp_operator.plan.service_trial: Trial accepted_condition settings_of
+  carp_operator.plan.services: GroupWrite ServicePlan ServicePlanner ServiceWrite
+  carp_operator.plan.shares: Share Sharing sharing_of
+  carp_operator.plan.spread_conditions: SpreadConditions SpreadWrite
+  carp_operator.plan.spread_nodes: spread_status
+  carp_operator.plan.spread_wishes: Wishes
+  carp_operator.plan.status: Complaint StatusInput build_status complaints_of
+  carp_operator.plan.stored: Altered compare
+  carp_operator.plan.subnets: Subnets
+  carp_operator.plan.successor: successor
+  carp_operator.plan.world: Changes KeyRing Member Refusal World key_number
+  carp_operator.program: Settings run
+  carp_operator.scripts: carp_operator kubectl_carp kubectl_complete_carp
+  carp_operator.user_yaml: read_yaml
+  carp_protocol.auth: CompatibleDigest PASSWORD_LENGTH STRICT_KEY_LENGTH StrictDigest
+  carp_protocol.compatible: CompatibleCodec
+  carp_protocol.config: Action Authentication DEFAULT_CONTROL_SOCKET DEFAULT_DETECTION DEFAULT_INTERVAL_S DEFAULT_STATE_DIR
+    Detection Dialect Exec Fence GroupConfig HealthCheck HostPorts HttpGet LinkUp MacAddress Mode Network PeerMode Peers Ping
+    Preemption SHORTEST_FENCED_S SidecarConfig TcpSocket default_failure_threshold
+  carp_protocol.config_agent: Reading read_agent_document
+  carp_protocol.config_kinds: Choice Duration Flag Kind ListOf Number Old Reach Setting Table Text
+  carp_protocol.config_reader: LoadKey find_clashes pattern_problem read_document read_group read_key read_settings
+  carp_protocol.config_table: ACTIONS AUTHENTICATION GROUP HEALTH_CHECK HTTP_GET MAX_ADDRESSES MAX_PATTERN NETWORK PEERS
+  carp_protocol.config_writer: WriteKeys camel group_to_document key_texts snake to_document write_value
+  carp_protocol.conflict: ConflictDetector DEFEND_INTERVAL_S
+  carp_protocol.counter: Counter Identity
+  carp_protocol.document: Fields Problems format_duration_s is_name parse_duration_s
+  carp_protocol.effects: AddAddresses AddressConflict AddressesFree AddressesHeld Announce DemotionChanged Effect IdentityChanged
+    LeaveToSuccessor MasterDead PacketRejected Prepare ProbeAddress ProbeMaster Reason ReleaseAddresses RemoveAddresses SplitBrain
+    State StateChanged SuccessorReady TakeAddresses Trouble
+  carp_protocol.election: Demotions Rank TRANSITIONS Takeover as_backup as_master gives_way may next_state own_rank
+  carp_protocol.engine: Engine
+  carp_protocol.errors: BadPacket CarpError ConfigError Problem
+  carp_protocol.failure_detector: FailureDetector ProbeAnswer
+  carp_protocol.health: Standing Thresholds health_demotions
+  carp_protocol.key_case: camel camel_key snake
+  carp_protocol.messages: Kind MasterSeen Message Origin Trust
+  carp_protocol.output: escape_unencodable json_text printable shell_word write_document
+  carp_protocol.ownership: KERNEL Ownership Possession TRANSITIONS
+  carp_protocol.packet: BOW_OUT HEADER_LENGTH Header PROTOCOL checksum decode_untrusted looks_like_vrrp_untrusted signed_part
+    with_digest
+  carp_protocol.preemption: PROVISIONAL_S Restraint Suspension
+  carp_protocol.preparation: Assignment PREPARE_LIMIT_S Preparation
+  carp_protocol.rate_limit: Budgets TokenBucket
+  carp_protocol.reason: Reason
+  carp_protocol.routes: MAIN_TABLE RULE_PRIORITY Route Rule parse_reply_route parse_route parse_rule parse_subnet
+  carp_protocol.sealed_keys: sealing_context
+  carp_protocol.strict: Extension Peer StrictCodec
+  carp_protocol.sync_group: APART MOST_WHILE_ABLE SHARED Situation SyncGroup UNABLE
+  carp_protocol.timeline: Failover Moment last_failover
+  carp_protocol.timeline_page: timeline_page
+  carp_protocol.timing: FOLLOW_UP_S HANDOVER_LIMIT_S RACE_S SOLICIT_COUNT SOLICIT_SPACING_S Timing VERIFY_WAIT_S timing_of
+    widest_rank_delay_s
+  carp_protocol.user_files: BadFile MB UnreadableFile read_bytes read_text
+  carp_protocol.user_text: MAX_DEPTH odd_characters secret_bytes secret_oddity to_text
+  carp_sidecar: __version__
+  carp_sidecar.__main__: main
+  carp_sidecar.breaker: Breaker contained
+  carp_sidecar.calico: Signpost mac_obstacle
+  carp_sidecar.carriers: CARRIER Carriers Verdict
+  carp_sidecar.cli: build_parser main
+  carp_sidecar.concerns: Concerns
+  carp_sidecar.config_file: DEFAULT_PATH load load_from_agent
+  carp_sidecar.console.client: Client CommandFailed act handover reload status watch
+  carp_sidecar.console.completion: script
+  carp_sidecar.console.connection: Connection
+  carp_sidecar.console.control: BadRequest Callback ControlSocket ControlSocketError DEFAULT_DEMOTION Daemon Request StatusSource
+    groups_in_steps parse_request_untrusted
+  carp_sidecar.console.endpoints: Endpoints LoopHangs ServedDaemon parse_address
+  carp_sidecar.console.metrics: render
+  carp_sidecar.console.tables: clean cut format_duration format_interval format_table
+  carp_sidecar.console.timeline: timeline
+  carp_sidecar.console.views: change_line check_table group_detail paint_status status_table vhid_list vhids_of_others
+  carp_sidecar.console.webserver: Page WebServer
+  carp_sidecar.daemon: Daemon
+  carp_sidecar.demo.command: demo
+  carp_sidecar.demo.picture: COLUMNS ROWS paint picture
+  carp_sidecar.demo.real.client: TTLS pinging
+  carp_sidecar.demo.real.host: Host
+  carp_sidecar.demo.real.namespace: COMMAND_TIMEOUT_S Namespace NamespaceError enter_user_namespace leave_network wait_until
+  carp_sidecar.demo.real.stage: real_stage
+  carp_sidecar.demo.scenes: ADDRESS GROUP INTERVAL_S PATIENCE_S RANKS SCENES Scene SceneFailed Stage Unavailable new_story
+  carp_sidecar.demo.screen: Audience Lines Screen audience wants_colour
+  carp_sidecar.demo.simulated.host: Host Kernel Violation
+  carp_sidecar.demo.simulated.network: Network Weather address_of origin_of
+  carp_sidecar.demo.simulated.stage: SimulatedStage
+  carp_sidecar.demo.simulated.world: CLIENT World
+  carp_sidecar.demo.story: Event HostLine LOST NARRATOR Outcome PROBE_EVERY_S SOME_LOST Story
+  carp_sidecar.device: Device apply_settings
+  carp_sidecar.doctor.command: doctor
+  carp_sidecar.doctor.diagnosis: Kind Report VIRTUAL_MACS diagnose
+  carp_sidecar.doctor.exchange: ask_interface exchange
+  carp_sidecar.event_text: LOUD_EVENTS describe_change describe_reason
+  carp_sidecar.fence: Fence
+  carp_sidecar.group: FENCE GroupRunner SYNC_GROUP
+  carp_sidecar.group.addresses: Addresses
+  carp_sidecar.group.lease: Lease
+  carp_sidecar.group.objections: Objections
+  carp_sidecar.group.placement: HOST Placement
+  carp_sidecar.group.reports: Reports
+  carp_sidecar.group.runner: FENCE GroupRunner SYNC_GROUP
+  carp_sidecar.group.state: GroupState
+  carp_sidecar.group.succession: Succession
+  carp_sidecar.group.wanted: Host OwnAddress Wanted mac_clash wanted_state without
+  carp_sidecar.group.wire: Wire
+  carp_sidecar.guardian: Cleanup Connection Orders close_early supervise
+  carp_sidecar.guardian_link: GuardianLink
+  carp_sidecar.health: CheckState HealthChecker OnChange
+  carp_sidecar.hooks: HookRunner
+  carp_sidecar.host_changes: HostChanges
+  carp_sidecar.host_services: HostServices
+  carp_sidecar.interface: Interface Member
+  carp_sidecar.keepalived.checks: Check read_process read_script
+  carp_sidecar.keepalived.command: convert import_keepalived
+  carp_sidecar.keepalived.completion: complete
+  carp_sidecar.keepalived.differences: explain is_unneeded
+  carp_sidecar.keepalived.expansion: Line MAX_CHARACTERS NotKeepalived ReadFiles expand
+  carp_sidecar.keepalived.groups: Group KEY_FILE Maker
+  carp_sidecar.keepalived.instance: Instance OWNER Track link_track
+  carp_sidecar.keepalived.report: Report
+  carp_sidecar.keepalived.scripts: STATES action check_user command hook process_runs
+  carp_sidecar.keepalived.statements: Statement parse
+  carp_sidecar.keepalived.toml: write_groups
+  carp_sidecar.keepalived.tracking: apply_tracks
+  carp_sidecar.keepalived.translation: translate
+  carp_sidecar.keepalived.values: Address integer interface number read_address read_peer read_route read_rule seconds weight
+  carp_sidecar.kernel.address_plan: AddressPlan Missing Sweep choose_advert_interface choose_interface find_device has_moved
+    held moves others_in_subnet own_source own_subnets plan_addresses refusal routes_of subnet_of sweep
+  carp_sidecar.kernel.arp_sysctls: ArpSysctls
+  carp_sidecar.kernel.conntrack: ASSURED CLOSE_WAIT Connection Direction ESTABLISHED FIN_WAIT SEEN_REPLY TIME_WAIT TRANSLATED
+    connections forget
+  carp_sidecar.kernel.links: Address Change ChangeKind Link Links
+  carp_sidecar.kernel.macvlan: ArpSettings DEVICE_PREFIX DeviceAlias SYSCTLS device_name interface_of is_ours make make_signpost
+    owner remove remove_marked set_down
+  carp_sidecar.kernel.main_routes: lacks_ipv4_route
+  carp_sidecar.kernel.netfilter: Netfilter attributes
+  carp_sidecar.kernel.netlink: Netlink NetlinkFailed Task
+  carp_sidecar.kernel.nft: FencedGroup HANDOVER OPEN Tables errnos
+  carp_sidecar.kernel.nft_encoding: Table Type attribute ct element expression goto lookup masked match message meta nested
+    number payload registers text transaction verdict
+  carp_sidecar.kernel.reports: DELADDR DELLINK NEWADDR NEWLINK UNREADABLE address_of kind_of link_of settings_index_of split
+  carp_sidecar.kernel.requests: FENCED_LIFETIME_S LIFETIME_S PROTOCOL_CARP Sysctl acknowledgements encode_address_add encode_address_del
+    encode_device_sysctls encode_link_down encode_link_mtu encode_link_up encode_tentative_add encode_tentative_del numbered
+    remaining_errno
+  carp_sidecar.kernel.route_requests: NO_ROUTES RoutePlan plan_routes reply_table
+  carp_sidecar.kernel.socket_options: attach doctor_filter drop_all frame_filter kernel_change_filter reply_filter tunnel_filter
+    widen
+  carp_sidecar.kernel.sysctls: Sysctls read_sysctl
+  carp_sidecar.listeners: Listeners
+  carp_sidecar.logs: Logs RejectedPackets configure iso_time log_change log_event
+  carp_sidecar.mac_choice: MacChoice UNVERIFIED
+  carp_sidecar.measurements: Histogram Measurements Step
+  carp_sidecar.old_names: FIRST_METRICS_ADDRESS OLD_METRICS current_fence_name with_old_fields
+  carp_sidecar.packets.announce: Announcer
+  carp_sidecar.packets.frames: AdvertHeader ArpReply ArpRequest BROADCAST_MAC Frame GROUP_IPV4 GROUP_IPV6 GROUP_MAC_IPV4 GROUP_MAC_IPV6
+    HOP_LIMIT LOW_DELAY NeighborAdvert PROTOCOL_CARP ReceivedAdvert arp_request decode_frame_untrusted frame_of_tunnel gratuitous_arp_reply
+    gratuitous_arp_request ipv4_frame mac_from_bytes mac_to_bytes neighbor_solicitation unsolicited_neighbor_advert
+  carp_sidecar.packets.mac_test: ALONE find_obstacle
+  carp_sidecar.packets.names: look_up
+  carp_sidecar.packets.ping: ping
+  carp_sidecar.packets.probe: Prober Responder
+  carp_sidecar.packets.sockets: CannotListen PacketSockets check_room join_solicited_nodes
+  carp_sidecar.packets.templates: FrameTemplates forwards_ipv6 make_templates question_templates
+  carp_sidecar.permissions: CannotShare give_to_group share_folder
+  carp_sidecar.process: run
+  carp_sidecar.route_keeper: RouteKeeper
+  carp_sidecar.route_record: RouteRecord
+  carp_sidecar.state_file: State StateDir StateDirInUse StateStore
+  carp_sidecar.statistics: Sighting Statistics
+  carp_sidecar.status: fence_status group_status interface_status interfaces sorted_interfaces vhids_in_use
+  carp_sidecar.subprocesses: Outcome run_program
+  carp_sidecar.sync_groups: SyncGroups
+  carp_sidecar.timers: IdleQueue Owner Timers URGENT_SLICE_S Urgency in_slices
+  carp_sidecar.vhid_users: LISTEN_S VhidUser VhidUsers
 sidecar_json:
   check: groups notices problems
   check.problems[]: message place

@@ -214,6 +214,31 @@ kubectl_json:
   status.operator: findings
   status.operator.findings[]: level sentence word
 library: {}
+all_names:
+  carp_protocol.auth: CompatibleDigest PASSWORD_LENGTH STRICT_KEY_LENGTH StrictDigest
+  carp_protocol.compatible: CompatibleCodec
+  carp_protocol.config: Authentication DEFAULT_CONTROL_SOCKET DEFAULT_INTERVAL_S DEFAULT_STATE_DIR Dialect Exec Fence GroupConfig
+    HealthCheck HttpGet Mode PeerMode Peers Preemption SHORTEST_GATED_S SidecarConfig TcpSocket
+  carp_protocol.config_probes: read_health_checks
+  carp_protocol.config_reader: LoadKey read_document read_key
+  carp_protocol.config_writer: WriteKeys camel group_to_document key_texts snake to_document
+  carp_protocol.counter: Budgets Counter Identity TokenBucket
+  carp_protocol.demotion: Demotions
+  carp_protocol.effects: AddressConflict Announce Effect IdentityChanged MasterDead PacketRejected ProbeAddress ProbeMaster
+    Reason ReleaseAddresses SplitBrain State StateChanged TakeAddresses
+  carp_protocol.election: Standing TRANSITIONS Takeover as_backup as_master gives_way may next_state own_standing
+  carp_protocol.engine: Engine
+  carp_protocol.errors: BadPacket CarpError ConfigError Problem
+  carp_protocol.fields: Fields Problems format_duration_s parse_duration_s
+  carp_protocol.heard: Heard Kind MasterSeen Origin Trust
+  carp_protocol.packet: BOW_OUT HEADER_LENGTH Header PROTOCOL checksum decode_untrusted looks_like_vrrp_untrusted signed_part
+    with_digest
+  carp_protocol.patterns: pattern_problem
+  carp_protocol.spelling: camel snake
+  carp_protocol.strict: Extension Peer StrictCodec
+  carp_protocol.suspicion: Evidence Suspicion
+  carp_protocol.timing: FOLLOW_UP_S HANDOVER_LIMIT_S RACE_S SOLICIT_COUNT SOLICIT_SPACING_S Timing VERIFY_WAIT_S timing_of
+    widest_rank_delay_s
 sidecar_json:
   check: groups problems
   check.problems[]: message place

@@ -27,6 +27,7 @@ import carp_agent.endpoints
 import carp_detour.__main__
 import carp_operator.__main__
 import carp_operator.program
+import carp_protocol
 import carp_sidecar.cli
 from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES
 from carp_operator.api import names
@@ -42,7 +43,7 @@ from released.ports import reserved_port
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, group_status
 from unit.operator import fake_cluster
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(carp_protocol.__file__).resolve().parents[2]
 CHART = ROOT / "charts" / "kubecarp"
 PROGRAMS = ("carp_common", "carp_sidecar", "carp_agent", "carp_detour", "carp_operator")
 ROUTES = ("/metrics", "/healthz", "/readyz", "/groups/intranet/master")
@@ -301,6 +302,13 @@ def exports():
                 yield place, name + _parameters(exported)
 
 
+def all_names():
+    """Every name in every ``__all__``, also those of constants."""
+    for package in ("carp_protocol", *PROGRAMS):
+        for place, name, _ in _exported(package):
+            yield place, name
+
+
 def _exported(package):
     """Module, name and object of all that can be imported from a package, also under an old name."""
     folder = Path(importlib.import_module(package).__file__).parent
@@ -326,5 +334,5 @@ def _parameters(exported):
     return str(inspect.Signature(bare)).replace("=None", "=").replace(" ", "")
 
 
-SURVEYS = (definitions, helm_values, configuration, commands, pages, cluster_names, kubectl_json, library, exports)
+SURVEYS = (definitions, helm_values, configuration, commands, pages, cluster_names, kubectl_json, library, exports, all_names)
 """All but ``sidecar_json``, which needs network namespaces."""

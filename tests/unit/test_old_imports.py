@@ -1,0 +1,74 @@
+"""How the table of old imports behaves. That it is complete is shown by test_released.py."""
+
+import ast
+import importlib
+import logging
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def run(script):
+    """The output of a new program that takes warnings for errors."""
+    done = subprocess.run([sys.executable, "-W", "error", "-c", script], capture_output=True, text=True, timeout=60, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    return done.stdout.strip()
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "from carp_sidecar.state_file import StateDir as found",
+        "from carp_sidecar import state_file; found = state_file.StateDir",
+        "import carp_sidecar.state_file; found = carp_sidecar.state_file.StateDir",
+        "from carp_sidecar.state_file import *; found = StateDir",
+    ],
+)
+def test_each_form_of_an_import_finds_a_moved_module(statement):
+    assert run(f"{statement}; print(found.__module__)") == "carp_sidecar.host.state_file"
+
+
+def test_a_module_that_has_become_a_folder_exports_what_it_did():
+    assert run("from carp_sidecar.daemon import *; print(Daemon.__name__)") == "Daemon"
+
+
+def test_a_patch_of_the_old_module_reaches_the_new_one():
+    assert importlib.import_module("carp_sidecar.health") is importlib.import_module("carp_sidecar.group.health")
+
+
+def test_an_old_name_is_logged_with_its_place(caplog):
+    with caplog.at_level(logging.INFO, "carp_compat"):
+        assert importlib.import_module("carp_protocol.election").Standing.__name__ == "Rank"
+    assert caplog.messages == ["carp_protocol.election:Standing is an old name: import carp_protocol.election:Rank instead"]
+
+
+@pytest.mark.parametrize("module", ["carp_protocol.election", "carp_protocol.heard", "carp_sidecar.daemon"])
+def test_a_name_that_never_existed_is_an_ordinary_error(module):
+    with pytest.raises(AttributeError, match=f"module '{module}' has no attribute 'Nothing'"):
+        _ = importlib.import_module(module).Nothing
+
+
+def test_the_old_demotion_of_a_weight():
+    demotion = importlib.import_module("carp_sidecar.keepalived.values").demotion
+    assert [demotion(words.split()) for words in ("weight -20", "weight 5 noreverse", "weight 0", "")] == [20, 5, "Exclude", "Exclude"]
+
+
+def test_the_old_entry_of_the_completion(capsys):
+    assert importlib.import_module("carp_operator.cli.completion").main(["hando"]) == 0
+    assert capsys.readouterr().out.startswith("handover\t")
+
+
+def test_the_programs_use_no_old_name():
+    old = {*MOVED_MODULES, *(f"{module}.{name}" for module, names in MOVED_NAMES.items() for name in names)}
+    used = set()
+    for path in (*ROOT.glob("operator/**/*.py"), *ROOT.glob("sidecar/**/*.py")):
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.ImportFrom):
+                used |= {node.module, *(f"{node.module}.{alias.name}" for alias in node.names)}
+    assert not used & old
