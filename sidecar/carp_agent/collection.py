@@ -2,41 +2,47 @@
 
 __all__ = ["Collection"]
 
+import contextlib
 import json
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Generic, TypeVar
 from urllib.parse import urlencode
 
-from carp_agent.backoff import Backoff
-from carp_agent.errors import ApiError, TooLong
+from carp_agent.errors import ApiError, BadAnswer, TooLong
 from carp_agent.kubeapi import Connection
+from carp_agent.list_watch import WATCH_S, ListWatch
 
 Summary = TypeVar("Summary")
 
 _PAGE = 25
 """Objects in one answer. An EndpointSlice of 100 pods has 30 kB, and six times as much while it is parsed."""
-_WATCH_S, _SILENCE_S = 240, 255.0
-_FIRST_WAIT_S, _LONGEST_WAIT_S, _UNREACHABLE_WAIT_S = 0.2, 30.0, 3.0
-_GOOD_WATCH_S = 5.0
 _BEHIND_S = 30.0
 """If all attempts fail for so long, the summaries count as old. An API server restarts in less."""
 _UNREADABLE = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
 
 
-class Collection(Generic[Summary]):
+@contextlib.contextmanager
+def _as_bad_answer() -> Iterator[None]:
+    """An answer of another shape makes its reader fail in one of many ways, which all mean the same."""
+    try:
+        yield
+    except _UNREADABLE as error:
+        raise BadAnswer("the API server sent something else") from error
+
+
+class Collection(ListWatch, Generic[Summary]):
     """``run`` it in a thread of its own, which also calls ``changed``. An object is left out if ``summarize`` cannot read it."""
 
     def __init__(
         self, connection: Connection, path: str, labels: str, summarize: Callable[[Any], Summary], changed: Callable[[], None]
     ) -> None:
-        self._connection = connection
+        super().__init__(connection)
         self._path = path
         self._labels = labels
         self._summarize = summarize
         self._changed = changed
-        self._version = ""
         self._summaries: dict[str, Summary] | None = None
         self.problem = ""
         """Why the summaries are out of date although the API server works."""
@@ -50,35 +56,22 @@ class Collection(Generic[Summary]):
         return None if self._summaries is None else self._summaries.copy()
 
     def run(self, ended: threading.Event) -> None:
-        backoff = Backoff(_FIRST_WAIT_S, _LONGEST_WAIT_S)
         while not ended.is_set():
-            began = time.monotonic()
-            longest_s, asked_s = _LONGEST_WAIT_S, 0.0
-            try:
-                if not self._version:
-                    self._list_untrusted()
-                began = time.monotonic()
-                self._watch_untrusted()
-            except TooLong as error:
-                if self._version:
-                    self._version = ""  # The watch would send the same line again, so a new list gets us past it.
-                else:
-                    self._fail(f"{error}; one of them has several megabytes, so make it smaller")
-            except ApiError as error:
-                self._note_delay(error)
-                if error.status or error.unreachable:
-                    self._version = ""  # it has expired, or etcd may have been restored from a backup
-                if error.status in {401, 403, 404}:
-                    self._fail(f"{error}; allow the agent to list and watch them")
-                if error.unreachable:
-                    longest_s = _UNREACHABLE_WAIT_S
-                asked_s = min(error.retry_after_s, _LONGEST_WAIT_S)
-            except _UNREADABLE:
-                self._fail("the API server sent something else")
-            self._connection.close()
-            if time.monotonic() - began >= _GOOD_WATCH_S:
-                backoff.reset()
-            ended.wait(max(asked_s, backoff.next_s(longest_s=longest_s)))
+            wait_s = self.once()
+            self._connection.close()  # An event of the kind ERROR leaves the rest of its watch unread.
+            ended.wait(wait_s)
+
+    def _failed(self, error: ApiError | BadAnswer) -> None:
+        if isinstance(error, BadAnswer):
+            self._fail(str(error))
+        elif isinstance(error, TooLong):
+            # A new list gets us past a long line of a watch, but nothing gets us past a long object of the list.
+            if not self._version:
+                self._fail(f"{error}; one of them has several megabytes, so make it smaller")
+        else:
+            self._note_delay(error)
+            if error.status in {401, 403, 404}:
+                self._fail(f"{error}; allow the agent to list and watch them")
 
     def _note_delay(self, error: ApiError) -> None:
         now = time.monotonic()
@@ -89,16 +82,17 @@ class Collection(Generic[Summary]):
             self._changed()
 
     def _fail(self, why: str) -> None:
-        self._version = ""
         self.problem = f"the agent cannot read {self._kind}: {why}"
         self._changed()
 
     def _url(self, query: dict[str, object]) -> str:
         return f"{self._path}?{urlencode(query | {'labelSelector': self._labels})}"
 
+    @_as_bad_answer()
     def _list_untrusted(self) -> None:
         summaries: dict[str, Summary] = {}
-        following, limit = "", _PAGE
+        following = ""
+        limit = _PAGE
         while True:
             try:
                 page = json.loads(self._connection.request("GET", self._url({"limit": limit, "continue": following})))
@@ -112,17 +106,22 @@ class Collection(Generic[Summary]):
                 self._note_untrusted(summaries, body)
             if not (following := page["metadata"].get("continue")):
                 break
-        self._version, self._summaries = page["metadata"]["resourceVersion"], summaries
+        self._version = page["metadata"]["resourceVersion"]
+        self._summaries = summaries
 
+    @_as_bad_answer()
     def _watch_untrusted(self) -> None:
         assert self._summaries is not None
-        url = self._url({"watch": 1, "resourceVersion": self._version, "allowWatchBookmarks": "true", "timeoutSeconds": _WATCH_S})
-        lines = self._connection.stream(url, silence_s=_SILENCE_S)
-        self.problem, self.delay, self._failing_since = "", "", None
+        url = self._url({"watch": 1, "resourceVersion": self._version, "allowWatchBookmarks": "true", "timeoutSeconds": WATCH_S})
+        lines = self._open_watch(url)
+        self.problem = ""
+        self.delay = ""
+        self._failing_since = None
         self._changed()
         for line in lines:
             event = json.loads(line)
-            kind, body = event["type"], event["object"]
+            kind = event["type"]
+            body = event["object"]
             if kind == "ERROR":
                 self._version = ""
                 return

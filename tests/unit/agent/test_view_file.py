@@ -6,7 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from carp_agent import collection, view_file
+from carp_agent import collection, list_watch, view_file
 from carp_agent.errors import ApiError, TooLong
 from carp_agent.logs import Log
 from carp_detour import loop
@@ -46,7 +46,7 @@ class Api:
 
 @pytest.fixture
 def api(tmp_path, monkeypatch):
-    for module, name in ((collection, "_LONGEST_WAIT_S"), (collection, "_UNREACHABLE_WAIT_S"), (view_file, "_PAUSE_S")):
+    for module, name in ((list_watch, "_LONGEST_WAIT_S"), (list_watch, "_UNREACHABLE_WAIT_S"), (view_file, "_PAUSE_S")):
         monkeypatch.setattr(module, name, 0.01)
     monkeypatch.setattr(view_file, "REWRITE_S", 0.05)
     api, others = Api(), set(threading.enumerate())

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from carp_agent import watcher
+from carp_agent import list_watch
 from carp_agent.carpnode import CarpNode
 from carp_agent.kubeapi import Connection, Contact, Server
 from carp_agent.logs import Log
@@ -181,4 +181,4 @@ def test_waits_grow_and_are_short_while_nobody_listens(api: FakeApi, followed: F
     assert waits[0] <= 0.2
     assert 15 <= waits[-1] <= 30
     api.stop()
-    assert max(followed.watcher.once() for _ in range(5)) <= watcher._UNREACHABLE_WAIT_S
+    assert max(followed.watcher.once() for _ in range(5)) <= list_watch._UNREACHABLE_WAIT_S
