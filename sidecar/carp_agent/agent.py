@@ -23,15 +23,15 @@ from carp_agent.document import Settings
 from carp_agent.endpoints import Endpoints, Stats
 from carp_agent.errors import ApiError, BadAnswer, SidecarGone, SidecarRefused
 from carp_agent.handovers import Handovers, Request
-from carp_agent.inbox import Inbox, Worker, start_thread
 from carp_agent.kubeapi import Connection, Contact, Server
-from carp_agent.logs import Log
 from carp_agent.reporter import Report, Reporter
 from carp_agent.rollout import Rollout
 from carp_agent.sidecar import Follower
-from carp_agent.times import write_time
 from carp_agent.view_file import ViewFile
 from carp_agent.watcher import Watcher
+from carp_common.inbox import Inbox, Worker, start_thread
+from carp_common.logs import Log
+from carp_common.times import write_time
 
 _BEAT_S = 10.0
 """The loop turns at least this often, so that /healthz can recognise a loop that hangs."""

@@ -153,7 +153,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run(arguments: argparse.Namespace) -> int:
     from carp_agent.agent import Agent
     from carp_agent.endpoints import Endpoints
-    from carp_agent.logs import Log
+    from carp_common.logs import Log
 
     log = Log(arguments.log_level)
     if arguments.namespace is not None:

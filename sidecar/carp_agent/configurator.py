@@ -16,7 +16,7 @@ from carp_agent.carpnode import CarpNode
 from carp_agent.document import Settings, encode, keep_entries, render_untrusted
 from carp_agent.errors import BadAnswer, SidecarGone, SidecarRefused
 from carp_agent.sealed_keys import KeyChain
-from carp_agent.times import read_time
+from carp_common.times import read_time
 
 
 @dataclass(frozen=True, slots=True)

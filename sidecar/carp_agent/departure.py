@@ -10,8 +10,8 @@ from collections.abc import Callable
 from carp_agent import files
 from carp_agent.errors import ApiError
 from carp_agent.kubeapi import Connection
-from carp_agent.logs import Log
 from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
+from carp_common.logs import Log
 
 _GONE = (401, 403, 404)
 """The right to read the DaemonSet goes with the release. So this also covers a rollback to a version without it."""

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from carp_agent import files
-from carp_detour import STATUS_FILE
+from carp_common.detour_view import STATUS_FILE
 
 _LOOK_S = 0.1
 """Clients behind an ingress controller wait for the operator, and the operator waits for this report."""

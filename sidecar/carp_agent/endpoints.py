@@ -17,9 +17,9 @@ from typing import Any
 from carp_agent import __version__
 from carp_agent.errors import UsageError
 from carp_agent.kubeapi import Contact
-from carp_agent.logs import Log
-from carp_agent.times import read_time
-from carp_detour.plan.slots import SLOTS
+from carp_common.detour_view import SLOTS
+from carp_common.logs import Log
+from carp_common.times import read_time
 
 _HUNG_S = 60.0
 """Seconds without a turn of the loop, which turns every 10 s, after which it counts as hung."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from carp_agent.carpnode import CarpNode
-from carp_agent.times import read_time
+from carp_common.times import read_time
 
 _FRESH_S = 120.0
 """A request is older than this if the agent did not run when it was made. Then it is not carried out any more."""

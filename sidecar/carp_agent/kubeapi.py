@@ -19,7 +19,7 @@ from http.client import HTTPException, HTTPResponse, HTTPSConnection, Incomplete
 from typing import Any, Self
 
 from carp_agent.errors import ApiError, TooLong, UsageError
-from carp_agent.logs import Log
+from carp_common.logs import Log
 from carp_common.user_files import MB, BadFile, read_text
 
 APPLY_TIMEOUT_S = 10.0

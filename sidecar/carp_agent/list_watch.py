@@ -6,9 +6,9 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 
-from carp_agent.backoff import Backoff
 from carp_agent.errors import ApiError, BadAnswer, TooLong
 from carp_agent.kubeapi import Connection
+from carp_common.backoff import Backoff
 
 WATCH_S = 240
 """Seconds after which the server ends a watch, so a watch that is lost silently costs no more. client-go uses 300 to 600."""

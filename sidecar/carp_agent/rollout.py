@@ -9,9 +9,9 @@ import math
 from collections.abc import Mapping
 from typing import Any
 
-from carp_agent.backoff import Backoff
 from carp_agent.carpnode import CarpNode
 from carp_agent.configurator import Outcome
+from carp_common.backoff import Backoff
 
 Version = tuple[str, int]
 Target = tuple[Version, str]

@@ -11,7 +11,7 @@ from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
-from carp_detour.plan.view import PROTOCOLS, Endpoint, Frontend, Host, Obstacle, Rank, Spread
+from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Obstacle, Rank, Spread
 
 _ASSIGNED = "kubecarp.io/AddressAssigned"
 _MOST_PODS, _MOST_ENTRIES = 2000, 20_000

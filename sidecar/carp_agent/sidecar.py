@@ -13,7 +13,7 @@ from typing import Any
 
 from carp_agent.errors import BadAnswer, SidecarGone, SidecarRefused
 from carp_agent.poll_schedule import PollSchedule, RateLimiter
-from carp_sidecar.console.connection import Connection
+from carp_common.control_connection import Connection
 
 _ANSWER_S = 5.0
 """Seconds the sidecar may take for an answer."""

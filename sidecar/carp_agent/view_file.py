@@ -18,7 +18,6 @@ from typing import NamedTuple
 from carp_agent import files
 from carp_agent.collection import Collection
 from carp_agent.kubeapi import Connection
-from carp_agent.logs import Log
 from carp_agent.services import (
     Service,
     Slice,
@@ -30,7 +29,8 @@ from carp_agent.services import (
     with_hosts,
     without_pods,
 )
-from carp_detour.plan.view import REWRITE_S, VIEW_FILE, Spread, View, encode, encode_frontend
+from carp_common.detour_view import REWRITE_S, VIEW_FILE, Spread, View, encode, encode_frontend
+from carp_common.logs import Log
 
 _NODES = "/api/v1/nodes", ""
 _SERVICES = "/api/v1/services", "!service.kubernetes.io/service-proxy-name"

@@ -12,7 +12,7 @@ from carp_agent.carpnode import PATH, CarpNode, parse_event_untrusted, parse_lis
 from carp_agent.errors import ApiError, BadAnswer
 from carp_agent.kubeapi import Connection
 from carp_agent.list_watch import WATCH_S, ListWatch
-from carp_agent.logs import Log
+from carp_common.logs import Log
 
 _EXPIRED = 410
 

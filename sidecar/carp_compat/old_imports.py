@@ -3,6 +3,11 @@
 __all__ = ["MOVED_MODULES", "MOVED_NAMES"]
 
 MOVED_MODULES = {
+    "carp_agent.backoff": "carp_common.backoff",
+    "carp_agent.inbox": "carp_common.inbox",
+    "carp_agent.logs": "carp_common.logs",
+    "carp_agent.times": "carp_common.times",
+    "carp_detour.plan.view": "carp_common.detour_view",
     "carp_protocol.output": "carp_common.output",
     "carp_protocol.sealed_keys": "carp_common.sealed_keys",
     "carp_protocol.timeline": "carp_common.timeline",
@@ -13,6 +18,8 @@ MOVED_MODULES = {
     "carp_sidecar.carriers": "carp_sidecar.group.carriers",
     "carp_sidecar.concerns": "carp_sidecar.daemon.concerns",
     "carp_sidecar.config_file": "carp_sidecar.daemon.config_file",
+    "carp_sidecar.console.connection": "carp_common.control_connection",
+    "carp_sidecar.console.webserver": "carp_common.webserver",
     "carp_sidecar.device": "carp_sidecar.group.device",
     "carp_sidecar.event_text": "carp_sidecar.runtime.event_text",
     "carp_sidecar.fence": "carp_sidecar.host.fence",
@@ -22,6 +29,9 @@ MOVED_MODULES = {
     "carp_sidecar.host_changes": "carp_sidecar.daemon.host_changes",
     "carp_sidecar.host_services": "carp_sidecar.host.host_services",
     "carp_sidecar.interface": "carp_sidecar.host.interface",
+    "carp_sidecar.kernel.conntrack": "carp_common.kernel.conntrack",
+    "carp_sidecar.kernel.netfilter": "carp_common.kernel.netfilter",
+    "carp_sidecar.kernel.nft_encoding": "carp_common.kernel.nft_encoding",
     "carp_sidecar.listeners": "carp_sidecar.daemon.listeners",
     "carp_sidecar.logs": "carp_sidecar.runtime.logs",
     "carp_sidecar.mac_choice": "carp_sidecar.group.mac_choice",
@@ -42,6 +52,9 @@ MOVED_MODULES = {
 """Modules that no longer have a file, and the module that has their names."""
 
 MOVED_NAMES = {
+    "carp_detour.plan.slots": {
+        "SLOTS": "carp_common.detour_view:SLOTS",
+    },
     "carp_operator.cli.completion": {
         "main": "carp_compat.adapters:complete_kubectl",
     },
@@ -103,6 +116,9 @@ MOVED_NAMES = {
     },
     "carp_sidecar.keepalived.values": {
         "demotion": "carp_compat.adapters:demotion_of_weight",
+    },
+    "carp_sidecar.kernel.socket_options": {
+        "widen": "carp_common.kernel.socket_buffers:widen",
     },
 }
 """For each old module, the names that have left it, as ``module:name``. The old module may still exist, have moved, or be gone."""

@@ -3,5 +3,6 @@
 __all__ = ["STATUS_FILE"]
 
 import carp_compat  # noqa: F401 - old imports keep working
+from carp_common.detour_view import STATUS_FILE
 
-STATUS_FILE = "status.json"
+__version__ = "0.3.0"

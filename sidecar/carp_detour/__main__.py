@@ -11,8 +11,9 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from carp_agent.logs import LEVELS, Log
+from carp_common.logs import LEVELS, Log
 from carp_common.output import printable
+from carp_detour import __version__
 from carp_detour.loop import Loop
 from carp_detour.older import PassingBack
 from carp_detour.part import Part
@@ -21,7 +22,6 @@ from carp_detour.resetter import Resetter
 from carp_detour.spreader import Spreader
 from carp_detour.translator import Translator
 from carp_protocol.durations import parse_duration_s
-from carp_sidecar import __version__
 
 _DESCRIPTION = """Leads new connections of Services around dead hosts, keeps open ones alive when an address moves, and spreads
 them over the nodes. It runs beside carp-agent on each node, and needs the capabilities NET_ADMIN and NET_RAW."""

@@ -14,9 +14,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from carp_agent.inbox import Inbox, start_thread
-from carp_agent.logs import Log
-from carp_agent.times import write_time
+from carp_common.detour_view import REWRITE_S, VIEW_FILE, Frontend, View, decode_untrusted, packed
+from carp_common.inbox import Inbox, start_thread
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.logs import Log
+from carp_common.times import write_time
 from carp_detour import STATUS_FILE
 from carp_detour.kernel.proxy import find_obstacle
 from carp_detour.kernel.uplink import own_subnets
@@ -24,9 +26,7 @@ from carp_detour.part import RENEW_S, Part
 from carp_detour.plan.hosts import RESET_AFTER_S, Findings
 from carp_detour.plan.report import HostReport
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.plan.view import REWRITE_S, VIEW_FILE, Frontend, View, decode_untrusted, packed
 from carp_detour.prober import Prober
-from carp_sidecar.kernel.netfilter import Netfilter
 
 _LOOK_S = 0.1
 """Between two looks at the agent's file."""

@@ -10,6 +10,8 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
+from carp_common.detour_view import View, packed
+from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import is_replaced
 from carp_detour.kernel import call_rules, ring_rules, segments, tickles
 from carp_detour.kernel.older_count import OlderCount
@@ -19,8 +21,6 @@ from carp_detour.plan import claims
 from carp_detour.plan.ring import Ring, cut_off, handover_warnings, ring_of
 from carp_detour.plan.slots import offers_of
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.plan.view import View, packed
-from carp_sidecar.kernel.netfilter import Netfilter
 
 _REWRITE_S = ring_rules.LEASE_S / 10
 _LISTEN_S = 0.9

@@ -4,8 +4,8 @@ __all__ = ["RENEW_S", "Part"]
 
 from typing import Any, Protocol
 
+from carp_common.detour_view import View
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.plan.view import View
 
 RENEW_S = 1.0
 

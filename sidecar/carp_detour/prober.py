@@ -5,10 +5,10 @@ __all__ = ["Prober"]
 import time
 from collections.abc import Callable
 
+from carp_common.detour_view import View
 from carp_detour.kernel.probes import Neighbors, Pings
 from carp_detour.plan.calls import RING, Calls
 from carp_detour.plan.hosts import RESET_AFTER_S, Findings, Hosts, HostState
-from carp_detour.plan.view import View
 
 _ANSWER_S = 0.005
 """We read all answers together after this time. To wake up for each would cost more than the pings."""

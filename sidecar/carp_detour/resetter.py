@@ -7,14 +7,14 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
+from carp_common.detour_view import View, packed
+from carp_common.kernel import conntrack
+from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import tickles
 from carp_detour.kernel import waiting_rules as rules
 from carp_detour.plan.translation import Target
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.plan.view import View, packed
 from carp_detour.translator import Translator, connections_to
-from carp_sidecar.kernel import conntrack
-from carp_sidecar.kernel.netfilter import Netfilter
 
 _LOOK_AGAIN_S = 60.0
 """A host can be dead for days. When the last of its connections has ended, the lease needs no more transactions."""

@@ -9,12 +9,12 @@ from functools import cache, partial
 from itertools import count
 from typing import Any
 
+from carp_common.detour_view import FrontendKey, View, packed, size_of
+from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import slot_rules as rules
 from carp_detour.kernel.uplink import find_uplink, local_addresses
 from carp_detour.plan.slots import Offer, Share, offers_of, owners, share_out
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.plan.view import FrontendKey, View, packed, size_of
-from carp_sidecar.kernel.netfilter import Netfilter
 
 _MOST_REPORTS, _MOST_ADDRESSES = 256, 1024
 """Limits of the schema of CarpNode."""

@@ -6,13 +6,13 @@ import contextlib
 import time
 from typing import Any
 
+from carp_common.detour_view import Frontend, View
+from carp_common.kernel import conntrack
+from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import translation_rules as rules
 from carp_detour.kernel.forward_mark import forward_mark
 from carp_detour.plan.translation import Plan, Planner, Target, stale_flows
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.plan.view import Frontend, View
-from carp_sidecar.kernel import conntrack
-from carp_sidecar.kernel.netfilter import Netfilter
 
 _MOST_SKIPPED = 16
 

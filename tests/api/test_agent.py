@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from carp_agent.times import read_time, write_time
+from carp_common.times import read_time, write_time
 from lab.cluster import Cluster, KubeMember
 from lab.control_plane import ControlPlane
 from lab.groups import CARP_NODE

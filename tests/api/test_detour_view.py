@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from carp_detour.plan.view import VIEW_FILE, Host, decode_untrusted
+from carp_common.detour_view import VIEW_FILE, Host, decode_untrusted
 from lab.cluster import Cluster, rights
 from lab.endpoint_slices import endpoint, endpoint_slice, publish, service
 from lab.groups import CARP_NODE

@@ -17,13 +17,13 @@ from statistics import median
 
 from bench.contenders import WIDE
 from bench.hosts import missed, recorded, show
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import ring_rules
 from carp_detour.kernel.translation_rules import TABLE
 from carp_detour.kernel.uplink import Uplink
 from carp_detour.plan.ring import Ring
 from carp_operator.api.crds import CRDS
-from carp_sidecar.kernel import nft_encoding as nft
-from carp_sidecar.kernel.netfilter import Netfilter
 from lab.cluster import Cluster
 from lab.control_plane import ControlPlane
 from lab.endpoint_slices import endpoint, endpoint_slice, publish, service
@@ -37,7 +37,7 @@ INTERVAL_MS = 100
 DEATHS = 3
 DETOUR = """
 import os, time
-from carp_agent.inbox import Inbox
+from carp_common.inbox import Inbox
 from carp_detour.__main__ import main
 
 def put(*news, put=Inbox.put):

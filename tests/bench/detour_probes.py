@@ -10,8 +10,8 @@ import statistics
 import time
 from pathlib import Path
 
-from carp_agent.times import read_time
-from carp_detour.plan.view import Host, View
+from carp_common.detour_view import Host, View
+from carp_common.times import read_time
 from lab.detour import Detour
 from lab.namespace import become_root
 from lab.network import Lab

@@ -9,8 +9,8 @@ import time
 from ipaddress import ip_address
 
 from bench.hosts import show
+from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
 from carp_detour.plan.verdicts import Answers, Verdicts
-from carp_detour.plan.view import Endpoint, Frontend, Host, Spread, View, packed
 from carp_detour.spreader import Spreader
 from lab.namespace import become_root
 from lab.network import Lab

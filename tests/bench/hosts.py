@@ -13,7 +13,8 @@ from statistics import median
 
 from bench.contenders import WIDE, Cell
 from bench.runs import Pair, run
-from carp_sidecar.kernel.socket_options import attach, doctor_filter, drop_all, widen
+from carp_common.kernel.socket_buffers import widen
+from carp_sidecar.kernel.socket_options import attach, doctor_filter, drop_all
 from lab.namespace import become_root, wait_until
 from lab.network import Lab
 from lab.released import RELEASES, unpack

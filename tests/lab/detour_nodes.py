@@ -9,8 +9,8 @@ import selectors
 import socket
 import threading
 
+from carp_common.detour_view import Host, View
 from carp_detour.departure import DEPARTURE_FILE
-from carp_detour.plan.view import Host, View
 from lab.detour import Detour
 from lab.namespace import wait_until
 from lab.sidecar import CALM, VIP4, VIP6, start_cluster, wait_single_master

@@ -7,7 +7,7 @@ import contextlib
 import time
 from typing import NamedTuple
 
-from carp_detour.plan.view import Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
 from lab.detour import SOURCES, Detour
 from lab.detour_nodes import Nodes
 from lab.namespace import wait_until

@@ -15,7 +15,13 @@ ROOT = Path(__file__).resolve().parents[2]
 OWNER: str = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["kubecarp"]["owner"]
 REPOSITORY = f"ghcr.io/{OWNER}/kubecarp" if OWNER else "kubecarp"
 """The image without its tag, as the chart has it."""
-VERSIONED = ("Dockerfile", "examples/docker/compose.yaml", "operator/carp_operator/__init__.py", "sidecar/carp_agent/__init__.py")
+VERSIONED = (
+    "Dockerfile",
+    "examples/docker/compose.yaml",
+    "operator/carp_operator/__init__.py",
+    "sidecar/carp_agent/__init__.py",
+    "sidecar/carp_detour/__init__.py",
+)
 """The files beside pages and chart that repeat the version of ``carp_sidecar``."""
 _VERSION = re.compile(
     r'(kubecarp[-_:]|image\.version="|^__version__ = "|"version": ?"|^version: |^appVersion: )\d+\.\d+\.\d+(?:(?:a|b|rc)\d+)?', re.MULTILINE

@@ -7,9 +7,9 @@ import socket
 
 import pytest
 
+from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import REMOVED, REPLACED
 from carp_detour.kernel.proxy import find_obstacle
-from carp_sidecar.kernel.netfilter import Netfilter
 from lab.connections import OpenConnections
 from lab.detour_nodes import ADDRESSES, LARGE, NO_PINGS, Nodes, ask, behind_a_small_mtu
 from lab.namespace import wait_until

@@ -4,8 +4,8 @@ from ipaddress import ip_address
 
 import pytest
 
+from carp_common.detour_view import VIEW_FILE, Endpoint, Frontend, Host, View
 from carp_detour.departure import DEPARTURE_FILE, REMOVED
-from carp_detour.plan.view import VIEW_FILE, Endpoint, Frontend, Host, View
 from lab.detour import Detour
 from lab.detour_nodes import behind_a_small_mtu
 from lab.namespace import wait_until

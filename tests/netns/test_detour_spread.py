@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
+from carp_common.detour_view import Endpoint, Frontend, Rank, Spread, packed
 from carp_detour.departure import REPLACED
-from carp_detour.plan.view import Endpoint, Frontend, Rank, Spread, packed
 from lab.detour_nodes import ADDRESSES, LARGE, Nodes, ask, behind_a_small_mtu
 from lab.namespace import wait_until
 from lab.sidecar import VIP4, VIP6, wait_single_master

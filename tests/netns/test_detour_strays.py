@@ -10,7 +10,7 @@ from ipaddress import ip_interface
 
 import pytest
 
-from carp_detour.plan.view import Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
 from lab.detour import Detour
 from lab.namespace import wait_until
 

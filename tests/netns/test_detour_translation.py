@@ -7,12 +7,12 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
+from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, View
+from carp_common.kernel import conntrack
 from carp_detour.kernel import translation_rules
 from carp_detour.plan.verdicts import Silences, Verdicts
-from carp_detour.plan.view import PROTOCOLS, Endpoint, Frontend, View
 from carp_detour.resetter import Resetter
 from carp_detour.translator import Translator
-from carp_sidecar.kernel import conntrack
 from lab.namespace import wait_until
 
 pytestmark = pytest.mark.needs("netns", "nft")

@@ -12,9 +12,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from carp_common import webserver
 from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
-from carp_sidecar.console import endpoints, webserver
+from carp_sidecar.console import endpoints
 from carp_sidecar.console.endpoints import Endpoints, parse_address
 from carp_sidecar.runtime.measurements import Measurements
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, group_status, until

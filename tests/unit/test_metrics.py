@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from carp_agent.endpoints import Stats, page
 from carp_agent.kubeapi import Contact
-from carp_agent.logs import Log
+from carp_common.logs import Log
 from carp_operator.metrics import Metrics as OperatorMetrics
 from carp_sidecar.console.metrics import render
 from carp_sidecar.runtime.measurements import Histogram, Measurements

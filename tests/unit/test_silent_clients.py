@@ -10,9 +10,9 @@ from unittest.mock import Mock
 import pytest
 
 from carp_agent import endpoints as agent_endpoints
+from carp_common import webserver
 from carp_operator import endpoints as operator_endpoints
 from carp_sidecar.console import endpoints as sidecar_endpoints
-from carp_sidecar.console import webserver
 from released.ports import reserved_port
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, until
 from unit.test_endpoints import exchange, get, served

@@ -23,11 +23,11 @@ import struct
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_address
 
+from carp_common.kernel import nft_encoding as nft
 from carp_detour.kernel import ip_rules as ip
 from carp_detour.kernel import segments
 from carp_detour.plan.calls import ANSWER, RING, TRIAL
 from carp_detour.plan.claims import EVERYTHING, Claims, encode
-from carp_sidecar.kernel import nft_encoding as nft
 
 ON_LINK_TTL = 255
 """A call that has passed a router has less, and gets no answer, because a packet cannot be passed through a router."""

@@ -8,9 +8,9 @@ __all__ = ["forward_mark"]
 import re
 import sys
 
-from carp_sidecar.kernel import nft_encoding as nft
-from carp_sidecar.kernel.legacy_iptables import legacy_table
-from carp_sidecar.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.legacy_iptables import legacy_table
+from carp_common.kernel.netfilter import Netfilter, attributes
 
 _COMMENT = b"kubernetes forwarding rules\0"
 _LEGACY_RULE = re.compile(_COMMENT + rb".{230}mark\0.{25}(.{4})", re.DOTALL)

@@ -9,7 +9,7 @@ __all__ = [
 import struct
 from typing import NamedTuple
 
-from carp_sidecar.kernel import nft_encoding as nft
+from carp_common.kernel import nft_encoding as nft
 
 ACCEPT, DROP, RETURN = nft.verdict(nft.ACCEPT), nft.verdict(nft.DROP), nft.verdict(-5)
 SEND_COPY = nft.expression("dup", nft.number(1, nft.REGISTER))

@@ -9,8 +9,8 @@ __all__ = ["OlderCount"]
 import time
 from collections.abc import Iterable
 
-from carp_sidecar.kernel import conntrack
-from carp_sidecar.kernel.netfilter import Netfilter
+from carp_common.kernel import conntrack
+from carp_common.kernel.netfilter import Netfilter
 
 _PAUSE_S = 1.5
 _PAUSE_FACTOR = 50

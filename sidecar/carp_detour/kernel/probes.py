@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from carp_common.kernel.socket_buffers import widen
 from carp_detour.kernel.call_rules import BOTH_WAYS, HAS_CLAIMS, ON_LINK_TTL
 from carp_detour.plan import claims
 from carp_detour.plan.calls import ANSWER, RING, TRIAL, Call
-from carp_sidecar.kernel.socket_options import widen
 
 _ECHO = struct.Struct(f"!BxH4s16x4s8s4s{claims.CLAIMS_BYTES}s")
 """The type, the checksum, the identifier with the sequence number, and the data that ``call_rules`` describes."""

@@ -4,9 +4,9 @@ __all__ = ["find_obstacle"]
 
 import socket
 
-from carp_sidecar.kernel.legacy_iptables import legacy_table
-from carp_sidecar.kernel.netfilter import Netfilter
-from carp_sidecar.kernel.nft_encoding import ACK, IPV4, IPV6, message, text
+from carp_common.kernel.legacy_iptables import legacy_table
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.nft_encoding import ACK, IPV4, IPV6, message, text
 
 _GETTABLE, _GETCHAIN = 1, 4
 _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"

@@ -27,13 +27,13 @@ import struct
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from carp_common.kernel import nft_encoding as nft
 from carp_detour.kernel import call_rules
 from carp_detour.kernel import ip_rules as ip
 from carp_detour.kernel.translation_rules import POD_LINKS, encode_key
 from carp_detour.kernel.uplink import Uplink
 from carp_detour.plan.claims import EVERYTHING, Claims
 from carp_detour.plan.ring import Ring
-from carp_sidecar.kernel import nft_encoding as nft
 
 TABLES = {size: nft.Table(version.family, "kubecarp-older") for size, version in ip.VERSIONS.items()}
 LEASE_S = 600

@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from carp_sidecar.kernel import nft_encoding as nft
-from carp_sidecar.kernel.socket_options import widen
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.socket_buffers import widen
 
 BEFORE_CONNTRACK = -310
 _PRIORITY = struct.pack("=I", 0xCA7B0000)

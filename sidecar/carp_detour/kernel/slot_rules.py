@@ -19,12 +19,11 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import NamedTuple
 
+from carp_common.detour_view import SLOTS, FrontendKey
+from carp_common.kernel import nft_encoding as nft
 from carp_detour.kernel import ip_rules as ip
 from carp_detour.kernel.ring_rules import RETURN_TTL, ROUND_TTLS
 from carp_detour.kernel.translation_rules import encode_key
-from carp_detour.plan.slots import SLOTS
-from carp_detour.plan.view import FrontendKey
-from carp_sidecar.kernel import nft_encoding as nft
 
 TABLES = {size: nft.Table(version.family, "kubecarp-slots") for size, version in ip.VERSIONS.items()}
 LEASE_S = 5.0

@@ -11,9 +11,9 @@ import contextlib
 import struct
 import threading
 
+from carp_common.kernel.netfilter import Netfilter, attributes
 from carp_detour.kernel import segments, waiting_rules
 from carp_detour.kernel.segments import Segment
-from carp_sidecar.kernel.netfilter import Netfilter, attributes
 
 _REPEAT_S = 0.6
 """A tickle may be lost, or come before another node is ready to reset. Linux replies to only one in half a second."""

@@ -21,9 +21,9 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Network, IPv6Network
 from typing import NamedTuple
 
-from carp_detour.plan.view import Frontend, FrontendKey
-from carp_sidecar.kernel import nft_encoding as nft
-from carp_sidecar.kernel.nft_encoding import element, expression, goto, lookup, match, number
+from carp_common.detour_view import Frontend, FrontendKey
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.nft_encoding import element, expression, goto, lookup, match, number
 
 TABLE = nft.Table(nft.INET, "kubecarp-pods")
 LEASE_S = 5.0

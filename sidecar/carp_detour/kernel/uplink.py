@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from carp_detour.plan.view import Subnet
-from carp_sidecar.kernel.netfilter import Netfilter, attributes
-from carp_sidecar.kernel.nft_encoding import ACK, DUMP, HEADER, REQUEST
+from carp_common.detour_view import Subnet
+from carp_common.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel.nft_encoding import ACK, DUMP, HEADER, REQUEST
 
 # linux/rtnetlink.h, linux/if_link.h
 _GETLINK, _GETADDR, _IFA_ADDRESS = 18, 22, 1

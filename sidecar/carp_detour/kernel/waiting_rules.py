@@ -20,10 +20,10 @@ import struct
 from collections.abc import Iterable, Iterator
 from functools import partial
 
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.conntrack import Connection
 from carp_detour.kernel import ip_rules as ip
 from carp_detour.kernel import segments
-from carp_sidecar.kernel import nft_encoding as nft
-from carp_sidecar.kernel.conntrack import Connection
 
 TABLES = {size: nft.Table(version.family, "kubecarp-waiting") for size, version in ip.VERSIONS.items()}
 WAITING, NUMBERS, ENDED = "waiting", "numbers", "ended"

@@ -13,9 +13,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from carp_common.detour_view import View, packed, size_of
 from carp_detour.plan.claims import EVERYTHING, Claims, bit_of
 from carp_detour.plan.verdicts import Answers, Trials
-from carp_detour.plan.view import View, packed, size_of
 
 RING, TRIAL, ANSWER = b"ring", b"slot", b"here"
 

@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import NamedTuple
 
+from carp_common.detour_view import Host, View
 from carp_detour.plan.verdicts import Answers, Silences, Verdicts
-from carp_detour.plan.view import Host, View
 from carp_protocol.failure_detector import FailureDetector
 
 RESET_AFTER_S = 3.0

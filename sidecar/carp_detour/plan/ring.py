@@ -18,10 +18,10 @@ from ipaddress import ip_address
 from types import MappingProxyType
 from typing import NamedTuple
 
+from carp_common.detour_view import PROTOCOLS, FrontendKey, View, packed, size_of
 from carp_detour.plan.claims import Claims, bit_of
 from carp_detour.plan.slots import MOST_HOPS, offers_of
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.plan.view import PROTOCOLS, FrontendKey, View, packed, size_of
 
 _MOST_NAMED = 5
 

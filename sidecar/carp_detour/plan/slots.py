@@ -5,7 +5,7 @@ the highest bid wins (rendezvous hashing). So all members compute the same table
 goes moves only its own slots.
 """
 
-__all__ = ["MOST_HOPS", "SLOTS", "LeftOut", "Offer", "Share", "offers_of", "owners", "share_out"]
+__all__ = ["MOST_HOPS", "LeftOut", "Offer", "Share", "offers_of", "owners", "share_out"]
 
 from array import array
 from collections import defaultdict
@@ -14,13 +14,11 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
+from carp_common.detour_view import PROTOCOLS, SLOTS, Frontend, FrontendKey, Obstacle, Rank, View, packed
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.plan.view import PROTOCOLS, Frontend, FrontendKey, Obstacle, Rank, View, packed
 
 MOST_HOPS = 100
 """The connection of a slot that has moved may be on any node, and its packets visit one after the other."""
-SLOTS = 512
-"""With more of them the shares would be more equal, but each table would take longer to write."""
 _PRIME, _WORD = (1 << 61) - 1, (1 << 64) - 1
 
 

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, FrontendKey, Obstacle, View
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.plan.view import PROTOCOLS, Endpoint, Frontend, FrontendKey, Obstacle, View
 
 PROXY_LAG_S = 5.0
 """kube-proxy may choose a pod for this long after our view has dropped it. It writes its rules at most once a second, which takes time."""

@@ -13,11 +13,11 @@ from argparse import Namespace
 from collections import deque
 from typing import Any
 
+from carp_common.control_connection import Connection
 from carp_common.output import json_text, printable
 from carp_protocol.errors import CarpError
 from carp_protocol.reason import Reason
 from carp_sidecar.console import views
-from carp_sidecar.console.connection import Connection
 from carp_sidecar.console.tables import cut
 
 _ANSWER_S = 5.0

@@ -12,10 +12,10 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Protocol, TypeVar
 
+from carp_common.webserver import Page, WebServer
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.console.control import StatusSource, groups_in_steps
 from carp_sidecar.console.metrics import render
-from carp_sidecar.console.webserver import Page, WebServer
 from carp_sidecar.runtime.logs import log_event
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.timers import in_slices

@@ -28,14 +28,14 @@ from functools import partial
 from ipaddress import IPv6Interface, ip_address
 from typing import NamedTuple
 
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.legacy_iptables import legacy_table
+from carp_common.kernel.netfilter import Netfilter
 from carp_protocol.config import GroupConfig, MacAddress
 from carp_sidecar.host.state_file import State, StateStore
 from carp_sidecar.kernel import macvlan
-from carp_sidecar.kernel import nft_encoding as nft
 from carp_sidecar.kernel.address_plan import own_source
-from carp_sidecar.kernel.legacy_iptables import legacy_table
 from carp_sidecar.kernel.links import Address, Link, Links
-from carp_sidecar.kernel.netfilter import Netfilter
 from carp_sidecar.kernel.netlink import Netlink, Task
 from carp_sidecar.kernel.requests import encode_tentative_add, encode_tentative_del
 from carp_sidecar.kernel.sysctls import Sysctls

@@ -8,8 +8,8 @@ import struct
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import NamedTuple
 
-from carp_sidecar.kernel.netfilter import Netfilter
-from carp_sidecar.kernel.nft_encoding import DUMP, HEADER, REQUEST
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.nft_encoding import DUMP, HEADER, REQUEST
 
 # linux/sock_diag.h, linux/inet_diag.h
 _NETLINK_SOCK_DIAG, _BY_FAMILY = 4, 20

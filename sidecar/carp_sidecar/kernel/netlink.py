@@ -27,10 +27,11 @@ from pyroute2.netlink import NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NLMSG_D
 from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
+from carp_common.kernel.socket_buffers import widen
 from carp_protocol.errors import CarpError
 from carp_sidecar.kernel import macvlan, reports, requests
 from carp_sidecar.kernel.links import Address, Change, ChangeKind, Link, Links
-from carp_sidecar.kernel.socket_options import attach, kernel_change_filter, widen
+from carp_sidecar.kernel.socket_options import attach, kernel_change_filter
 from carp_sidecar.runtime.timers import URGENT_SLICE_S, IdleQueue
 
 log = logging.getLogger(__name__)

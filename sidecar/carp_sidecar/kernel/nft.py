@@ -31,19 +31,19 @@ import struct
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from carp_common.kernel.nft_encoding import attribute as _attribute
+from carp_common.kernel.nft_encoding import expression as _expression
+from carp_common.kernel.nft_encoding import match as _match
+from carp_common.kernel.nft_encoding import message as _message
+from carp_common.kernel.nft_encoding import meta as _meta
+from carp_common.kernel.nft_encoding import nested as _nested
+from carp_common.kernel.nft_encoding import number as _number
+from carp_common.kernel.nft_encoding import payload as _load
+from carp_common.kernel.nft_encoding import text as _text
+from carp_common.kernel.nft_encoding import transaction as _transaction
+from carp_common.kernel.nft_encoding import verdict as _verdict
 from carp_protocol.timing import HANDOVER_LIMIT_S
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX, device_name
-from carp_sidecar.kernel.nft_encoding import attribute as _attribute
-from carp_sidecar.kernel.nft_encoding import expression as _expression
-from carp_sidecar.kernel.nft_encoding import match as _match
-from carp_sidecar.kernel.nft_encoding import message as _message
-from carp_sidecar.kernel.nft_encoding import meta as _meta
-from carp_sidecar.kernel.nft_encoding import nested as _nested
-from carp_sidecar.kernel.nft_encoding import number as _number
-from carp_sidecar.kernel.nft_encoding import payload as _load
-from carp_sidecar.kernel.nft_encoding import text as _text
-from carp_sidecar.kernel.nft_encoding import transaction as _transaction
-from carp_sidecar.kernel.nft_encoding import verdict as _verdict
 from carp_sidecar.kernel.requests import PROTOCOL_CARP
 
 OPEN, HANDOVER = 0, 1

@@ -17,8 +17,8 @@ from collections.abc import Iterable
 from ipaddress import IPv4Network, IPv6Network, collapse_addresses
 from typing import NamedTuple
 
-from carp_sidecar.kernel import nft_encoding as nft
-from carp_sidecar.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.netfilter import Netfilter, attributes
 
 # linux/netfilter/nf_tables.h
 _NEWRULE, _GETRULE, _DELRULE = 6, 7, 8

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from carp_sidecar.kernel import nft_encoding as nft
-from carp_sidecar.kernel.legacy_iptables import legacy_table, legacy_table_names
-from carp_sidecar.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel import nft_encoding as nft
+from carp_common.kernel.legacy_iptables import legacy_table, legacy_table_names
+from carp_common.kernel.netfilter import Netfilter, attributes
 
 Pattern = bytes | int
 """An index, the beginning of a name, or a whole name with its final zero byte."""

@@ -1,12 +1,11 @@
-"""Options of sockets that Python does not offer: buffers beyond the limit of the host, and filters that the kernel runs (classic BPF).
+"""Filters of sockets, which the kernel runs (classic BPF).
 
 A filter is a list of instructions. ``_when`` puts a condition before some of them, so that no jump has to be counted by hand.
 """
 
-__all__ = ["attach", "doctor_filter", "drop_all", "frame_filter", "kernel_change_filter", "reply_filter", "tunnel_filter", "widen"]
+__all__ = ["attach", "doctor_filter", "drop_all", "frame_filter", "kernel_change_filter", "reply_filter", "tunnel_filter"]
 
 import array
-import contextlib
 import socket
 import struct
 from collections.abc import Collection, Sequence
@@ -14,8 +13,6 @@ from ipaddress import ip_address
 
 # asm-generic/socket.h
 _SO_ATTACH_FILTER = 26
-_SO_SNDBUFFORCE = 32
-_SO_RCVBUFFORCE = 33
 
 # linux/filter.h and linux/bpf_common.h
 _LOAD_NUMBER = 0x00
@@ -32,15 +29,6 @@ _MOST_ADDRESSES = 32
 
 _INSTRUCTION = struct.Struct("=HBBI")
 _Program = Sequence[bytes]
-
-
-def widen(target: socket.socket, *, receive: int = 0, send: int = 0) -> None:
-    """Ask for buffers of these sizes, in bytes. In rootless containers, which lack NET_ADMIN on the host, a limit of the host applies."""
-    for size, limited, forced in ((receive, socket.SO_RCVBUF, _SO_RCVBUFFORCE), (send, socket.SO_SNDBUF, _SO_SNDBUFFORCE)):
-        if size:
-            target.setsockopt(socket.SOL_SOCKET, limited, size)
-            with contextlib.suppress(PermissionError):
-                target.setsockopt(socket.SOL_SOCKET, forced, size)
 
 
 def attach(target: socket.socket, program: _Program) -> None:

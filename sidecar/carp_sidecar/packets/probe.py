@@ -14,9 +14,9 @@ import socket
 import struct
 from collections.abc import Callable, Iterator, Sequence
 
+from carp_common.kernel.socket_buffers import widen
 from carp_protocol.failure_detector import ProbeAnswer
 from carp_sidecar.guardian.supervisor import close_early
-from carp_sidecar.kernel.socket_options import widen
 from carp_sidecar.packets.frames import arp_request, neighbor_solicitation
 from carp_sidecar.packets.sockets import PacketSockets
 from carp_sidecar.runtime.logs import log_event

@@ -20,8 +20,9 @@ from collections.abc import Callable, Collection, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 
+from carp_common.kernel.socket_buffers import widen
 from carp_protocol.errors import BadPacket, CarpError
-from carp_sidecar.kernel.socket_options import attach, drop_all, frame_filter, tunnel_filter, widen
+from carp_sidecar.kernel.socket_options import attach, drop_all, frame_filter, tunnel_filter
 from carp_sidecar.packets.frames import (
     GROUP_IPV4,
     GROUP_IPV6,

@@ -14,8 +14,8 @@ import pytest
 from carp_agent.agent import Agent, Options
 from carp_agent.document import Settings
 from carp_agent.kubeapi import Server
-from carp_agent.logs import Log
-from carp_agent.times import write_time
+from carp_common.logs import Log
+from carp_common.times import write_time
 from lab.sealing import PUBLIC_KEY, write_private_key
 from unit.agent.fake_api import NODE, TOKEN, FakeApi, group
 from unit.agent.fake_sidecar import FakeSidecar

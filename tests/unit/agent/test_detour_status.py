@@ -6,7 +6,7 @@ import time
 from carp_agent.detour_status import DetourStatus
 from carp_agent.endpoints import Stats, page
 from carp_agent.kubeapi import Contact
-from carp_agent.logs import Log
+from carp_common.logs import Log
 
 STATUS = {"active": True, "avoidedHosts": [{"name": "b", "state": "Silent", "since": "1970-01-01T00:01:00.500Z"}]}
 

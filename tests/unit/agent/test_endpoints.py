@@ -14,7 +14,7 @@ from carp_agent import endpoints
 from carp_agent.endpoints import Endpoints, Stats, page
 from carp_agent.errors import UsageError
 from carp_agent.kubeapi import Contact
-from carp_agent.logs import Log
+from carp_common.logs import Log
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
 

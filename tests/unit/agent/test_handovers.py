@@ -7,7 +7,7 @@ import pytest
 from carp_agent import handovers
 from carp_agent.carpnode import CarpNode
 from carp_agent.handovers import Handovers
-from carp_agent.times import write_time
+from carp_common.times import write_time
 from unit.agent.fake_api import group
 
 NOW = 1_800_000_000.0

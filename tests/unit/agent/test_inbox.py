@@ -4,10 +4,10 @@ import threading
 import time
 from pathlib import Path
 
-from carp_agent.backoff import Backoff, jittered
-from carp_agent.inbox import Inbox, Worker, start_thread
-from carp_agent.logs import Log
-from carp_agent.times import read_time, write_time
+from carp_common.backoff import Backoff, jittered
+from carp_common.inbox import Inbox, Worker, start_thread
+from carp_common.logs import Log
+from carp_common.times import read_time, write_time
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
 

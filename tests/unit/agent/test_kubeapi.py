@@ -12,7 +12,7 @@ import pytest
 from carp_agent import kubeapi
 from carp_agent.errors import ApiError, TooLong, UsageError
 from carp_agent.kubeapi import Connection, Contact, Server
-from carp_agent.logs import Log
+from carp_common.logs import Log
 from lab.pki import Authority
 from unit.agent.tls_server import DEADLINE_S, Handler, Request, TlsServer, answer, chunk, chunked, read_request, wait_for
 

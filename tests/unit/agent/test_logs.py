@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from carp_agent.logs import Log
+from carp_common.logs import Log
 from carp_sidecar.runtime import logs as sidecar_logs
 
 

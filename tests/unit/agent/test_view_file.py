@@ -8,9 +8,9 @@ import pytest
 
 from carp_agent import collection, list_watch, view_file
 from carp_agent.errors import ApiError, TooLong
-from carp_agent.logs import Log
+from carp_common.detour_view import VIEW_FILE, Frontend, Host, View, encode
+from carp_common.logs import Log
 from carp_detour import loop
-from carp_detour.plan.view import VIEW_FILE, Frontend, Host, View, encode
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 from lab.namespace import wait_until
 

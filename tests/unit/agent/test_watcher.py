@@ -9,8 +9,8 @@ import pytest
 from carp_agent import list_watch
 from carp_agent.carpnode import CarpNode
 from carp_agent.kubeapi import Connection, Contact, Server
-from carp_agent.logs import Log
 from carp_agent.watcher import Watcher
+from carp_common.logs import Log
 from unit.agent.fake_api import NODE, NODES, TOKEN, FakeApi, group
 from unit.agent.tls_server import wait_for
 

@@ -2,10 +2,10 @@
 
 import pytest
 
+from carp_common.detour_view import Endpoint, Frontend, Host, View
 from carp_detour.plan.hosts import Hosts
 from carp_detour.plan.report import HostReport
 from carp_detour.plan.verdicts import Silences, Verdicts
-from carp_detour.plan.view import Endpoint, Frontend, Host, View
 
 
 class Network:

@@ -4,11 +4,11 @@ from ipaddress import ip_address, ip_interface
 
 import pytest
 
+from carp_common.detour_view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
 from carp_detour.plan import claims
 from carp_detour.plan.calls import RING, TRIAL, Call, Calls
 from carp_detour.plan.ring import cut_off, handover_warnings, ring_of
 from carp_detour.plan.verdicts import Answers, Silences, Trials, Verdicts
-from carp_detour.plan.view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
 
 WEB, MAIL, SECOND_CARD, ROUTED = "10.0.0.100", "10.0.0.101", "10.1.0.102", "192.0.2.103"
 B, C = "10.0.0.2", "10.0.0.3"

@@ -6,9 +6,9 @@ from zlib import crc32
 import pytest
 
 from carp_agent.services import frontends, read_group_untrusted, read_service_untrusted, read_slice_untrusted
-from carp_detour.plan.slots import SLOTS, Offer, offers_of, owners, share_out
+from carp_common.detour_view import SLOTS, View, decode_untrusted, encode
+from carp_detour.plan.slots import Offer, offers_of, owners, share_out
 from carp_detour.plan.verdicts import Answers, Verdicts
-from carp_detour.plan.view import View, decode_untrusted, encode
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 
 VIP = "192.0.2.1"

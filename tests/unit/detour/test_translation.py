@@ -5,9 +5,9 @@ from ipaddress import ip_address
 import pytest
 
 from carp_agent.services import frontends, read_service_untrusted, read_slice_untrusted
+from carp_common.detour_view import View, decode_untrusted, encode
 from carp_detour.plan.translation import PROXY_LAG_S, Plan, Planner
 from carp_detour.plan.verdicts import Silences, Verdicts
-from carp_detour.plan.view import View, decode_untrusted, encode
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 
 VIP, CLUSTER_IP = "192.0.2.1", "10.96.0.9"

@@ -15,8 +15,8 @@ import sys
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from carp_sidecar.kernel.netfilter import Netfilter, attributes
-from carp_sidecar.kernel.nft_encoding import ACK, DUMP, IPV4, IPV6, attribute, message, nested, number
+from carp_common.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel.nft_encoding import ACK, DUMP, IPV4, IPV6, attribute, message, nested, number
 
 SEEN_REPLY, ASSURED, TRANSLATED = 0x2, 0x4, 0x20
 """Bits of the status. The last one means that the destination is translated."""

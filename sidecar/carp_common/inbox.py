@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from carp_agent.logs import Log
+from carp_common.logs import Log
 
 
 class Inbox:

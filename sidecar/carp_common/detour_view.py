@@ -7,6 +7,8 @@ It lives only as long as the pod, so writer and reader always have the same vers
 __all__ = [
     "PROTOCOLS",
     "REWRITE_S",
+    "SLOTS",
+    "STATUS_FILE",
     "VIEW_FILE",
     "Endpoint",
     "Frontend",
@@ -33,6 +35,10 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
 VIEW_FILE = "view.json"
+STATUS_FILE = "status.json"
+"""The detour answers in this file, whose content the agent passes on to the status of the CarpNode."""
+SLOTS = 512
+"""Of a spread address. With more of them the shares would be more equal, but each table would take longer to write."""
 REWRITE_S = 30.0
 """The agent writes the file also without a change, to show that it still follows the pods."""
 PROTOCOLS = {"TCP": 6, "UDP": 17, "SCTP": 132}

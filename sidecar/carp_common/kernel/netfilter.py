@@ -8,7 +8,7 @@ import socket
 import struct
 from collections.abc import Iterator, Sequence
 
-from carp_sidecar.kernel.nft_encoding import ATTRIBUTE, HEADER, transaction
+from carp_common.kernel.nft_encoding import ATTRIBUTE, HEADER, transaction
 
 _NETLINK_NETFILTER, _SO_SNDBUFFORCE = 12, 32
 _ERROR, _DONE = 2, 3

@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from carp_sidecar.kernel import nft_encoding as nft
+from carp_common.kernel import nft_encoding as nft
 
 _FAMILIES = {nft.IPV4: ("ip_tables_names", socket.IPPROTO_IP), nft.IPV6: ("ip6_tables_names", socket.IPPROTO_IPV6)}
 _GET_INFO, _GET_ENTRIES = 64, 65
