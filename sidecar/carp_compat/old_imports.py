@@ -117,6 +117,15 @@ MOVED_NAMES = {
     "carp_sidecar.keepalived.values": {
         "demotion": "carp_compat.adapters:demotion_of_weight",
     },
+    "carp_sidecar.kernel.netfilter": {
+        "attributes": "carp_common.kernel.netlink:attributes",
+    },
+    "carp_sidecar.kernel.reports": {
+        "split": "carp_common.kernel.netlink:split",
+    },
+    "carp_sidecar.kernel.requests": {
+        "acknowledgements": "carp_common.kernel.netlink:acknowledgements",
+    },
     "carp_sidecar.kernel.socket_options": {
         "widen": "carp_common.kernel.socket_buffers:widen",
     },

@@ -15,7 +15,8 @@ import sys
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from carp_common.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.netlink import attributes
 from carp_common.kernel.nft_encoding import ACK, DUMP, IPV4, IPV6, attribute, message, nested, number
 
 SEEN_REPLY, ASSURED, TRANSLATED = 0x2, 0x4, 0x20
@@ -26,6 +27,9 @@ ESTABLISHED, FIN_WAIT, CLOSE_WAIT, TIME_WAIT = 3, 4, 5, 7
 # linux/netfilter/nfnetlink_conntrack.h
 _CONNTRACK, _GET, _DELETE = 1, 1, 2
 _ORIGINAL, _REPLY, _STATUS, _PROTOCOL_INFO, _ID, _ZONE, _STATUS_MASK = 1, 2, 3, 4, 12, 18, 26
+_TUPLE_IP, _TUPLE_PROTO = 1, 2
+_PROTO_NUM, _PROTO_SRC_PORT, _PROTO_DST_PORT = 1, 2, 3
+_PROTOINFO_TCP, _PROTOINFO_TCP_STATE = 1, 1
 
 
 class Direction(NamedTuple):
@@ -87,11 +91,13 @@ def _deletion(connection: Connection) -> bytes:
 
 def _direction(data: bytes) -> Direction:
     fields = dict(attributes(data))
-    (_, source), (_, destination) = sorted(attributes(fields[1]))
-    transport = dict(attributes(fields[2]))
-    return Direction(transport[1][0], source, int.from_bytes(transport.get(2, b"")), destination, int.from_bytes(transport.get(3, b"")))
+    (_, source), (_, destination) = sorted(attributes(fields[_TUPLE_IP]))  # In both families, the source has the lower number.
+    transport = dict(attributes(fields[_TUPLE_PROTO]))
+    source_port = int.from_bytes(transport.get(_PROTO_SRC_PORT, b""))
+    destination_port = int.from_bytes(transport.get(_PROTO_DST_PORT, b""))
+    return Direction(transport[_PROTO_NUM][0], source, source_port, destination, destination_port)
 
 
 def _tcp_state(fields: dict[int, bytes]) -> int:
-    tcp = dict(attributes(fields.get(_PROTOCOL_INFO, b""))).get(1, b"")
-    return int.from_bytes(dict(attributes(tcp)).get(1, b""))
+    tcp = dict(attributes(fields.get(_PROTOCOL_INFO, b""))).get(_PROTOINFO_TCP, b"")
+    return int.from_bytes(dict(attributes(tcp)).get(_PROTOINFO_TCP_STATE, b""))

@@ -1,17 +1,16 @@
 """Requests to nftables and conntrack. They block while another program's transaction runs, so they are not for an event loop."""
 
-__all__ = ["Netfilter", "attributes"]
+__all__ = ["Netfilter"]
 
-import contextlib
 import os
 import socket
-import struct
 from collections.abc import Iterator, Sequence
 
-from carp_common.kernel.nft_encoding import ATTRIBUTE, HEADER, transaction
+from carp_common.kernel import netlink
+from carp_common.kernel.nft_encoding import transaction
+from carp_common.kernel.socket_buffers import widen
 
-_NETLINK_NETFILTER, _SO_SNDBUFFORCE = 12, 32
-_ERROR, _DONE = 2, 3
+_NETLINK_NETFILTER = 12
 _TIMEOUT_S = 5.0
 _READ_BYTES = 32_768  # the kernel puts no more into one part of a dump
 _USUAL_BYTES = 65_536
@@ -54,11 +53,11 @@ class Netfilter:
         try:
             channel = self._send(request)
             while True:
-                for kind, body in _messages(channel.recv(_READ_BYTES)):
-                    if kind not in (_ERROR, _DONE):
-                        yield body[skip:]
-                    elif code := -struct.unpack_from("=i", body)[0]:
-                        raise OSError(code, os.strerror(code))
+                for message in netlink.messages(channel.recv(_READ_BYTES)):
+                    if message.kind not in (netlink.ERROR, netlink.DONE):
+                        yield message.body[skip:]
+                    elif message.errno:
+                        raise OSError(message.errno, os.strerror(message.errno))
                     else:
                         return
         except BaseException:
@@ -70,25 +69,6 @@ class Netfilter:
             self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, self._protocol)
             self._socket.settimeout(_TIMEOUT_S)
         if len(request) > _USUAL_BYTES:
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, len(request))
-            with contextlib.suppress(PermissionError):  # in a user namespace, net.core.wmem_max is the limit
-                self._socket.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, len(request))
+            widen(self._socket, send=len(request))
         self._socket.send(request)
         return self._socket
-
-
-def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
-    place = 0
-    while place + HEADER.size <= len(data):
-        length, kind, *_ = HEADER.unpack_from(data, place)
-        yield kind, data[place + HEADER.size : place + length]
-        place += max(length + 3 & ~3, HEADER.size)
-
-
-def attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """The kind and the content of each."""
-    place = 0
-    while place + ATTRIBUTE.size <= len(data):
-        length, kind = ATTRIBUTE.unpack_from(data, place)
-        yield kind & 0x3FFF, data[place + ATTRIBUTE.size : place + length]
-        place += max(length + 3 & ~3, ATTRIBUTE.size)

@@ -10,7 +10,8 @@ import sys
 
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_table
-from carp_common.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.netlink import attributes
 
 _COMMENT = b"kubernetes forwarding rules\0"
 _LEGACY_RULE = re.compile(_COMMENT + rb".{230}mark\0.{25}(.{4})", re.DOTALL)

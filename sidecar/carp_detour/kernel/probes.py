@@ -15,6 +15,7 @@ from carp_common.kernel.socket_buffers import widen
 from carp_detour.kernel.call_rules import BOTH_WAYS, HAS_CLAIMS, ON_LINK_TTL
 from carp_detour.plan import claims
 from carp_detour.plan.calls import ANSWER, RING, TRIAL, Call
+from carp_protocol.packet import checksum
 
 _ECHO = struct.Struct(f"!BxH4s16x4s8s4s{claims.CLAIMS_BYTES}s")
 """The type, the checksum, the identifier with the sequence number, and the data that ``call_rules`` describes."""
@@ -87,10 +88,9 @@ class Pings:
         kind = _REQUEST6 if family == socket.AF_INET6 else _REQUEST4
         token = os.urandom(_TOKEN_BYTES)
         data = token, call.word, token, BOTH_WAYS if call.word == TRIAL else b"", b""
-        # The checksum of ``carp_protocol.packet`` would load dataclasses and all that it needs. The kernel corrects that of IPv6.
-        checksum = -int.from_bytes(_ECHO.pack(kind, 0, *data)) % 0xFFFF
+        echo_checksum = checksum(_ECHO.pack(kind, 0, *data))  # The kernel corrects that of IPv6.
         self._calls[token] = call
-        self._requests[call] = self._sockets[family, call.source], _ECHO.pack(kind, checksum, *data)
+        self._requests[call] = self._sockets[family, call.source], _ECHO.pack(kind, echo_checksum, *data)
         return self._requests[call]
 
     def _open(self, family: socket.AddressFamily, source: str) -> socket.socket:

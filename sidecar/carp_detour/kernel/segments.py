@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.socket_buffers import widen
+from carp_protocol.packet import checksum
 
 BEFORE_CONNTRACK = -310
 _PRIORITY = struct.pack("=I", 0xCA7B0000)
@@ -60,9 +61,9 @@ def _encode(segment: Segment) -> bytes:
     source, source_port, destination, destination_port, sequence, acknowledged = segment
     fields = source_port, destination_port, sequence, acknowledged, _FIVE_WORDS, _ACK, _WINDOW
     pseudo_header = source + destination + struct.pack("!HH", socket.IPPROTO_TCP, _TCP.size)
-    checksum = -int.from_bytes(pseudo_header + _TCP.pack(*fields, 0)) % 0xFFFF
+    tcp_checksum = checksum(pseudo_header + _TCP.pack(*fields, 0))
     if len(source) == 4:
         header = _IPV4.pack(0x45, _TTL, socket.IPPROTO_TCP, source, destination)
     else:
         header = _IPV6.pack(0x60, _TCP.size, socket.IPPROTO_TCP, _TTL, source, destination)
-    return header + _TCP.pack(*fields, checksum)
+    return header + _TCP.pack(*fields, tcp_checksum)

@@ -11,7 +11,8 @@ import contextlib
 import struct
 import threading
 
-from carp_common.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.netlink import attributes
 from carp_detour.kernel import segments, waiting_rules
 from carp_detour.kernel.segments import Segment
 

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from carp_common.detour_view import Subnet
-from carp_common.kernel.netfilter import Netfilter, attributes
-from carp_common.kernel.nft_encoding import ACK, DUMP, HEADER, REQUEST
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.netlink import ACK, DUMP, attributes, request
 
 # linux/rtnetlink.h, linux/if_link.h
 _GETLINK, _GETADDR, _IFA_ADDRESS = 18, 22, 1
@@ -76,7 +76,7 @@ def find_uplink(own: bytes, addresses: Iterable[tuple[int, bytes]]) -> Uplink:
 
 def _ask(kind: int, flags: int, body: bytes) -> list[bytes]:
     with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
-        return list(kernel.dump(HEADER.pack(HEADER.size + len(body), kind, REQUEST | flags, 0, 0) + body, skip=0))
+        return list(kernel.dump(request(kind, flags, body), skip=0))
 
 
 def _attribute(data: bytes, wanted: int) -> bytes:

@@ -11,6 +11,7 @@ import struct
 from concurrent.futures import Executor
 from pathlib import Path
 
+from carp_common.kernel.netlink import split
 from carp_sidecar.kernel import reports
 
 _log = logging.getLogger("carp_sidecar.route_record")
@@ -47,7 +48,7 @@ class RouteRecord:
 
     def _read(self) -> list[bytes]:
         try:
-            requests = reports.split(self._path.read_bytes())
+            requests = split(self._path.read_bytes())
             return [request for request in requests if reports.kind_of(request) in (_DELROUTE, _DELRULE)]
         except FileNotFoundError:
             return []

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import NamedTuple
 
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.nft_encoding import DUMP, HEADER, REQUEST
+from carp_common.kernel.netlink import DUMP, request
 
 # linux/sock_diag.h, linux/inet_diag.h
 _NETLINK_SOCK_DIAG, _BY_FAMILY = 4, 20
@@ -32,12 +32,11 @@ class BoundSocket(NamedTuple):
 def bound_sockets() -> list[BoundSocket]:
     """Those that wait for clients. Blocks, and raises OSError."""
     found = set()
-    header = HEADER.pack(HEADER.size + _REQUEST.size, _BY_FAMILY, REQUEST | DUMP, 0, 0)
     with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
         for name, (protocol, states) in _WAITING.items():
             for family, size in _ADDRESS_SIZES.items():
                 with contextlib.suppress(FileNotFoundError):  # The kernel cannot list this kind.
-                    for answer in kernel.dump(header + _REQUEST.pack(family, protocol, states), skip=0):
+                    for answer in kernel.dump(request(_BY_FAMILY, DUMP, _REQUEST.pack(family, protocol, states)), skip=0):
                         port, address, index = _ANSWER.unpack_from(answer)
                         if index:
                             found.add(BoundSocket(index, name, ip_address(address[:size]), int.from_bytes(port)))

@@ -8,7 +8,8 @@ import struct
 from collections.abc import Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
-from carp_sidecar.kernel.reports import destination_of, kind_of, split
+from carp_common.kernel.netlink import DUMP, attribute, request, split
+from carp_sidecar.kernel.reports import destination_of, kind_of
 
 _LIMIT = 1 << 14
 """Bytes, which are 128 routes. A host with more is taken to have the right one."""
@@ -19,9 +20,8 @@ _ZERO = b"00000000"
 # linux/netlink.h, linux/rtnetlink.h
 _SOL_NETLINK, _NETLINK_GET_STRICT_CHK = 270, 12
 _NEWROUTE, _GETROUTE, _RTA_OIF = 24, 26, 4
-_DUMP_REQUEST = 0x301
-_REQUEST = struct.Struct("=IHH8x B11x HHI")
-"""The header, an rtmsg with only its family, and one attribute."""
+_ROUTE = struct.Struct("=B11x")
+"""An rtmsg with only its family."""
 _DATAGRAM, _MOST_DATAGRAMS, _ANSWER_S = 1 << 15, 4, 1.0
 
 
@@ -68,7 +68,7 @@ def destinations_over(index: int, version: int) -> Iterator[IPv4Network | IPv6Ne
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE) as kernel:
         kernel.settimeout(_ANSWER_S)
         kernel.setsockopt(_SOL_NETLINK, _NETLINK_GET_STRICT_CHK, 1)
-        kernel.send(_REQUEST.pack(_REQUEST.size, _GETROUTE, _DUMP_REQUEST, family, 8, _RTA_OIF, index))
+        kernel.send(request(_GETROUTE, DUMP, _ROUTE.pack(family) + attribute(_RTA_OIF, struct.pack("=I", index))))
         for _ in range(_MOST_DATAGRAMS):
             for message in split(kernel.recv(_DATAGRAM)):
                 if kind_of(message) != _NEWROUTE:

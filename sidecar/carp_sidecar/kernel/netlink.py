@@ -27,6 +27,7 @@ from pyroute2.netlink import NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NLMSG_D
 from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
+from carp_common.kernel.netlink import acknowledgements, messages, split
 from carp_common.kernel.socket_buffers import widen
 from carp_protocol.errors import CarpError
 from carp_sidecar.kernel import macvlan, reports, requests
@@ -57,7 +58,6 @@ _ATTEMPTS = 5
 
 _SOL_NETLINK, _NETLINK_CAP_ACK = 270, 10  # acknowledgements without a copy of the request
 _SKIP_STATISTICS = 8  # RTEXT_FILTER_SKIP_STATS
-_HEADER = struct.Struct("=IHHII")
 _GROUPS = rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR | 1 << 23  # RTNLGRP_IPV4_NETCONF
 
 _T = TypeVar("_T")
@@ -213,7 +213,7 @@ class Netlink:
 
     def _readable(self, datagram: bytes, read: Callable[[bytes], _T | None]) -> Iterator[_T]:
         """What ``read`` finds in the messages. One that cannot be read costs only what it says itself."""
-        for message in reports.split(datagram):
+        for message in split(datagram):
             try:
                 found = None if reports.kind_of(message) == NLMSG_DONE else read(message)
             except reports.UNREADABLE as error:
@@ -376,16 +376,13 @@ def _list(request: Any, kind: int) -> _List:
         kernel.send(request.data)
         while True:
             datagrams.append(kernel.recv(_READ_SIZE))
-            place = 0
-            while place < len(datagrams[-1]):
-                size, answer, flags, *_ = _HEADER.unpack_from(datagrams[-1], place)
-                complete = complete and not flags & NLM_F_DUMP_INTR
-                if answer in (NLMSG_DONE, NLMSG_ERROR):
-                    (refused,) = struct.unpack_from("=i", datagrams[-1], place + _HEADER.size)
-                    if refused:
-                        raise OSError(-refused, "the kernel did not list all its links or addresses")
+            for message in messages(datagrams[-1]):
+                if message.flags & NLM_F_DUMP_INTR:
+                    complete = False
+                if message.kind in (NLMSG_DONE, NLMSG_ERROR):
+                    if message.errno:
+                        raise OSError(message.errno, "the kernel did not list all its links or addresses")
                     return _List(datagrams, complete)
-                place += size + 3 & ~3
 
 
 class _Channel:
@@ -426,7 +423,7 @@ class _Channel:
             while last not in errnos:
                 data, (sender, _) = self._socket.recvfrom(_READ_SIZE)
                 if sender == 0:
-                    errnos |= requests.acknowledgements(data)
+                    errnos |= acknowledgements(data)
         except OSError as error:
             unanswered = errno.ETIMEDOUT if error.errno == errno.EAGAIN else error.errno or errno.EIO
             self.close()  # or a late acknowledgement would be taken for that of a later request

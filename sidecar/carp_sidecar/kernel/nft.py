@@ -31,6 +31,7 @@ import struct
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from carp_common.kernel.netlink import acknowledgements
 from carp_common.kernel.nft_encoding import attribute as _attribute
 from carp_common.kernel.nft_encoding import expression as _expression
 from carp_common.kernel.nft_encoding import match as _match
@@ -52,12 +53,9 @@ _HANDOVER_MS = round(1250 * HANDOVER_LIMIT_S)  # longer than an old master waits
 _ENDLESS_MS = 10 * 365 * 86_400_000  # an element without a timeout could not get one later
 _ELEMENTS_AT_ONCE = 500  # of at most 100 bytes: their list is an attribute, of at most 64 KiB
 
-_HEADER = struct.Struct("=IHHII")
-_ERRNO = struct.Struct("=i")
 _RENEWAL = struct.Struct("!BBHHHBBH4s4sI")  # an IPv4 header and the length of the lease
 
 # linux/netlink.h, linux/netfilter/nfnetlink.h
-_NLMSG_ERROR = 2
 _NLM_F_ACK, _NLM_F_CREATE, _NLM_F_APPEND = 0x4, 0x400, 0x800
 
 # linux/netfilter.h, linux/netfilter/nf_tables.h
@@ -119,12 +117,7 @@ class FencedGroup(NamedTuple):
 
 def errnos(data: bytes) -> Iterator[int]:
     """The errno of every acknowledgement in what the kernel sent; 0 is success."""
-    place = 0
-    while place + _HEADER.size + _ERRNO.size <= len(data):
-        length, kind, *_ = _HEADER.unpack_from(data, place)
-        if kind == _NLMSG_ERROR:
-            yield -_ERRNO.unpack_from(data, place + _HEADER.size)[0]
-        place += max(length + 3 & ~3, _HEADER.size)
+    return (number for _, number in acknowledgements(data))
 
 
 class _Part(NamedTuple):

@@ -18,7 +18,8 @@ from ipaddress import IPv4Network, IPv6Network, collapse_addresses
 from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.netlink import attributes
 
 # linux/netfilter/nf_tables.h
 _NEWRULE, _GETRULE, _DELRULE = 6, 7, 8

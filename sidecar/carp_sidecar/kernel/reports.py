@@ -15,14 +15,13 @@ __all__ = [
     "kind_of",
     "link_of",
     "settings_index_of",
-    "split",
 ]
 
 import socket
 import struct
-from collections.abc import Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
+from carp_common.kernel import netlink
 from carp_sidecar.kernel.links import Address, Link
 from carp_sidecar.kernel.requests import PROTOCOL_CARP, Sysctl
 
@@ -31,12 +30,10 @@ UNREADABLE = (struct.error, LookupError, ValueError)
 
 NEWLINK, DELLINK, NEWADDR, DELADDR = 16, 17, 20, 21  # linux/rtnetlink.h
 
-_HEADER = struct.Struct("=IH10x")
 _LINK = struct.Struct("=16x4xiI4x")
 _ADDRESS = struct.Struct("=16xBBBxI")
 _ROUTE = struct.Struct("=16xBB3xBxB4x")
 _RTA_DST, _RTN_UNICAST = 1, 1  # linux/rtnetlink.h
-_ATTRIBUTE = struct.Struct("=HH")
 _NUMBER = struct.Struct("=i")
 _NETCONF_SIZE, _NETCONFA_IFINDEX = 20, 1  # linux/netconf.h
 
@@ -53,20 +50,9 @@ _IFF_UP, _IFF_RUNNING, _IFF_LOWER_UP = 0x1, 0x40, 0x10000  # linux/if.h
 _RUNNING = _IFF_UP | _IFF_RUNNING | _IFF_LOWER_UP
 
 
-def split(datagram: bytes) -> Iterator[bytes]:
-    """The messages of a datagram. This never raises, because ``kind_of`` rejects a message with a wrong length."""
-    place = 0
-    while place < len(datagram):
-        size = _NUMBER.unpack_from(datagram, place)[0] if place + _HEADER.size <= len(datagram) else 0
-        if size < _HEADER.size:
-            size = len(datagram) - place
-        yield datagram[place : place + size]
-        place += size + 3 & ~3
-
-
 def kind_of(message: bytes) -> int:
     """NEWLINK, DELADDR and so on."""
-    size, kind = _HEADER.unpack_from(message)
+    size, kind, *_ = netlink.HEADER.unpack_from(message)
     if size != len(message):
         raise ValueError(f"it has {len(message)} of {size} bytes")
     return int(kind)
@@ -134,14 +120,7 @@ def settings_index_of(message: bytes) -> int:
 
 
 def _attributes(data: bytes, place: int) -> dict[int, bytes]:
-    found, end = {}, len(data)
-    while place < end:
-        size, kind = _ATTRIBUTE.unpack_from(data, place)
-        if not 4 <= size <= end - place:
-            raise ValueError(f"attribute {kind} has the length {size}")
-        found[kind & 0x3FFF] = data[place + 4 : place + size]
-        place += size + 3 & ~3
-    return found
+    return dict(netlink.attributes(data[place:], strict=True))
 
 
 def _nested(attributes: dict[int, bytes], kind: int) -> dict[int, bytes]:

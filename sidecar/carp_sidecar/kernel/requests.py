@@ -1,7 +1,7 @@
 """Requests to the kernel that have to leave within a millisecond, as rtnetlink bytes that are encoded long before. No IO.
 
 pyroute2 needs 0.3 ms to encode an address and the kernel 5 us to add it, and a host may be master of a thousand addresses. So these few
-messages are written by hand. Everything else that concerns links and addresses is pyroute2's.
+messages are written by hand.
 """
 
 __all__ = [
@@ -9,7 +9,6 @@ __all__ = [
     "LIFETIME_S",
     "PROTOCOL_CARP",
     "Sysctl",
-    "acknowledgements",
     "encode_address_add",
     "encode_address_del",
     "encode_device_sysctls",
@@ -25,9 +24,12 @@ __all__ = [
 import errno
 import socket
 import struct
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from enum import IntEnum
 from ipaddress import IPv4Address, IPv6Address, IPv6Interface
+
+from carp_common.kernel import netlink
+from carp_common.kernel.netlink import ACK, CREATE, HEADER, REPLACE, attribute, nested
 
 LIFETIME_S = 2
 """Lifetime of an address. The kernel counts whole seconds and takes up to one more to act; 1 would end between two renewals."""
@@ -36,19 +38,13 @@ FENCED_LIFETIME_S = 240
 PROTOCOL_CARP = 112
 """IFA_PROTO of our addresses. ``ip address show proto 112`` lists them, and the next sidecar recognises them."""
 
-_HEADER = struct.Struct("=IHHII")
 _LINK = struct.Struct("=BxHiII")
 _ADDRESS = struct.Struct("=BBBBI")
-_ATTRIBUTE = struct.Struct("=HH")
-_ERRNO = struct.Struct("=i")
 _FLAGS_AND_SEQUENCE = struct.Struct("=HI")
 
-# linux/netlink.h, linux/rtnetlink.h
-_NLMSG_ERROR = 2
+# linux/rtnetlink.h
 _NEWLINK, _NEWADDR, _DELADDR = 16, 20, 21
 _NEWROUTE, _DELROUTE, _NEWRULE, _DELRULE = 24, 25, 32, 33
-_NLM_F_REQUEST, _NLM_F_ACK, _REPLACE, _CREATE = 0x1, 0x4, 0x100, 0x400
-_NESTED = 0x8000
 _IFF_UP = 1
 
 # linux/if_addr.h
@@ -74,18 +70,14 @@ class Sysctl(IntEnum):
     ARP_IGNORE = 19
 
 
-def _attribute(kind: int, payload: bytes) -> bytes:
-    return _ATTRIBUTE.pack(_ATTRIBUTE.size + len(payload), kind) + payload + bytes(-len(payload) % 4)
-
-
 def _message(kind: int, flags: int, body: bytes) -> bytes:
-    return _HEADER.pack(_HEADER.size + len(body), kind, _NLM_F_REQUEST | _NLM_F_ACK | flags, 0, 0) + body
+    return netlink.request(kind, ACK | flags, body)
 
 
 def _address_body(index: int, address: IPv4Address | IPv6Address, prefix: int) -> bytes:
     family = socket.AF_INET if address.version == 4 else socket.AF_INET6
     header = _ADDRESS.pack(family, prefix, 0, 0, index)
-    return header + _attribute(_IFA_LOCAL, address.packed) + _attribute(_IFA_ADDRESS, address.packed)
+    return header + attribute(_IFA_LOCAL, address.packed) + attribute(_IFA_ADDRESS, address.packed)
 
 
 def encode_address_add(index: int, address: IPv4Address | IPv6Address, lifetime_s: int = LIFETIME_S) -> bytes:
@@ -97,11 +89,11 @@ def encode_address_add(index: int, address: IPv4Address | IPv6Address, lifetime_
 def _add(address_body: bytes, flags: int, lifetime_s: int) -> bytes:
     body = (
         address_body
-        + _attribute(_IFA_FLAGS, struct.pack("=I", flags))
-        + _attribute(_IFA_CACHEINFO, struct.pack("=IIII", 0, lifetime_s, 0, 0))  # preferred 0: never chosen as a source
-        + _attribute(_IFA_PROTO, struct.pack("=B", PROTOCOL_CARP))
+        + attribute(_IFA_FLAGS, struct.pack("=I", flags))
+        + attribute(_IFA_CACHEINFO, struct.pack("=IIII", 0, lifetime_s, 0, 0))  # preferred 0: never chosen as a source
+        + attribute(_IFA_PROTO, struct.pack("=B", PROTOCOL_CARP))
     )
-    return _message(_NEWADDR, _REPLACE | _CREATE, body)
+    return _message(_NEWADDR, REPLACE | CREATE, body)
 
 
 def encode_address_del(index: int, address: IPv4Address | IPv6Address) -> bytes:
@@ -131,14 +123,14 @@ def encode_link_down(index: int) -> bytes:
 
 def encode_link_mtu(index: int, mtu: int) -> bytes:
     """Sets the MTU of a device."""
-    return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + _attribute(_IFLA_MTU, struct.pack("=I", mtu)))
+    return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + attribute(_IFLA_MTU, struct.pack("=I", mtu)))
 
 
 def encode_device_sysctls(index: int, settings: Mapping[Sysctl, int]) -> bytes:
     """Sets IPv4 settings of one device without a writable /proc/sys, which containers lack. pyroute2 can only read them."""
-    values = b"".join(_attribute(key, struct.pack("=I", value)) for key, value in settings.items())
-    family = _attribute(socket.AF_INET | _NESTED, _attribute(_IFLA_INET_CONF | _NESTED, values))
-    return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + _attribute(_IFLA_AF_SPEC | _NESTED, family))
+    values = b"".join(attribute(key, struct.pack("=I", value)) for key, value in settings.items())
+    family = nested(socket.AF_INET, nested(_IFLA_INET_CONF, values))
+    return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + nested(_IFLA_AF_SPEC, family))
 
 
 def numbered(requests: Sequence[bytes]) -> bytearray:
@@ -150,27 +142,17 @@ def numbered(requests: Sequence[bytes]) -> bytearray:
     message = bytearray().join(requests)
     place = 0
     for number, request in enumerate(requests):
-        flags = _HEADER.unpack_from(request)[2]
+        flags = HEADER.unpack_from(request)[2]
         if number < len(requests) - 1:
-            flags &= ~_NLM_F_ACK
+            flags &= ~ACK
         _FLAGS_AND_SEQUENCE.pack_into(message, place + 6, flags, number)
         place += len(request)
     return message
 
 
-def acknowledgements(data: bytes) -> Iterator[tuple[int, int]]:
-    """The sequence number and errno of every acknowledgement in what the kernel sent; 0 is success."""
-    place = 0
-    while place + _HEADER.size + 4 <= len(data):
-        length, kind, _, sequence, _ = _HEADER.unpack_from(data, place)
-        if kind == _NLMSG_ERROR:
-            yield sequence, -_ERRNO.unpack_from(data, place + _HEADER.size)[0]
-        place += max(length + 3 & ~3, _HEADER.size)
-
-
 def remaining_errno(request: bytes, error: int) -> int:
     """0 if the error says that there is nothing left to do, because what is asked for exists already or is gone already."""
-    kind = _HEADER.unpack_from(request)[1]
+    kind = HEADER.unpack_from(request)[1]
     added_before = kind in (_NEWADDR, _NEWROUTE, _NEWRULE) and error == errno.EEXIST
     gone_before = error in _GONE.get(kind, ())
     return 0 if added_before or gone_before else error

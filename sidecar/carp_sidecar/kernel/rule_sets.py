@@ -14,7 +14,8 @@ from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_table, legacy_table_names
-from carp_common.kernel.netfilter import Netfilter, attributes
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.netlink import DUMP, attributes, request
 
 Pattern = bytes | int
 """An index, the beginning of a name, or a whole name with its final zero byte."""
@@ -51,9 +52,8 @@ _VERSIONS = {socket.AF_INET: 4, socket.AF_INET6: 6}
 def policy_rules() -> list[RuleSet]:
     """``oif`` does not count, because it concerns only sockets that are bound to an interface."""
     found = {int(family): RuleSet(f"a policy rule for IPv{version}", (version,)) for family, version in _VERSIONS.items()}
-    header = nft.HEADER.pack(nft.HEADER.size + _RULE_HEADER.size, _GETRULE, nft.REQUEST | nft.DUMP, 0, 0)
     with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
-        for rule in kernel.dump(header + _RULE_HEADER.pack(socket.AF_UNSPEC), skip=0):
+        for rule in kernel.dump(request(_GETRULE, DUMP, _RULE_HEADER.pack(socket.AF_UNSPEC)), skip=0):
             name = dict(attributes(rule[_RULE_HEADER.size :])).get(_FRA_IIFNAME)
             if name and rule[0] in found:
                 found[rule[0]].incoming.add(name)
@@ -67,13 +67,10 @@ _FAMILIES = {nft.INET: ("inet", (4, 6)), nft.IPV4: ("ip", (4,)), nft.IPV6: ("ip6
 """The families netdev and bridge see a packet before the device of a virtual MAC takes it."""
 _OUR_TABLES = "kubecarp-"
 _IIF, _OIF, _IIFNAME, _OIFNAME = 4, 5, 6, 7  # keys of the expression meta
-_MAY_LOAD_INTERFACE = re.compile(b"|".join(re.escape(nft.number(2, key)) for key in (_IIF, _OIF, _IIFNAME, _OIFNAME)))
+_MAY_LOAD_INTERFACE = re.compile(b"|".join(re.escape(nft.number(nft.META_KEY, key)) for key in (_IIF, _OIF, _IIFNAME, _OIFNAME)))
 """Hardly any rule of kube-proxy has these bytes, so its thousands need no decoding."""
 _GENERATION_ID = 1
-_RULE_TABLE, _RULE_EXPRESSIONS = 1, 4
-_EXPRESSION_NAME, _EXPRESSION_DATA = 1, 2
-_META_REGISTER, _META_KEY, _CMP_DATA, _LOOKUP_SET, _LOOKUP_REGISTER, _DATA_VALUE = 1, 2, 3, 1, 2, 1
-_ELEMENTS, _ELEMENT_KEY, _ELEMENT_FLAGS, _ELEMENT_KEY_END, _INTERVAL_END = 3, 1, 3, 10, 1
+_INTERVAL_END = 1
 _NAME_SIZE, _INDEX = 16, struct.Struct("=I")
 _FIRST_SMALL_REGISTER = 8
 
@@ -108,9 +105,9 @@ def _tests_by_table(kernel: Netfilter) -> dict[nft.Table, set[tuple[int, bytes |
     for answer in kernel.dump(nft.message(_GETRULE_OF_NFT, nft.DUMP, socket.AF_UNSPEC), skip=0):
         if answer[0] in _FAMILIES and _MAY_LOAD_INTERFACE.search(answer):
             rule = dict(attributes(answer[4:]))
-            table = nft.Table(answer[0], _text(rule[_RULE_TABLE]))
+            table = nft.Table(answer[0], _text(rule[nft.TABLE_NAME]))
             if not table.name.startswith(_OUR_TABLES):
-                tests[table].update(_tests(rule.get(_RULE_EXPRESSIONS, b"")))
+                tests[table].update(_tests(rule.get(nft.RULE_EXPRESSIONS, b"")))
     return tests
 
 
@@ -119,15 +116,15 @@ def _tests(expressions: bytes) -> Iterator[tuple[int, bytes | _Lookup]]:
     loaded: dict[int, int] = {}
     for _, item in attributes(expressions):
         expression = dict(attributes(item))
-        name, data = expression[_EXPRESSION_NAME], dict(attributes(expression.get(_EXPRESSION_DATA, b"")))
-        if name == b"meta\0" and _META_REGISTER in data and _IIF <= (key := int.from_bytes(data[_META_KEY])) <= _OIFNAME:
-            loaded[key] = _position(data[_META_REGISTER])
+        name, data = expression[nft.EXPR_NAME], dict(attributes(expression.get(nft.EXPR_DATA, b"")))
+        if name == b"meta\0" and nft.META_DREG in data and _IIF <= (key := int.from_bytes(data[nft.META_KEY])) <= _OIFNAME:
+            loaded[key] = _position(data[nft.META_DREG])
         elif name == b"cmp\0":
-            yield from ((key, _value(data[_CMP_DATA])) for key in loaded)
+            yield from ((key, _value(data[nft.CMP_DATA])) for key in loaded)
             loaded = {}
         elif name == b"lookup\0":
-            start = _position(data[_LOOKUP_REGISTER])
-            yield from ((key, _Lookup(_text(data[_LOOKUP_SET]), position - start)) for key, position in loaded.items())
+            start = _position(data[nft.LOOKUP_SREG])
+            yield from ((key, _Lookup(_text(data[nft.LOOKUP_SET]), position - start)) for key, position in loaded.items())
             loaded = {}
 
 
@@ -151,19 +148,19 @@ def _rule_set(kernel: Netfilter, table: nft.Table, tests: set[tuple[int, bytes |
 def _keys(kernel: Netfilter, table: nft.Table, lookup: _Lookup, size: int) -> Iterator[bytes]:
     """The interfaces in a set. It stores "eth*" as a range that begins at "eth", so in a set with ranges each name is a beginning."""
     try:
-        lists = [dict(attributes(answer)).get(_ELEMENTS, b"") for answer in kernel.dump(table.list_elements(lookup.name))]
+        lists = [dict(attributes(answer)).get(nft.SET_ELEM_LIST_ELEMENTS, b"") for answer in kernel.dump(table.list_elements(lookup.name))]
     except FileNotFoundError:  # Another program has just removed the set, so the next look reads everything again.
         return
     elements = [dict(attributes(item)) for items in lists for _, item in attributes(items)]
-    starts = [element for element in elements if not int.from_bytes(element.get(_ELEMENT_FLAGS, b"")) & _INTERVAL_END]
-    has_ranges = len(starts) < len(elements) or any(_ELEMENT_KEY_END in element for element in starts)
+    starts = [element for element in elements if not int.from_bytes(element.get(nft.SET_ELEM_FLAGS, b"")) & _INTERVAL_END]
+    has_ranges = len(starts) < len(elements) or any(nft.SET_ELEM_KEY_END in element for element in starts)
     for element in starts:
-        key = _value(element.get(_ELEMENT_KEY, b""))[lookup.offset : lookup.offset + size]
+        key = _value(element.get(nft.SET_ELEM_KEY, b""))[lookup.offset : lookup.offset + size]
         yield key.rstrip(b"\0") if has_ranges else key
 
 
 def _value(data: bytes) -> bytes:
-    return dict(attributes(data)).get(_DATA_VALUE, b"")
+    return dict(attributes(data)).get(nft.DATA_VALUE, b"")
 
 
 def _text(value: bytes) -> str:

@@ -38,6 +38,7 @@ from socket import AF_INET, AF_INET6, inet_ntop, inet_pton  # pure functions, te
 from typing import NamedTuple
 
 from carp_protocol.errors import BadPacket
+from carp_protocol.packet import checksum
 
 BROADCAST_MAC = "ff:ff:ff:ff:ff:ff"
 PROTOCOL_CARP = 112  # shared with VRRP
@@ -124,18 +125,6 @@ def mac_from_bytes(mac: bytes) -> str:
     return mac.hex(":")
 
 
-def _word_sum(data: bytes) -> int:
-    """The one's complement sum of 16-bit words, not yet inverted (RFC 1071)."""
-    if len(data) % 2:
-        data += b"\0"
-    # 65536 is 1 modulo 65535, so the number itself has the remainder of the sum of its words.
-    return int.from_bytes(data, "big") % 0xFFFF or (0xFFFF if any(data) else 0)
-
-
-def _checksum(data: bytes) -> int:
-    return ~_word_sum(data) & 0xFFFF
-
-
 class AdvertHeader:
     """Ethernet and IP header of the adverts of one sender to the group, encoded once.
 
@@ -168,14 +157,14 @@ class AdvertHeader:
             return _IPV6.pack(0x6000_0000, length, PROTOCOL_CARP, HOP_LIMIT, *ends)
         # The identification is 0, as NetBSD sends it, because the packet is never fragmented (RFC 6864). So the header stays the same.
         fields = (0x45, LOW_DELAY, _IPV4.size + length, 0, DONT_FRAGMENT, HOP_LIMIT, PROTOCOL_CARP)
-        return _IPV4.pack(*fields, _checksum(_IPV4.pack(*fields, 0, *ends)), *ends)
+        return _IPV4.pack(*fields, checksum(_IPV4.pack(*fields, 0, *ends)), *ends)
 
 
 def ipv4_frame(macs: tuple[bytes, bytes], source: str, destination: str, protocol: int, payload: bytes) -> bytes:
     """Any IPv4 packet that is not fragmented. ``macs`` are destination and source."""
     ends = IPv4Address(source).packed, IPv4Address(destination).packed
     fields = (0x45, 0, _IPV4.size + len(payload), 0, DONT_FRAGMENT, HOP_LIMIT, protocol)
-    return _ETHERNET.pack(*macs, _ETHERTYPE_IPV4) + _IPV4.pack(*fields, _checksum(_IPV4.pack(*fields, 0, *ends)), *ends) + payload
+    return _ETHERNET.pack(*macs, _ETHERTYPE_IPV4) + _IPV4.pack(*fields, checksum(_IPV4.pack(*fields, 0, *ends)), *ends) + payload
 
 
 def _arp(operation: int, source_mac: str, sender: str, target: str, destination_mac: str) -> bytes:
@@ -203,7 +192,7 @@ def gratuitous_arp_reply(mac: str, address: str) -> bytes:
 def _icmpv6_frame(macs: tuple[bytes, bytes], source: IPv6Address, destination: IPv6Address, body: bytes) -> bytes:
     """``macs`` are destination and source; ``body`` holds a zero checksum in bytes 2 and 3."""
     pseudo_header = source.packed + destination.packed + struct.pack("!I3xB", len(body), _ICMPV6)
-    body = body[:2] + _checksum(pseudo_header + body).to_bytes(2, "big") + body[4:]
+    body = body[:2] + checksum(pseudo_header + body).to_bytes(2, "big") + body[4:]
     header = _IPV6.pack(0x6000_0000, len(body), _ICMPV6, HOP_LIMIT, source.packed, destination.packed)
     return _ETHERNET.pack(*macs, _ETHERTYPE_IPV6) + header + body
 
@@ -272,7 +261,7 @@ def _ipv4_header_untrusted(header: bytes) -> _Ipv4Header:
         raise BadPacket("bad-ip-length", f"total length {total_length} in a header of {length}")
     if length > len(header):
         raise BadPacket("truncated", f"a header of {length}, received {len(header)}")
-    if _word_sum(header) != 0xFFFF:
+    if checksum(header) != 0:
         raise BadPacket("bad-ip-checksum")
     if fragment & ~DONT_FRAGMENT & 0x3FFF:
         raise BadPacket("fragment")
@@ -314,7 +303,7 @@ def _decode_neighbor_advert_untrusted(body: bytes, hop_limit: int, ends: bytes, 
         raise BadPacket("unexpected-frame", f"ICMPv6 type {body[0]} code {body[1]}")
     if hop_limit != HOP_LIMIT:
         raise BadPacket("bad-neighbor-advert", f"hop limit {hop_limit}")
-    if _word_sum(ends + struct.pack("!I3xB", len(body), _ICMPV6) + body) != 0xFFFF:
+    if checksum(ends + struct.pack("!I3xB", len(body), _ICMPV6) + body) != 0:
         raise BadPacket("bad-neighbor-advert", "checksum")
     mac = source_mac
     place = 24
