@@ -154,6 +154,8 @@ sidecar:
   #enabled: true
   # -- Also lead connections to all ClusterIPs around dead nodes, such as those of DNS
   #clusterIPs: false
+  # -- Set the pods of a silent node to not ready, so that ingress controllers avoid them. The operator gets the rights for it: docs/ingress.md
+  #markPods: false
   # -- After a node has been silent for so long, clients that wait for its pods are reset. At least `1s`
   #resetAfter: 3s
   # -- Requests and limits of the detour. A CPU limit would delay its verdicts

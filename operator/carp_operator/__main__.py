@@ -51,6 +51,7 @@ def _namespace() -> str:
 @click.option("--services/--no-services", default=True, help="Give addresses to Services of type LoadBalancer (default).")
 @click.option("--classless/--no-classless", default=True, help="Also to those without a loadBalancerClass (default).")
 @click.option("--node-labels", is_flag=True, help="Label each Node with the addresses that it has. Needs the right to patch Nodes.")
+@click.option("--mark-pods", is_flag=True, help="Set the pods of a silent host to not ready. Needs the right to patch their status.")
 @click.option(
     "--log-format", type=click.Choice(["auto", "json", "text"]), default="auto", help="auto: text on a terminal, else json (default)."
 )
@@ -66,6 +67,7 @@ def run(
     services: bool,
     classless: bool,
     node_labels: bool,
+    mark_pods: bool,
     log_format: str,
     log_level: str,
     kubeconfig: str | None,
@@ -88,6 +90,7 @@ def run(
         services=services,
         classless=classless,
         node_labels=node_labels,
+        mark_pods=mark_pods,
     )
     try:
         sys.exit(asyncio.run(program.run(settings, Api(kubeconfig))))

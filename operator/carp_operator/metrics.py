@@ -29,6 +29,10 @@ class Metrics:
         self.unserved = Gauge(
             "carp_operator_unserved", "1 while clients get no answer", ["group", "name", "reason"], registry=self._registry
         )
+        self.marking = Gauge("carp_operator_marking", "1 while this operator would mark the pods of a silent host", registry=self._registry)
+        self.pod_marks = Counter("carp_operator_pod_marks", "Writes that set a pod to not ready", ["result"], registry=self._registry)
+        for result in ("ok", "error"):  # Prometheus sees no increase in a series that begins with it.
+            self.pod_marks.labels(result)
         self.last_reconcile = Gauge(
             "carp_operator_last_reconcile_timestamp_seconds", "When the last plan was carried out", registry=self._registry
         )

@@ -18,6 +18,7 @@ from typing import Any
 
 from carp_operator import __version__
 from carp_operator.controller.cache import Cache
+from carp_operator.controller.marker import marking
 from carp_operator.controller.node_labels import NodeLabels
 from carp_operator.controller.reconciler import Reconciler
 from carp_operator.controller.watch import SERVICES, WatchError, Watches, learn, relist
@@ -56,6 +57,7 @@ class Settings:
     classless: bool = True
     """Also to those without a loadBalancerClass."""
     node_labels: bool = False
+    mark_pods: bool = False
 
 
 def make_key(mode: Mode) -> bytes:
@@ -128,7 +130,7 @@ class _Leader:
 
     def __init__(self, settings: Settings, api: Api, metrics: Metrics) -> None:
         self._identity = f"{socket.gethostname()}_{os.getpid()}_{secrets.token_hex(4)}"
-        self.lease = Lease(api, settings.namespace, self._identity) if settings.leader_election else None
+        self.lease = Lease(api, settings.namespace, self._identity, marks_pods=settings.mark_pods) if settings.leader_election else None
         self._new_term = partial(_Term, settings, api, metrics, self._identity)
         self._term: _Term | None = None
         self._problem = ""
@@ -194,7 +196,10 @@ async def run(settings: Settings, api: Api) -> int:
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     leader = _Leader(settings, api, metrics)
     lease = leader.lease
-    async with serve(settings.metrics_address, lambda: metrics.text(leader.world()), leader.trouble, leader.problem):
+    async with (
+        serve(settings.metrics_address, lambda: metrics.text(leader.world()), leader.trouble, leader.problem),
+        marking(api, metrics, enabled=settings.mark_pods),
+    ):
         while not lease or await _unless_stopped(lease.acquire(), stop):
             try:
                 lost = await _unless_stopped(leader.lead(), stop)

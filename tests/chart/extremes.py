@@ -38,7 +38,7 @@ def extra(account: str) -> dict[str, Any]:
 ALL_ON: dict[str, Any] = {
     "fullnameOverride": "virtual-addresses",
     "nameOverride": "vip",
-    "detour": {"clusterIPs": True, "resetAfter": "1m30s", "resources": RESOURCES},
+    "detour": {"clusterIPs": True, "markPods": True, "resetAfter": "1m30s", "resources": RESOURCES},
     "nodeLabels": {"enabled": True},
     "commonLabels": {"example.com/cost-centre": "42", "release": "common"},
     "image": {

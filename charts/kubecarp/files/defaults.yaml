@@ -46,6 +46,7 @@ loadBalancer:
 detour:
   enabled: true
   clusterIPs: false
+  markPods: false
   resetAfter: 3s
   resources:
     requests:

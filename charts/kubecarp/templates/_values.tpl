@@ -64,7 +64,8 @@ defaults of values that were renamed or added after the first release come from 
     {{- $_ := set $.Values $key $value -}}
   {{- end -}}
   {{- include "kubecarp.checkResetAfter" .Values.detour.resetAfter -}}
-  {{- $_ := set .Values.found "hasDetour" (and .Values.detour.enabled (or .Values.loadBalancer.enabled .Values.detour.clusterIPs)) -}}
+  {{- $_ := set .Values.found "hasDetour" (and .Values.detour.enabled (or .Values.loadBalancer.enabled .Values.detour.clusterIPs .Values.detour.markPods)) -}}
+  {{- $_ := set .Values.found "marksPods" (and .Values.detour.enabled .Values.detour.markPods) -}}
 {{- end -}}
 {{- end -}}
 

@@ -57,6 +57,9 @@ spec:
             {{- if .Values.nodeLabels.enabled }}
             - --node-labels
             {{- end }}
+            {{- if .Values.found.marksPods }}
+            - --mark-pods
+            {{- end }}
             {{- with .Values.operator.extraArgs }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -23,6 +23,8 @@ __all__ = [
     "MAINTENANCE_ANNOTATION",
     "MAINTENANCE_DEMOTION",
     "MANAGED_BY",
+    "MARKS_PODS_ANNOTATION",
+    "MARK_LABEL",
     "MAX_GROUPS_OF_A_NODE",
     "POOL_ANNOTATION",
     "POOL_LABEL",
@@ -98,6 +100,11 @@ SPREAD_LABEL = f"{GROUP}/spread"
 """On a CarpGroup that the operator makes, while it has a spread address. Agents watch only these groups."""
 SPREAD_ADDRESSES_ANNOTATION = f"{GROUP}/spread-addresses"
 """On the same groups: these addresses, with commas. They are not in the spec, because a change there would reach every sidecar."""
+
+MARK_LABEL = f"{GROUP}/mark"
+"""On a pod, ``"false"``: the operator never sets it to not ready."""
+MARKS_PODS_ANNOTATION = f"{GROUP}/marks-pods"
+"""On the Lease: the last leader that marked pods. It names the holder, because a version that does not know it leaves it in place."""
 
 ENDPOINT_CHECK = "endpoint"
 """The health check of a group for a Service with ``externalTrafficPolicy: Local``. That it fails on most nodes is no fault."""

@@ -212,3 +212,4 @@ class EventReason(StrEnum):
     UNSERVED = "Unserved"
     HOST_AVOIDED = "HostAvoided"
     HOST_USED_AGAIN = "HostUsedAgain"
+    PODS_MARKED = "PodsMarked"

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from carp_operator.api.errors import BadObject
 from carp_operator.api.group import parse_time
-from carp_operator.api.names import ENDPOINT_CHECK, POOL_LABEL
+from carp_operator.api.names import ENDPOINT_CHECK, MARKS_PODS_ANNOTATION, POOL_LABEL
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.old_spellings import spec_of_today, without_prefix
 from carp_operator.api.pool import CarpPool
@@ -147,6 +147,7 @@ class OperatorSeen:
 
     holder: str
     renewed: float
+    marks_pods: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -299,4 +300,8 @@ def read_operator(lease: Mapping[str, Any]) -> OperatorSeen | None:
     """The sign of life in the operator's Lease; None if it cannot be read."""
     spec = lease.get("spec") or {}
     renewed = parse_time(spec.get("renewTime") or "")
-    return None if renewed is None else OperatorSeen(holder=spec.get("holderIdentity") or "", renewed=renewed)
+    if renewed is None:
+        return None
+    holder = spec.get("holderIdentity") or ""
+    annotations = (lease.get("metadata") or {}).get("annotations") or {}
+    return OperatorSeen(holder=holder, renewed=renewed, marks_pods=annotations.get(MARKS_PODS_ANNOTATION) == holder)

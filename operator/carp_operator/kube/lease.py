@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from typing import Any, TypeVar
 
-from carp_operator.api.names import LEASE_NAME
+from carp_operator.api.names import LEASE_NAME, MARKS_PODS_ANNOTATION
 
 from . import paths
 from .api import Api, ApiError, Json
@@ -33,11 +33,12 @@ _T = TypeVar("_T")
 class Lease:
     """``acquire`` it, then ``hold`` it until it is lost, then ``release`` it."""
 
-    def __init__(self, api: Api, namespace: str, identity: str) -> None:
+    def __init__(self, api: Api, namespace: str, identity: str, *, marks_pods: bool = False) -> None:
         self._api = api
         self._namespace = namespace
         self._path = paths.lease(namespace, LEASE_NAME)
         self._identity = identity
+        self._annotations = {MARKS_PODS_ANNOTATION: identity} if marks_pods else {}
         self._said = ""
         """What the log has last; an outage is one line and not one each two seconds."""
         self._seen: tuple[str, float] = ("", 0.0)
@@ -101,13 +102,14 @@ class Lease:
         except ApiError as error:
             if not error.is_missing:
                 raise
-            metadata = {"name": LEASE_NAME, "namespace": self._namespace}
+            metadata = {"name": LEASE_NAME, "namespace": self._namespace, "annotations": self._annotations}
             body = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": self._spec({})}
             self._api.create(paths.leases(self._namespace), body)
             return True
         spec = current.get("spec") or {}
         if not self._is_free(spec, current["metadata"]["resourceVersion"]):
             return False
+        current["metadata"].setdefault("annotations", {}).update(self._annotations)
         self._api.replace(self._path, current | {"spec": self._spec(spec)})
         return True
 

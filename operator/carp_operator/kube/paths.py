@@ -1,8 +1,9 @@
 """Where objects are on the API server."""
 
 __all__ = [
-    "api_servers", "carp_group", "carp_groups", "carp_node", "carp_nodes", "carp_pool", "carp_pools", "config_maps", "daemon_sets",
-    "events", "host_endpoints", "lease", "leases", "namespaces", "nodes", "pods", "secret", "secrets", "service", "services",
+    "all_pods", "api_servers", "carp_group", "carp_groups", "carp_node", "carp_nodes", "carp_pool", "carp_pools", "config_maps",
+    "daemon_sets", "endpoint_slices", "events", "host_endpoints", "lease", "leases", "namespaces", "nodes", "pods", "secret", "secrets",
+    "service", "services",
 ]  # fmt: skip
 
 from carp_operator.api.names import GROUP, VERSION
@@ -66,6 +67,14 @@ def namespaces() -> str:
 
 def nodes() -> str:
     return "/api/v1/nodes"
+
+
+def endpoint_slices() -> str:
+    return "/apis/discovery.k8s.io/v1/endpointslices"
+
+
+def all_pods() -> str:
+    return "/api/v1/pods"
 
 
 def pods(namespace: str) -> str:

@@ -1,0 +1,78 @@
+"""Pods and their entries in EndpointSlices as typed values: what the operator needs to mark the pods of a silent host."""
+
+__all__ = ["MARK_REASON", "Endpoint", "Pod", "ServicePort", "read_endpoints", "read_pod"]
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from .names import MARK_LABEL
+
+MARK_REASON = "HostSilent"
+"""Of the condition Ready of a marked pod. The admission policy of the chart accepts no other."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pod:
+    """One version of a pod."""
+
+    namespace: str
+    name: str
+    uid: str
+    version: str
+    is_ready: bool = True
+    is_marked: bool = False
+    opts_out: bool = False
+    is_ours: bool = False
+
+
+class ServicePort(NamedTuple):
+    """What a client connects to. The ports and IP versions of one Service can have different pods."""
+
+    namespace: str
+    service: str
+    address_type: str
+    port: str
+
+
+class Endpoint(NamedTuple):
+    """An address that gets new connections of a port. Pod and host are empty if it is outside the cluster."""
+
+    port: ServicePort
+    pod_uid: str
+    host: str
+
+
+def read_pod(body: Mapping[str, Any]) -> Pod:
+    metadata = body["metadata"]
+    labels = metadata.get("labels") or {}
+    conditions = {condition["type"]: condition for condition in body["status"].get("conditions") or ()}
+    ready = conditions.get("Ready", {})
+    return Pod(
+        namespace=metadata["namespace"],
+        name=metadata["name"],
+        uid=metadata["uid"],
+        version=metadata["resourceVersion"],
+        is_ready=ready.get("status") == "True",
+        is_marked=ready.get("status") == "False" and ready.get("reason") == MARK_REASON,
+        opts_out=labels.get(MARK_LABEL) == "false",
+        is_ours=labels.get("app.kubernetes.io/part-of") == "kubecarp",
+    )
+
+
+def read_endpoints(body: Mapping[str, Any]) -> Iterator[Endpoint]:
+    """Those of an EndpointSlice that are ready."""
+    metadata = body["metadata"]
+    service = (metadata.get("labels") or {}).get("kubernetes.io/service-name")
+    if not service:
+        return
+    ready = [entry for entry in body.get("endpoints") or () if _is_ready(entry.get("conditions") or {})]
+    for port in body.get("ports") or [{}]:  # A headless Service needs no port.
+        service_port = ServicePort(metadata["namespace"], service, body["addressType"], port.get("name") or "")
+        for entry in ready:
+            yield Endpoint(service_port, (entry.get("targetRef") or {}).get("uid", ""), entry.get("nodeName") or "")
+
+
+def _is_ready(conditions: Mapping[str, bool]) -> bool:
+    """With ``publishNotReadyAddresses`` every entry is called ready, so the other two conditions have to agree."""
+    return conditions.get("ready") is not False and conditions.get("serving") is not False and not conditions.get("terminating")

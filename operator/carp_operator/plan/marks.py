@@ -1,0 +1,49 @@
+"""Decides which pods of a silent host are set to not ready, and words the Event about them."""
+
+__all__ = ["Choice", "choose_pods", "tell_marks"]
+
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
+from carp_operator.api.pod import Endpoint, Pod
+from carp_operator.api.reasons import EventReason
+
+from .events import Event
+from .silences import Verdict
+
+
+class Choice(NamedTuple):
+    """Of the ready pods of a host that are in a Service."""
+
+    to_mark: list[Pod]
+    needed: list[Pod]
+    """One of their Services has no other pod. A mark would help no client, and a false alarm would take the Service offline."""
+
+
+def choose_pods(pods: Iterable[Pod], endpoints: Collection[Endpoint], living_hosts: Collection[str]) -> Choice:
+    """``pods`` are those of the silent host, and ``endpoints`` those of the whole cluster."""
+    # kubecarp's own pods stay ready, because a DaemonSet that is being upgraded would replace one that is not, out of turn.
+    candidates = {pod.uid: pod for pod in pods if pod.is_ready and not pod.opts_out and not pod.is_ours}
+    here = [endpoint for endpoint in endpoints if endpoint.pod_uid in candidates]
+    served_elsewhere = {endpoint.port for endpoint in endpoints if _is_elsewhere(endpoint, candidates, living_hosts)}
+    in_services = {endpoint.pod_uid for endpoint in here}
+    needed = {endpoint.pod_uid for endpoint in here if endpoint.port not in served_elsewhere}
+    return Choice(
+        to_mark=[candidates[uid] for uid in sorted(in_services - needed)],
+        needed=[candidates[uid] for uid in sorted(needed)],
+    )
+
+
+def _is_elsewhere(endpoint: Endpoint, pods_here: Collection[str], living_hosts: Collection[str]) -> bool:
+    if endpoint.host:
+        return endpoint.host in living_hosts
+    return endpoint.pod_uid not in pods_here
+
+
+def tell_marks(verdict: Verdict, node_uid: str, marked: int, needed: int) -> Event:
+    """Replicas that mark together come to the same words, and so to one Event."""
+    note = f"{marked} of the pods of {verdict.host} {'is' if marked == 1 else 'are'} set to not ready, because most nodes find it silent"
+    if needed:
+        note += f"; {needed} {'stays' if needed == 1 else 'stay'} ready, because a Service has no other pod"
+    reason = EventReason.PODS_MARKED
+    return Event(kind="Node", group=verdict.host, uid=node_uid, reason=reason, action="Mark", note=note, when=verdict.since, warning=True)
