@@ -4,8 +4,9 @@ The log of each sidecar has one JSON object per line. Only lines about the group
 programs may write to the same log. The times are those of each member's own clock.
 """
 
-__all__ = ["Failover", "Moment", "last_failover"]
+__all__ = ["Failover", "Moment", "groups_in", "last_failover"]
 
+import contextlib
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -64,6 +65,16 @@ def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | N
     moments.sort(key=lambda moment: moment.after_s)
     reason = str(takeover.get("msg", "")).partition(": ")[2]
     return Failover(group, datetime.fromtimestamp(began, UTC), master, reason, tuple(moments), states)
+
+
+def groups_in(lines: Iterable[str]) -> set[str]:
+    """The groups of which a log has events."""
+    groups = set()
+    for line in lines:
+        _, brace, rest = line.partition("{")
+        with contextlib.suppress(KeyError, ValueError, RecursionError):
+            groups.add(str(json.loads(brace + rest)["group"]))
+    return groups
 
 
 def _changes(group: str, lines: Iterable[str]) -> Iterator[tuple[float, dict[str, Any]]]:

@@ -126,7 +126,10 @@ def _how_to_allow(path: str) -> str:
     try:
         owner = os.stat(path).st_uid
     except OSError:
-        return f"let user {user}, as which this process runs, into its folder"
+        advice = f"let user {user}, as which this process runs, into its folder"
+        return f"run this command with sudo, or {advice}" if user else advice
     if owner == user:
         return f"run: chmod u+r {shell_word(path)}"
+    if owner == 0:  # Giving root's key away would help this command, and keep the service from reading it.
+        return "it belongs to root, so run this command with sudo"
     return f"it belongs to user {owner}, and this process runs as user {user}: let it belong to user {user}"

@@ -3,7 +3,17 @@
 ``config_table`` describes the settings. This module adds the rules between them. It reads no file: keys come through ``load_key``.
 """
 
-__all__ = ["LoadKey", "find_clashes", "pattern_problem", "read_document", "read_group", "read_health_checks", "read_key", "read_settings"]
+__all__ = [
+    "LoadKey",
+    "find_clashes",
+    "how_to_get_a_key",
+    "pattern_problem",
+    "read_document",
+    "read_group",
+    "read_health_checks",
+    "read_key",
+    "read_settings",
+]
 
 import base64
 import binascii
@@ -318,7 +328,7 @@ def _read_authentication(fields: Fields, load_key: LoadKey) -> Authentication:
         fields.problem("dialect", 'only Compatible mode has dialects; remove it or set mode = "Compatible"')
     key = b""
     if fields.has("key") == fields.has("key_file"):
-        fields.problem("key_file", 'give exactly one of key_file and key; "carp-sidecar key > FILE" makes a Strict key')
+        fields.problem("key_file", f"give exactly one of key_file and key; {how_to_get_a_key()}")
     elif fields.has("key"):
         key = _checked_key(fields, "key", fields.text("key", "").encode(), mode)
     else:
@@ -346,6 +356,11 @@ def _checked_key(fields: Fields, place: str, data: bytes, mode: Mode) -> bytes:
         return b""
 
 
+def how_to_get_a_key(file: str = "FILE") -> str:
+    """Advice for a key that is missing or wrong. Copying comes first, because members with different keys all become master."""
+    return f'copy the key of the other members; only if none has one, make one with "(umask 077; carp-sidecar key > {file})"'
+
+
 def read_key(data: bytes, mode: Mode) -> bytes:
     """The key in a file or field: Strict 64 hex digits or base64 of 32 bytes, Compatible the first line. ValueError says what is wrong."""
     line = data.split(b"\n", 1)[0].strip(b"\r")
@@ -366,7 +381,7 @@ def read_key(data: bytes, mode: Mode) -> bytes:
             raise ValueError(f"the key has {oddity}; a Strict key is 32 bytes, as 64 hex digits or base64, and nothing else")
         if data.strip() and not line.strip():
             raise ValueError("the first line is empty; a Strict key has to be in the first line")
-        raise ValueError('a Strict key is 32 bytes, as 64 hex digits or base64; make one with "carp-sidecar key > FILE"')
+        raise ValueError(f"a Strict key is 32 bytes, as 64 hex digits or base64; {how_to_get_a_key()}")
     return key
 
 

@@ -6,7 +6,7 @@ import argparse
 import gc
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from carp_common.output import escape_unencodable, printable
@@ -18,6 +18,7 @@ if TYPE_CHECKING:  # it imports sockets, which `key` and `check` do not need
     from carp_sidecar.guardian.supervisor import Connection
 
 _PROGRAM = "carp-sidecar"
+_VERSION = f"{_PROGRAM} {__version__}"
 _DEFAULT_CONFIG = "/etc/kubecarp/sidecar.toml"
 _KEEPALIVED_CONFIG = "/etc/keepalived/keepalived.conf"
 _FAILED, _UNUSABLE = 1, 2
@@ -67,7 +68,7 @@ def build_parser(command: str = "") -> tuple[argparse.ArgumentParser, dict[str, 
     parser = argparse.ArgumentParser(
         _PROGRAM, description=_DESCRIPTION, epilog=_EPILOG, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--version", action="version", version=f"{_PROGRAM} {__version__}")
+    parser.add_argument("--version", action="version", version=_VERSION)
     commands = parser.add_subparsers(prog=_PROGRAM, dest="command", metavar="COMMAND", required=True, title="commands")
     _add_local_commands(commands)
     if command != "run":
@@ -97,7 +98,7 @@ def _add_local_commands(commands: _Commands) -> None:
         "Runs the daemon until SIGTERM or SIGINT; both hand the addresses over before it ends.\n"
         "SIGHUP reads the configuration again. Needs CAP_NET_ADMIN and CAP_NET_RAW.",
     )  # fmt: skip
-    run.add_argument("-c", "--config", metavar="FILE", default=_DEFAULT_CONFIG, help=f"the configuration (default: {_DEFAULT_CONFIG})")
+    _add_configuration(run)
     run.add_argument(
         "--agent-group", type=_group_id, metavar="GID",
         help="an agent of this group writes FILE, which may be missing at first, and uses the control socket",
@@ -109,11 +110,12 @@ def _add_local_commands(commands: _Commands) -> None:
     check = _add(
         commands, "check", "validate a configuration",
         "Reads a configuration and its key files as `run` would, and prints what would run. If there are\n"
-        "problems, it prints all of them with their places, and the exit code is 2. Notes about old spellings\n"
-        "and suspicious characters go to standard error, and do not change the exit code.",
+        "problems, it prints all of them with their places, and the exit code is 2. If the systemd unit is\n"
+        "installed, a file that the service cannot read is a problem too. Notes about doubtful addresses,\n"
+        "old spellings and the like go to standard error, and do not change the exit code.",
         output=("table", "json"),
     )  # fmt: skip
-    check.add_argument("file", nargs="?", metavar="FILE", default=_DEFAULT_CONFIG, help=f"default: {_DEFAULT_CONFIG}")
+    _add_configuration(check)
     _add(
         commands, "key", "print a new key",
         "Prints a new random key for authentication mode Strict: 32 bytes as 64 hexadecimal digits.\n"
@@ -126,6 +128,19 @@ def _add_local_commands(commands: _Commands) -> None:
         "Prints a script that completes commands, options and group names:\n\n  source <(carp-sidecar completion bash)",
     )  # fmt: skip
     completion.add_argument("shell", choices=("bash", "zsh"), help="bash or zsh")
+    _add(commands, "version", "print the version", "Prints the version of this program. `status -o json` has that of the running daemon.")
+
+
+def _add_configuration(parser: argparse.ArgumentParser) -> None:
+    """``run`` and ``check`` take their file in both ways, so that one word turns the one command into the other."""
+    either = parser.add_mutually_exclusive_group()
+    either.add_argument("file", nargs="?", metavar="FILE", help=f"the configuration (default: {_DEFAULT_CONFIG})")
+    either.add_argument("-c", "--config", metavar="FILE", default=_DEFAULT_CONFIG, help="the same as FILE")
+
+
+def _configuration(arguments: argparse.Namespace) -> str:
+    path: str = arguments.config if arguments.file is None else arguments.file
+    return path
 
 
 def _add_import(commands: _Commands) -> None:
@@ -274,6 +289,8 @@ def main(argv: Sequence[str] | None = None, guardian: "Connection | None" = None
     try:
         words = list(sys.argv[1:] if argv is None else argv)
         parser, commands = build_parser(*words[:1])
+        if words and words[0] not in commands:
+            _suggest_command(parser, words[0], commands)
         arguments, unknown = parser.parse_known_args(words)
         if unknown:  # argparse would show the usage of the program, where no option of the command is
             commands[arguments.command].error(f"unrecognized arguments: {printable(' '.join(unknown))}")
@@ -294,8 +311,12 @@ def main(argv: Sequence[str] | None = None, guardian: "Connection | None" = None
         return _PIPE_CLOSED
 
 
-def _print(*lines: object) -> None:
-    sys.stdout.write("".join(f"{printable(line)}\n" for line in lines))
+def _suggest_command(parser: argparse.ArgumentParser, word: str, commands: Iterable[str]) -> None:
+    """End with a usage error if ``word`` is a command with a slip in it. For any other word, argparse lists all commands."""
+    from difflib import get_close_matches
+
+    if not word.startswith("-") and (near := get_close_matches(word, commands, n=1, cutoff=0.7)):
+        parser.error(f"there is no command {printable(word)}; did you mean {near[0]}?")
 
 
 def _complain(*sentences: str) -> None:
@@ -308,9 +329,14 @@ def _dispatch(arguments: argparse.Namespace, commands: dict[str, argparse.Argume
             gc.disable()  # until everything is loaded: collecting meanwhile costs a tenth of the start (measured)
             from carp_sidecar.daemon.process import run
 
-            return run(arguments.config, arguments.agent_group, guardian, allow_exec=arguments.allow_exec)
+            return run(_configuration(arguments), arguments.agent_group, guardian, allow_exec=arguments.allow_exec)
         case "check":
-            return _check(arguments)
+            from carp_sidecar.check.command import check
+
+            return check(_configuration(arguments), as_json=arguments.output == "json")
+        case "version":
+            sys.stdout.write(f"{_VERSION}\n")
+            return 0
         case "key":
             sys.stdout.write(os.urandom(32).hex() + "\n")
             return 0
@@ -352,37 +378,3 @@ def _ask_daemon(arguments: argparse.Namespace) -> int:
             return client.reload(arguments)
         case _:
             return client.act(arguments)
-
-
-def _check(arguments: argparse.Namespace) -> int:
-    import json
-    import shutil
-    import socket
-
-    from carp_sidecar.console.views import check_table, expected_side_effects
-    from carp_sidecar.daemon.config_file import load
-
-    as_json = arguments.output == "json"
-    try:
-        config = load(arguments.file)
-    except ConfigError as error:
-        problems = error.problems
-        if as_json:
-            sys.stdout.write(json.dumps({"problems": [{"place": p.place, "message": p.message} for p in problems]}, indent=2) + "\n")
-        else:
-            count = "1 problem" if len(problems) == 1 else f"{len(problems)} problems"
-            _print(*problems, f"{count} in {arguments.file}")
-        return _UNUSABLE
-    if as_json:
-        notices = [{"place": notice.place, "message": notice.message} for notice in config.notices]
-        document = {"problems": [], "groups": [group.name for group in config.groups], "notices": notices}
-        sys.stdout.write(json.dumps(document | {"side_effects": expected_side_effects(config.groups)}, indent=2) + "\n")
-    else:
-        interfaces = {name for _, name in socket.if_nameindex()}
-        programs = [program[0] for group in config.groups for program in (group.hook, group.prepare) if program]
-        missing = [program for program in programs if not shutil.which(program)]
-        _print(*check_table(config.groups, interfaces, missing))
-        _print(*(f"Side effect: {sentence}" for sentence in expected_side_effects(config.groups)))
-        sys.stdout.flush()
-        _complain(*(f"note: {notice}" for notice in config.notices))
-    return 0

@@ -225,7 +225,10 @@ REFUSED_LATER = [
         "the key is none",
         "KeyInvalid",
         _with(authentication={"secretRef": {"name": "mine"}}),
-        'Secret mine: a Strict key is 32 bytes, as 64 hex digits or base64; make one with "carp-sidecar key > FILE"',
+        (
+            "Secret mine: a Strict key is 32 bytes, as 64 hex digits or base64; copy the key of the other members; "
+            'only if none has one, make one with "(umask 077; carp-sidecar key > FILE)"'
+        ),
         secrets={"mine": {"key": "secret"}},
     ),
     RefusedLater(

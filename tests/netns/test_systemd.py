@@ -1,5 +1,7 @@
 """The unit of examples/systemd under a real systemd."""
 
+import os
+
 import pytest
 
 from lab.namespace import wait_until
@@ -52,3 +54,18 @@ def test_clients_notice_neither_a_killed_process_nor_a_stop(lab: Lab) -> None:
             assert lab["a"].held_addresses() == []
             result = prober.stop()
     assert result.lost == 0, result.outages
+
+
+@pytest.mark.slow
+def test_check_passes_only_if_the_service_starts(lab: Lab) -> None:
+    """The key was copied with an ordinary account and moved with sudo, so it belongs to that account."""
+    one = Sidecar(lab, lab["a"], [group()])
+    text = one.config_path.read_text().replace(str(one.key_file), "/etc/kubecarp/key")
+    one.config_path.write_text(text[text.index("[[group]]") :])
+    os.chown(one.key_file, 1000, 1000)
+    with Systemd.with_sources(lab["a"], one.directory) as systemd:
+        said = systemd.run("sh", "-c", "carp-sidecar check || echo exit code $?")
+        assert said.endswith("exit code 2"), said
+        systemd.run("sh", "-c", said.partition("run: ")[2].splitlines()[0])
+        systemd.run("sh", "-c", f"carp-sidecar check && systemctl start {NAME}")
+        wait_until(lambda: lab["a"].held_addresses(VIP4), 10, "it is master")

@@ -31,6 +31,7 @@ ENVIRONMENT = os.environ | {"PYTHONPATH": str(ROOT / "sidecar"), "COLUMNS": "120
 COMMANDS = [
     "run",
     "check",
+    "version",
     "key",
     "import",
     "demo",
@@ -360,7 +361,8 @@ def config(tmp_path: Path) -> Path:
     return path
 
 
-def test_check_shows_what_would_run(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_check_shows_what_would_run(config, capsys, monkeypatch):
+    monkeypatch.setattr("carp_sidecar.check.command.read_links", lambda: None)  # The subnets of this machine do not matter here.
     assert main(["check", str(config)]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("GROUP")
@@ -499,11 +501,11 @@ def test_one_default_path() -> None:
 
 def test_who_mistakes_a_command_is_told_the_words_of_that_command(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
-        main(["run", "/etc/kubecarp/sidecar.toml"])
+        main(["run", "--file=sidecar.toml"])
     assert ended.value.code == 2
     said = capsys.readouterr().err
     assert "[-c FILE]" in said
-    assert said.endswith("carp-sidecar run: error: unrecognized arguments: /etc/kubecarp/sidecar.toml\n")
+    assert said.endswith("carp-sidecar run: error: unrecognized arguments: --file=sidecar.toml\n")
 
 
 def test_the_path_to_run_imports_nothing_heavy() -> None:

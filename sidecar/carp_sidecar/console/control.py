@@ -2,6 +2,7 @@
 
 __all__ = [
     "DEFAULT_DEMOTION",
+    "SOCKET_PATH_BYTES",
     "BadRequest",
     "Callback",
     "ControlSocket",
@@ -48,7 +49,7 @@ _KERNEL_S = 2.0
 """Seconds a status waits for the kernel."""
 _GROUPS_AT_ONCE = 8
 """The status describes this many groups before the loop handles packets again."""
-_SOCKET_PATH_BYTES = 107
+SOCKET_PATH_BYTES = 107
 """Linux: sun_path holds 108 bytes with its end."""
 
 _FIELDS = {
@@ -370,8 +371,8 @@ class ControlSocket:
 
 def _bind(path: Path, group: int | None) -> socket.socket:
     """A listening socket at ``path`` that only its owner and ``group`` may use; raises ControlSocketError."""
-    if len(os.fsencode(path)) > _SOCKET_PATH_BYTES:
-        raise ControlSocketError(f"control_socket {path} is longer than the {_SOCKET_PATH_BYTES} bytes Linux allows; choose a shorter path")
+    if len(os.fsencode(path)) > SOCKET_PATH_BYTES:
+        raise ControlSocketError(f"control_socket {path} is longer than the {SOCKET_PATH_BYTES} bytes Linux allows; choose a shorter path")
     listening = socket.socket(socket.AF_UNIX)
     try:
         if group is None:

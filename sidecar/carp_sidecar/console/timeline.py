@@ -6,10 +6,11 @@ import socket
 import subprocess
 import sys
 from argparse import Namespace
+from itertools import chain
 from pathlib import Path
 
 from carp_common.output import write_document
-from carp_common.timeline import Failover, last_failover
+from carp_common.timeline import Failover, groups_in, last_failover
 from carp_common.timeline_page import timeline_page
 from carp_common.user_files import MB, BadFile, read_text
 from carp_sidecar.console.client import CommandFailed
@@ -29,12 +30,21 @@ def timeline(arguments: Namespace) -> int:
     failover = last_failover(arguments.group, logs)
     if failover is None:
         where = ", ".join(arguments.logs) or "the journal"
-        raise CommandFailed(f'no failover of group {arguments.group} in {where}; with log_format = "text", the log cannot be read')
+        raise CommandFailed(_why_none(arguments.group, where, groups_in(chain.from_iterable(logs.values()))))
     if arguments.output == "html":
         write_document(timeline_page(failover))
     else:
         sys.stdout.write("\n".join([*_lines(failover), ""]))
     return 0
+
+
+def _why_none(group: str, where: str, known: set[str]) -> str:
+    """``known``: the groups of which the logs have lines."""
+    if not known:
+        return f'no failover of group {group} in {where}; with log_format = "text", the log cannot be read'
+    if group not in known:
+        return f"there is no group {group} in {where}; the groups there are {', '.join(sorted(known))}"
+    return f"no failover of group {group} in {where}"
 
 
 def _lines(failover: Failover) -> list[str]:

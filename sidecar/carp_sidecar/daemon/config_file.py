@@ -7,7 +7,7 @@ import json
 import re
 import tomllib
 from array import array
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
 from itertools import accumulate
@@ -18,7 +18,7 @@ from carp_common.output import shell_word
 from carp_common.user_files import MB, BadFile, read_bytes
 from carp_protocol.config import GroupConfig, Mode, SidecarConfig
 from carp_protocol.config_agent import Reading, read_agent_document
-from carp_protocol.config_reader import read_document, read_key
+from carp_protocol.config_reader import how_to_get_a_key, read_document, read_key
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.interop import doubtful_settings
 from carp_protocol.user_text import MAX_DEPTH, odd_characters, secret_bytes, secret_oddity, to_text
@@ -46,12 +46,21 @@ _CONVERTED = (
 )
 
 
-def load(path: str) -> SidecarConfig:
-    """The configuration that a person wrote; JSON by its suffix, else TOML. Raises ConfigError with every problem."""
+def load(path: str, *, on_key_file: Callable[[str], None] = lambda _: None) -> SidecarConfig:
+    """The configuration that a person wrote; JSON by its suffix, else TOML. Raises ConfigError with every problem.
+
+    ``on_key_file`` is called with the path of each key file.
+    """
     document, exposed, oddities = _open(path)
     converted: dict[str, bytes] = {}
+    folder = Path(path).parent
+
+    def load_key(name: str) -> bytes:
+        on_key_file(str(folder / name))
+        return _load_key(folder, converted, name)
+
     try:
-        config = read_document(document, load_key=partial(_load_key, Path(path).parent, converted))
+        config = read_document(document, load_key=load_key)
     except ConfigError as error:
         raise ConfigError([*exposed, *oddities, *error.problems]) from error
     if exposed:
@@ -125,7 +134,7 @@ def _load_key(folder: Path, converted: dict[str, bytes], path: str) -> bytes:
     """The bytes of a key file, relative to the configuration; ValueError says what to do. ``converted`` collects the originals."""
     place = str(folder / path)
     try:
-        data, mode = read_bytes(place, _MAX_KEY_BYTES, if_missing=f'make one with "carp-sidecar key > {shell_word(place)}"')
+        data, mode = read_bytes(place, _MAX_KEY_BYTES, if_missing=how_to_get_a_key(shell_word(place)))
     except BadFile as error:
         raise ValueError(f"{place} {error.sentence}") from error
     if mode & 0o077:

@@ -54,7 +54,7 @@ def _difference(instance: Instance, failed_priority: int, *, is_shared: bool) ->
     """When keepalived keeps an address that kubecarp moves; empty if it never does."""
     conditions = []
     if failed_priority > 1:
-        conditions.append(f"has a priority above {failed_priority} in its sidecar.toml")
+        conditions.append(f"has a priority above {failed_priority} with its weights")
     if not instance.preempts:
         conditions.append("does not have nopreempt")
     if instance.preemption_delay_s:

@@ -75,7 +75,10 @@ def test_what_a_user_may_write(authentication: dict[str, object], entries: dict[
             STRICT,
             {"mine": {"key": b"secret"}},
             Reason.KEY_INVALID,
-            'Secret mine: a Strict key is 32 bytes, as 64 hex digits or base64; make one with "carp-sidecar key > FILE"',
+            (
+                "Secret mine: a Strict key is 32 bytes, as 64 hex digits or base64; copy the key of the other members; "
+                'only if none has one, make one with "(umask 077; carp-sidecar key > FILE)"'
+            ),
             id="no key at all",
         ),
         pytest.param(

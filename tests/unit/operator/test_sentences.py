@@ -278,7 +278,10 @@ SENTENCES = {
         A,
         "False",
         Reason.KEY_INVALID,
-        'Secret mine: a Strict key is 32 bytes, as 64 hex digits or base64; make one with "carp-sidecar key > FILE"',
+        (
+            "Secret mine: a Strict key is 32 bytes, as 64 hex digits or base64; copy the key of the other members; "
+            'only if none has one, make one with "(umask 077; carp-sidecar key > FILE)"'
+        ),
         secret(key="x"),
     ),
     "a long password": Sentence(

@@ -1,0 +1,58 @@
+"""Finds addresses that were probably not meant: one from an example, and the host's own."""
+
+__all__ = ["doubtful_addresses", "read_links"]
+
+import asyncio
+import sys
+from collections.abc import Iterator, Sequence
+from ipaddress import IPv4Address, IPv6Address, ip_address
+
+from carp_protocol.config import GroupConfig
+from carp_protocol.errors import Problem
+from carp_sidecar.kernel.address_plan import own_subnets
+from carp_sidecar.kernel.links import Links
+
+
+def read_links() -> Links | None:
+    """The interfaces and addresses of this host. None if it does not tell them: ``check`` also runs on a laptop."""
+    if sys.platform != "linux":
+        return None
+    from carp_sidecar.kernel.netlink import Netlink, NetlinkFailed
+
+    async def read() -> Links | None:
+        netlink = Netlink(asyncio.get_running_loop())
+        try:
+            await netlink.start()
+        except NetlinkFailed:
+            return None
+        finally:
+            netlink.close()
+        return netlink.snapshot
+
+    return asyncio.run(read())
+
+
+def doubtful_addresses(groups: Sequence[GroupConfig], links: Links) -> Iterator[Problem]:
+    """These are only notes, because the file may be for another host, or a router may lead to the address."""
+    subnets = {own.network for link in links for own in own_subnets(links, link)}
+    interfaces = {ip_address(own.address): link.name for link in links for own in links.host_addresses(link.index)}
+    for index, group in enumerate(groups):
+        place = f"group[{index}].addresses"
+        for address in group.addresses:
+            if address in interfaces:
+                yield Problem(place, f"this host has {address} already, on {interfaces[address]}; if it is its own, choose a free one")
+        outside = [address for address in group.addresses if not any(address in subnet for subnet in subnets)]
+        if strays := [address for address in outside if not _brings_its_subnet(group, address)]:
+            names = ", ".join(map(str, strays))
+            yield Problem(place, f"no interface of this host is in the subnet of {names}; {_consequence(group, strays)}")
+
+
+def _brings_its_subnet(group: GroupConfig, address: IPv4Address | IPv6Address) -> bool:
+    return address.is_link_local or bool(group.network) or any(address in subnet.network for subnet in group.subnets)
+
+
+def _consequence(group: GroupConfig, strays: Sequence[IPv4Address | IPv6Address]) -> str:
+    finds_interface_by_subnet = not (group.interface or group.interface_pattern)
+    if finds_interface_by_subnet and group.addresses[0] in strays:
+        return "the group would wait for one. Choose a free address of the host's subnet, or name the `interface`"
+    return "clients reach it only if a router leads there"

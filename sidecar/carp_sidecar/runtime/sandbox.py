@@ -1,0 +1,47 @@
+"""What the systemd unit keeps from the sidecar and from the programs that it starts. No IO."""
+
+__all__ = ["HOMES", "SHIPPED", "SYSTEM", "TEMPORARY", "Sandbox", "folder_around", "read_sandbox"]
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+HOMES = ("/home", "/root", "/run/user")
+"""ProtectHome=yes closes these."""
+TEMPORARY = ("/tmp", "/var/tmp")  # noqa: S108 - nothing is written there
+"""PrivateTmp=yes replaces these by empty folders."""
+SYSTEM = ("/usr", "/boot", "/efi", "/etc")
+"""ProtectSystem=full makes these read-only."""
+
+
+@dataclass(frozen=True, slots=True)
+class Sandbox:
+    """The limits of one unit."""
+
+    hidden: tuple[str, ...]
+    read_only: tuple[str, ...]
+    obeys_permissions: bool
+    """The service runs as root, but without the right to use the files of other users."""
+
+
+SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
+"""That of examples/systemd/carp-sidecar.service."""
+
+
+def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
+    """The limits in the output of ``systemctl show``. A limit to which the user has made exceptions is left out."""
+    hidden: list[str] = []
+    has_mounts = properties.get("BindPaths") or properties.get("BindReadOnlyPaths")
+    if properties.get("ProtectHome") == "yes" and not has_mounts:
+        hidden += HOMES
+    if properties.get("PrivateTmp") == "yes" and not has_mounts:
+        hidden += TEMPORARY
+    is_protected = properties.get("ProtectSystem") == "full" and not properties.get("ReadWritePaths")
+    is_root = properties.get("User", "") in ("", "root")
+    may_read_everything = "cap_dac_" in properties.get("CapabilityBoundingSet", "")
+    return Sandbox(tuple(hidden), SYSTEM if is_protected else (), obeys_permissions=is_root and not may_read_everything)
+
+
+def folder_around(path: str, folders: Iterable[str]) -> str:
+    """The first of ``folders`` that has the path in it; empty if none has."""
+    return next((folder for folder in folders if PurePosixPath(path).is_relative_to(folder)), "")
