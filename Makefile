@@ -91,7 +91,7 @@ bench: $(VENV)/.all programs ## measure outages beside keepalived and ucarp (six
 bench-goals: $(VENV)/.all programs ## judge the times that tests record, on a quiet machine (root; ARGS="tests/api tests/cluster" for those layers)
 	@PYTHONPATH=tests $(PY) -m bench.goals $(ARGS)
 
-bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--spread: all nodes serve)
+bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--spread: all nodes serve; ARGS=--ingress: behind Traefik)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cluster $(CNI_OPTIONS) $(ARGS)
 
 bench-cni: $(VENV)/.all programs cluster-programs ## count failed connections beside a CNI plugin (ten minutes; CNI=flannel|calico|cilium CNI_FOLDER=DIR, as for make cluster)

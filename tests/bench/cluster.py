@@ -3,7 +3,8 @@
 
 `make bench-cluster` measures kubecarp under every fault, with ARGS=--beside kubecarp, MetalLB and kube-vip under those of all, and with
 ARGS=--services a thousand Services of kubecarp. ARGS=--survival measures how long the clients of a Service wait with each, and what they
-lose. ARGS=--spread measures a Service that all nodes serve, and ARGS=--one-pod one with a single pod.
+lose. ARGS=--spread measures a Service that all nodes serve, and ARGS=--one-pod one with a single pod. ARGS=--ingress measures
+the clients of Traefik and of a NodePort.
 
 Three nodes with kubelet, containerd and kube-proxy, the image and the chart at their defaults. Every fault is done in every round, so that
 a slow minute of the machine does not fall on one of them alone. What is measured is written after each round.
@@ -25,6 +26,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskID, TextC
 
 from bench import cluster_beside as beside
 from bench.cluster_contenders import CONTENDERS, WITHOUT_DETOUR, Contender
+from bench.cluster_ingress import INGRESS
 from bench.cluster_one_pod import ONE_POD
 from bench.cluster_report import add_run, keep
 from bench.cluster_services import measure_services
@@ -33,6 +35,7 @@ from bench.cluster_survival import SURVIVAL
 from bench.cluster_table import Shape, Table
 from lab.cluster_faults import FAULTS, suffer
 from lab.cni_plugins import choose_network
+from lab.ingress import find_traefik
 from lab.manifests import carp_group
 from lab.namespace import LabError
 from lab.pod_network import DualStack, PodNetwork
@@ -158,12 +161,13 @@ def main() -> int:
         (SURVIVAL, "waiting clients and lost connections of a Service"),
         (SPREAD, "a Service that all nodes serve"),
         (ONE_POD, "a Service with one pod and the policy Local"),
+        (INGRESS, "requests through Traefik and at a NodePort"),
     ):
         parser.add_argument(f"--{one.name}", action="store_const", dest="table", const=one, help=f"{text}, beside the others")
     parser.add_argument("--cni", default="", help="with --survival or --spread: as for make cluster")
     parser.add_argument("--cni-folder", default="")
     parser.add_argument("--contender", action="append", choices=list(CONTENDERS), help="this program alone (repeatable)")
-    known = sorted({*FAULTS, *beside.FAULTS, *SURVIVAL.rows, *SPREAD.rows, *ONE_POD.rows})
+    known = sorted({*FAULTS, *beside.FAULTS, *SURVIVAL.rows, *SPREAD.rows, *ONE_POD.rows, *INGRESS.rows})
     parser.add_argument("--only", action="append", choices=known, metavar="ROW", help=f"this row alone (repeatable): {'; '.join(known)}")
     arguments = parser.parse_args()
     available = beside.FAULTS if arguments.beside else FAULTS
@@ -173,6 +177,11 @@ def main() -> int:
     names = [name for name in available if name in (arguments.only or available)]
     if foreign := [name for name in arguments.only or () if name not in available]:
         parser.error(f"this table has no row '{foreign[0]}'. Choose from: {'; '.join(available)}")
+    if table is INGRESS:
+        try:
+            find_traefik()
+        except LabError as error:
+            parser.error(str(error))
     usual = [name for name in CONTENDERS if table or name != WITHOUT_DETOUR]
     contenders = [CONTENDERS[name] for name in arguments.contender or usual]
     console = Console(stderr=True)

@@ -11,6 +11,7 @@ from typing import Any
 from bench import results
 from bench.cluster_beside import ANSWER_S, API_AWAY_S, KNOCK_MS, PHASES, QUESTION_MS
 from bench.cluster_contenders import CONTENDERS
+from bench.cluster_ingress import INGRESS
 from bench.cluster_one_pod import ONE_POD
 from bench.cluster_spread import SPREAD
 from bench.cluster_survival import SURVIVAL
@@ -93,7 +94,7 @@ def add_run(table: Table, column: str, row: str, run: dict[str, Any]) -> None:
 def page(document: dict[str, Any]) -> str:
     """The parts that were measured: of each, the result first and then the method."""
     parts = ["# Outages in a Kubernetes cluster\n"]
-    for table in (SURVIVAL, SPREAD, ONE_POD):
+    for table in (SURVIVAL, SPREAD, ONE_POD, INGRESS):
         if part := document.get(table.name):
             found = part["found"]
             parts += [f"## {table.title}\n", *_slowest_clients(table, found), table.legend, _rows(table, found), _where(part["about"])]
@@ -146,10 +147,14 @@ def _rows(table: Table, found: dict[str, dict[str, list[dict[str, Any]]]]) -> st
     def text(run: dict[str, Any]) -> str:
         if "failed" in run:
             return "the run failed"
-        return ", ".join(f"{name} {value}" for name, value in (run["counts"] | {"load": run["load"]}).items())
+        return _listed(run["counts"] | {"load": run["load"]})
 
     rows = [[row, *("<br>".join(map(text, column.get(row, ()))) or "-" for column in found.values())] for row in table.rows]
     return _table(["what happens", *found], rows)
+
+
+def _listed(counts: dict[str, Any]) -> str:
+    return ", ".join(f"{name} ({_listed(value)})" if isinstance(value, dict) else f"{name} {value}" for name, value in counts.items())
 
 
 def _services(found: dict[str, Any]) -> str:

@@ -39,6 +39,8 @@ class Row(NamedTuple):
     spread: bool = False
     shape: Shape = Shape()
     can_repeat: bool = True
+    values: dict | None = None
+    """Those of the chart, in a table whose rows differ in them."""
 
 
 class Table(NamedTuple):

@@ -61,8 +61,10 @@ def download(namespace, address, source, size):
         return size <= 0
 
 
-class _Repeating:
+class Repeating:
     """Calls ``_step`` in a thread, 20 times a second, until the ``with`` block ends."""
+
+    _every_s = EVERY_S
 
     def __enter__(self):
         self._steps = 0
@@ -79,12 +81,12 @@ class _Repeating:
     def _run(self):
         due = time.monotonic()
         while not self._stop.wait(due - time.monotonic()):
-            due = max(due + EVERY_S, time.monotonic())
+            due = max(due + self._every_s, time.monotonic())
             self._step()
             self._steps += 1
 
 
-class OpenConnections(_Repeating):
+class OpenConnections(Repeating):
     """Each connection sends a byte and waits for the answer, again and again."""
 
     def __init__(self, namespace):
@@ -143,7 +145,7 @@ class Call(NamedTuple):
     answered: bool
 
 
-class NewConnections(_Repeating):
+class NewConnections(Repeating):
     """Each connection makes one request, and none waits for another. ``calls`` is complete after the ``with`` block."""
 
     _kind = socket.SOCK_STREAM
@@ -177,7 +179,7 @@ class NewFlows(NewConnections):
     _kind = socket.SOCK_DGRAM
 
 
-class OpenFlows(_Repeating):
+class OpenFlows(Repeating):
     """Each UDP flow keeps its port, and sends on without an answer. ``pauses_s`` has the longest silence of each."""
 
     def __init__(self, namespace, address, count):
@@ -203,7 +205,7 @@ class OpenFlows(_Repeating):
             flow.close()
 
 
-class Transfers(_Repeating):
+class Transfers(Repeating):
     """Each connection carries as much as it can. ``path`` is /download or /upload, and ``nodes`` are those that answer."""
 
     def __init__(self, namespace, address, path, count):

@@ -2,6 +2,7 @@
 
 The server answers with the name of its node, and at ``/client`` with the address that asks; a datagram, too, with the name of its node.
 At ``/open`` the connection stays open, and each byte is answered. ``/both`` names node and client. ``/download`` and ``/upload`` never end.
+``/upgrade`` is like ``/open``, in a form that proxies of HTTP pass on.
 After SIGTERM it serves on for some seconds, and then finishes its connections.
 """
 
@@ -38,6 +39,9 @@ class Answer(http.server.BaseHTTPRequestHandler):
         if self.path == "/open":
             while self.wfile.write(body) and self.rfile.read(1):
                 if finishing.is_set(): body = {GOODBYE!r}
+        elif self.path == "/upgrade":
+            self.wfile.write(b"HTTP/1.1 101 Switching Protocols\\r\\nConnection: Upgrade\\r\\nUpgrade: echo\\r\\n\\r\\n")
+            while self.rfile.read(1): self.wfile.write(body)
         elif self.path == "/upload":
             self.connection.settimeout(15)  # A full queue may lose the client's reset.
             self.wfile.write(body)

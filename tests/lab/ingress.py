@@ -1,0 +1,188 @@
+"""A real Traefik on every node of a real cluster, in front of ``lab.web_server``, and clients that go through it or past it."""
+
+import contextlib
+import http.client
+import os
+import shutil
+import time
+from concurrent.futures import ThreadPoolExecutor
+from itertools import takewhile
+from pathlib import Path
+from typing import NamedTuple
+
+from lab.connections import SILENCE_S, Repeating, new_socket
+from lab.image import KUBECARP
+from lab.namespace import LabError, wait_until
+from lab.real_cluster import READY_S, VIP
+from lab.services import SERVICE
+from lab.web_server import web_service
+
+PER_S = 10
+PATIENCE_S = 3.0
+_PORT = 8000
+_TRIES = 25
+_RBAC = "rbac.authorization.k8s.io"
+_READS = {
+    "": ["services", "secrets", "nodes", "namespaces", "configmaps"],
+    "discovery.k8s.io": ["endpointslices"],
+    "networking.k8s.io": ["ingresses", "ingressclasses"],
+}
+_FLAGS = (
+    "--global.checknewversion=false",
+    "--global.sendanonymoususage=false",
+    f"--entrypoints.web.address=:{_PORT}",
+    "--providers.kubernetesingress",
+)
+"""At its defaults, Traefik would ask its makers for a newer version."""
+_NATIVE = {"traefik.ingress.kubernetes.io/service.nativelb": "true"}
+"""Traefik connects to the ClusterIP of such a Service, and not to its pods."""
+
+
+def find_traefik():
+    """The program. Raises LabError if there is none."""
+    found = shutil.which("traefik", path=os.environ.get("KUBEBUILDER_ASSETS", "")) or shutil.which("traefik")
+    if found is None:
+        raise LabError("The program traefik is neither in KUBEBUILDER_ASSETS nor in the PATH. Install the package traefik of conda-forge.")
+    return Path(found).resolve()
+
+
+def _named(api_version, kind, **fields):
+    return {"apiVersion": api_version, "kind": kind, "metadata": {"name": "traefik", "namespace": "default"}, **fields}
+
+
+def _account():
+    rules = [{"apiGroups": [group], "resources": resources, "verbs": ["get", "list", "watch"]} for group, resources in _READS.items()]
+    role = {"apiGroup": _RBAC, "kind": "ClusterRole", "name": "traefik"}
+    subject = {"kind": "ServiceAccount", "name": "traefik", "namespace": "default"}
+    return [
+        _named("v1", "ServiceAccount"),
+        _named(f"{_RBAC}/v1", "ClusterRole", metadata={"name": "traefik"}, rules=rules),
+        _named(f"{_RBAC}/v1", "ClusterRoleBinding", metadata={"name": "traefik"}, roleRef=role, subjects=[subject]),
+    ]
+
+
+def _daemon_set():
+    """The program is linked statically, so any image can run it from the disk of the node."""
+    container = {
+        "name": "traefik",
+        "image": KUBECARP,
+        "imagePullPolicy": "Never",
+        "command": ["/traefik", *_FLAGS],
+        "readinessProbe": {"tcpSocket": {"port": _PORT}, "periodSeconds": 2},
+        "volumeMounts": [{"name": "program", "mountPath": "/traefik", "readOnly": True}],
+    }
+    volume = {"name": "program", "hostPath": {"path": str(find_traefik())}}
+    pod = {"serviceAccountName": "traefik", "containers": [container], "volumes": [volume]}
+    labels = {"app": "traefik"}
+    template = {"metadata": {"labels": labels}, "spec": pod}
+    return _named("apps/v1", "DaemonSet", spec={"selector": {"matchLabels": labels}, "template": template})
+
+
+def _ingress():
+    paths = [
+        {"path": path, "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": 80}}}}
+        for path, name in (("/", "web"), ("/native", "native"))
+    ]
+    return _named("networking.k8s.io/v1", "Ingress", spec={"rules": [{"http": {"paths": paths}}]})
+
+
+def install(cluster):
+    """Traefik gets the address VIP. The web servers get two Services without such an address."""
+    cluster.apply(
+        *_account(),
+        _daemon_set(),
+        _ingress(),
+        web_service("traefik", loadBalancerIP=VIP, selector={"app": "traefik"}, ports=[{"port": 80, "targetPort": _PORT}]),
+        web_service("web", type="NodePort"),
+        web_service("native", type="ClusterIP", annotations=_NATIVE),
+    )
+
+
+class Way(NamedTuple):
+    """Where a client sends its request."""
+
+    address: str
+    port: int = 80
+    path: str = "/"
+
+
+def ways(cluster, node):
+    """By name, the ways to the web servers. The NodePort is that of ``node``."""
+    node_port = cluster.api.get(SERVICE, "web", "default")["spec"]["ports"][0]["nodePort"]
+    return {"Traefik": Way(VIP), "NodePort": Way(cluster[node].address, node_port), "nativelb": Way(VIP, path="/native")}
+
+
+def serving_nodes(cluster, service="web"):
+    """The nodes whose pod is ready in the EndpointSlices of a Service."""
+    slices = cluster.api.list("discovery.k8s.io/v1/EndpointSlice", "default", labelSelector=f"kubernetes.io/service-name={service}")
+    return {endpoint["nodeName"] for one in slices for endpoint in one["endpoints"] or () if endpoint["conditions"]["ready"]}
+
+
+def wait_ways(cluster):
+    """Until no request fails, and all web servers answer on every way. After a boot, a Pod names its former address for a while."""
+    nodes = set(cluster.nodes)
+
+    def reaches_all(way):
+        answers = list(takewhile(bool, (request(cluster.client.namespace, way).node for _ in range(_TRIES))))
+        return len(answers) == _TRIES and set(answers) == nodes
+
+    wait_until(lambda: serving_nodes(cluster) == serving_nodes(cluster, "traefik") == nodes, 2 * READY_S, "all pods are ready", 0.5)
+    every_way = {way for node in nodes for way in ways(cluster, node).values()}
+    wait_until(lambda: all(map(reaches_all, every_way)), READY_S, "all pods answer on every way", 0.5)
+
+
+class Request(NamedTuple):
+    """``node`` has answered. It is empty if the request has failed."""
+
+    began: float
+    source_port: int
+    node: str
+
+
+def request(namespace, way):
+    """One request on a new connection. It fails without the status 200 within PATIENCE_S."""
+    node = ""
+    with new_socket(namespace, way.address, PATIENCE_S) as connection:
+        began = time.monotonic()
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            connection.connect((way.address, way.port))
+            connection.sendall(f"GET {way.path} HTTP/1.0\r\nHost: web\r\n\r\n".encode())
+            with http.client.HTTPResponse(connection) as response:
+                response.begin()
+                body = response.read().decode()
+            if response.status == http.client.OK and time.monotonic() - began < PATIENCE_S:
+                node = body
+        return Request(began, connection.getsockname()[1], node)
+
+
+class Requests(Repeating):
+    """PER_S requests a second, of which none waits for another. ``made`` is complete after the ``with`` block."""
+
+    _every_s = 1 / PER_S
+
+    def __init__(self, namespace, way):
+        self.made = []
+        self._namespace = namespace
+        self._way = way
+        self._pool = ThreadPoolExecutor(round(2 * PATIENCE_S * PER_S))
+        self._begun = []
+
+    def _step(self):
+        self._begun.append(self._pool.submit(request, self._namespace, self._way))
+
+    def _close(self):
+        self._pool.shutdown()
+        self.made = [future.result() for future in self._begun]
+
+
+def open_upgraded(namespace, way):
+    """A connection that stays open through a proxy, as a WebSocket does. The web server answers each byte on it."""
+    with new_socket(namespace, way.address, SILENCE_S) as connection:
+        connection.connect((way.address, way.port))
+        connection.sendall(b"GET /upgrade HTTP/1.1\r\nHost: web\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n")
+        with connection.makefile("rb") as answer:
+            status = answer.readline()
+            http.client.parse_headers(answer)
+        if b" 101 " not in status:
+            raise LabError(f"{way.address} answers an upgrade with {status!r}")
+        return connection.dup()
