@@ -103,7 +103,7 @@ agent:
   #hostPath: /var/lib/kubecarp
   # -- Where metrics of agent and sidecar are served: `127.0.0.1`, `0.0.0.0` or `::`. Default: 127.0.0.1, and 0.0.0.0 when a monitor below is on
   #metricsHost: ""
-  # -- SELinux options of the agent pods. On hosts that enforce SELinux the folder above needs `{type: spc_t}`
+  # -- SELinux options of the agent pods. On hosts that enforce SELinux the folder above needs `{type: spc_t}`, the default on OpenShift
   #seLinuxOptions: {}
   # -- Port of the host for the agent's metrics and probes
   #metricsPort: 10113
