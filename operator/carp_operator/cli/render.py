@@ -51,7 +51,7 @@ If the files on your nodes have `virtual_mac`, an early version rendered them. T
 
 \b
 files, with -o DIR:
-  DIR/NODE/sidecar.toml     for {_CONFIG_FOLDER}/sidecar.toml on NODE
+  DIR/NODE/sidecar.toml     for --config-dir on NODE
   DIR/NODE/{_POD_FILE}    with --static-pod, for {_MANIFEST_FOLDER} on NODE
 
 \b
@@ -82,7 +82,7 @@ def _parse_nodes(_context: click.Context, _parameter: click.Parameter, values: S
     "key_files",
     multiple=True,
     metavar="[GROUP=]FILE",
-    help=f"where the key will be on every node, for all groups or for one (default: {_CONFIG_FOLDER}/key; repeatable)",
+    help="where the key will be on every node, for all groups or for one (default: key in --config-dir; repeatable)",
 )
 @click.option(
     "--format", "language", type=click.Choice(["toml", "json"]), default="toml", metavar="FORMAT", help="toml or json (default: toml)"
@@ -93,6 +93,8 @@ def _parse_nodes(_context: click.Context, _parameter: click.Parameter, values: S
 @click.option("--for", "only", metavar="NODE", help="print the configuration of this node")
 @click.option("--static-pod", "pods", is_flag=True, help="write the manifest of a static pod for each node too (with -o)")
 @click.option("--image", default=f"kubecarp:{__version__}", metavar="IMAGE", help=f"its image (default: kubecarp:{__version__})")
+@click.option("--selinux", is_flag=True, help="let the static pod open its folders on nodes that enforce SELinux")
+@click.option("--config-dir", default=_CONFIG_FOLDER, metavar="DIR", help=f"where the configuration will be (default: {_CONFIG_FOLDER})")
 @click.option("--state-dir", default=_STATE_DIR, metavar="DIR", help=f"where a sidecar keeps its state (default: {_STATE_DIR})")
 @click.option("--metrics-address", default=_METRICS_ADDRESS, metavar="HOST:PORT", help=f"of its metrics (default: {_METRICS_ADDRESS})")
 @click.option("--probe-port", type=click.IntRange(0, 65535), default=_PROBE_PORT, metavar="PORT", help=f"UDP port (default: {_PROBE_PORT})")
@@ -124,6 +126,8 @@ def _run(
     only: str | None,
     pods: bool,
     image: str,
+    selinux: bool,
+    config_dir: str,
     state_dir: str,
     metrics_address: str,
     probe_port: int,
@@ -133,7 +137,10 @@ def _run(
         raise click.UsageError("-o writes the folders of all nodes, --for prints one: give one of them")
     if pods and not folder:
         raise click.UsageError("--static-pod writes files: add -o DIR")
-    settings = _settings(key_files, state_dir, metrics_address, probe_port)
+    if selinux and not pods:
+        raise click.UsageError("--selinux changes only the static pod: add --static-pod")
+    config_dir = _config_folder(config_dir)
+    settings = _settings(key_files, config_dir, state_dir, metrics_address, probe_port)
     manifests = _manifests(files, mac_address)
     known = _merged([*nodes, *_listed_nodes(node_files, manifests)])
     rendered = render_static(manifests, known, settings)
@@ -149,10 +156,10 @@ def _run(
         screen.say("add -o DIR to write this, or --for NODE to print the configuration of one node")
     else:
         name = f"sidecar.{language}"
-        pod = _pod(rendered, settings, image, f"{_CONFIG_FOLDER}/{name}") if pods else None
+        pod = _pod(rendered, settings, image, f"{config_dir}/{name}", selinux=selinux) if pods else None
         for path in _write(folder, rendered, language, name, pod):
             screen.say(str(path))
-        screen.write("".join(f"{line}\n" for line in _next_steps(folder, rendered, name, pods=pods)))
+        screen.write("".join(f"{line}\n" for line in _next_steps(folder, rendered, name, config_dir, pods=pods)))
     return DONE
 
 
@@ -177,8 +184,15 @@ def _manifests(files: Sequence[str], mac_address: str | None) -> list[Manifest]:
     return manifests
 
 
-def _settings(key_files: Iterable[str], state_dir: str, metrics_address: str, probe_port: int) -> StaticSettings:
-    common, own = f"{_CONFIG_FOLDER}/key", {}
+def _config_folder(text: str) -> str:
+    """The path without a slash at its end."""
+    if not text.startswith("/") or not text.strip("/"):
+        raise click.BadParameter(f"{text!r}: give an absolute path below /", param_hint="--config-dir")
+    return text.rstrip("/")
+
+
+def _settings(key_files: Iterable[str], config_dir: str, state_dir: str, metrics_address: str, probe_port: int) -> StaticSettings:
+    common, own = f"{config_dir}/key", {}
     for text in key_files:
         group, named, path = text.rpartition("=")
         if not path.startswith("/"):
@@ -239,11 +253,18 @@ def _table(rendered: Rendered, settings: StaticSettings) -> Iterator[list[object
             yield [node, group.name, group.vhid, addresses, group.priority, interface, mode, settings.key_of(group.name)]
 
 
-def _pod(rendered: Rendered, settings: StaticSettings, image: str, config_path: str) -> dict[str, Any]:
+def _pod(rendered: Rendered, settings: StaticSettings, image: str, config_path: str, *, selinux: bool) -> dict[str, Any]:
     keys = tuple(rendered.key_files)
+    if settings.state_dir in {path.rpartition("/")[0] for path in (config_path, *keys)}:
+        raise click.UsageError("the static pod may not write to the folder of its configuration or key: give another --state-dir")
     return static_pod(
         PodSettings(
-            image=image, config_path=config_path, key_paths=keys, state_dir=settings.state_dir, metrics_address=settings.metrics_address
+            image=image,
+            config_path=config_path,
+            key_paths=keys,
+            state_dir=settings.state_dir,
+            metrics_address=settings.metrics_address,
+            selinux=selinux,
         )
     )
 
@@ -263,9 +284,10 @@ def _write(folder: Path, rendered: Rendered, language: str, name: str, pod: Mapp
         raise OperatorError(f"{error.filename} cannot be written: {error.strerror}") from error
 
 
-def _next_steps(folder: Path, rendered: Rendered, name: str, *, pods: bool) -> Iterator[str]:
+def _next_steps(folder: Path, rendered: Rendered, name: str, config_dir: str, *, pods: bool) -> Iterator[str]:
     """What is left to do by hand."""
     shown = shell_word(folder)
+    config_path = shell_word(f"{config_dir}/{name}")
     yield ""
     yield "next:"
     yield "  once: make the key, and copy it to every node"
@@ -273,10 +295,10 @@ def _next_steps(folder: Path, rendered: Rendered, name: str, *, pods: bool) -> I
         made = "carp-sidecar key" if mode is Mode.STRICT else "echo PASSWORD"
         yield f"    (umask 077; {made} > {shell_word(path)})"
     yield f"  on every node, from {shown}/NODE:"
-    yield f"    install -D -m 644 {name} {_CONFIG_FOLDER}/{name}"
+    yield f"    install -D -m 644 {name} {config_path}"
     if pods:
         yield f"    install -D -m 600 {_POD_FILE} {_MANIFEST_FOLDER}/{_POD_FILE}      (on nodes that join a cluster, after `kubeadm join`)"
     else:
-        yield f"    carp-sidecar check {_CONFIG_FOLDER}/{name}"
+        yield f"    carp-sidecar check {config_path}"
         yield "    systemctl enable --now carp-sidecar      (examples/systemd; a drop-in for the state directory is in examples/kubeadm)"
     yield "  for the control plane of kubeadm, follow docs/control-plane.md"

@@ -165,6 +165,27 @@ def test_the_static_pod_runs_what_was_rendered(kitchen: Kitchen) -> None:
     assert f"127.0.0.1:{container['livenessProbe']['httpGet']['port']}" == document["metrics_address"]
 
 
+def test_the_static_pod_runs_from_another_folder(kitchen):
+    argv = ["--static-pod", "--config-dir", "/var/lib/kubelet/carp/", "--state-dir", "/var/lib/kubelet/state", "-o", str(kitchen.folder)]
+    code, out, _ = kitchen.run("-f", kitchen.write(manifest()), *NODES, *argv)
+    assert code == 0
+    assert "install -D -m 644 sidecar.toml /var/lib/kubelet/carp/sidecar.toml" in out
+    assert "/etc/kubecarp" not in out
+    spec = yaml.safe_load((kitchen.folder / "cp-1/kubecarp.yaml").read_text())["spec"]
+    (group,) = tomllib.loads((kitchen.folder / "cp-1/sidecar.toml").read_text())["group"]
+    assert group["authentication"]["key_file"] == "/var/lib/kubelet/carp/key"
+    assert spec["containers"][0]["args"] == ["--config=/var/lib/kubelet/carp/sidecar.toml"]
+    folders = [volume["hostPath"]["path"] for volume in spec["volumes"] if "hostPath" in volume]
+    assert folders == ["/var/lib/kubelet/carp", "/var/lib/kubelet/state"]
+
+
+@pytest.mark.parametrize("flags, options", [([], None), (["--selinux"], {"type": "spc_t"})])
+def test_the_static_pod_gets_a_selinux_type_on_request(kitchen, flags, options):
+    kitchen.run("-f", kitchen.write(manifest()), *NODES, "--static-pod", *flags, "-o", str(kitchen.folder))
+    spec = yaml.safe_load((kitchen.folder / "cp-1/kubecarp.yaml").read_text())["spec"]
+    assert spec["securityContext"].get("seLinuxOptions") == options
+
+
 def test_the_static_pod_is_the_node_pod_without_an_agent(kitchen: Kitchen) -> None:
     kitchen.run("-f", kitchen.write(manifest()), *NODES, "--static-pod", "-o", str(kitchen.folder / "out"))
     container = yaml.safe_load((kitchen.folder / "out/cp-1/kubecarp.yaml").read_text())["spec"]["containers"][0]
@@ -407,6 +428,10 @@ def test_files_that_are_no_manifests(kitchen: Kitchen, text: str, sentence: str)
         (["-f", "GROUP", "--key-file", "key"], 2, "give the absolute path"),
         (["-f", "GROUP", "--key-file", "x=/key"], 2, "--key-file: there is no group x"),
         (["-f", "GROUP", "--state-dir", "x"], 2, "give an absolute path"),
+        (["-f", "GROUP", "--config-dir", "x"], 2, "give an absolute path"),
+        (["-f", "GROUP", "--config-dir", "/"], 2, "give an absolute path below /"),
+        (["-f", "GROUP", "--selinux"], 2, "add --static-pod"),
+        (["-f", "GROUP", "--static-pod", "-o", "EMPTY", "--config-dir", "/var/lib/kubecarp-static/"], 2, "give another --state-dir"),
         (["-f", "GROUP", "-o", "/proc/x"], 1, "cannot be written"),
         (["-f", "GROUP", "--metrics-address", "nonsense"], 2, "'nonsense' is not HOST:PORT"),
         (["-f", "EMPTY"], 1, "holds no file that ends in"),

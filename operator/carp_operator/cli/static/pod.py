@@ -17,6 +17,7 @@ class PodSettings:
     key_paths: tuple[str, ...]
     state_dir: str
     metrics_address: str
+    selinux: bool = False
 
 
 def static_pod(settings: PodSettings) -> Json:
@@ -48,6 +49,10 @@ def static_pod(settings: PodSettings) -> Json:
     }
     if probe := _liveness(settings.metrics_address):
         container["livenessProbe"] = probe
+    security: Json = {"seccompProfile": {"type": "RuntimeDefault"}}
+    if settings.selinux:
+        # The kubelet does not relabel folders of the node, and the usual type of containers may not open them.
+        security["seLinuxOptions"] = {"type": "spc_t"}
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -59,7 +64,7 @@ def static_pod(settings: PodSettings) -> Json:
             "priorityClassName": "system-node-critical",
             "terminationGracePeriodSeconds": 30,
             "tolerations": [{"operator": "Exists"}],
-            "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}},
+            "securityContext": security,
             "containers": [container],
             "volumes": volumes,
         },
