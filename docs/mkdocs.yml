@@ -10,6 +10,7 @@ nav:
   - Home: README.md
   - Use:
       - Install: docs/install.md
+      - Distributions: docs/distributions.md
       - Services: docs/services.md
       - Connections that survive: docs/detour.md
       - Every node serves: docs/spread.md
