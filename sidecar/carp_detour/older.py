@@ -14,6 +14,7 @@ from carp_common.detour_view import View, packed
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import is_replaced
 from carp_detour.kernel import call_rules, ring_rules, segments, tickles
+from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.older_count import OlderCount
 from carp_detour.kernel.uplink import Uplink, address_changes, find_uplink, local_addresses
 from carp_detour.part import RENEW_S
@@ -107,7 +108,7 @@ class PassingBack:
             "neighbors": [str(ip_address(ring.neighbor)) for ring in rings if ring.neighbor],
             "problems": problems,
         }
-        warnings = self._handover_warnings(view, verdicts, rings, held)
+        warnings = problems + self._handover_warnings(view, verdicts, rings, held)
         return status | ({"handoverWarnings": warnings} if warnings else {})
 
     def _handover_warnings(self, view: View, verdicts: Verdicts, rings: list[Ring], held: frozenset[bytes]) -> list[str]:
@@ -136,8 +137,8 @@ class PassingBack:
             try:
                 table.keep(self._rings.get(size), claimed, addresses, now)
             except OSError as error:
-                modules = "nft_dup_ipv4 and nft_fib_ipv4" if size == 4 else "nft_dup_ipv6 and nft_fib_ipv6"
-                problems.append(f"open connections break in a handover, because the kernel refuses rules ({error}); it needs {modules}")
+                cause = table.features.explain(error, Feature.DUP, Feature.FIB)
+                problems.append(f"open connections over IPv{4 if size == 4 else 6} are reset in a move, because {cause}")
         return problems
 
     def _leave_rules(self) -> None:
@@ -155,6 +156,7 @@ class _Table:
     def __init__(self, netfilter: Netfilter, size: int) -> None:
         self.ring: Ring | None = None
         """As it is in the kernel."""
+        self.features = Features(netfilter, size)
         self._written: tuple[Ring, Uplink, claims.Claims] | None = None
         self._netfilter, self._size = netfilter, size
         self._table = ring_rules.TABLES[size]
@@ -181,7 +183,7 @@ class _Table:
             return
         before, uplink = self.ring, find_uplink(ring.own, addresses)
         if (ring, uplink, claimed) != self._written or now > self._rewrite_at or not self.exists():
-            self._netfilter.commit(ring_rules.build(ring, uplink, claimed))
+            self._netfilter.commit(ring_rules.build(ring, uplink, claimed, self.features.copier()))
             self.ring, self._written = ring, (ring, uplink, claimed)
             self._rewrite_at = now + (RENEW_S / 2 if ring.awaited else _REWRITE_S)
         # Only the master wakes them. It would take the reply to another node's tickle for the sign that a client has got its answer.

@@ -12,6 +12,7 @@ from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import tickles
 from carp_detour.kernel import waiting_rules as rules
+from carp_detour.kernel.features import Feature, Features
 from carp_detour.plan.translation import Target
 from carp_detour.plan.verdicts import Verdicts
 from carp_detour.translator import Translator, connections_to
@@ -45,8 +46,8 @@ class Resetter:
             try:
                 table.keep(watched, dead)
             except OSError as error:
-                needs = f"Linux 5.10 and nft_reject_ipv{4 if size == 4 else 6}"
-                problems.append(f"clients of a dead pod are not reset, because the kernel refuses rules ({error}); it needs {needs}")
+                cause = table.features.explain(error, Feature.REJECT)
+                problems.append(f"clients of a dead pod are not reset, which needs Linux 5.10 or later: {cause}")
         self._problems = problems
 
     def status(self) -> dict[str, Any]:
@@ -62,6 +63,7 @@ class _Table:
     """The rules of one IP version. The methods raise OSError."""
 
     def __init__(self, netfilter: Netfilter, size: int) -> None:
+        self.features = Features(netfilter, size)
         self._netfilter, self._size, self._table = netfilter, size, rules.TABLES[size]
         self._watched = frozenset[bytes]()
         self._dead: frozenset[Target] | None = None

@@ -12,13 +12,14 @@ from typing import Any
 from carp_common.detour_view import FrontendKey, View, packed, size_of
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import slot_rules as rules
+from carp_detour.kernel.features import Feature, Features
+from carp_detour.kernel.ip_rules import Copier
 from carp_detour.kernel.uplink import find_uplink, local_addresses
 from carp_detour.plan.slots import Offer, Share, offers_of, owners, share_out
 from carp_detour.plan.verdicts import Verdicts
 
 _MOST_REPORTS, _MOST_ADDRESSES = 256, 1024
 """Limits of the schema of CarpNode."""
-_MODULES = {4: "nft_hash, nft_dup_ipv4 and nft_fib_ipv4", 16: "nft_hash, nft_dup_ipv6 and nft_fib_ipv6"}
 
 _BRIDGE = "the master has its InternalIP on a bridge, where the rules cannot tell clients from pods; switch spread off"
 
@@ -72,7 +73,7 @@ def _keep(table: "_Table", addresses: list[tuple[int, bytes]]) -> str:
     try:
         table.keep({} if is_bridge else table.wanted)
     except OSError as error:
-        return f"the kernel refuses the rules ({error.strerror or error}); it needs {_MODULES[size_of(table.own)]}"
+        return table.features.explain(error, Feature.DUP, Feature.FIB, Feature.HASH)
     return _BRIDGE if is_bridge else ""
 
 
@@ -102,10 +103,13 @@ class _Table:
     def __init__(self, netfilter: Netfilter, size: int) -> None:
         self.own = ""
         self.wanted: _Routes = {}
+        self.features = Features(netfilter, size)
         self._netfilter, self._size, self._table = netfilter, size, rules.TABLES[size]
         self._in_kernel: _Routes | None = None
         """None if that is unknown: at the start, and after an error."""
         self._chains: dict[rules.Route, str] = {}
+        self._gateways = set[bytes]()
+        """The nodes that have a chain for ``TEE``."""
         self._numbers = count(1)
 
     def keep(self, routes: _Routes) -> None:
@@ -122,14 +126,26 @@ class _Table:
 
     def _write(self, routes: _Routes, *, has_table: bool) -> None:
         """A table of slots that has not changed stays, because there may be hundreds."""
-        messages = [] if has_table else rules.begin(self._size)
-        unused, self._chains = self._chains if has_table else {}, {}
-        for route in dict.fromkeys(routes.values()):
+        copier = self.features.copier()
+        messages = []
+        if not has_table:
+            messages += rules.begin(self._size)
+            self._chains = {}
+            self._gateways = set()
+        distinct_routes = dict.fromkeys(routes.values())
+        if copier is Copier.TEE:
+            owning_nodes = {node for route in distinct_routes for node in route.nodes if node}
+            for node in sorted(owning_nodes - self._gateways):
+                messages += rules.add_gateway(node)
+            self._gateways |= owning_nodes
+        unused = self._chains
+        self._chains = {}
+        for route in distinct_routes:
             if route in unused:
                 self._chains[route] = unused.pop(route)
             else:
                 self._chains[route] = f"slots-{next(self._numbers)}"
-                messages += rules.add_chain(self._size, self._chains[route], route)
+                messages += rules.add_chain(self._size, self._chains[route], route, copier)
         messages += rules.lead(self._size, {key: self._chains[route] for key, route in routes.items()})
         messages += map(self._table.remove_chain, unused.values())
         self._netfilter.commit(messages)

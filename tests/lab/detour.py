@@ -12,16 +12,18 @@ from carp_detour import STATUS_FILE
 from lab.namespace import wait_until
 
 SOURCES = Path(__file__).resolve().parents[2] / "sidecar"
+POOR_KERNEL = Path(__file__).with_name("poor_kernel.py")
 
 
 class Detour:
-    """It ends with the lab. It stays off on a host without a table of kube-proxy."""
+    """It ends with the lab. It stays off on a host without a table of kube-proxy. ``kernel_lacks``: expressions and targets."""
 
-    def __init__(self, lab, host, under=(), flags=(), sources=SOURCES):
+    def __init__(self, lab, host, under=(), flags=(), sources=SOURCES, kernel_lacks=()):
         self.folder = lab.directory / f"detour-{host.name}"
         self.folder.mkdir(exist_ok=True)
         self.log = self.folder / "detour.log"
-        command = [*under, sys.executable, "-m", "carp_detour", "run", f"--folder={self.folder}", *flags]
+        program = ["-P", str(POOR_KERNEL), ",".join(kernel_lacks)] if kernel_lacks else ["-m", "carp_detour"]
+        command = [*under, sys.executable, *program, "run", f"--folder={self.folder}", *flags]
         self.process = host.namespace.start(command, self.log, {"PYTHONPATH": str(sources)})
 
     def show(self, view):

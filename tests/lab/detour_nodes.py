@@ -18,6 +18,8 @@ from lab.sidecar import CALM, VIP4, VIP6, start_cluster, wait_single_master
 ADDRESSES = (VIP4, VIP6)
 LARGE = 20_000
 WAIT_S = 15
+WITHOUT_DUP = dict.fromkeys("abc", ("dup",))
+"""As on Talos."""
 NO_PINGS = "table inet firewall {{ chain input {{ type filter hook input priority 0; {source} icmp type echo-request drop; }}; }}"
 _TRANSLATION = """table {family} kube-proxy {{
     chain services {{
@@ -48,10 +50,11 @@ def behind_a_small_mtu(lab):
 
 
 class Nodes(contextlib.ExitStack):
-    """``view``: further fields of the view that each detour gets."""
+    """``view``: further fields of the view that each detour gets. ``kernel_lacks``: by node, as for a ``Detour``."""
 
-    def __init__(self, lab, names="abc"):
+    def __init__(self, lab, names="abc", kernel_lacks=None):
         super().__init__()
+        self._kernel_lacks = kernel_lacks or {}
         self.lab, self.names = lab, names
         self.view, self.detours = {}, {}
         self._selector, self._stop = self.enter_context(selectors.DefaultSelector()), threading.Event()
@@ -112,7 +115,7 @@ class Nodes(contextlib.ExitStack):
             key.fileobj.close()
 
     def start(self, name):
-        self.detours[name] = Detour(self.lab, self.lab[name])
+        self.detours[name] = Detour(self.lab, self.lab[name], kernel_lacks=self._kernel_lacks.get(name, ()))
         self.show(name)
 
     def show(self, name, **fields):
@@ -139,9 +142,13 @@ class Nodes(contextlib.ExitStack):
 
     def wait_claimant(self, claimant, names=None):
         """Until the other nodes would pass packets of both IP versions to this one."""
-        hops = [f"dup to {self.lab[claimant].address(version)} " for version in (4, 6)]
+
+        def passes(name, version, family):
+            # One nft can show the target TEE for only one family.
+            return f"dup to {self.lab[claimant].address(version)} " in self.lab[name].namespace.run("nft", f"list ruleset {family}")
+
         others = [name for name in names or self.names if name != claimant]
-        wait_until(lambda: all(hop in self.rules(name) for name in others for hop in hops), 40, f"{claimant} is a claimant", 0.1)
+        wait_until(lambda: all(passes(name, 4, "ip") and passes(name, 6, "ip6") for name in others), 40, f"{claimant} is a claimant", 0.1)
 
     def hand_over(self, name):
         """A move for which the nodes are ready."""
@@ -161,6 +168,11 @@ class Nodes(contextlib.ExitStack):
         connection.bind(("", port))
         connection.connect((address, 80))
         return connection
+
+    def uses_tee(self, name, table):
+        """In both IP versions. The usual listing shows the target as ``dup to``."""
+        listings = [self.lab[name].namespace.run("nft", "--debug=netlink", f"list table {family} {table}") for family in ("ip", "ip6")]
+        return all("target name TEE" in listing and "[ dup " not in listing for listing in listings)
 
     def rules(self, name):
         return self.lab[name].namespace.run("nft", "list ruleset")

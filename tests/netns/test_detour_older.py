@@ -11,15 +11,15 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import REMOVED, REPLACED
 from carp_detour.kernel.proxy import find_obstacle
 from lab.connections import OpenConnections
-from lab.detour_nodes import ADDRESSES, LARGE, NO_PINGS, Nodes, ask, behind_a_small_mtu
+from lab.detour_nodes import ADDRESSES, LARGE, NO_PINGS, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
 from lab.namespace import wait_until
 
 pytestmark = [pytest.mark.needs("netns", "conntrack"), pytest.mark.slow]
 
 
 @pytest.fixture
-def nodes(lab):
-    with Nodes(lab) as nodes:
+def nodes(lab, request):
+    with Nodes(lab, kernel_lacks=getattr(request, "param", None)) as nodes:
         yield nodes
 
 
@@ -77,6 +77,19 @@ def test_only_the_connections_of_a_former_master_that_dies_are_reset(lab, nodes)
         wait_until(lambda: nodes.detours["b"].avoided().get("c") in (None, "Returning"), 20, "b has an answer of c")
         assert of_a.lost() == []
         nodes.wait_ring("ab")
+
+
+@pytest.mark.parametrize(
+    "lacks, options", [(("dup", "TEE"), ["NFT_DUP_IPV{}", "NFT_COMPAT", "NETFILTER_XT_TARGET_TEE"]), (("dup", "fib"), ["NFT_FIB_IPV{}"])]
+)
+def test_a_kernel_that_refuses_the_ring_is_reported_with_only_what_it_lacks(lab, lacks, options):
+    with Nodes(lab, "a", kernel_lacks={"a": lacks}) as nodes:
+        nodes.detours["a"].wait(lambda status: len(status.get("handoverWarnings", ())) == 2, "both IP versions are reported")
+        status = nodes.detours["a"].status()
+        assert status["problems"] == status["handoverWarnings"]
+        for version, problem in zip((4, 6), status["problems"], strict=True):
+            assert re.findall(r"CONFIG_(\w+)", problem) == [option.format(version) for option in options]
+        assert "kubecarp-trial" not in nodes.rules("a")
 
 
 def test_a_former_master_counts_half_closed_connections_and_forgets_closed_ones(lab, nodes):
@@ -141,6 +154,7 @@ def test_iptables_legacy_needs_no_running_kube_proxy(lab):
         assert node.call(find_obstacle, netfilter) == ""
 
 
+@pytest.mark.parametrize("nodes", [{}, WITHOUT_DUP], ids=["dup", "TEE"], indirect=True)
 def test_an_older_connection_learns_the_path_mtu_and_obeys_filters_and_a_stray_one_is_reset(lab, nodes):
     far = behind_a_small_mtu(lab)
     nodes.elect()

@@ -7,7 +7,7 @@ import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, Rank, Spread, packed
 from carp_detour.departure import REPLACED
-from lab.detour_nodes import ADDRESSES, LARGE, Nodes, ask, behind_a_small_mtu
+from lab.detour_nodes import ADDRESSES, LARGE, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
 from lab.namespace import wait_until
 from lab.sidecar import VIP4, VIP6, wait_single_master
 
@@ -22,8 +22,8 @@ SOURCE_GUARD = """table bridge guard { chain wire { type filter hook forward pri
 
 
 @pytest.fixture
-def nodes(lab):
-    with Nodes(lab) as nodes:
+def nodes(lab, request):
+    with Nodes(lab, kernel_lacks=getattr(request, "param", None)) as nodes:
         yield nodes
 
 
@@ -68,8 +68,13 @@ def again(connections):
     return {connection: ask(connection) for connection in connections}
 
 
-@pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual MAC", "interface MAC"])
-def test_all_nodes_serve_and_no_planned_change_breaks_a_connection(lab, nodes, virtual_mac):
+@pytest.mark.parametrize(
+    "nodes, virtual_mac, with_tee",
+    [({}, True, False), ({}, False, False), (WITHOUT_DUP, True, True)],
+    ids=["virtual MAC", "interface MAC", "TEE"],
+    indirect=["nodes"],
+)
+def test_all_nodes_serve_and_no_planned_change_breaks_a_connection(lab, nodes, virtual_mac, with_tee):
     nodes.elect(virtual_mac=virtual_mac)
     connections = served(nodes, "a")
     spread(nodes, "ab")
@@ -99,6 +104,7 @@ def test_all_nodes_serve_and_no_planned_change_breaks_a_connection(lab, nodes, v
     connections |= served(nodes, "ab")
     nodes.wait("c", hasAddresses=False, olderConnections=list(connections.values()).count("c"))
     lab["b"].namespace.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{nodes.rules('b')}")
+    assert nodes.uses_tee("b", "kubecarp-slots") == nodes.uses_tee("b", "kubecarp-older") == with_tee
 
     spread(nodes, "")
     wait_shares(nodes, "b", "")

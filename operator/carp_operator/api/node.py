@@ -137,8 +137,6 @@ class DetourReport:
     """Why a planned move would reset open connections."""
     probing: bool = False
     """It looks for dead hosts, so a host that it does not list has answered or is unknown. It may be off all the same."""
-    cannot_copy: bool = False
-    """The kernel refuses the rules of the ring."""
 
 
 class SealedKeys(NamedTuple):
@@ -266,7 +264,6 @@ def _read_detour(entry: Mapping[str, Any]) -> DetourReport:
         spread=dict(pair for one in entry.get("spread") or () for pair in _read_spread(one)),
         handover_warnings=tuple(map(str, entry.get("handoverWarnings") or ())),
         probing=bool(entry.get("probing", entry.get("active"))),  # Earlier releases probe only while they are active.
-        cannot_copy=bool(entry.get("cannotCopy")),
     )
 
 

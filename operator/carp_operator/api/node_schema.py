@@ -203,7 +203,6 @@ _DETOUR = record(
         "active": boolean("The detour can work on this node."),
         "reason": text("Why it cannot.", longest=1024),
         "probing": boolean("It looks for dead hosts. That works without kube-proxy too."),
-        "cannotCopy": boolean("The kernel refuses the rules that keep open connections alive and spread an address."),
         "problems": items("What fails now.", text("A sentence.", longest=1024), most=8),
         "isolated": boolean("Most hosts do not answer, so this node suspects its own network."),
         "avoidedHosts": items(

@@ -301,7 +301,8 @@ def _of_detours(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> It
         if detour.reason and snapshot.services:
             off.setdefault(detour.reason, []).append(name)
         for problem in detour.problems:
-            yield name, Finding(Level.NOTE, "DetourProblem", problem)
+            if problem not in detour.handover_warnings:  # A ring that the kernel refuses stands in both lists.
+                yield name, Finding(Level.NOTE, "DetourProblem", problem)
         for warning in detour.handover_warnings:
             yield name, Finding(Level.NOTE, _RESETS_IN_HANDOVER, warning)
         if unknown := sorted(ready.intersection(detour.unknown)):

@@ -1,12 +1,13 @@
 """The pieces of which the rules for the ring, the calls and the slots are made. They have a table for each IP version. No IO."""
 
 __all__ = [
-    "ACCEPT", "AT_MOST", "DROP", "ETHER_TYPE", "FIB_DESTINATION", "FIB_IIF", "FIB_SOURCE", "GREATER", "LESS", "LOAD_ETHER_TYPE", "RETURN",
-    "SEND_COPY", "VERSIONS", "Version", "constant", "forget", "has_route", "has_tcp_flags", "is_confirmed", "is_invalid", "is_local",
-    "is_new_or_invalid", "is_protocol", "jump", "remember", "store",
+    "ACCEPT", "AT_MOST", "DROP", "ETHER_TYPE", "FIB_DESTINATION", "FIB_IIF", "FIB_SOURCE", "GREATER", "LESS", "LOAD_ETHER_TYPE", "RESET",
+    "RETURN", "SEND_COPY", "VERSIONS", "Copier", "Version", "constant", "copy_to", "forget", "has_route", "has_tcp_flags", "hashed",
+    "is_confirmed", "is_invalid", "is_local", "is_new_or_invalid", "is_protocol", "jump", "remember", "store",
 ]  # fmt: skip
 
 import struct
+from enum import Enum, auto
 from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
@@ -14,6 +15,7 @@ from carp_common.kernel import nft_encoding as nft
 ACCEPT, DROP, RETURN = nft.verdict(nft.ACCEPT), nft.verdict(nft.DROP), nft.verdict(-5)
 SEND_COPY = nft.expression("dup", nft.number(1, nft.REGISTER))
 """To the neighbor whose address is in the register. This lowers the TTL by one, and conntrack ignores the copy."""
+RESET = nft.expression("reject", nft.number(1, 1))  # NFT_REJECT_TCP_RST
 ETHER_TYPE, LOAD_ETHER_TYPE = nft.Type(10, 2), nft.meta(1)
 """All packets of a table have the same one. So a set with this key is a switch, which a timeout can turn off."""
 
@@ -26,6 +28,15 @@ _CT_STATUS, _CONFIRMED = 2, 0x8
 _DYNSET_UPDATE, _DYNSET_DELETE = 1, 2
 _TCP_FLAGS_AT = 13
 _LOCAL = struct.pack("=I", 2)
+
+
+class Copier(Enum):
+    """Two ways to the same function of the kernel, so a copy looks the same with both."""
+
+    DUP = auto()
+    """The expression of nftables. It takes its gateway from the register, so one rule serves many."""
+    TEE = auto()
+    """The target of iptables, which Talos has instead. Its gateway stands in the rule."""
 
 
 class Version(NamedTuple):
@@ -133,6 +144,18 @@ def is_local(flags: int = 0) -> bytes:
 
 def _fib(result: int, flags: int) -> bytes:
     return nft.expression("fib", nft.number(1, nft.REGISTER), nft.number(2, result), nft.number(3, flags))
+
+
+def copy_to(gateway: bytes, copier: Copier) -> bytes:
+    if copier is Copier.DUP:
+        return constant(gateway) + SEND_COPY
+    return nft.expression("target", nft.text(1, "TEE"), nft.number(2, 1), nft.attribute(3, gateway.ljust(40, b"\0")))
+
+
+def hashed(size: int, *, modulus: int, seed: int) -> bytes:
+    """Replace the first ``size`` bytes of the register with their hash."""
+    registers = nft.number(1, nft.REGISTER), nft.number(2, nft.REGISTER)
+    return nft.expression("hash", *registers, nft.number(3, size), nft.number(4, modulus), nft.number(5, seed))
 
 
 def constant(value: bytes) -> bytes:

@@ -74,7 +74,7 @@ def listen(ring: Ring) -> list[bytes]:
     return messages
 
 
-def build(ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING) -> list[bytes]:
+def build(ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Copier = ip.Copier.DUP) -> list[bytes]:
     """The messages that write the table, with a new lease. The hook stays in place, or a packet could slip between the old and the new."""
     size = len(ring.own)
     table, version = TABLES[size], ip.VERSIONS[size]
@@ -84,11 +84,11 @@ def build(ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING) -> list[bytes
     messages += _addresses(table, size, "routed", ring.routed)
     messages += _addresses(table, size, "awaited", ring.awaited, _AWAITED_S)
     messages += call_rules.answer_calls(table, ring.own, is_strict=uplink.is_strict, claims=claims)
-    messages += _ways(table, version, ring)
+    messages += _ways(table, version, ring, copier)
     messages += _recognize(table, version, ring)
     messages += _leave_pods(table, uplink.indexes)
     messages += _go_round(table, version, picks_up=uplink.picks_up)
-    messages += _end_round(table, version)
+    messages += _end_round(table, version, ring, copier)
     return messages
 
 
@@ -140,19 +140,24 @@ def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Itera
     yield table.rule("unknown", nft.goto("nowhere"))
 
 
-def _end_round(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
+def _end_round(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier) -> Iterator[bytes]:
     """The packet returns to the master if it came from another node, and if no router lies on that way."""
     yield table.rule("nowhere", ip.is_local(), nft.goto("given-up"))
     yield table.rule("nowhere", version.has_ttl(_OWNER_TTL, ip.GREATER), nft.goto("given-up"))
     yield table.rule("nowhere", version.destination(), nft.lookup("routed"), nft.goto("given-up"))
-    yield table.rule("nowhere", version.set_ttl(RETURN_TTL), version.destination(), ip.SEND_COPY, ip.DROP)
+    if copier is ip.Copier.DUP:
+        yield table.rule("nowhere", version.set_ttl(RETURN_TTL), version.destination(), ip.SEND_COPY, ip.DROP)
+    else:
+        for address in sorted(ring.services - ring.routed):
+            is_for_address = nft.match(version.destination(), address)
+            yield table.rule("nowhere", is_for_address, version.set_ttl(RETURN_TTL), ip.copy_to(address, copier), ip.DROP)
 
     yield table.rule("given-up", version.destination(), nft.lookup("awaited"), ip.DROP)
     # If this node routes the packet to the master, no further round may begin there.
     yield table.rule("given-up", version.set_ttl(RETURN_TTL), ip.ACCEPT)
 
 
-def _ways(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[bytes]:
+def _ways(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier) -> Iterator[bytes]:
     """The map from an address to the chain of its way. Chains that are no longer needed stay, empty, and are used again."""
     ways = {address: _way(ring.own, claimants) for address, claimants in ring.claimants.items()}
     chains = {way: f"way-{number}" for number, way in enumerate(dict.fromkeys(ways.values()), 1)}
@@ -162,7 +167,7 @@ def _ways(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[bytes]:
         yield table.chain(chain)
         yield table.rule(chain, call_rules.is_heard(node, inverted=True), ip.RETURN)
         yield table.rule(chain, version.has_ttl(_ROUND_TTL - 1, ip.GREATER), version.set_ttl(_ROUND_TTL + 1))
-        yield table.rule(chain, nft.expression("counter"), ip.constant(node), ip.SEND_COPY, ip.DROP)
+        yield table.rule(chain, nft.expression("counter"), ip.copy_to(node, copier), ip.DROP)
     begins, wraps = version.has_ttl(_ROUND_TTL, ip.GREATER), version.has_ttl(_ROUND_TTL, ip.LESS)
     for way, chain in chains.items():
         yield table.chain(chain)

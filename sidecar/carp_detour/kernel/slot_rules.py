@@ -8,15 +8,16 @@ The rules come after conntrack, which solves three problems. Fragments are one p
 master knows stays with it. And a packet whose owner does not know its connection, because the slot has moved, goes on into the ring. So
 does an ICMP error. A packet that was passed on has a TTL by which no second master passes it back, whatever its own table says.
 
-All addresses with the same owners share a chain. It has the table of slots, without those of this node.
+All addresses with the same owners share a chain. It has the table of slots, without those of this node. Where the kernel copies
+with ``TEE``, that table leads to a chain for each owner instead of to its address.
 """
 
-__all__ = ["LEASE_S", "RENEWAL", "RENEWAL_PORT", "TABLES", "Route", "add_chain", "begin", "lead"]
+__all__ = ["LEASE_S", "RENEWAL", "RENEWAL_PORT", "TABLES", "Route", "add_chain", "add_gateway", "begin", "lead"]
 
 import socket
 import struct
 from collections.abc import Iterator, Mapping
-from functools import cache
+from functools import cache, lru_cache
 from typing import NamedTuple
 
 from carp_common.detour_view import SLOTS, FrontendKey
@@ -80,16 +81,40 @@ def _renewal(table: nft.Table) -> Iterator[bytes]:
     yield table.rule("sent", is_udp, is_renewal, ip.LOAD_ETHER_TYPE, ip.remember("lease", LEASE_S), ip.DROP)
 
 
-def add_chain(size: int, chain: str, route: Route) -> Iterator[bytes]:
-    """The table of slots belongs to its rule, and is removed with the chain."""
+def add_chain(size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier.DUP) -> Iterator[bytes]:
+    """The table of slots belongs to its rule, and is removed with the chain. ``TEE`` needs ``add_gateway`` for each node first."""
     table, version = TABLES[size], ip.VERSIONS[size]
     yield table.chain(chain)
     yield table.rule(chain, version.set_ttl(_PASSED_TTL + 1))
-    starts = _element_starts(size)
-    elements = [starts[slot] + node for slot, owner in enumerate(route.owners) if (node := route.nodes[owner])]
-    yield table.set(chain, nft.MARK, version.address, flags=nft.ANONYMOUS | nft.CONSTANT, size=SLOTS)
+    passed_on = {slot: node for slot, owner in enumerate(route.owners) if (node := route.nodes[owner])}
+    if copier is ip.Copier.DUP:
+        starts = _element_starts(size)
+        elements = [starts[slot] + node for slot, node in passed_on.items()]
+        value_type = version.address
+        pass_on = nft.lookup(chain, into=nft.REGISTER) + ip.SEND_COPY + ip.DROP
+    else:
+        elements = [_element_to_gateway(slot, node) for slot, node in passed_on.items()]
+        value_type = nft.VERDICT
+        pass_on = nft.lookup(chain, into=nft.VERDICT_REGISTER)
+    yield table.set(chain, nft.MARK, value_type, flags=nft.ANONYMOUS | nft.CONSTANT, size=SLOTS)
     yield from table.elements(chain, elements)
-    yield table.rule(chain, _slot(version, by_address=route.by_address), nft.lookup(chain, into=nft.REGISTER), ip.SEND_COPY, ip.DROP)
+    yield table.rule(chain, _slot(version, by_address=route.by_address), pass_on)
+
+
+def add_gateway(node: bytes) -> list[bytes]:
+    """The chain that passes a packet to this node with ``TEE``. All tables of slots share it, and it stays as long as the table."""
+    table = TABLES[len(node)]
+    chain = _gateway_chain(node)
+    return [table.chain(chain), table.rule(chain, ip.copy_to(node, ip.Copier.TEE), ip.DROP)]
+
+
+def _gateway_chain(node: bytes) -> str:
+    return f"to-{node.hex()}"
+
+
+@lru_cache(8 * SLOTS)
+def _element_to_gateway(slot: int, node: bytes) -> bytes:
+    return nft.element(struct.pack("=I", slot), chain=_gateway_chain(node))
 
 
 @cache
@@ -103,8 +128,7 @@ def _slot(version: ip.Version, *, by_address: bool) -> bytes:
     if not by_address:
         _, port = nft.registers(version.address, nft.PORT)
         client, size = client + nft.payload(nft.TRANSPORT_HEADER, 0, 2, port), version.address.then(nft.PORT).size
-    registers = nft.number(1, nft.REGISTER), nft.number(2, nft.REGISTER)
-    return client + nft.expression("hash", *registers, nft.number(3, size), nft.number(4, SLOTS), nft.number(5, _SEED))
+    return client + ip.hashed(size, modulus=SLOTS, seed=_SEED)
 
 
 def lead(size: int, chains: Mapping[FrontendKey, str]) -> list[bytes]:

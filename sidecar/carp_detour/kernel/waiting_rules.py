@@ -45,7 +45,6 @@ _NUMBERS_AT, _NUMBERS = 4, nft.ADDRESS6
 """Both sequence numbers need 8 bytes. Of the types that ``nft`` accepts for them, only this one is large enough."""
 _CT_DIRECTION, _CT_SOURCE_PORT, _CT_DESTINATION_PORT = 1, 11, 12
 _CT_SOURCE, _CT_DESTINATION = {4: 19, 16: 21}, {4: 20, 16: 22}
-_RESET = nft.expression("reject", nft.number(1, 1))  # NFT_REJECT_TCP_RST
 _FREE_REGISTER = 2
 """The key of a map fits into the one before it."""
 
@@ -105,7 +104,7 @@ def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
 def _judge(table: nft.Table, size: int) -> Iterator[bytes]:
     is_doomed = ip.LOAD_ETHER_TYPE + nft.lookup("lease") + _IS_TCP + _key(size) + nft.lookup("doomed")
     yield table.rule("judge", is_doomed, _key(size), ip.remember(ENDED, LEASE_S))
-    yield table.rule("judge", is_doomed, _RESET)
+    yield table.rule("judge", is_doomed, ip.RESET)
 
 
 def _note(size: int, lasts_s: float, *, is_tracked: bool = False) -> bytes:

@@ -566,9 +566,6 @@ spec:
                   probing:
                     type: boolean
                     description: It looks for dead hosts. That works without kube-proxy too.
-                  cannotCopy:
-                    type: boolean
-                    description: The kernel refuses the rules that keep open connections alive and spread an address.
                   problems:
                     type: array
                     maxItems: 8
