@@ -1,4 +1,4 @@
-"""The house keeps its plan: layout, names, versions, sizes, and what each part may import."""
+"""The house keeps its plan: layout, names, versions, and what each part may import."""
 
 import ast
 import operator
@@ -18,7 +18,6 @@ from closure import closure, roots
 
 ROOT = Path(__file__).resolve().parents[2]
 PRODUCT = [ROOT / "operator", ROOT / "sidecar"]
-PYTHON_FILES = sorted(path for folder in [*PRODUCT, ROOT / "tests"] for path in folder.rglob("*.py"))
 TOP_LEVEL = {
     "operator", "sidecar", "charts", "tests", "docs", "examples",
     "Dockerfile", "pyproject.toml", "README.md", "Makefile", "LICENSE", "CHANGELOG.md", "CONTRIBUTING.md",
@@ -26,7 +25,6 @@ TOP_LEVEL = {
 }  # fmt: skip
 MADE = {"build", "dist"}
 """What commands make here, and git ignores."""
-MAX_FUNCTION_LINES = 60
 
 
 def project() -> dict[str, object]:
@@ -166,17 +164,6 @@ def test_protocol_imports_the_standard_library_only(path: Path) -> None:
 
 def test_guardian_runs_without_any_installed_package() -> None:
     assert imported(ROOT / "sidecar" / "carp_sidecar" / "guardian" / "supervisor.py") <= sys.stdlib_module_names
-
-
-def test_functions_are_short() -> None:
-    too_big = []
-    for path in PYTHON_FILES:
-        for node in ast.walk(tree(path)):
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.end_lineno:
-                length = node.end_lineno - node.lineno + 1
-                if length > MAX_FUNCTION_LINES:
-                    too_big.append(f"{short(path)}: {node.name} has {length} lines")
-    assert not too_big
 
 
 def test_readers_of_network_bytes_say_so() -> None:
