@@ -21,7 +21,7 @@ from carp_operator.controller.cache import Cache
 from carp_operator.controller.marker import marking
 from carp_operator.controller.node_labels import NodeLabels
 from carp_operator.controller.reconciler import Reconciler
-from carp_operator.controller.watch import SERVICES, WatchError, Watches, learn, relist
+from carp_operator.controller.watch import SERVICES, WatchError, Watches, check_definitions, learn_api_servers, relist
 from carp_operator.endpoints import serve
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.lease import Lease
@@ -75,9 +75,11 @@ class _Term:
         planner = ServicePlanner(classless=settings.classless) if settings.services else None
         self.reconciler = Reconciler(api, self.cache, Planner(make_key), metrics, settings.namespace, identity, planner)
         self._labels = NodeLabels(api, self.cache, enabled=settings.node_labels)
-        self.listed = asyncio.Event()
-        watches = partial(Watches, api, self.cache, self._wake, self.listed.set)
-        self.watches = [watches(settings.namespace)] + ([watches(None, SERVICES)] if settings.services else [])
+        self._needs_list = asyncio.Event()
+        watches = partial(Watches, api, self.cache, self._wake, self._needs_list.set)
+        self.watches = [watches(settings.namespace)]
+        if settings.services:
+            self.watches.append(watches(None, SERVICES))
         self._services = settings.services
         self.learnt = False
         """The world is known: from then on the loop is to turn."""
@@ -91,34 +93,37 @@ class _Term:
 
     async def work(self) -> None:
         """Until the API server refuses what it needs: ApiError or WatchError. Raises what a bug raises."""
-        await learn(self._api, self.cache, self._namespace, services=self._services)
+        await check_definitions(self._api, services=self._services)
+        if self._services:
+            await learn_api_servers(self._api, self.cache)
+        await _until_one_ends(self._reconcile(), *(one.run() for one in self.watches))
+
+    async def _reconcile(self) -> None:
+        # A plan before the first lists would take "not seen yet" for "gone", and remove groups from their nodes.
+        for one in self.watches:
+            await one.has_listed.wait()
         world = self.cache.world
         _log.info("carp-operator %s knows %d groups and %d nodes", __version__, len(world.groups), len(world.nodes))
         self.reconciler.last_step_s = time.monotonic()
         self.learnt = True
-        await _until_one_ends(
-            self.reconciler.run(),
-            self._labels.run(),
-            self._relist_now_and_then(),
-            *(one.run() for one in self.watches),
-        )
+        await _until_one_ends(self.reconciler.run(), self._labels.run(), self._relist_now_and_then())
 
     def _wake(self) -> None:
         self.reconciler.wake()
         self._labels.wake()
 
     async def _relist_now_and_then(self) -> None:
-        """After each list of kopf, because it does not say what was deleted before, and from time to time."""
+        """When the watches may have missed something, and from time to time."""
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_RELIST_S * random.uniform(0.9, 1.1)):  # noqa: S311  jitter
-                    await self.listed.wait()
-            self.listed.clear()
+                    await self._needs_list.wait()
+            self._needs_list.clear()
             try:
                 await relist(self._api, self.cache, self._namespace, services=self._services)
             except ApiError as error:
                 _log.warning("the periodic check of the watches failed: %s", error)
-                self.listed.set()
+                self._needs_list.set()
                 await asyncio.sleep(error.retry_after_s)
             else:
                 self._wake()
@@ -141,7 +146,10 @@ class _Leader:
 
     def world(self) -> World | None:
         """What it acts on; None if it does not act."""
-        return self._term.cache.world if self._term and all(one.are_open for one in self._term.watches) else None
+        term = self._term
+        if term and term.learnt and all(one.are_open for one in term.watches):
+            return term.cache.world
+        return None
 
     def problem(self) -> str:
         """Why changes wait; empty if they do not, or if another operator acts on them."""
@@ -158,22 +166,31 @@ class _Leader:
         self._problem = "the operator has not read the cluster yet"
         try:
             while True:
-                began_s, asked_s = time.monotonic(), 0.0
-                term = self._term = self._new_term()
-                try:
-                    await term.work()
-                except (ApiError, WatchError) as error:
-                    if term.learnt or str(error) != self._problem:
-                        _log.warning("changes wait until the operator can watch the cluster: %s", error)
-                    self._problem = str(error)
-                    asked_s = error.retry_after_s if isinstance(error, ApiError) else 0.0
-                self._term = None
+                began_s = time.monotonic()
+                retry_after_s = await self._serve_term()
                 if time.monotonic() - began_s > _RETRY_S[1]:
                     delay_s = _RETRY_S[0]
-                await asyncio.sleep(asked_s + delay_s * random.uniform(0.5, 1.0))  # noqa: S311  jitter
+                await asyncio.sleep(retry_after_s + delay_s * random.uniform(0.5, 1.0))  # noqa: S311  jitter
                 delay_s = min(_RETRY_S[1], delay_s * 2)
         finally:
-            self._term, self._problem = None, ""
+            self._problem = ""
+
+    async def _serve_term(self) -> float:
+        """Until the watches end. Returns the seconds for which an overloaded API server has asked us to wait."""
+        term = self._new_term()
+        self._term = term
+        try:
+            await term.work()
+        except (ApiError, WatchError) as error:
+            is_same_outage = not term.learnt and str(error) == self._problem
+            if not is_same_outage:
+                _log.warning("changes wait until the operator can watch the cluster: %s", error)
+            self._problem = str(error)
+            if isinstance(error, ApiError):
+                return error.retry_after_s
+        finally:
+            self._term = None
+        return 0.0
 
 
 async def _until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
@@ -191,7 +208,8 @@ async def _until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
 
 async def run(settings: Settings, api: Api) -> int:
     """Until SIGTERM or SIGINT (0), or a bug (1). A lease that is lost, as when the API server is away, is waited for again."""
-    metrics, stop = Metrics(), asyncio.Event()
+    metrics = Metrics()
+    stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     leader = _Leader(settings, api, metrics)
@@ -202,21 +220,22 @@ async def run(settings: Settings, api: Api) -> int:
     ):
         while not lease or await _unless_stopped(lease.acquire(), stop):
             try:
-                lost = await _unless_stopped(leader.lead(), stop)
+                lease_is_lost = await _unless_stopped(leader.lead(), stop)
             except Exception:  # noqa: BLE001  what is left is to say so, and to let the next one in
                 _log.exception("the operator ends because of a bug; please report it")
                 return 1
             finally:
                 if lease:
                     await lease.release()
-            if not lost:
+            if not lease_is_lost:
                 break
     return 0
 
 
 async def _unless_stopped(work: Coroutine[Any, Any, None], stop: asyncio.Event) -> bool:
     """Whether ``work`` ended before the order to stop. Raises what it raises."""
-    task, stopped = asyncio.create_task(work), asyncio.create_task(stop.wait())
+    task = asyncio.create_task(work)
+    stopped = asyncio.create_task(stop.wait())
     done, pending = await asyncio.wait({task, stopped}, return_when=asyncio.FIRST_COMPLETED)
     for one in pending:
         one.cancel()

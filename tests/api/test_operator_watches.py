@@ -1,16 +1,20 @@
 """What ends the watches of an operator that runs on: CRDs that come late, go and come again, and connections that die silently."""
 
 import contextlib
+from collections import Counter
 from collections.abc import Iterator
+from http import HTTPStatus
+from pathlib import Path
 
 import pytest
 
-from lab.control_plane import ControlPlane
+from lab.control_plane import LOCAL_SERVER, ControlPlane
 from lab.groups import GROUP, wait_condition
 from lab.kube_client import Json
 from lab.manifests import carp_group
 from lab.namespace import LabError, become_root, wait_until
 from lab.operator_process import NAMESPACE, Operator
+from lab.pki import kubeconfig
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 
@@ -110,3 +114,23 @@ def test_connections_that_die_without_a_word(waiting: Operator, bare_plane: Cont
         serve(bare_plane, "after", SILENT_S)
     finally:
         namespace.run("nft", "delete", "table", "inet", "dead")
+
+
+def test_a_start_lists_each_kind_once(bare_plane: ControlPlane, crds: list[Json], tmp_path: Path) -> None:
+    """The audit log of the API server records only ServiceAccounts, so this operator is one."""
+    bare_plane.install(crds)
+    account = {"name": "counted", "namespace": NAMESPACE}
+    bare_plane.api.create({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": account})
+    bare_plane.kubectl("create", "clusterrolebinding", "counted", "--clusterrole=cluster-admin", f"--serviceaccount={NAMESPACE}:counted")
+    user = {"token": bare_plane.token("counted", NAMESPACE)}
+    config = kubeconfig(tmp_path / "config", LOCAL_SERVER, bare_plane.ca, user)
+    operator = Operator(bare_plane, config, tmp_path).start("--no-leader-election")
+    try:
+        wait_until(lambda: operator.figures()["carp_operator_leader"] == 1, 20, "every watch is open")
+        serve(bare_plane, "counted")
+    finally:
+        operator.stop()
+    requests = bare_plane.requests_of("counted", NAMESPACE)
+    lists = [one for one in requests if one["verb"] == "list" and one["responseStatus"]["code"] == HTTPStatus.OK]
+    kinds = Counter(one["objectRef"]["resource"] for one in lists)
+    assert kinds == dict.fromkeys(["carpgroups", "carpnodes", "carppools", "namespaces", "nodes", "secrets", "services"], 1)

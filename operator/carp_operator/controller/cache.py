@@ -106,7 +106,8 @@ class Cache:
 
     def take_changes(self) -> Changes:
         """What became different since this was last called."""
-        taken, self._changes = self._changes, Changes()
+        taken = self._changes
+        self._changes = Changes()
         return taken
 
     def only_reports(self) -> bool:
@@ -133,7 +134,8 @@ class Cache:
     def put(self, kind: Kind, body: Body) -> None:
         """An object as it is now. An older version than the one known is a watch that lags behind what we have written ourselves."""
         metadata = body.get("metadata") or {}
-        name, uid = _name_of(kind, metadata), str(metadata.get("uid", ""))
+        name = _name_of(kind, metadata)
+        uid = str(metadata.get("uid", ""))
         number = _number(metadata.get("resourceVersion"))
         if number < self._versions.get((kind, name), 0) or (uid and uid in self._gone):
             return
@@ -145,22 +147,35 @@ class Cache:
             _log.error("%s %s stays as it is: %s", kind, name, error)
 
     def put_answer(self, kind: Kind, sent: Body, answer: Body) -> None:
-        """An object as the API server stored it when the operator sent ``sent``."""
+        """An object as the API server stored it when the operator sent ``sent``.
+
+        An old CustomResourceDefinition drops the fields that it does not know. We note them, or the planner would write them for ever.
+        """
         name = sent["metadata"]["name"]
         if kind is Kind.CARP_NODE:
-            stored = {entry["name"]: entry for entry in (answer.get("spec") or {}).get("groups") or ()}
-            found = {entry["name"]: compare(entry, stored.get(entry["name"])) for entry in sent["spec"]["groups"]}
-            altered = {group: one for group, one in found.items() if one}
-            if altered.keys() != self.world.altered_entries.get(name, {}).keys():
-                self._changes.reports |= altered.keys() ^ self.world.altered_entries.get(name, {}).keys()
-            self.world.altered_entries[name] = altered
-            self._log_altered("CarpNode", altered.values())
+            self._note_altered_entries(name, sent, answer)
         elif kind is Kind.GROUP:
-            self.world.altered_statuses.pop(name, None)
-            if one := compare(sent["status"], answer.get("status")):
-                self.world.altered_statuses[name] = one
-                self._log_altered("CarpGroup", [one])
+            self._note_altered_status(name, sent, answer)
         self.put(kind, answer)
+
+    def _note_altered_entries(self, node: str, sent: Body, answer: Body) -> None:
+        stored_spec = answer.get("spec") or {}
+        stored = {entry["name"]: entry for entry in stored_spec.get("groups") or ()}
+        altered: dict[str, Altered] = {}
+        for entry in sent["spec"]["groups"]:
+            if difference := compare(entry, stored.get(entry["name"])):
+                altered[entry["name"]] = difference
+        altered_before = self.world.altered_entries.get(node, {})
+        # The status of a group shows that its entry is altered, so it changes when that begins or ends.
+        self._changes.reports |= altered.keys() ^ altered_before.keys()
+        self.world.altered_entries[node] = altered
+        self._log_altered("CarpNode", altered.values())
+
+    def _note_altered_status(self, group: str, sent: Body, answer: Body) -> None:
+        self.world.altered_statuses.pop(group, None)
+        if difference := compare(sent["status"], answer.get("status")):
+            self.world.altered_statuses[group] = difference
+            self._log_altered("CarpGroup", [difference])
 
     def _log_altered(self, kind: str, altered: Iterable[Altered]) -> None:
         """Every field once."""
@@ -173,7 +188,8 @@ class Cache:
 
     def drop(self, kind: Kind, body: Body) -> None:
         """An object that is gone; another one of its name may be there already."""
-        name, uid = _name_of(kind, body["metadata"]), str(body["metadata"].get("uid", ""))
+        name = _name_of(kind, body["metadata"])
+        uid = str(body["metadata"].get("uid", ""))
         if self._uids.get((kind, name), uid) == uid:
             self._forget(kind, name)
         self._gone[uid] = None
@@ -261,7 +277,8 @@ class Cache:
     # ---- nodes ------------------------------------------------------------------------------------------------
 
     def _put_node(self, name: str, body: Body) -> None:
-        node, known = read_node(body), self.world.nodes.get(name)
+        node = read_node(body)
+        known = self.world.nodes.get(name)
         self.world.nodes[name] = node
         if known is None or _eligibility(node) != _eligibility(known):
             self._changes.nodes.add(name)
@@ -284,20 +301,36 @@ class Cache:
             raise
         self.world.unreadable_nodes.discard(name)
         self.world.carp_nodes[name] = now
-        if known is None or (now.reported, now.interfaces, now.gateways) != (known.reported, known.interfaces, known.gateways):
+        if known is None:
             self._changes.nodes.add(name)
-        elif any(new.vhids_in_use != old.vhids_in_use for new, old in zip(now.interfaces, known.interfaces, strict=True)):
-            self._changes.groups |= {group.name for group in self.world.groups.values() if group.status.vhid is None}
-        if known is not None and _seen_by_services(now) != _seen_by_services(known):
-            self._changes.services |= bool(self.world.services or self.world.pools)
-        if known is None or _written(now) != _written(known):
             self._changes.written.add(name)
-        answered = known is not None and now.observed_generation != known.observed_generation and now.roll_call > 0
-        if known is None or answered or (now.sidecar_running, now.problems) != (known.sidecar_running, known.problems):
             self._report_all(name)
-        if known is not None and now.groups != known.groups:
-            names = now.groups.keys() | known.groups.keys()
-            self._changes.reports |= {group for group in names if now.groups.get(group) != known.groups.get(group)}
+        else:
+            self._note_differences(name, known, now)
+
+    def _note_differences(self, name: str, known: CarpNode, now: CarpNode) -> None:
+        """Agents report often, so each difference marks only what depends on it."""
+        if _networks(now) != _networks(known):
+            self._changes.nodes.add(name)
+        elif _vhids_in_use(now) != _vhids_in_use(known):
+            # A group keeps the VHID that it has, so only those that still wait for one care.
+            self._changes.groups |= {group.name for group in self.world.groups.values() if group.status.vhid is None}
+
+        has_services = bool(self.world.services or self.world.pools)
+        if has_services and _seen_by_services(now) != _seen_by_services(known):
+            self._changes.services = True
+
+        if _written(now) != _written(known):
+            self._changes.written.add(name)
+
+        # The answer to a roll call changes no report, but it proves that all reports of the node are current.
+        answers_roll_call = now.roll_call > 0 and now.observed_generation != known.observed_generation
+        health_differs = now.sidecar_running != known.sidecar_running or now.problems != known.problems
+        if answers_roll_call or health_differs:
+            self._report_all(name)
+        for group in now.groups.keys() | known.groups.keys():
+            if now.groups.get(group) != known.groups.get(group):
+                self._changes.reports.add(group)
 
     def _drop_carp_node(self, name: str) -> None:
         self._report_all(name)
@@ -370,6 +403,16 @@ def _name_of(kind: Kind, metadata: Mapping[str, Any]) -> str:
 def _user_input(group: CarpGroup) -> tuple[object, ...]:
     """What a user can change about a group. A new definition can reveal stored fields without a new generation."""
     return group.uid, group.generation, group.rotate_key, group.handover, group.unreadable, group.notices, group.is_ours, group.spread
+
+
+def _networks(node: CarpNode) -> tuple[object, ...]:
+    """What decides which groups a node can be a member of."""
+    return node.reported, node.interfaces, node.gateways
+
+
+def _vhids_in_use(node: CarpNode) -> list[object]:
+    """Two interfaces are equal even if they differ in this."""
+    return [interface.vhids_in_use for interface in node.interfaces]
 
 
 def _seen_by_services(node: CarpNode) -> tuple[object, ...]:

@@ -45,8 +45,10 @@ class NodeLabels:
                 await self._woken.wait()
 
     async def _round(self) -> list[ApiError]:
-        world, errors = self._cache.world, []
-        for name, labels in label_changes(world.groups.values() if self._enabled else (), world.nodes.values()):
+        world = self._cache.world
+        groups = world.groups.values() if self._enabled else ()
+        errors = []
+        for name, labels in label_changes(groups, world.nodes.values()):
             try:
                 node = await asyncio.to_thread(self._api.merge, f"{paths.nodes()}/{name}", {"metadata": {"labels": labels}})
             except ApiError as error:

@@ -39,7 +39,7 @@ from carp_operator.metrics import Metrics
 from carp_operator.plan.events import Event
 from carp_operator.plan.keys import keys_for
 from carp_operator.plan.planner import CarpNodeWrite, Plan, Planner
-from carp_operator.plan.services import GroupWrite, ServicePlanner
+from carp_operator.plan.services import GroupWrite, ServicePlan, ServicePlanner
 from carp_operator.plan.world import Changes, KeyRing
 
 from .cache import Cache, Kind
@@ -52,9 +52,12 @@ _LONGEST_WAIT_S = 60.0
 """The loop goes round at least this often, to show that it lives."""
 _GATHER_S = 0.05
 """After a report the others' are on their way: one status for all of them is enough. What users ask for does not wait."""
-_LONG_ROUND_S, _REST, _LONGEST_REST_S = 0.5, 2.0, 5.0
+_LONG_ROUND_S = 0.5
+_LONGEST_REST_S = 5.0
+_REST = 2.0
 """If users change more during a long round, the operator rests for twice as long. So it writes a CarpNode once for many new Services."""
-_MANY_NEWS, _NEWS_PAUSE_S = 20, 0.2
+_NEWS_PAUSE_S = 0.2
+_MANY_NEWS = 20
 """If more Events than this wait to say which node serves a Service, the operator pauses after each. The addresses come first."""
 _EVENTS_NAMESPACE = "default"
 """Where Events about cluster-scoped objects belong; the API server refuses them elsewhere."""
@@ -145,28 +148,40 @@ class Reconciler:
         changes = self._cache.take_changes()
         if not self._services or not changes.concern_services:
             return await self._run_groups(changes)
+
+        # The groups of Services are written first, so that the same round can bring them to the nodes.
         plan = self._services.plan(self._cache.world, time.time())
         errors = await _each(plan.groups, self._write_group)
         errors += await _each(plan.empty_groups, self._delete_group)
         newer = self._cache.take_changes()
         changes.add(newer)
-        if newer.concern_services:  # partly its own work, which settles
+        if newer.concern_services:  # Some of these changes are the writes above. They end, because the next plan has nothing to write.
             self._plan_services_again()
         if plan.again_in_s is not None:
             asyncio.get_running_loop().call_later(plan.again_in_s, self._plan_services_again)
+
         again_in_s = await self._run_groups(changes)
-        errors += await _each([event for event in plan.events if event.warning], self._write_event)
-        errors += await _each(plan.services, lambda write: self._write_service(write.service, service_status_patch(write)))
-        errors += await _each(plan.spread, lambda write: self._write_service(write.service, spread_status_patch(write)))
-        errors += await _each([event for write in plan.unserved for event in write.events], self._write_event)
-        errors += await _each(plan.unserved, lambda write: self._write_service(write.service, unserved_status_patch(write)))
-        for event in plan.events:
-            if not event.warning:
-                self._news.put_nowait(event)
-        errors += await _each(plan.pools, self._write_pool_status)
+        errors += await self._report_on_services(plan)
         if errors:
             self._retry_later(Changes(services=True), errors[0])
         return again_in_s
+
+    async def _report_on_services(self, plan: ServicePlan) -> list[ApiError]:
+        """Write Events and the statuses of Services and pools. Returns what went wrong."""
+        warnings = [event for event in plan.events if event.warning]
+        news = [event for event in plan.events if not event.warning]
+        outage_events = [event for write in plan.unserved for event in write.events]
+
+        # An Event comes before the condition that records it, or an operator that dies between the two would lose it.
+        errors = await _each(warnings, self._write_event)
+        errors += await _each(plan.services, lambda write: self._write_service(write.service, service_status_patch(write)))
+        errors += await _each(plan.spread, lambda write: self._write_service(write.service, spread_status_patch(write)))
+        errors += await _each(outage_events, self._write_event)
+        errors += await _each(plan.unserved, lambda write: self._write_service(write.service, unserved_status_patch(write)))
+        for event in news:  # There can be one for each Service, so the next round does not wait for them.
+            self._news.put_nowait(event)
+        errors += await _each(plan.pools, self._write_pool_status)
+        return errors
 
     def _plan_services_again(self) -> None:
         self._cache.give_back(Changes(services=True))
@@ -219,9 +234,12 @@ class Reconciler:
         """These groups stay as they are on the node. None if nothing else changes there."""
         known = self._cache.world.carp_nodes.get(write.name)
         held = known.spec_groups if known else {}
-        groups = {entry["name"]: entry for entry in write.groups if entry["name"] not in names}
-        groups |= {name: dict(entry) for name, entry in held.items() if name in names}
-        if known and groups == held and write.roll_call == known.roll_call:
+        planned = {entry["name"]: entry for entry in write.groups if entry["name"] not in names}
+        # A write replaces the whole list, so leaving these groups out would stop them on the node.
+        kept = {name: dict(entry) for name, entry in held.items() if name in names}
+        groups = planned | kept
+        is_unchanged = known is not None and groups == held and write.roll_call == known.roll_call
+        if is_unchanged:
             return None
         return replace(write, groups=tuple(groups[name] for name in sorted(groups)))
 
@@ -274,8 +292,8 @@ class Reconciler:
             body["metadata"]["resourceVersion"] = version
             made = await self._write(Kind.SECRET, self._api.replace, paths.secret(self._namespace, body["metadata"]["name"]), body)
         self._cache.put(Kind.SECRET, made)
-        steps = {True: "has a new key ring", False: "takes a step of its key rotation"}
-        _log.info("group %s %s", group.name, steps[version is None], extra={"fields": {"group": group.name, "sign": ring.sign}})
+        step = "has a new key ring" if version is None else "takes a step of its key rotation"
+        _log.info("group %s %s", group.name, step, extra={"fields": {"group": group.name, "sign": ring.sign}})
 
     async def _write_carp_node(self, write: CarpNodeWrite) -> None:
         known = self._cache.world.carp_nodes.get(write.name)
@@ -286,26 +304,29 @@ class Reconciler:
 
     async def _store_entries(self, node: str, body: Json, held: Mapping[str, Mapping[str, Any]]) -> Json:
         """The API server refuses a whole CarpNode for one entry. That one stays as it is ``held``, or goes if that is refused too."""
-        entries, fallbacks = list(body["spec"]["groups"]), dict(held)
+        entries = list(body["spec"]["groups"])
+        fallbacks = dict(held)
         while True:
             attempt = body | {"spec": body["spec"] | {"groups": entries}}
             try:
                 return await self._write(Kind.CARP_NODE, self._api.store_spec, paths.carp_node(node), attempt)
             except ApiError as error:
                 # Only the first place counts, because the message goes on with values that a user wrote.
-                found = _REFUSED_ENTRY.search(str(error))
-                new = [entry["name"] for entry in entries if entry["name"] not in held]
-                if not found and new and _FULL.search(str(error)):
-                    waiting = set(new[len(new) // 2 :])
+                refused = _REFUSED_ENTRY.search(str(error))
+                new_names = [entry["name"] for entry in entries if entry["name"] not in held]
+                if refused and int(refused[1]) < len(entries):
+                    index = int(refused[1])
+                    name = entries.pop(index)["name"]
+                    _log.error("the entry of group %s cannot be written for node %s: %s", name, node, error)
+                    if name in fallbacks:  # Each is tried once, so the loop ends.
+                        entries.insert(index, fallbacks.pop(name))
+                elif not refused and new_names and _FULL.search(str(error)):
+                    # We do not know how much fits, so each attempt leaves out half of the new groups. Those that run stay.
+                    waiting = set(new_names[len(new_names) // 2 :])
                     entries = [entry for entry in entries if entry["name"] not in waiting]
                     _log.error("the CarpNode %s is full, so %d new groups wait: %s", node, len(waiting), error)
-                    continue
-                if not found or (index := int(found[1])) >= len(entries):
+                else:
                     raise
-                name = entries.pop(index)["name"]
-                _log.error("the entry of group %s cannot be written for node %s: %s", name, node, error)
-                if name in fallbacks:
-                    entries.insert(index, fallbacks.pop(name))
 
     async def _write_status(self, item: tuple[str, Json]) -> None:
         name, status = item

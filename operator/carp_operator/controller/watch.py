@@ -1,9 +1,10 @@
-"""The watches: kopf delivers every object and every change of the four kinds into the cache. No finalizer, no annotation, nothing written.
+"""Runs kopf with the handlers of ``handlers.py``, and finds out what kopf does not report to a handler.
 
-kopf brings reconnects, bookmarks and timeouts; decisions are the planner's.
+kopf does not report that a list is complete, that a watch has broken, or what was deleted meanwhile. We see all that in the answers
+that its HTTP session gets.
 """
 
-__all__ = ["GROUPS", "SERVICES", "WatchError", "Watches", "learn", "relist"]
+__all__ = ["GROUPS", "SERVICES", "WatchError", "Watches", "check_definitions", "learn", "learn_api_servers", "relist"]
 
 import asyncio
 import logging
@@ -20,25 +21,19 @@ from yarl import URL
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import CONTROLLER, GROUP, VERSION
 from carp_operator.kube import paths
-from carp_operator.kube.api import PAGE, Api, ApiError, Json
+from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.session import open_session
 
+from . import handlers
 from .cache import Cache, Kind
+from .handlers import CONNECT_TIMEOUT_S, RECONNECT_S, SECRET_FIELDS, SERVER_TIMEOUT_S
 
 GROUPS = {"carpgroups": Kind.GROUP, "carpnodes": Kind.CARP_NODE, "nodes": Kind.NODE, "secrets": Kind.SECRET}
 SERVICES = {"services": Kind.SERVICE, "namespaces": Kind.NAMESPACE, "carppools": Kind.POOL}
-"""What is watched, by the plural of its name."""
-_FIELDS = {Kind.SECRET: "type!=helm.sh/release.v1"}
-"""Helm keeps each release in a Secret of up to 1 MB."""
-_SERVER_TIMEOUT_S = 300
-"""The API server ends each watch after this time, and kopf asks for the next one."""
-_CONNECT_TIMEOUT_S = 10
-_RECONNECT_S = 0.5
-_BACKOFFS_S = (0.5, 1.0, 2.0, 4.0)
-"""kopf repeats a request that was refused after these times. Then it ends, which costs little: everything is listed and watched again."""
+"""The kinds that the two registries of ``handlers.py`` watch, by the plural of their names."""
 _FIRST_S = 20.0
-"""Every kind must be watched this long after kopf has started."""
-_AGAIN_S = _SERVER_TIMEOUT_S + 60.0
+"""Every kind must be watched this long after kopf has started, or after the last page of its first list."""
+_AGAIN_S = SERVER_TIMEOUT_S + 60.0
 """The next watch of a kind must be accepted this long after the one before."""
 _CANCEL_S = 1.0
 
@@ -51,11 +46,12 @@ class WatchError(OperatorError):
 
 
 class Watches:
-    """One run of kopf. It calls ``wake`` after each change.
+    """One run of kopf. It fills the cache and calls ``wake`` after each change.
 
-    And ``relist`` after it has listed a kind: such a list does not say what was deleted before it, so everybody who cares must list again.
-    Also after a watch that broke, because the API server may have come back with an older etcd.
+    It calls ``relist`` when the cache may have missed something: after kopf has listed a kind again, because kopf does not report what
+    was deleted meanwhile, and after a watch that broke, because the API server may have come back with an older etcd.
     ``namespace``: where objects that belong to one are watched; None: everywhere.
+    ``registry`` has the handlers for the kinds in ``watched``. You need not name it for GROUPS and SERVICES.
     """
 
     def __init__(
@@ -66,19 +62,31 @@ class Watches:
         relist: Callable[[], None],
         namespace: str | None,
         watched: Mapping[str, Kind] = GROUPS,
+        *,
+        registry: kopf.OperatorRegistry | None = None,
     ) -> None:
-        self._watched = watched
         self._api = api
         self._cache = cache
         self._wake = wake
+        self._relist = relist
         self._namespace = namespace
+        self._watched = watched
+        if registry is None:
+            registry = handlers.SERVICES if watched == SERVICES else handlers.GROUPS
+        self._registry = registry
+        self.has_listed = asyncio.Event()
+        """The cache has the first list of every kind, so an object that it lacks does not exist."""
+        self._in_cache: set[Kind] = set()
+
+        # Only the thread of kopf changes the rest once it runs.
+        self._first_lists: dict[str, list[Json]] = {name: [] for name in watched}
+        """The objects so far of each first list that is not complete."""
+        self._listed_again: set[str] = set()
+        """Kinds that kopf has listed again and does not watch yet."""
         self._accepted: set[str] = set()
-        self._listed: set[str] = set()
-        """Kinds that kopf has listed and does not watch yet."""
         self._due: dict[str, float] = {}
         """Until when the API server must accept the next watch of each kind (monotonic)."""
         self._credentials_refused = False
-        self._relist = relist
 
     @property
     def are_open(self) -> bool:
@@ -127,10 +135,14 @@ class Watches:
 
     async def _operate(self, main: asyncio.AbstractEventLoop) -> None:
         """Until the first of kopf's tasks ends. ``kopf.operator`` would wait for all of them, and some do not end."""
-        async with open_session(self._api, partial(self._note, main)) as session:
+        async with open_session(self._api, partial(self._note_answer, main), partial(self._note_page, main)) as session:
+
+            def deliver(kind: Kind, event: kopf.RawEvent) -> None:
+                main.call_soon_threadsafe(self._take_event, kind, event)
+
             tasks = await kopf.spawn_tasks(
-                registry=self._registry(main, kopf.AiohttpSession(server=self._api.server, aiohttp_session=session)),
-                settings=_make_settings(),
+                registry=self._registry,
+                memo=handlers.Memo(kopf.AiohttpSession(server=self._api.server, aiohttp_session=session), deliver),
                 standalone=True,
                 namespaces=[self._namespace] if self._namespace else (),
                 clusterwide=self._namespace is None,
@@ -140,54 +152,60 @@ class Watches:
             for task in ended:
                 task.result()
 
-    def _registry(self, main: asyncio.AbstractEventLoop, session: kopf.AiohttpSession) -> kopf.OperatorRegistry:
-        """Handlers for every object and every change. kopf calls them in its own thread, ``main`` is the loop of the cache."""
-        registry = kopf.OperatorRegistry()
-
-        def feed(kind: Kind) -> Callable[..., Any]:
-            async def handle(type: str | None, body: kopf.Body, **_: Any) -> None:  # noqa: A002  kopf's name
-                main.call_soon_threadsafe(self._take, kind, type, dict(body))
-
-            return handle
-
-        for name, kind in self._watched.items():
-            group, version = (GROUP, VERSION) if name.startswith("carp") else ("", "v1")
-            kopf.on.event(group, version, name, registry=registry, id=name)(feed(kind))
-
-        @kopf.on.login(registry=registry, id="login")
-        async def login(**_: Any) -> kopf.AiohttpSession:
-            """Always the same. kopf asks again when the API server refuses it, and then ends."""
-            return session
-
-        return registry
-
-    async def _note(self, main: asyncio.AbstractEventLoop, url: URL, status: int) -> None:
-        """The API server answers. If the watch before has only just begun, this one waits: kopf itself makes no pause."""
-        self._credentials_refused |= status == HTTPStatus.UNAUTHORIZED  # kopf closes the other watches, and may report only those
-        if status != HTTPStatus.OK or url.name not in self._watched:
+    def _note_page(self, main: asyncio.AbstractEventLoop, url: URL, page: Json) -> None:
+        """kopf has received a page of a list. Its first list of each kind is ours too, which spares the API server a second one."""
+        name = url.name
+        if name not in self._watched:
             return
-        if "watch" not in url.query:
-            self._listed.add(url.name)
+        if name not in self._first_lists:
+            self._listed_again.add(name)
             return
-        now, before = time.monotonic(), self._due[url.name] - _AGAIN_S
-        wait_s = max(0.0, before + _RECONNECT_S - now)
-        has_broken = url.name in self._accepted and now - before < _SERVER_TIMEOUT_S - _CONNECT_TIMEOUT_S
-        main.call_soon_threadsafe(self._cache.note_version, self._watched[url.name], url.query.get("resourceVersion"))
-        self._accepted.add(url.name)
-        self._due[url.name] = now + wait_s + _AGAIN_S
-        if url.name in self._listed:
-            self._listed.remove(url.name)
-            if self.are_open and not self._listed:
+        if "continue" not in url.query:  # kopf begins again if the connection breaks between two pages.
+            self._first_lists[name] = []
+        self._first_lists[name] += page.get("items") or ()
+        self._due[name] = time.monotonic() + _FIRST_S
+        metadata = page.get("metadata") or {}
+        if not metadata.get("continue"):
+            version = int(metadata.get("resourceVersion") or 0)
+            main.call_soon_threadsafe(self._take_first_list, self._watched[name], self._first_lists.pop(name), version)
+
+    async def _note_answer(self, main: asyncio.AbstractEventLoop, url: URL, status: int) -> None:
+        """The API server has begun to answer a request of kopf."""
+        if status == HTTPStatus.UNAUTHORIZED:
+            self._credentials_refused = True  # kopf closes the other watches, and may report only those.
+        name = url.name
+        if status != HTTPStatus.OK or name not in self._watched or "watch" not in url.query:
+            return
+        main.call_soon_threadsafe(self._cache.note_version, self._watched[name], url.query.get("resourceVersion"))
+
+        now = time.monotonic()
+        previous_began_at = self._due[name] - _AGAIN_S
+        previous_lasted_s = now - previous_began_at
+        previous_has_broken = name in self._accepted and previous_lasted_s < SERVER_TIMEOUT_S - CONNECT_TIMEOUT_S
+        self._accepted.add(name)
+        if name in self._listed_again:
+            self._listed_again.remove(name)
+            if not self._listed_again:  # Our list covers all kinds, so one is enough.
                 main.call_soon_threadsafe(self._relist)
-        elif has_broken:
+        elif previous_has_broken:
             main.call_soon_threadsafe(self._relist)
-        await asyncio.sleep(wait_s)
 
-    def _take(self, kind: Kind, what: str | None, body: dict[str, Any]) -> None:
-        if what == "DELETED":
-            self._cache.drop(kind, body)
+        # kopf asks for the next watch without a pause, so a proxy that closes every stream would keep both sides busy.
+        pause_s = max(0.0, RECONNECT_S - previous_lasted_s)
+        self._due[name] = now + pause_s + _AGAIN_S
+        await asyncio.sleep(pause_s)
+
+    def _take_first_list(self, kind: Kind, bodies: list[Json], version: int) -> None:
+        self._cache.replace_all(kind, bodies, version)
+        self._in_cache.add(kind)
+        if len(self._in_cache) == len(self._watched):
+            self.has_listed.set()
+
+    def _take_event(self, kind: Kind, event: kopf.RawEvent) -> None:
+        if event["type"] == "DELETED":
+            self._cache.drop(kind, event["object"])
         else:
-            self._cache.put(kind, body)
+            self._cache.put(kind, event["object"])
         self._wake()
 
 
@@ -196,40 +214,13 @@ def _ignore(_: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     _log.debug("kopf: %s", context["message"])
 
 
-class _NoDifferences(kopf.AnnotationsDiffBaseStorage):
-    """kopf would copy each object three times, to find differences that only other kinds of handlers need."""
-
-    def build(self, **_: Any) -> kopf.BodyEssence:
-        return {}
-
-
-def _make_settings() -> kopf.OperatorSettings:
-    """kopf's settings: only what differs from its defaults."""
-    settings = kopf.OperatorSettings()
-    settings.posting.enabled = False
-    settings.scanning.disabled = True  # it needs to list all CRDs and namespaces
-    settings.process.ultimate_exiting_timeout = None  # it would kill the whole process
-    settings.watching.field_selectors["v1", "secrets"] = _FIELDS[Kind.SECRET]
-    settings.watching.chunk_size = PAGE
-    settings.watching.server_timeout = _SERVER_TIMEOUT_S
-    settings.watching.client_timeout = _SERVER_TIMEOUT_S + 30
-    settings.watching.connect_timeout = _CONNECT_TIMEOUT_S
-    settings.watching.reconnect_backoff = _RECONNECT_S
-    settings.networking.connect_timeout = _CONNECT_TIMEOUT_S
-    settings.networking.request_timeout = 30
-    settings.networking.error_backoffs = _BACKOFFS_S
-    settings.persistence.diffbase_storage = _NoDifferences()
-    settings.persistence.finalizer = f"{GROUP}/never-set"
-    return settings
-
-
 def _reason(error: BaseException) -> str:
     """What the API server said, or what happened to the connection."""
     return str(getattr(error, "message", None) or error) or repr(error)
 
 
-async def learn(api: Api, cache: Cache, namespace: str, *, services: bool = False) -> None:
-    """The first list. Before that the API server must name our kinds in its discovery, because kopf watches nothing else. ApiError."""
+async def check_definitions(api: Api, *, services: bool = False) -> None:
+    """ApiError unless the API server names our kinds in its discovery. kopf reads that once, and watches only what it finds."""
     groups = await asyncio.to_thread(api.get, "/apis")
     resources: Json = {}
     if any(group["name"] == GROUP for group in groups.get("groups") or ()):
@@ -239,11 +230,16 @@ async def learn(api: Api, cache: Cache, namespace: str, *, services: bool = Fals
         raise ApiError(
             404, "NotFound", "the API server does not know all kinds of kubecarp; install the CustomResourceDefinitions of this release"
         )
+
+
+async def learn(api: Api, cache: Cache, namespace: str, *, services: bool = False) -> None:
+    """Fill a cache once, without watches. ApiError."""
+    await check_definitions(api, services=services)
     await relist(api, cache, namespace, services=services)
 
 
 async def relist(api: Api, cache: Cache, namespace: str, *, services: bool = False) -> None:
-    """Everything as it is now: before the first plan, which must not take "not seen yet" for "gone", and now and then. ApiError.
+    """Bring the cache up to date with lists of our own, which also show what was deleted. ApiError.
 
     WatchError if etcd was restored. The cache would reject every older object then, and the watches wait for versions that do not exist.
     """
@@ -255,22 +251,23 @@ async def relist(api: Api, cache: Cache, namespace: str, *, services: bool = Fal
     }
     if services:
         where |= {Kind.POOL: paths.carp_pools(), Kind.NAMESPACE: paths.namespaces(), Kind.SERVICE: paths.services()}
-    if services:
-        cache.world.api_servers = await asyncio.to_thread(_api_servers, api)
+        await learn_api_servers(api, cache)
     for kind, path in where.items():
         seen = cache.seen(kind)
-        bodies, version = await asyncio.to_thread(api.list, path, _FIELDS.get(kind, ""))
+        fields = SECRET_FIELDS if kind is Kind.SECRET else ""
+        bodies, version = await asyncio.to_thread(api.list, path, fields)
         if seen.is_undone_by(bodies, version):
             raise WatchError(f"the API server has an older state of {kind}s than before, as after a restore of etcd")
         cache.replace_all(kind, bodies, version)
 
 
-def _api_servers(api: Api) -> tuple[str, ...]:
-    """Their addresses, as far as they enter them and the operator may read that."""
+async def learn_api_servers(api: Api, cache: Cache) -> None:
+    """Read the addresses of the API servers, as far as they enter them and the operator may read that. ApiError."""
     try:
-        endpoints = api.get(paths.api_servers()).get("endpoints") or ()
+        endpoint_slice = await asyncio.to_thread(api.get, paths.api_servers())
     except ApiError as error:
         if error.status not in {HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND}:
             raise
-        return ()
-    return tuple(address for endpoint in endpoints for address in endpoint["addresses"])
+        endpoint_slice = {}
+    endpoints = endpoint_slice.get("endpoints") or ()
+    cache.world.api_servers = tuple(address for endpoint in endpoints for address in endpoint["addresses"])

@@ -119,10 +119,12 @@ class Api:
             try:
                 page = self.request("GET", path, query=query)
             except ApiError as error:
-                if error.status != HTTPStatus.GONE or "continue" not in query:
+                has_expired = error.status == HTTPStatus.GONE and "continue" in query
+                if not has_expired:
                     raise
                 # etcd has dropped the version of the first page. That could happen again, so we ask for everything in one piece.
-                found, query = [], selectors
+                found = []
+                query = selectors
                 continue
             found += page.get("items") or ()
             metadata = page.get("metadata") or {}
@@ -270,7 +272,8 @@ class Api:
         with contextlib.suppress(ValueError, RecursionError):
             if isinstance(answer := json.loads(text), dict) and "message" in answer:
                 return ApiError(error.status, str(answer.get("reason", "")), str(answer["message"]))
-        if text and len(text) <= _LONGEST_TEXT and text.isprintable() and not text.startswith("<"):
+        is_sentence = 0 < len(text) <= _LONGEST_TEXT and text.isprintable() and not text.startswith("<")
+        if is_sentence:
             return ApiError(error.status, error.reason, f"{path}: {text}")
         return ApiError(error.status, error.reason, f"the API server {self.server} answers {error.status} {error.reason}")
 

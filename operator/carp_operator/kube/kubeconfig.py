@@ -45,10 +45,12 @@ class _Files(kube_config.KubeConfigMerger):
         [document] = documents or [{}]
         self.config_files[path] = document
         self.config_merged = self.config or kube_config.ConfigNode(path, {name: [] for name in _LISTS}, path)
+        # As in kubectl, the first file that has an entry of some name wins.
         for name in _LISTS:
             merged = self.config.value[name]
             for entry in document.get(name) or []:
-                if all(earlier["name"] != entry["name"] for earlier in merged):
+                is_known = any(earlier["name"] == entry["name"] for earlier in merged)
+                if not is_known:
                     merged.append(kube_config.ConfigNode(f"{path}/{name}", entry, path))
         if "current-context" in document:
             self.config.value["current-context"] = document["current-context"]

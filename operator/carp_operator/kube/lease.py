@@ -85,12 +85,15 @@ class Lease:
 
     async def _attempt(self) -> bool:
         try:
-            taken, self.problem = await self._run(self._take), ""
+            taken = await self._run(self._take)
+            self.problem = ""
             self._is_taken = not taken
             sentence = "" if taken else "standby: another replica is the leader"
         except ApiError as error:
             taken = False
-            sentence = self.problem = "" if error.is_conflict else f"the lease cannot be taken: {error}"
+            # A conflict only means that another replica wrote the lease at the same moment.
+            self.problem = "" if error.is_conflict else f"the lease cannot be taken: {error}"
+            sentence = self.problem
         if sentence and sentence != self._said:
             _log.info("%s", sentence)
         self._said = sentence

@@ -4,15 +4,20 @@ __all__ = ["open_session"]
 
 import socket
 from collections.abc import Awaitable, Callable
+from http import HTTPStatus
 
 from aiohttp import AddrInfoType, ClientHandlerType, ClientRequest, ClientResponse, ClientSession, TCPConnector
 from yarl import URL
 
-from .api import SOCKET_OPTIONS, Api, trusting
+from .api import SOCKET_OPTIONS, Api, Json, trusting
 
 
-def open_session(api: Api, answered: Callable[[URL, int], Awaitable[None]]) -> ClientSession:
+def open_session(
+    api: Api, answered: Callable[[URL, int], Awaitable[None]], received: Callable[[URL, Json], None] | None = None
+) -> ClientSession:
     """Call it in the event loop that uses the session. ``answered`` gets the URL and the status of each answer, and may delay it.
+
+    ``received`` gets the body of each successful answer that is not a watch.
 
     ``kopf.login_via_client`` would lose the proxy and the TLS server name of a kubeconfig. From Python 3.13 on, it would also refuse the
     CA of many clusters (see ``trusting``).
@@ -31,6 +36,8 @@ def open_session(api: Api, answered: Callable[[URL, int], Awaitable[None]]) -> C
         request.server_hostname = configuration.tls_server_name or None
         response = await handler(request)
         await answered(request.url, response.status)
+        if received and response.status == HTTPStatus.OK and "watch" not in request.url.query:
+            received(request.url, await response.json())  # aiohttp keeps the body, so the caller can still read it.
         return response
 
     connector = TCPConnector(limit=0, ssl=tls, socket_factory=_make_socket)

@@ -9,6 +9,7 @@ from typing import Any, cast
 import pytest
 
 from carp_operator import program
+from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.watch import WatchError
 from carp_operator.kube import lease as lease_module
 from carp_operator.kube.api import Api, ApiError, Json
@@ -24,9 +25,7 @@ class HalfApi:
     def __init__(self) -> None:
         self.lists = False
         self.busy = False
-        """The first list after that of ``secrets`` is refused."""
-        self.secrets: list[Json] = []
-        """What the next list of Secrets says; those after it are empty."""
+        """The next list is refused."""
         self.held: Json = {"metadata": {"resourceVersion": "0"}, "spec": {}}
         self.renewals = 0
         self.renewed = threading.Event()
@@ -47,14 +46,11 @@ class HalfApi:
         self.held = {**body, "metadata": {"resourceVersion": str(self.renewals)}}
         return self.held
 
-    def list(self, path: str, _fields: str) -> tuple[list[Json], int]:
-        if not self.lists:
-            raise ApiError(403, "Forbidden", f"{path} is forbidden")
-        if self.busy and not self.secrets:
+    def list(self, _path: str, _fields: str) -> tuple[list[Json], int]:
+        if self.busy:
             self.busy = False
             raise ApiError(429, "TooManyRequests", "try again later")
-        found, self.secrets = (self.secrets, []) if path.endswith("secrets") else ([], self.secrets)
-        return found, 1
+        return [], 1
 
 
 class Watches:
@@ -62,14 +58,19 @@ class Watches:
 
     begun: asyncio.Queue["Watches"]
 
-    def __init__(self, _api: Any, _cache: Any, _wake: Any, relist: Callable[[], None], *_: Any) -> None:
+    def __init__(self, api: HalfApi, cache: Cache, _wake: Any, relist: Callable[[], None], *_: Any) -> None:
+        self.api = api
+        self.cache = cache
         self.are_open = False
+        self.has_listed = asyncio.Event()
         self.relist = relist
         self.end = asyncio.Event()
 
     async def run(self) -> None:
+        if not self.api.lists:
+            raise WatchError("the watches ended: carpgroups is forbidden")
         self.are_open = True
-        self.relist()
+        self.has_listed.set()
         self.begun.put_nowait(self)
         await self.end.wait()
         raise WatchError("the watches ended: etcdserver: no leader")
@@ -145,13 +146,15 @@ async def test_a_term_ends_when_the_lease_goes_while_it_waits(api: HalfApi, lead
 
 @pytest.mark.usefixtures("leading")
 @pytest.mark.parametrize("busy", [False, True])
-async def test_what_was_deleted_before_the_watches_began_is_forgotten(api: HalfApi, leader: program._Leader, busy: bool) -> None:
-    """kopf lists once more when it begins, but it does not say what is not there any more."""
-    api.secrets = [{"metadata": {"name": "mine", "uid": "1", "resourceVersion": "1"}}]
+async def test_what_was_deleted_while_a_watch_was_broken_is_forgotten(api: HalfApi, leader: program._Leader, busy: bool) -> None:
+    """kopf lists once more, but it does not say what is not there any more."""
     api.lists, api.busy = True, busy
-    await begun()
+    watches = await begun()
+    watches.cache.put(Kind.SECRET, {"metadata": {"name": "mine", "uid": "1", "resourceVersion": "1"}})
     world = leader.world()
     assert world is not None
+    assert "mine" in world.secrets
+    watches.relist()
     async with asyncio.timeout(DEADLINE_S):
         while world.secrets:  # noqa: ASYNC110  nobody else tells
             await asyncio.sleep(0.01)

@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock
 import pytest
 from aiohttp import web
 
-from carp_operator.controller import watch
+from carp_operator.controller import handlers, watch
 from carp_operator.controller.cache import Cache
 from carp_operator.controller.watch import WatchError, Watches
 from carp_operator.kube.api import Api, ApiError, Json
@@ -33,6 +33,8 @@ class Server:
         self.secrets: set[str] = set()
         """The field selectors of requests for Secrets."""
         self.watches = 0
+        self.secret_names: list[str] = []
+        """A list has one of them on each page."""
         self.version = "5"
         self.stop = asyncio.Event()
         self.api: Api
@@ -49,6 +51,8 @@ class Server:
         if path.endswith("carpgroups") and self.refuse:
             status = {"kind": "Status", "code": self.refuse, "message": "the stand-in refuses CarpGroups"}
             return web.json_response(status, status=self.refuse)
+        if "watch" not in request.query and path.endswith("secrets") and self.secret_names:
+            return web.json_response(await self.page(int(request.query.get("continue", "0"))))
         if "watch" not in request.query:
             return web.json_response({"items": [], "metadata": {"resourceVersion": self.version}})
         self.watches += 1
@@ -58,6 +62,15 @@ class Server:
             await stream.write(json.dumps(self.event).encode() + b"\n")
         await self.stop.wait()
         return stream
+
+    async def page(self, number: int) -> Json:
+        name = self.secret_names[number]
+        metadata = {"resourceVersion": self.version}
+        if number + 1 < len(self.secret_names):
+            metadata["continue"] = str(number + 1)
+        else:
+            await asyncio.sleep(0.3)  # All other kinds are complete by then.
+        return {"items": [{"metadata": {"name": name, "uid": name, "resourceVersion": "1"}}], "metadata": metadata}
 
 
 def resources(*names: str) -> Json:
@@ -96,7 +109,7 @@ async def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
     path = tmp_path / "config"
     path.write_text(json.dumps(config))
     found.api, found.kubeconfig = Api(str(path)), path
-    monkeypatch.setattr(watch, "_BACKOFFS_S", (0.01,))
+    monkeypatch.setattr(handlers, "_BACKOFFS_S", (0.01,))
     yield found
     found.stop.set()
     await runner.cleanup()
@@ -169,16 +182,33 @@ async def test_credentials_that_expired_end_the_watches(server: Server) -> None:
 
 async def test_a_watch_that_breaks_leads_to_a_list_which_shows_a_restore_of_etcd(server: Server) -> None:
     cache, wanted = Cache(), asyncio.Event()
-    watching = asyncio.create_task(Watches(server.api, cache, lambda: None, wanted.set, "kubecarp").run())
+    watches = Watches(server.api, cache, lambda: None, wanted.set, "kubecarp")
+    watching = asyncio.create_task(watches.run())
     try:
-        await asyncio.wait_for(wanted.wait(), ENDS_S)
-        wanted.clear()
+        async with asyncio.timeout(ENDS_S):
+            while not watches.are_open:  # noqa: ASYNC110  no event reports it
+                await asyncio.sleep(0.01)
+        assert not wanted.is_set(), "the first lists need no second one"
         await watch.relist(server.api, cache, "kubecarp")
         server.version = "3"
         server.stop.set()
         await asyncio.wait_for(wanted.wait(), ENDS_S)
         with pytest.raises(WatchError, match="restore of etcd"):
             await watch.relist(server.api, cache, "kubecarp")
+    finally:
+        watching.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await watching
+
+
+async def test_the_first_lists_are_complete_only_with_their_last_page(server: Server) -> None:
+    server.secret_names = ["one", "two", "three"]
+    cache = Cache()
+    watches = Watches(server.api, cache, lambda: None, lambda: None, "kubecarp")
+    watching = asyncio.create_task(watches.run())
+    try:
+        await asyncio.wait_for(watches.has_listed.wait(), ENDS_S)
+        assert cache.world.secrets.keys() == {"one", "two", "three"}
     finally:
         watching.cancel()
         with contextlib.suppress(asyncio.CancelledError):
