@@ -412,7 +412,7 @@ class GroupRunner:
         if self.engine.state is State.MASTER:
             self._lease.sent(error)
 
-    def _carry_out(self, effect: effects.Effect) -> None:  # noqa: PLR0912 - a table with a row for each effect
+    def _carry_out(self, effect: effects.Effect) -> None:
         match effect:
             case effects.AddAddresses():
                 self.addresses.add(effect)
