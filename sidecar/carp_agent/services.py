@@ -73,9 +73,8 @@ def _condition_untrusted(body: Any, kind: str) -> Any:
 
 
 def _is_assigned_untrusted(body: Any) -> bool:
-    """A Service keeps its address while it waits for another one."""
-    condition = _condition_untrusted(body, _ASSIGNED)
-    return bool(condition.get("status") == "True" or condition.get("message", "").startswith("it keeps "))
+    """The condition can be false while the Service keeps an address. The operator removes it if the address is another program's."""
+    return bool(_condition_untrusted(body, _ASSIGNED))
 
 
 def read_service_untrusted(body: Any) -> Service:

@@ -182,6 +182,10 @@ class CarpNode:
     outdated_view: str = ""
     """Why its view of Services and their pods is old."""
 
+    def has_own(self, address: str) -> bool:
+        """A sidecar leaves its virtual addresses out when it reports the interfaces."""
+        return any(str(own.ip) == address for interface in self.interfaces for own in interface.addresses)
+
     def problem_of(self, group: str) -> str:
         """The first problem that keeps the group from running as wanted: one of its own, or one of the whole configuration."""
         own = f"group[{group}]"

@@ -31,8 +31,11 @@ class DetectedAddress(NamedTuple):
     program: str
     address: str
 
-    def complaint(self, node: str) -> str:
-        """The sentence for the case that a group has this address."""
+    def complaint(self, node: str, *, is_own: bool = False) -> str:
+        """The sentence for the case that a group has this address. ``is_own``: the node really has it, so the program is right."""
+        if is_own:
+            fault = f"{node} has {self.address} as an address of its own, as from DHCP, so two hosts can answer for it"
+            return f"{fault}; change the address of that node, and keep DHCP away from virtual addresses"
         fault = f"{self.program} has taken the virtual address {self.address} as that of {node}"
         return f"{fault}, so connections between pods can fail; {_REMEDIES[self.program]}"
 

@@ -26,6 +26,7 @@ _ADDRESSES = (ADDRESSES_ANNOTATION, "metallb.io/loadBalancerIPs", "metallb.unive
 _SHARE = (SHARE_ANNOTATION, "metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip", "lbipam.cilium.io/sharing-key")
 """Ours first, then those that a Service may have from another load balancer."""
 _CILIUM_ADDRESSES = ("lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips")
+_METALLB_POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
 _WAITING = "waiting"
 """Among the last addresses of a Service: it did not have all that it asks for."""
 _OURS = frozenset({ADDRESSES_ANNOTATION, POOL_ANNOTATION, SHARE_ANNOTATION, SPREAD_ANNOTATION})
@@ -65,6 +66,8 @@ class Service:
     names_kubecarp: bool = False
     """It has one of our annotations."""
     pool: str = ""
+    metallb_pool: str = ""
+    """The same in an annotation of MetalLB. Releases up to 0.2.0 ignored that too. A request for an address wins over it."""
     unknown_annotation: str = ""
     """One that looks like ours and is none."""
     share: str = ""
@@ -103,9 +106,10 @@ class Service:
         return bool(self.last_text) and self.condition.get("reason") in (None, ServiceReason.RESTORING)
 
     def was_given(self, address: IPv4Address | IPv6Address) -> bool:
-        """Whether the operator's condition says that the Service has this address."""
-        given = self.condition.get("message", "").partition(": ")[0]
-        return (self.condition.get("status") == "True" or given.startswith("it keeps ")) and str(address) in given.split()
+        """Whether the operator has written this address into the status, and not another program after it."""
+        # 0.2.0 wrote no annotation, but with this reason its message is the list of the addresses.
+        listed = self.condition.get("message", "").split() if self.condition.get("reason") == ServiceReason.ASSIGNED else ()
+        return bool(self.condition) and (address in self.last_addresses or str(address) in listed)
 
     @property
     def key(self) -> str:
@@ -120,18 +124,27 @@ def last_addresses_text(addresses: Iterable[IPv4Address | IPv6Address], *, waits
 
 def read_service(body: Mapping[str, Any]) -> Service | None:
     """The Service in an object of the API server; None if it has nothing to do with addresses of pools. Raises BadObject."""
-    metadata, spec, status = (body.get(key) or {} for key in ("metadata", "spec", "status"))
+    metadata = body.get("metadata") or {}
+    spec = body.get("spec") or {}
+    status = body.get("status") or {}
     conditions = {one.get("type"): one for one in status.get("conditions") or ()}
-    condition, spread_condition = conditions.get(ASSIGNED_CONDITION, {}), conditions.get(SPREAD_CONDITION, {})
+    condition = conditions.get(ASSIGNED_CONDITION, {})
+    spread_condition = conditions.get(SPREAD_CONDITION, {})
     is_load_balancer = spec.get("type") == "LoadBalancer"
+    # A Service of another type matters if we have to remove our conditions from it, or if it takes ports at addresses of a pool.
     if not (is_load_balancer or condition or spread_condition or spec.get("externalIPs")):
         return None
     annotations = metadata.get("annotations") or {}
     ingress = (status.get("loadBalancer") or {}).get("ingress") or ()
+    is_local = spec.get("externalTrafficPolicy") == "Local"
     try:
         requests = _split(_first(annotations, _ADDRESSES))
         if (old := spec.get("loadBalancerIP")) and old not in requests:
             requests.append(old)
+        cilium_requests = [] if requests else _split(_first(annotations, _CILIUM_ADDRESSES))
+        pool = annotations.get(POOL_ANNOTATION, "")
+        metallb_pool = "" if pool or requests else _first(annotations, _METALLB_POOL)
+        unknown_annotations = [name for name in annotations if name.startswith(f"{GROUP}/") and name not in _OURS]
         return Service(
             namespace=metadata["namespace"],
             name=metadata["name"],
@@ -144,14 +157,15 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             versions=tuple(_VERSIONS[family] for family in spec.get("ipFamilies") or ("IPv4",)),
             needs_all=spec.get("ipFamilyPolicy") != "PreferDualStack",
             ports=frozenset((port.get("protocol", "TCP"), int(port["port"])) for port in spec.get("ports") or ()),
-            endpoint_port=int(spec.get("healthCheckNodePort") or 0) if spec.get("externalTrafficPolicy") == "Local" else 0,
+            endpoint_port=int(spec.get("healthCheckNodePort") or 0) if is_local else 0,
             selector=spec.get("selector") or {},
             requests=tuple(requests),
-            cilium_requests=() if requests else tuple(_split(_first(annotations, _CILIUM_ADDRESSES))),
+            cilium_requests=tuple(cilium_requests),
             external_ips=read_addresses(spec.get("externalIPs") or ()),
             names_kubecarp=not _OURS.isdisjoint(annotations),
-            pool=annotations.get(POOL_ANNOTATION, ""),
-            unknown_annotation=next((name for name in sorted(annotations) if name.startswith(f"{GROUP}/") and name not in _OURS), ""),
+            pool=pool,
+            metallb_pool=metallb_pool,
+            unknown_annotation=min(unknown_annotations, default=""),
             share=_first(annotations, _SHARE),
             wants_to_share=bool(annotations.get(SHARE_ANNOTATION)),
             spread=annotations.get(SPREAD_ANNOTATION, ""),

@@ -43,6 +43,13 @@ class Pools:
             self._owners[address] = next((pool for pool in self.pools if address in pool), None)
         return self._owners[address]
 
+    def named(self, name: str) -> CarpPool | None:
+        return next((pool for pool in self.pools if pool.name == name), None)
+
+    def is_usable(self, address: Address) -> bool:
+        pool = self.owner(address)
+        return pool is not None and any(address in span for span in self.usable(pool, address.version))
+
     def is_ours(self, address: Address) -> bool:
         """Whether the operator may have given it to a Service. ServiceLB of k3s, for one, writes the addresses of nodes."""
         return address in self.made or (self.owner(address) is not None and address not in self.reserved)

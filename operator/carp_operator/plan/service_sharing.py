@@ -18,12 +18,20 @@ def may_stay_together(one: Service, other: Service) -> bool:
     different namespaces, because MetalLB permits that. But then neither may take a port or the master away from the other.
     """
     if one.namespace != other.namespace:
-        return not why_not_shared(one, other)
+        return not _difference(one, other)
     return bool(one.share and other.share)
 
 
 def why_not_shared(one: Service, other: Service) -> str:
     """What keeps them from working at one address; empty if nothing does."""
+    if difference := _difference(one, other):
+        return difference
+    if one.endpoint_port and not one.selector:
+        return "they have the externalTrafficPolicy Local and no selector, so their endpoints can be on different nodes"
+    return ""
+
+
+def _difference(one: Service, other: Service) -> str:
     if not one.share or one.share != other.share:
         return f"their texts in {SHARE_ANNOTATION} differ"
     if port := common_port(one, other):

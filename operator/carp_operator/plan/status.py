@@ -350,21 +350,29 @@ def _used_as_node_address(given: StatusInput) -> Iterator[Refusal]:
     """A former master can keep the wrong address, so every member counts."""
     virtual = {text.partition("/")[0] for text in given.running.get("addresses", ())}
     for node in filter(None, map(given.nodes.get, given.members)):
+        carp_node = given.carp_nodes.get(node.name)
         for detected in node.detected:
             if detected.address in virtual:
-                yield Refusal(Reason.USED_AS_NODE_ADDRESS, detected.complaint(node.name))
+                is_own = carp_node is not None and carp_node.has_own(detected.address)
+                yield Refusal(Reason.USED_AS_NODE_ADDRESS, detected.complaint(node.name, is_own=is_own))
 
 
 def _forbidden_checks(given: StatusInput) -> Iterator[Refusal]:
-    """The exec checks that sidecars leave out. They report each of them in a warning that begins with its place."""
+    """The exec checks that sidecars leave out. Such a sidecar runs an entry that has the check, and reports nothing about it."""
+    entries = given.decision.entries
+    running = {name: entry for name, entry in entries.items() if _runs(given, name, entry) and _alive(given, name)}
     for check in given.group.config.health_checks:
         if not isinstance(check.action, Exec):
             continue
-        place = f"group[{given.group.name}].health_checks[{check.name}]: runs a program"
-        nodes = [name for name, report in given.reports.items() if any(warning.startswith(place) for warning in report.warnings)]
+        ordered = [name for name, entry in running.items() if _has_check(entry, check.name)]
+        nodes = [name for name in ordered if not _has_check(given.reports[name].raw, check.name)]
         if nodes:
             sentence = f"health check {check.name} does not run on {_nodes(sorted(nodes))}, because it runs a program"
             yield Refusal(Reason.HEALTH_CHECK_NOT_ALLOWED, f"{sentence}; set sidecar.allowExecChecks=true in the values of the chart")
+
+
+def _has_check(entry_or_report: Mapping[str, Any], name: str) -> bool:
+    return any(check["name"] == name for check in entry_or_report.get("healthChecks") or ())
 
 
 _URGENCY = (Reason.ADDRESS_TAKEN, Reason.AUTHENTICATION_FAILED, Reason.HEALTH_CHECK_FAILED)

@@ -8,7 +8,6 @@ import pytest
 
 from carp_operator.api.reasons import Reason
 from carp_operator.controller.cache import Kind
-from carp_protocol.config_agent import read_agent_document
 from lab.world import NODES, Cluster
 
 RANKED = [{"node": "a", "priority": 255}, {"node": "b", "priority": 200}, {"node": "c", "priority": 100}]
@@ -45,11 +44,11 @@ def flannel_takes_it(cluster):
 
 
 def forbidden_program(cluster):
-    """Node b reports what the reader of a real sidecar finds."""
+    """Only the sidecar of node b leaves the check out."""
     checks = [{"name": "disk", "exec": {"command": ["/bin/false"]}}]
     spec(healthChecks=checks)(cluster)
-    entry = {"name": "web", "vhid": 1, "addresses": ["10.77.0.100"], "authentication": {"key": "9f" * 32}, "health_checks": checks}
-    seen("b", warnings=list(map(str, read_agent_document({"group": [entry]}, load_key=bytes).problems)))(cluster)
+    for name in "ac":
+        seen(name, healthChecks=[{"name": "disk", "passing": True}])(cluster)
 
 
 def again(*addresses: str, **fields: Any) -> Callable[[Cluster], None]:

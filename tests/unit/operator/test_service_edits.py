@@ -90,16 +90,56 @@ def test_only_the_service_that_a_user_separates_gets_another_address(cluster, le
     assert cluster.addresses(leaves) != [address]
 
 
-@pytest.mark.parametrize("first, second", [("tcp", "udp"), ("udp", "tcp")])
-def test_the_service_that_gets_the_annotation_later_joins_the_other(cluster, first, second):
-    for name in ("tcp", "udp"):
-        dns(cluster, name, annotations={})
-    (address,) = cluster.addresses(first)
-    dns(cluster, first)
+def test_a_newer_service_that_gets_the_text_of_an_older_one_joins_it(cluster):
+    dns(cluster, "tcp", FIRST, annotations={})
+    dns(cluster, "udp", SECOND, annotations={})
+    dns(cluster, "tcp")
     cluster.begin()
-    dns(cluster, second)
+    dns(cluster, "udp")
+    assert cluster.said("tcp") == cluster.said("udp") == ("Assigned", FIRST)
+    assert list(cluster.groups().values()) == [[FIRST]]
+
+
+@pytest.mark.parametrize("moved, address", [("udp", FIRST), ("tcp", SECOND)])
+def test_an_older_service_that_gets_the_text_last_keeps_its_address(cluster, moved, address):
+    dns(cluster, "tcp", FIRST, annotations={})
+    dns(cluster, "udp", SECOND)
+    cluster.told.clear()
+    dns(cluster, "tcp")
+    assert cluster.said("tcp") == ("Assigned", FIRST)
+    assert (cluster.addresses("udp"), cluster.said("udp")[0]) == ([SECOND], "NotShared")
+    assert "kubectl carp reassign default/udp" in cluster.said("udp")[1]
+    assert [name for name, _ in cluster.told] == ["udp"]
+    cluster.reassign(moved)
+    cluster.rest()
     assert cluster.said("tcp") == cluster.said("udp") == ("Assigned", address)
-    assert list(cluster.groups().values()) == [[address]]
+
+
+@pytest.mark.parametrize("text, local", [("other", False), ("dns", True)])
+def test_a_copied_manifest_joins_no_address_that_it_could_not_share(cluster, text, local):
+    dns(cluster, "tcp", FIRST)
+    dns(cluster, "udp", annotations={"kubecarp.io/share": text, "status.kubecarp.io/addresses": FIRST}, local=local)
+    assert cluster.said("tcp") == ("Assigned", FIRST)
+    assert cluster.addresses("udp") not in ([], [FIRST])
+
+
+def test_local_services_without_selectors_get_no_common_address(cluster):
+    for name in ("tcp", "udp"):
+        dns(cluster, name, local=True, selector={})
+    assert cluster.addresses("udp") not in ([], cluster.addresses("tcp"))
+    assert "no selector" in cluster.said("udp")[1]
+
+
+@pytest.mark.parametrize("namespace", ["default", "other"])
+def test_local_services_without_selectors_keep_the_address_that_they_share_already(cluster, namespace):
+    cluster.put(Kind.NAMESPACE, {"metadata": {"name": namespace}})
+    for name, place in (("tcp", "default"), ("udp", namespace)):
+        spec = {"type": "LoadBalancer", "ports": [{"port": ord(name[0])}], "externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}
+        cluster.put(Kind.SERVICE, {"metadata": {"name": name, "namespace": place, "annotations": SHARE}, "spec": spec})
+        cluster.write_status(Kind.SERVICE, name, {"loadBalancer": {"ingress": [{"ip": FIRST}]}})
+    cluster.rest()
+    assert cluster.addresses("tcp") == cluster.addresses("udp") == [FIRST]
+    assert cluster.said("udp")[0] == "SharingConflict"
 
 
 def test_the_annotation_of_metallb_permits_sharing_and_moves_no_service(cluster):
@@ -220,6 +260,9 @@ def test_a_node_gets_the_address_of_a_service(cluster):
     assert (cluster.addresses("web"), reason) == ([FIRST], "AddressInUse")
     assert "an address of node b" in message
     assert "kubectl carp reassign default/web" in message
+    (group,) = cluster.objects[Kind.GROUP].values()
+    assert "kubelet" not in str(group["status"]["conditions"])
+    assert f"b has {FIRST} as an address of its own" in str(group["status"]["conditions"])
     cluster.reassign("web")
     cluster.rest()
     assert cluster.said("web")[0] == "Assigned"
@@ -277,3 +320,38 @@ def test_an_upgrade_moves_no_service_whose_annotation_of_cilium_was_ignored(clus
     cluster.reassign("web")
     cluster.rest()
     assert cluster.said("web") == ("Assigned", THIRD)
+
+
+@pytest.mark.parametrize("annotation", ["metallb.io/address-pool", "metallb.universe.tf/address-pool"])
+def test_the_annotation_of_metallb_chooses_the_pool_of_a_first_address(cluster, annotation):
+    cluster.pool("dmz", "10.77.0.200-10.77.0.201", autoAssign=False)
+    cluster.service("new", annotations={annotation: "dmz"})
+    cluster.service("old", FIRST, annotations={annotation: "dmz"})
+    cluster.service("ours", annotations={annotation: "dmz", "kubecarp.io/pool": "lan"})
+    cluster.rest()
+    assert cluster.said("new")[0] == cluster.said("ours")[0] == "Assigned"
+    assert (cluster.addresses("old"), cluster.said("old")[0]) == ([FIRST], "RequestIgnored")
+    cluster.reassign("old")
+    cluster.rest()
+    assert sorted(cluster.addresses("new") + cluster.addresses("old")) == ["10.77.0.200", "10.77.0.201"]
+
+
+def test_a_service_that_names_a_pool_which_only_metallb_had_gets_an_address_and_a_remark(cluster):
+    cluster.service("web", annotations={"metallb.io/address-pool": "gone"})
+    cluster.rest()
+    assert cluster.addresses("web")
+    assert cluster.said("web")[0] == "RequestIgnored"
+    assert "there is no CarpPool gone" in cluster.said("web")[1]
+
+
+@pytest.mark.parametrize("request_", [{}, {"loadBalancerIP": "192.0.2.1"}], ids=["assigned", "waiting"])
+def test_an_address_outlasts_its_pool_and_its_group_whatever_the_words_of_the_condition_are(cluster, request_):
+    cluster.service("web", FIRST, **request_)
+    cluster.rest()
+    status = cluster.objects[Kind.SERVICE]["web"]["status"]
+    cluster.write_status(Kind.SERVICE, "web", status | {"conditions": [one | {"message": "other words"} for one in status["conditions"]]})
+    cluster.delete(Kind.POOL, "lan")
+    cluster.delete(Kind.GROUP, "lan-1")
+    cluster.begin()
+    cluster.rest()
+    assert cluster.serving(FIRST)

@@ -98,8 +98,10 @@ class Services(RuleBasedStateMachine):
         backup = data.draw(st.permutations(self.cluster.backup(Kind.POOL, Kind.GROUP, Kind.SERVICE)))
         self.cluster.deliver()
         pools = self.cluster.cache.world.pools.values()
-        if not all(any(ip_address(address) in pool for pool in pools) for address in self.assigned):
-            backup.sort(key=lambda item: item[0] is Kind.POOL)  # Only its group proves such an address, so no other may take that name.
+        is_outside = not all(any(ip_address(address) in pool for pool in pools) for address in self.assigned)
+        is_in_conflict = any(self.cluster.said(name)[0] == "SharingConflict" for name in self.has)
+        if is_outside or is_in_conflict:  # A Service could not ask for such an address, so only its group can return it.
+            backup.sort(key=lambda item: item[0] is Kind.POOL)
         now, self.cluster = self.cluster.now, ServiceWorld()
         self.cluster.now = now + 86_400
         for kind, body in backup:
