@@ -8,7 +8,7 @@ __all__ = ["OldImportFinder"]
 import sys
 from collections.abc import Sequence
 from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 
 from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES
@@ -22,17 +22,11 @@ class OldImportFinder:
         if fullname not in MOVED_MODULES and fullname not in MOVED_NAMES:
             return None
         spec = PathFinder.find_spec(fullname, path, target)
-        if spec is None or spec.origin is None:
+        if spec is None or spec.loader is None:
             return ModuleSpec(fullname, _GoneModuleLoader())  # type: ignore[arg-type]  # importlib.abc would cost the guardian memory
-        spec.loader = _PresentModuleLoader(fullname, spec.origin)
+        # The module is still there. Its loader knows whether that is source, bytecode or an archive, so only the empty module is ours.
+        vars(spec.loader)["create_module"] = lambda found: _module_with_old_names(found.name)
         return spec
-
-
-class _PresentModuleLoader(SourceFileLoader):
-    """Loads a module of today that has lost some names."""
-
-    def create_module(self, spec: ModuleSpec) -> ModuleType:
-        return _module_with_old_names(spec.name)
 
 
 class _GoneModuleLoader:

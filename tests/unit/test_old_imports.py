@@ -1,8 +1,10 @@
 """How the table of old imports behaves. That it is complete is shown by test_released.py."""
 
 import ast
+import compileall
 import importlib
 import logging
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -36,6 +38,16 @@ def test_each_form_of_an_import_finds_a_moved_module(statement):
 
 def test_a_module_that_has_become_a_folder_exports_what_it_did():
     assert run("from carp_sidecar.daemon import *; print(Daemon.__name__)") == "Daemon"
+
+
+def test_an_installation_without_sources_has_the_old_names_too(tmp_path):
+    for package in ("carp_compat", "carp_protocol"):
+        shutil.copytree(ROOT / "sidecar" / package, tmp_path / package, ignore=shutil.ignore_patterns("__pycache__"))
+    compileall.compile_dir(tmp_path, legacy=True, quiet=1)
+    for source in list(tmp_path.rglob("*.py")):
+        source.unlink()
+    script = f"import sys; sys.path.insert(0, '{tmp_path}'); from carp_protocol import election as m; print(m.Standing, m.__file__)"
+    assert run(script) == f"<class 'carp_protocol.election.Rank'> {tmp_path}/carp_protocol/election.pyc"
 
 
 def test_a_patch_of_the_old_module_reaches_the_new_one():
