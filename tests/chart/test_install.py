@@ -1,10 +1,12 @@
 """The chart before a real API server, which validates every object; each Helm installs, upgrades and uninstalls. Nobody runs the pods."""
 
 import shutil
+import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from chart.extremes import ALL_OFF, ALL_ON, EXTREMES
 from chart.helm import CHART, NAMESPACE, RELEASE, Helm, HelmError
@@ -93,6 +95,11 @@ def test_install_upgrade_rollback_uninstall(cluster_helm: Helm, api: KubeClient)
     notes = install(cluster_helm)
     for command in ("kubectl apply -f", "kubectl get carp", f"helm -n {NAMESPACE} test {RELEASE}", "enforce=privileged"):
         assert command in notes
+    (pasted,) = (block for block in notes.split("\n\n") if "<<" in block)
+    script = f"kubectl() {{ cat; }}\n{pasted}\necho '# the prompt is back'"
+    applied = subprocess.run(["sh"], input=script, capture_output=True, text=True, timeout=10, check=True).stdout
+    assert applied.endswith("\n# the prompt is back\n")
+    assert yaml.safe_load(applied)["kind"] == "CarpPool"
     daemonset = "apps/v1/DaemonSet", "kubecarp-agent", NAMESPACE
     assert api.get(*daemonset)["metadata"]["generation"] == 1
     upgrade(cluster_helm)

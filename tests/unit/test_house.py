@@ -109,7 +109,10 @@ def test_lock_holds_the_base_dependencies_with_hashes_and_no_host() -> None:
     dependencies = project()["dependencies"]
     assert isinstance(dependencies, list)
     for dependency in dependencies:
-        assert re.search(rf"^{re.escape(dependency)}( ;.*)? \\$\n    --hash=sha256:", lock, re.MULTILINE), dependency
+        wanted = Requirement(dependency)
+        locked = re.search(rf"^{wanted.name}==(\S+)( ;.*)? \\$\n    --hash=sha256:", lock, re.MULTILINE)
+        assert locked, dependency
+        assert locked[1] in wanted.specifier
     assert "://" not in lock
     assert "--index" not in lock
     entries = re.findall(r"^[a-z0-9][^\n]*", lock, re.MULTILINE)

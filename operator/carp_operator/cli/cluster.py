@@ -82,12 +82,17 @@ class Cluster:
 
     def group(self, name: str) -> GroupSeen:
         """One group; an error that names those there are."""
+        if group := self.group_if_there(name):
+            return group
+        raise OperatorError(unknown("CarpGroup", name, list(self.groups())))
+
+    def group_if_there(self, name: str) -> GroupSeen | None:
         try:
             return see_group(self._named(paths.carp_groups(), name))
         except OperatorError as error:
             if _status(error) != _NOT_FOUND:
                 raise
-            raise OperatorError(unknown("CarpGroup", name, list(self.groups()))) from error
+            return None
 
     def carp_nodes(self) -> dict[str, CarpNode]:
         return {node.name: node for node in map(read_carp_node, self._ours(paths.carp_nodes()))}

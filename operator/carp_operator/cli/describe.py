@@ -10,15 +10,15 @@ from .arguments import complete_groups
 from .detail import Detail, detail_picture
 from .documents import as_text, event_documents, group_document, spread_documents
 from .findings import judge
-from .lookup import find_group
+from .lookup import GROUP_HELP, find_group
 from .rotation_progress import read_rotation
 from .session import DONE, Session, for_cluster, output_option
 from .terminal import Screen
 
-_HELP = """Shows everything about a group: its members in the order in which they take over, each node's share of a spread address, the
+_HELP = f"""Shows everything about a group: its members in the order in which they take over, each node's share of a spread address, the
 conditions as sentences, the progress of a key rotation, the last Events, and a command that shows its adverts on the network.
 
-If no group has that name, GROUP may be an address, or the NAME or NAMESPACE/NAME of a Service.
+{GROUP_HELP}
 
 \b
 examples:

@@ -17,6 +17,7 @@ from carp_operator.api.service import Service
 from carp_operator.plan.avoided_hosts import find_avoided
 from carp_operator.plan.masters import find_masters
 
+from .pending_services import NO_POOL, waits_for_anybody
 from .snapshot import GroupSeen, MemberSeen, Snapshot
 from .text import age, count, listed, span
 
@@ -144,7 +145,7 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
         group_findings=found,
         node_findings={name: findings for name, findings in nodes.items() if findings},
         operator_findings=tuple(_of_operator(snapshot, now)),
-        service_findings={} if wanted else _of_services(snapshot.services),
+        service_findings={} if wanted else _of_services(snapshot.services, has_pools=bool(snapshot.pools)),
         without_address=frozenset(one.key for one in snapshot.services if not one.addresses),
         not_spread=0 if wanted else sum(map(_is_not_spread, snapshot.services)),
         pool_findings={} if wanted else {one.name: wrong for one in snapshot.pools if (wrong := tuple(_of_pool(one)))},
@@ -293,7 +294,8 @@ def _of_detours(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> It
             sentence = "it answers again, but new connections still avoid its pods until Kubernetes has dropped the former ones"
         elif has_rules:
             sentence += ", so new connections avoid its pods" + (_RESET if silent.get(name) == "Dead" else "")
-        yield name, Finding(Level.LOOK, _AVOIDED, sentence)
+        # A host that is back needs nobody: its pods get connections again within a minute.
+        yield name, Finding(Level.NOTE if is_returning else Level.LOOK, _AVOIDED, sentence)
     ready = {name for name, node in nodes.items() if node.ready}
     off: dict[str, list[str]] = {}
     for name in sorted(ready & snapshot.carp_nodes.keys()):
@@ -311,9 +313,12 @@ def _of_detours(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> It
         yield name, Finding(Level.NOTE, "DetourOff", f"{reason} (also on {listed(others)})" if others else reason)
 
 
-def _of_services(services: Sequence[Service]) -> dict[str, tuple[Finding, ...]]:
+def _of_services(services: Sequence[Service], *, has_pools: bool) -> dict[str, tuple[Finding, ...]]:
     """That an address is not spread is only a note, because its master serves it."""
     found = {service.key: waits for service in services if (waits := tuple(_of_service(service)))}
+    if not has_pools:
+        # Only a note, because kubecarp may be there for CarpGroups alone, beside another load balancer.
+        found |= {service.key: (Finding(Level.NOTE, "NoPool", NO_POOL),) for service in services if waits_for_anybody(service)}
     alone: dict[str, list[str]] = {}
     for service in services:
         if _is_not_spread(service):

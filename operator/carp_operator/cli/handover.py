@@ -13,6 +13,7 @@ from carp_protocol.config import Mode
 
 from .arguments import complete_groups, complete_nodes
 from .cluster import Cluster
+from .lookup import GROUP_HELP, look_up_group
 from .session import DONE, FAILED, Session, for_cluster, wait_options
 from .snapshot import GroupSeen, MemberSeen
 from .terminal import Screen
@@ -23,7 +24,7 @@ from .waiting import Clock, Patience
 TIMEOUT_S = 15
 """The operator and an agent need a fraction of a second each; reports are written at most once a second."""
 
-_HELP = """Moves the addresses of a group to another member now, without loss. The old master keeps answering until the new one does.
+_HELP = f"""Moves the addresses of a group to another member now, without loss. The old master keeps answering until the new one does.
 
 Without --to, the best other member takes over. In Compatible mode you cannot choose the member. If the group has `preemption` on, a
 member that is better than the new master takes the addresses from it, but the old master does not.
@@ -32,6 +33,8 @@ The master refuses a member that cannot serve, for example because a health chec
 addresses all the same. They return if it still cannot serve after 30 s.
 
 The operator passes the request to the master's node. If the node does not carry it out within --timeout, the request is withdrawn.
+
+{GROUP_HELP}
 
 \b
 examples:
@@ -51,7 +54,7 @@ examples:
 @click.pass_obj
 def command(session: Session, group: str, to: str, timeout: float, no_wait: bool, force: bool = False) -> int:
     """The command."""
-    before = session.cluster.group(group)
+    before = look_up_group(session.cluster, group)
     for warning in session.cluster.handover_warnings():
         click.echo(f"note: {clean(warning)}", err=True)
     return hand_over(session, before, to, timeout, no_wait=no_wait, force=force)

@@ -2,7 +2,7 @@
 
 __all__ = ["command"]
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import click
 
@@ -12,6 +12,7 @@ from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 
+from .lookup import service_named
 from .session import DONE, FAILED, Session, for_cluster, wait_options
 from .terminal import Screen
 from .text import unknown
@@ -37,7 +38,7 @@ examples:
 
 
 @click.command("reassign", help=_HELP, short_help="move Services into a changed pool")
-@click.argument("services", nargs=-1, metavar="[NAMESPACE/SERVICE...]")
+@click.argument("services", nargs=-1, metavar="[[NAMESPACE/]SERVICE...]")
 @click.option("--all", "every", is_flag=True, help="all whose address is in no CarpPool, or belongs to a node")
 @wait_options(_TIMEOUT_S)
 @for_cluster()
@@ -48,10 +49,9 @@ def command(session: Session, services: tuple[str, ...], every: bool, timeout: f
         raise click.UsageError("name Services as NAMESPACE/SERVICE, or use --all")
     cluster, screen = session.cluster, Screen()
     known = {one.key: one for one in cluster.services(optional=False) if one.load_balancer_class in ("", LOAD_BALANCER_CLASS)}
-    if missing := [name for name in services if name not in known]:
-        raise OperatorError(unknown("Service of type LoadBalancer for kubecarp", missing[0], list(known)))
+    named = [_find(word, known) for word in services]
     pools = cluster.pools() if every else []
-    chosen = [known[name] for name in services] or [one for one in known.values() if _has_to_move(one, pools)]
+    chosen = named or [one for one in known.values() if _has_to_move(one, pools)]
     left_out = [sentence for one in known.values() if every and (sentence := _why_left_out(one))]
     for sentence in left_out:
         screen.say(sentence)
@@ -63,6 +63,13 @@ def command(session: Session, services: tuple[str, ...], every: bool, timeout: f
         return DONE
     patience = Patience(timeout, session.clock)
     return max([_follow(session, screen, service, patience) for service in chosen], default=DONE)
+
+
+def _find(word: str, known: Mapping[str, Service]) -> Service:
+    """Raises OperatorError."""
+    if service := service_named(word, known.values()):
+        return service
+    raise OperatorError(unknown("LoadBalancer Service", word, list(known)))
 
 
 def _is_in_pools(service: Service, pools: Sequence[CarpPool]) -> bool:

@@ -12,6 +12,7 @@ from carp_operator.api.names import ROTATE_KEY_ANNOTATION
 
 from .arguments import complete_groups
 from .cluster import Cluster
+from .lookup import GROUP_HELP, look_up_group
 from .rotation_progress import Phase, Rotation, read_rotation
 from .session import DONE, Session, for_cluster, wait_options
 from .terminal import Screen
@@ -26,7 +27,7 @@ _STEPS = {
     "drop": "the old key is forgotten everywhere",
 }
 
-_HELP = """Replaces the key of a group without a gap, in three steps. Each step begins when all members have finished the one before:
+_HELP = f"""Replaces the key of a group without a gap, in three steps. Each step begins when all members have finished the one before:
 
 \b
   accept   every member accepts the new key too, and signs with the old one
@@ -35,6 +36,8 @@ _HELP = """Replaces the key of a group without a gap, in three steps. Each step 
 
 A member that does not follow delays the rotation, and works with the others meanwhile. The rotation goes on when this command ends.
 The key of a group with `authentication.secretRef` is yours: change the Secret, and the same three steps follow.
+
+{GROUP_HELP}
 
 \b
 examples:
@@ -50,7 +53,8 @@ examples:
 def command(session: Session, group: str, timeout: float, no_wait: bool) -> int:
     """The command."""
     cluster, screen = session.cluster, Screen()
-    seen = cluster.group(group)
+    seen = look_up_group(cluster, group)
+    group = seen.name
     if seen.secret:
         raise OperatorError(
             f"{group}: its key comes from your Secret {seen.secret} in the namespace {cluster.namespace}. Change it there: "

@@ -16,10 +16,11 @@ from carp_operator.api.errors import OperatorError
 from .arguments import complete_groups
 from .documents import as_text, status_document
 from .findings import Verdict, judge
+from .lookup import GROUP_HELP, groups_for
 from .session import DONE, FAILED, Session, for_cluster, output_option
 from .snapshot import Snapshot
 from .terminal import Screen
-from .text import clean, local_time, unknown
+from .text import clean, local_time
 from .views import differences, group_line, status_picture
 
 _LOOK_S = 1.0
@@ -28,7 +29,7 @@ _SHARE = 5
 """The pause between two requests, as a multiple of what the last one took, so that a large cluster is not asked without a pause."""
 _SHOWN_CHANGES = 6
 
-_HELP = """Shows all groups, or those that you name: which node has the addresses, since when, which node would take over, and what is
+_HELP = f"""Shows all groups, or those that you name: which node has the addresses, since when, which node would take over, and what is
 wrong. Groups that need attention come first, and a sentence says what to do. Nodes are listed only if there is something to report about
 them.
 
@@ -42,6 +43,8 @@ columns:
   SERVICES   Services of type LoadBalancer that use the addresses, if there are any
   SPREAD     how many nodes serve a spread address, if there is one
   NOTE       a word for each problem that is explained below
+
+{GROUP_HELP}
 
 \b
 examples:
@@ -104,12 +107,11 @@ class _Looker:
     def look(self) -> _Look:
         """Raises OperatorError."""
         snapshot = self._session.cluster.snapshot()
-        known = [group.name for group in snapshot.groups]
-        for name in self._groups:
-            if name not in known:
-                raise OperatorError(unknown("CarpGroup", name, known))
+        # Each look finds the groups anew, because a Service can move to another one.
+        known = {group.name: group for group in snapshot.groups}
+        names = [name for word in self._groups for name in groups_for(word, known, snapshot.services, has_pools=bool(snapshot.pools))]
         now = self.time()
-        return _Look(snapshot, judge(snapshot, now, self._groups), now)
+        return _Look(snapshot, judge(snapshot, now, names), now)
 
     def look_again(self) -> _Look | str:
         """The cluster after a pause, or why it cannot be seen now."""

@@ -13,12 +13,15 @@ from carp_operator.api.errors import OperatorError
 
 from .arguments import complete_groups
 from .cluster import Cluster
+from .lookup import GROUP_HELP, look_up_group
 from .session import DONE, Session, for_cluster, output_option
 from .terminal import Screen, prose
 from .text import listed
 
-_HELP = """Shows what the members of a group saw in its last failover, and when: the last advert of the old master, the questions to its
+_HELP = f"""Shows what the members of a group saw in its last failover, and when: the last advert of the old master, the questions to its
 host, the takeover, and the first announcement. It reads the logs of the kubecarp pods, so you need the right to read them.
+
+{GROUP_HELP}
 
 \b
 examples:
@@ -35,7 +38,8 @@ examples:
 def command(session: Session, group: str, output: str) -> int:
     """The command."""
     cluster, screen = session.cluster, Screen()
-    seen = cluster.group(group)  # an error that names the others
+    seen = look_up_group(cluster, group)
+    group = seen.name
     logs, missing = _logs(cluster, {member.node for member in seen.members})
     failover = last_failover(group, logs)
     if failover is None:

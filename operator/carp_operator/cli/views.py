@@ -19,6 +19,7 @@ from .text import age, clean, listed
 LEVEL_STYLES = {Level.NOTE: "", Level.LOOK: "yellow", Level.DOWN: "bold red"}
 _HEADERS = ("GROUP", "VHID", "ADDRESSES", "MASTER", "SINCE", "SUCCESSOR", "MEMBERS")
 _WIDE_HEADERS = (*_HEADERS, "INTERFACE", "MODE", "INTERVAL", "TRANSITIONS")
+_HOW_TO_BEGIN = "Services get their groups from a CarpPool. For any other address, create a CarpGroup: `kubectl explain carp.spec`"
 _NODE_HEADERS = ("NODE", "STATE", "HAS", "NOTE")
 
 
@@ -28,7 +29,7 @@ def status_picture(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bo
     if verdict.groups:
         picture += [Text(), _groups(verdict, snapshot, now, wide=wide)]
     elif not snapshot.groups:
-        picture += [Text(), Text("make one: docs/api-reference.md says what it may hold, `kubectl explain carp.spec` too")]
+        picture += [Text(), Text(_HOW_TO_BEGIN)]
     said = [*_wrong(verdict)]
     if said:
         picture += [Text(), sentences(said)]

@@ -45,6 +45,7 @@ def test_a_host_that_answers_again_can_take_over():
     api = cluster(group("web", *members()), avoiding("node-a", node_b="Returning"))
     assert (described(api)["successor"], described(api)["readyCount"]) == ("node-b", 3)
     assert "it answers again, but new connections still avoid its pods" in run(api, "status")[1]
+    assert run(api, "status", "--check")[0] == 0
 
 
 def test_the_last_report_of_a_dead_node_does_not_count():

@@ -242,7 +242,7 @@ def test_reassign_moves_the_services_whose_address_is_in_no_pool() -> None:
     assert run(api, "reassign", "--all") == (0, "every Service has an address of a CarpPool\n", "")
     api.changed = lambda _path, _body: None
     assert "the operator has not answered" in run(api, "reassign", "default/new", clock=clock)[2]
-    assert "there is no Service of type LoadBalancer for kubecarp default/ol" in run(api, "reassign", "default/ol")[2]
+    assert "there is no LoadBalancer Service default/ol" in run(api, "reassign", "default/ol")[2]
     assert run(api, "reassign")[0] == 2
 
 

@@ -139,7 +139,7 @@ def test_describe_finds_the_group_of_an_address_or_a_service(word, name):
     [
         ("shop", "several Services have the name shop; name one of default/shop and test/shop"),
         ("dual", "several CarpGroups match dual; name one of lan-1 and lan-2"),
-        ("new", "Service default/new has no address of a CarpGroup; `kubectl carp status` says more"),
+        ("new", "Service default/new has no address of a CarpGroup; CarpPool lan is full"),
         ("10.0.0.9", "no CarpGroup has the address 10.0.0.9"),
         ("lan-22", "there is no CarpGroup lan-22; did you mean lan-2?"),
         ("test/web", "there is no CarpGroup test/web; no Service of type LoadBalancer that you may list has that name either"),
@@ -147,6 +147,29 @@ def test_describe_finds_the_group_of_an_address_or_a_service(word, name):
 )
 def test_describe_says_why_it_finds_no_single_group(word, sentence):
     assert run(with_services(), "describe", word) == (1, "", f"kubectl carp: {sentence}\n")
+
+
+@pytest.mark.parametrize("word", ["test/shop", "10.0.0.6"])
+@pytest.mark.parametrize("command", [("status",), ("handover", "--no-wait"), ("timeline",), ("rotate-key", "--no-wait")], ids=str)
+def test_every_command_that_takes_a_group_takes_a_service_or_an_address(command, word):
+    result = run(with_services(), *command, word)
+    assert result == run(with_services(), *command, "lan-2")
+    assert "lan-2" in result[1] + result[2]
+
+
+def test_the_status_of_a_service_shows_all_its_groups():
+    shown = json.loads(run(with_services(), "status", "dual", "-o", "json")[1])
+    assert [group["name"] for group in shown["groups"]] == ["lan-1", "lan-2"]
+
+
+def test_a_service_without_a_pool_is_explained():
+    pending = service("shop")
+    del pending["status"]
+    assert "default/shop has no address of a CarpGroup; there is no CarpPool" in run(FakeApi(pending), "describe", "shop")[2]
+    code, said, _ = run(FakeApi(pending), "status", "--check")
+    assert "default/shop" in said
+    assert "there is no CarpPool to give it an address" in " ".join(said.split())
+    assert code == 0, "another load balancer may be about to serve it"
 
 
 def test_describe_a_group_that_never_ran() -> None:
