@@ -135,7 +135,6 @@ def check_every_field_of_the_status(installation, api):
         with contextlib.suppress(ApiError):
             stored = api.request("PATCH", "/api/v1/namespaces/default/pods/sample/status", patch, PATCHES["strategic"], dryRun="All")
             assert stored["status"].get(name) == before.get(name), f"the operator may change status.{name}"
-    print("unwritable:", fields.keys() - refused)
     assert refused >= {"phase", "podIP", "podIPs", "hostIP", "message", "reason", "startTime", "containerStatuses"}
 
 
@@ -163,7 +162,8 @@ def test_replicas_mark_once_for_each_silence_and_need_no_leader(installation, re
     assert read_operator(api.get("coordination.k8s.io/v1/Lease", "kubecarp-operator", NAMESPACE)).marks_pods
 
     def notes():
-        return [event["note"] for event in api.list("events.k8s.io/v1/Event", "default", fieldSelector="reason=PodsMarked")]
+        events = api.list("events.k8s.io/v1/Event", "default", fieldSelector="regarding.kind=Node,reason=PodsMarked")
+        return [event["note"] for event in events]
 
     def writes(result):
         return sum(one.figures()[f'carp_operator_pod_marks_total{{result="{result}"}}'] for one in replicas)

@@ -12,9 +12,9 @@ from typing import Any, Protocol
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import format_time, parse_time
 from carp_operator.api.names import ASSIGNED_CONDITION, LEASE_NAME
-from carp_operator.api.node import CarpNode, Node, read_carp_node, read_node
+from carp_operator.api.node import CarpNode, DetourReport, Node, read_carp_node, read_node
 from carp_operator.api.pool import CarpPool, read_pool
-from carp_operator.api.reasons import ServiceReason
+from carp_operator.api.reasons import EventReason, ServiceReason
 from carp_operator.api.service import Service, read_service
 from carp_operator.kube import paths
 
@@ -68,13 +68,16 @@ class Cluster:
     def snapshot(self) -> Snapshot:
         """Everything that ``status`` shows."""
         groups = sorted(map(see_group, self._ours(paths.carp_groups())), key=lambda group: group.name)
+        carp_nodes = self.carp_nodes()
+        is_calm = not any(node.detour.avoided for node in carp_nodes.values())
         return Snapshot(
             groups=tuple(groups),
             nodes=self.nodes(),
-            carp_nodes=self.carp_nodes(),
-            operator=self._operator(),
+            carp_nodes=carp_nodes,
+            operator=self.operator(),
             services=tuple(self.services()),
             pools=tuple(self.pools(optional=True)),
+            marks=() if is_calm else tuple(self.marks()),
         )
 
     def groups(self) -> dict[str, GroupSeen]:
@@ -99,11 +102,15 @@ class Cluster:
 
     def handover_warnings(self) -> list[str]:
         """Why a planned move would reset open connections of Services, each with its node. None for a user who may not see them."""
+        return [f"{name}: {warning}" for name, detour in self.detours().items() for warning in detour.handover_warnings]
+
+    def detours(self) -> dict[str, DetourReport]:
+        """By node, in the order of the names. It is empty for a user who may not see CarpNodes."""
         try:
             nodes = self.carp_nodes()
         except OperatorError:
-            return []
-        return [f"{name}: {warning}" for name, node in sorted(nodes.items()) for warning in node.detour.handover_warnings]
+            return {}
+        return {name: node.detour for name, node in sorted(nodes.items())}
 
     def carp_node(self, name: str) -> CarpNode | None:
         found = self._optional(paths.carp_node(name), _NOT_FOUND)
@@ -154,7 +161,13 @@ class Cluster:
 
     def events(self, group: str) -> list[EventSeen]:
         """Those about a group, the oldest first; none if the user may not see them."""
-        selector = f"regarding.kind=CarpGroup,regarding.name={group}"
+        return self._events(f"regarding.kind=CarpGroup,regarding.name={group}")
+
+    def marks(self) -> list[EventSeen]:
+        """The same for the Events about the marked pods of any node."""
+        return self._events(f"regarding.kind=Node,reason={EventReason.PODS_MARKED}")
+
+    def _events(self, selector: str) -> list[EventSeen]:
         try:
             found, _ = self._api.list(paths.events(_EVENTS_NAMESPACE), selector)
         except OperatorError as error:
@@ -163,7 +176,8 @@ class Cluster:
             return []
         return sorted(map(read_event, found), key=lambda event: event.time)
 
-    def _operator(self) -> OperatorSeen | None:
+    def operator(self) -> OperatorSeen | None:
+        """None if there is no Lease, or if the user may not read it."""
         found = self._optional(paths.lease(self.namespace, LEASE_NAME), _NOT_FOUND, _FORBIDDEN)
         return None if found is None else read_operator(found)
 

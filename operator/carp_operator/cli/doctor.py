@@ -80,6 +80,7 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     known = list((nodes or {}).values())
     yield from combinations.of_nodes(known, groups)
     yield from (Finding(Level.NOTE, "detour", warning) for warning in cluster.handover_warnings())
+    yield from _suggest_marks(cluster)
     checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [
         ("kube-proxy", paths.config_maps(), "kube-proxy", lambda body: combinations.of_kube_proxy(body.get("data") or {})),
         ("Calico", paths.daemon_sets(), "calico-node", lambda body: combinations.of_calico(body, groups)),
@@ -95,6 +96,24 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     if endpoints is None:
         yield Finding(Level.NOTE, "Calico", "its host policies were not checked, because you may not list hostendpoints")
     yield from combinations.of_host_endpoints(endpoints or (), groups)
+
+
+def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
+    """Where clients reach pods on a way that the detour does not cover. What the user may not read is no reason."""
+    operator = cluster.operator()
+    if operator is None or not operator.holder or operator.marks_pods:
+        return
+    detours = cluster.detours().values()
+    if len(detours) < 2:
+        return
+    unprotected = []
+    if cluster.foreign_objects(paths.ingress_classes()) or cluster.foreign_objects(paths.gateway_classes()):
+        unprotected.append("your ingress controller")
+    if any(detour.probing and detour.reason for detour in detours):
+        unprotected.append("the proxy of your Services")
+    if unprotected:
+        sentence = f"after a node has died, its pods get requests from {listed(unprotected)} for about a minute"
+        yield Finding(Level.NOTE, "markPods", f"{sentence}; set detour.markPods=true in the chart, as docs/ingress.md describes")
 
 
 def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int:

@@ -296,6 +296,8 @@ def _of_detours(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> It
             sentence += ", so new connections avoid its pods" + (_RESET if silent.get(name) == "Dead" else "")
         # A host that is back needs nobody: its pods get connections again within a minute.
         yield name, Finding(Level.NOTE if is_returning else Level.LOOK, _AVOIDED, sentence)
+        if name in silent and (mark := snapshot.mark_of(name, since)):
+            yield name, Finding(Level.NOTE, mark.reason, mark.note)
     ready = {name for name, node in nodes.items() if node.ready}
     off: dict[str, list[str]] = {}
     for name in sorted(ready & snapshot.carp_nodes.keys()):

@@ -133,12 +133,13 @@ class GroupSeen:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventSeen:
-    """One Event about a group."""
+    """One Event about a group or a node."""
 
     time: str
     reason: str
     note: str
     warning: bool
+    about: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -164,6 +165,8 @@ class Snapshot:
     services: tuple[Service, ...] = ()
     """Those of type LoadBalancer that the user may see."""
     pools: tuple[CarpPool, ...] = ()
+    marks: tuple[EventSeen, ...] = ()
+    """The Events about marked pods, the oldest first. They are read only while a host is avoided."""
 
     def group(self, name: str) -> GroupSeen | None:
         return next((group for group in self.groups if group.name == name), None)
@@ -178,6 +181,11 @@ class Snapshot:
         # A node that dies leaves its last report behind, so the report of a silent node does not count.
         suspects = _silent(reports.values())
         return _silent(states for name, states in reports.items() if name not in suspects)
+
+    def mark_of(self, host: str, since: str) -> EventSeen | None:
+        """The last Event about the pods of the host in the silence that began then."""
+        began = parse_time(since) or 0.0
+        return next((mark for mark in reversed(self.marks) if mark.about == host and (parse_time(mark.time) or 0.0) >= began), None)
 
     def sharing_of(self, group: GroupSeen) -> dict[str, Sharing]:
         """By spread address of the group: which nodes serve it."""
@@ -293,6 +301,7 @@ def read_event(body: Mapping[str, Any]) -> EventSeen:
         reason=_text(body, "reason"),
         note=_text(body, "note"),
         warning=body.get("type") == "Warning",
+        about=_text(body.get("regarding") or {}, "name"),
     )
 
 

@@ -3,18 +3,21 @@
 __all__ = ["command"]
 
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import click
 
 from carp_common.output import write_document
-from carp_common.timeline import Failover, last_failover
+from carp_common.timeline import Failover, Moment, last_failover
 from carp_common.timeline_page import timeline_page
 from carp_operator.api.errors import OperatorError
+from carp_operator.api.group import parse_time
 
 from .arguments import complete_groups
 from .cluster import Cluster
 from .lookup import GROUP_HELP, look_up_group
 from .session import DONE, Session, for_cluster, output_option
+from .snapshot import EventSeen
 from .terminal import Screen, prose
 from .text import listed
 
@@ -28,6 +31,8 @@ examples:
   kubectl carp timeline intranet
   kubectl carp timeline intranet -o html > incident.html
 """
+_MARKED_WITHIN_S = (-2.0, 60.0)
+"""Marks from this long before and after the takeover belong to the failover. The operator waits up to a minute for an API server."""
 
 
 @click.command("timeline", help=_HELP, short_help="show what happened in the last failover of a group")
@@ -44,6 +49,7 @@ def command(session: Session, group: str, output: str) -> int:
     failover = last_failover(group, logs)
     if failover is None:
         raise OperatorError(f"{group}: the logs of {listed(logs) or 'its members'} show no failover{_without(missing)}")
+    failover = _with_marks(failover, cluster.marks())
     if output == "html":
         write_document(timeline_page(failover))
         return DONE
@@ -52,6 +58,20 @@ def command(session: Session, group: str, output: str) -> int:
         screen.write("\n")
         screen.say(f"This is not everything{_without(missing)}")
     return DONE
+
+
+def _with_marks(failover: Failover, marks: list[EventSeen]) -> Failover:
+    """The operator appears beside the members if it has marked pods."""
+    earliest_s, latest_s = _MARKED_WITHIN_S
+    added = []
+    for mark in marks:
+        after_s = (parse_time(mark.time) or 0.0) - failover.began.timestamp()
+        if earliest_s <= after_s <= latest_s:
+            added.append(Moment(after_s, "operator", mark.note))
+    if not added:
+        return failover
+    moments = sorted([*failover.moments, *added], key=lambda moment: moment.after_s)
+    return replace(failover, moments=tuple(moments), states={"operator": "", **failover.states})
 
 
 def _show(screen: Screen, failover: Failover) -> None:

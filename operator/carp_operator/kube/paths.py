@@ -2,8 +2,8 @@
 
 __all__ = [
     "all_pods", "api_servers", "carp_group", "carp_groups", "carp_node", "carp_nodes", "carp_pool", "carp_pools", "config_maps",
-    "daemon_sets", "endpoint_slices", "events", "host_endpoints", "lease", "leases", "namespaces", "nodes", "pods", "secret", "secrets",
-    "service", "services",
+    "daemon_sets", "endpoint_slices", "events", "gateway_classes", "host_endpoints", "ingress_classes", "lease", "leases", "namespaces",
+    "nodes", "pods", "secret", "secrets", "service", "services",
 ]  # fmt: skip
 
 from carp_operator.api.names import GROUP, VERSION
@@ -21,6 +21,14 @@ def daemon_sets() -> str:
 
 def host_endpoints() -> str:
     return "/apis/crd.projectcalico.org/v1/hostendpoints"
+
+
+def ingress_classes() -> str:
+    return "/apis/networking.k8s.io/v1/ingressclasses"
+
+
+def gateway_classes() -> str:
+    return "/apis/gateway.networking.k8s.io/v1/gatewayclasses"
 
 
 def carp_groups() -> str:

@@ -122,8 +122,9 @@ class FakeApi:
             return {"items": [{"metadata": {"name": f"agent-{node}"}, "spec": {"nodeName": node}} for node in self.logs]}
         if method == "GET" and query:
             assert path == paths.events("default")
-            name = query["fieldSelector"].rpartition("=")[2]
-            events = [one for place, one in self.objects.items() if place.startswith(path) and one["regarding"]["name"] == name]
+            wanted = query["fieldSelector"].rpartition("=")[2]
+            events = [one for place, one in self.objects.items() if place.startswith(path)]
+            events = [one for one in events if wanted in (one["regarding"]["name"], one["reason"])]
             return {"items": copy.deepcopy(events)}
         if path.removesuffix("/status") not in self.objects:
             raise Refused(404, f"{path} not found")
@@ -179,6 +180,8 @@ def _path(body: Json) -> str:
         "ConfigMap": paths.config_maps(),
         "DaemonSet": paths.daemon_sets(),
         "HostEndpoint": paths.host_endpoints(),
+        "IngressClass": paths.ingress_classes(),
+        "GatewayClass": paths.gateway_classes(),
         "Node": paths.nodes(),
         "CarpPool": paths.carp_pools(),
         "Lease": paths.leases("kubecarp-system"),

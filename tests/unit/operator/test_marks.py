@@ -1,0 +1,208 @@
+"""When the pods of a silent host are marked, and which."""
+
+import asyncio
+
+import pytest
+
+from carp_operator.api.group import format_time
+from carp_operator.api.node import read_carp_node
+from carp_operator.api.pod import read_endpoints, read_pod
+from carp_operator.controller.marker import marking
+from carp_operator.metrics import Metrics
+from carp_operator.plan.marks import choose_pods
+from carp_operator.plan.silences import Jury, Silences, votes_of
+
+EPOCH_S = 1_800_000_000
+
+
+class Cluster:
+    """One replica, and the nodes that report to it. Each letter is a node."""
+
+    def __init__(self, nodes):
+        self.ready = set(nodes)
+        self.now_s = 0.0
+        self.votes = {}
+        self.report(nodes)
+        self.restart()
+
+    def restart(self):
+        self.silences = Silences()
+        self.judge()
+
+    def report(self, voters, hosts="", state="Silent", since_s=None):
+        since = format_time(EPOCH_S + (self.now_s if since_s is None else since_s), "milliseconds")
+        detour = {"probing": True, "avoidedHosts": [{"name": host, "state": state, "since": since} for host in hosts]}
+        for voter in voters:
+            self.votes[voter] = votes_of(read_carp_node({"metadata": {"name": voter}, "status": {"detour": detour}}))
+
+    def judge(self):
+        return self.silences.judge(Jury(self.ready, self.votes), self.now_s, EPOCH_S + self.now_s)
+
+    def marked_after(self, seconds):
+        self.judge()
+        self.now_s += seconds
+        verdicts = self.judge()
+        for verdict in verdicts.values():
+            self.silences.close(verdict)
+        return "".join(sorted(verdicts))
+
+
+@pytest.mark.parametrize(
+    "nodes, reports, marked",
+    [
+        ("abc", {"ab": "c"}, "c"),
+        ("abc", {"a": "c"}, ""),
+        ("abc", {"a": "c", "c": "a"}, ""),
+        ("abcde", {"ab": "e"}, ""),
+        ("abcde", {"abc": "de"}, "de"),
+        ("abcde", {"abc": "de", "de": "abc"}, "de"),
+        ("ab", {"a": "b"}, "b"),
+        ("ab", {"a": "b", "b": "a"}, ""),
+        ("abc", {"a": "bc", "b": "c", "c": "b"}, ""),
+        ("abc", {"ab": "x"}, ""),
+    ],
+)
+def test_most_other_nodes_have_to_agree_and_most_nodes_have_to_answer(nodes, reports, marked):
+    cluster = Cluster(nodes)
+    for voters, hosts in reports.items():
+        cluster.report(voters, hosts)
+    assert cluster.marked_after(1) == marked
+
+
+def test_only_ready_nodes_with_a_detour_vote():
+    cluster = Cluster("abcde")
+    cluster.ready = set("abcvwxyz")
+    cluster.report("ade", "c")
+    assert cluster.marked_after(1) == ""
+    cluster.report("de")
+    cluster.report("b", "c")
+    assert cluster.marked_after(1) == "c"
+    assert votes_of(read_carp_node({"metadata": {"name": "v"}, "status": {"sidecar": {"running": True}}})) is None
+
+
+def test_the_majority_has_to_last_for_a_second_whatever_the_clocks_of_the_nodes_say():
+    cluster = Cluster("abc")
+    cluster.report("ab", "c", since_s=-30)
+    assert cluster.marked_after(0.75) == ""
+    assert cluster.silences.wait_s(cluster.now_s) == 0.25
+    cluster.report("a", "c", "Returning", since_s=-30)
+    assert cluster.marked_after(5) == ""
+    assert cluster.silences.wait_s(cluster.now_s) is None
+    cluster.report("ab", "c", "Dead", since_s=3600)
+    assert cluster.marked_after(0.75) == ""
+    assert cluster.marked_after(0.25) == "c"
+
+
+def test_old_reports_mark_nothing():
+    cluster = Cluster("abc")
+    cluster.report("a", "c", since_s=-61)
+    cluster.report("b", "c")
+    assert cluster.marked_after(1) == ""
+
+
+def test_after_a_broken_watch_the_nodes_have_a_new_second():
+    cluster = Cluster("abc")
+    cluster.report("ab", "c")
+    assert cluster.marked_after(0.75) == ""
+    assert cluster.silences.judge(None, cluster.now_s + 1, EPOCH_S) == {}
+    cluster.now_s += 10
+    assert cluster.marked_after(0.75) == ""
+    assert cluster.marked_after(0.25) == "c"
+
+
+def test_each_silence_is_marked_once():
+    cluster = Cluster("abcde")
+    cluster.report("abc", "e")
+    assert cluster.marked_after(1) == "e"
+    cluster.report("d", "e")
+    for state in ("Dead", "Returning", "Silent"):
+        cluster.report("abc", "e", state, since_s=0)
+        assert cluster.marked_after(2) == ""
+    cluster.report("abc", "e")
+    assert cluster.marked_after(1) == "e"
+
+
+def test_a_new_replica_leaves_the_silence_that_it_finds():
+    cluster = Cluster("abc")
+    cluster.report("ab", "c")
+    cluster.restart()
+    assert cluster.marked_after(5) == ""
+    cluster.report("ab", "c")
+    assert cluster.marked_after(1) == "c"
+
+
+def test_settled_pods_are_remembered_until_the_silence_ends():
+    cluster = Cluster("abcd")
+
+    def settled():
+        cluster.judge()
+        cluster.now_s += 1
+        return cluster.silences.settled_pods(cluster.judge()["d"])
+
+    cluster.report("ab", "d")
+    settled().add("web")
+    cluster.report("c", "d")
+    assert settled() == {"web"}
+    cluster.report("abc", "d")
+    assert settled() == set()
+
+
+def pod(name, ready="True", **labels):
+    metadata = {"namespace": "default", "name": name, "uid": name, "resourceVersion": "1", "labels": labels}
+    return read_pod({"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": ready}]}})
+
+
+def entry(uid, host, **conditions):
+    return {"targetRef": {"uid": uid}, "nodeName": host, "conditions": conditions}
+
+
+def endpoints(*entries, service="web", namespace="default", family="IPv4", port="http"):
+    metadata = {"namespace": namespace, "labels": {"kubernetes.io/service-name": service}}
+    ports = [{"name": port}] if port else None
+    return list(read_endpoints({"metadata": metadata, "addressType": family, "ports": ports, "endpoints": entries}))
+
+
+HERE, THERE = entry("here", "silent"), entry("there", "living")
+
+
+@pytest.mark.parametrize(
+    "known, outcome",
+    [
+        pytest.param(endpoints(HERE, THERE), "marked", id="another pod"),
+        pytest.param(endpoints(HERE) + endpoints(THERE), "marked", id="in another slice"),
+        pytest.param(endpoints(HERE, THERE, port=None), "marked", id="headless without ports"),
+        pytest.param(endpoints(HERE, {"addresses": ["192.0.2.1"]}), "marked", id="an address outside"),
+        pytest.param(endpoints(HERE, THERE) + endpoints(HERE, THERE, family="IPv6"), "marked", id="dual stack"),
+        pytest.param(endpoints(HERE), "needed", id="the only pod"),
+        pytest.param(endpoints(HERE, entry("twin", "silent")), "needed", id="the other is on the same host"),
+        pytest.param(endpoints(HERE, entry("there", "lost")), "needed", id="the other is on another lost host"),
+        pytest.param(endpoints(HERE, entry("there", "living", ready=False)), "needed", id="the other is not ready"),
+        pytest.param(endpoints(HERE, entry("there", "living", ready=True, serving=False)), "needed", id="or only published"),
+        pytest.param(endpoints(HERE, entry("there", "living", ready=True, terminating=True)), "needed", id="or ends"),
+        pytest.param(endpoints(HERE, THERE) + endpoints(HERE, service="primary"), "needed", id="alone in a second Service"),
+        pytest.param(endpoints(HERE, THERE) + endpoints(HERE, family="IPv6"), "needed", id="alone in IPv6"),
+        pytest.param(endpoints(HERE, THERE) + endpoints(HERE, port="admin"), "needed", id="alone at a port"),
+        pytest.param(endpoints(HERE) + endpoints(THERE, namespace="other"), "needed", id="a namesake of its Service"),
+        pytest.param(endpoints(THERE), "left", id="in no Service"),
+        pytest.param(endpoints(entry("former", "silent"), THERE), "left", id="the slice has a former pod"),
+    ],
+)
+def test_a_pod_is_marked_if_each_of_its_services_has_another(known, outcome):
+    here = pod("here")
+    expected = {"marked": ([here], []), "needed": ([], [here]), "left": ([], [])}
+    assert choose_pods([here], known, {"living"}) == expected[outcome]
+
+
+@pytest.mark.parametrize(
+    "here", [pod("here", "False"), pod("here", **{"kubecarp.io/mark": "false"}), pod("here", **{"app.kubernetes.io/part-of": "kubecarp"})]
+)
+def test_pods_that_are_not_ready_that_opt_out_or_that_are_ours_are_left(here):
+    assert choose_pods([here], endpoints(HERE, THERE), {"living"}) == ([], [])
+
+
+def test_without_the_option_nothing_runs():
+    async def tasks():
+        async with marking(None, Metrics(), enabled=False):
+            return len(asyncio.all_tasks())
+
+    assert asyncio.run(tasks()) == 1
