@@ -101,8 +101,8 @@ bench-cni: $(VENV)/.all programs cluster-programs ## count failed connections be
 bench-apply: $(VENV)/.all ## measure the time from kubectl apply to the first reply (two minutes)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.apply
 
-bench-scale: $(VENV)/.all ## measure the operator with 1000 groups on 100 nodes (five minutes)
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.scale
+bench-scale: $(VENV)/.all ## measure the operator with 1000 groups on 100 nodes (five minutes), or with 10 000 pods (ARGS=--marks)
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.scale $(ARGS)
 
 bench-simulation: $(VENV)/.all ## simulate 1000 networks of 100 nodes and 255 groups (seven minutes)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.simulation

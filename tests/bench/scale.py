@@ -7,6 +7,7 @@ etcd, the operator and the stub agents share its cores, so times are upper bound
 
 __all__ = ["main"]
 
+import argparse
 import contextlib
 import os
 import platform
@@ -16,7 +17,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from bench import results
+from bench import results, scale_marks
 from carp_operator.api.crds import CRDS
 from lab.control_plane import ControlPlane
 from lab.kube_client import Json
@@ -34,6 +35,10 @@ CHANGES = 10
 
 def main() -> int:
     """Run it, and write the report; 1 if something did not settle."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--marks", action="store_true", help="measure detour.markPods with 10 000 pods instead")
+    if parser.parse_args().marks:
+        return scale_marks.main()
     figures: dict[str, float] = {}
     racks = [[f"r{rack}-n{number}" for number in range(NODES_OF_A_RACK)] for rack in range(RACKS)]
     with contextlib.closing(ControlPlane(CRDS)) as plane:
