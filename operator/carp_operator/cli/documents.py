@@ -16,6 +16,7 @@ from carp_operator.api.node import Node
 from carp_operator.plan.shares import Sharing
 
 from .findings import Finding, Level, Verdict, worst
+from .protections import Protection, Protections, find_protections
 from .snapshot import EventSeen, GroupSeen, MemberSeen, Snapshot
 
 Json = dict[str, Any]
@@ -40,7 +41,23 @@ def status_document(verdict: Verdict, snapshot: Snapshot) -> Json:
         "services": [{"name": name, "findings": _findings(findings)} for name, findings in verdict.service_findings.items()],
         "pools": [{"name": name, "findings": _findings(findings)} for name, findings in verdict.pool_findings.items()],
         "operator": {"findings": _findings(verdict.operator_findings)},
+        "protections": _protections(find_protections(snapshot)),
     }
+
+
+def _protections(protections: Protections) -> Json:
+    return {
+        "newConnections": _protection(protections.new_connections),
+        "openConnections": _protection(protections.open_connections),
+        "behindIngress": _protection(protections.behind_ingress),
+    }
+
+
+def _protection(protection: Protection) -> Json:
+    document = {"state": protection.state.value}
+    if protection.reason:
+        document["reason"] = protection.reason
+    return document
 
 
 def group_document(group: GroupSeen, findings: Iterable[Finding], services: Mapping[str, list[str]]) -> Json:

@@ -34,7 +34,7 @@ wrong. Groups that need attention come first, and a sentence says what to do. No
 them.
 
 The information comes from the API server. If the nodes report another master than the operator's status names, their reports count, and
-the output says so.
+the output says so. In a cluster with Services, the last line says which connections are protected, and which are not.
 
 \b
 columns:

@@ -12,6 +12,7 @@ from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import ConditionType, SpreadReason
 
 from .findings import Finding, Level, Verdict, worst
+from .protections import Protections, find_protections
 from .snapshot import GroupSeen, Snapshot
 from .terminal import Rows, rows, sentences, styled
 from .text import age, clean, listed
@@ -35,7 +36,7 @@ def status_picture(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bo
         picture += [Text(), sentences(said)]
     if verdict.node_findings:
         picture += [Text(), *_nodes(verdict, snapshot)]
-    return picture + _asides(verdict)
+    return picture + _asides(verdict, find_protections(snapshot))
 
 
 def addresses(group: GroupSeen, *, wide: bool = False) -> str:
@@ -128,7 +129,7 @@ def _state(node: Node, carp_node: CarpNode | None) -> str:
     return f"{state}{cordoned}{silent}"
 
 
-def _asides(verdict: Verdict) -> list[RenderableType]:
+def _asides(verdict: Verdict, protections: Protections) -> list[RenderableType]:
     """What explains the picture without being part of it."""
     lines = []
     if verdict.wrong_groups:
@@ -137,6 +138,8 @@ def _asides(verdict: Verdict) -> list[RenderableType]:
         lines.append(f"no agent has ever reported from {listed(verdict.unreported)}: no group runs there")
     if "nodes" in verdict.hidden:
         lines.append("you may not list Nodes: their state is not shown")
+    if protections.is_relevant:
+        lines.append(protections.line)
     return [Text(), *(Text(clean(line), style="dim") for line in lines)] if lines else []
 
 

@@ -1,0 +1,79 @@
+"""``kubectl carp status`` says which clients the cluster protects."""
+
+import json
+
+import pytest
+
+from carp_operator.api.names import MARKS_PODS_ANNOTATION
+from unit.operator.fake_cluster import NODES, FakeApi, carp_node, group, lease, members, node, run, service
+
+ON = {"active": True, "probing": True}
+CILIUM = {"active": False, "probing": True, "reason": "Cilium runs without kube-proxy on this node"}
+HANGS = {"active": False, "reason": "carp-detour hangs or does not run"}
+REFUSAL = "open connections over IPv4 are reset in a move, because the kernel refuses the rules"
+NO_RING = ON | {"problems": [REFUSAL], "handoverWarnings": [REFUSAL]}
+BEHIND = "pods behind an ingress controller"
+NO_MARKS = f"{BEHIND} (detour.markPods is off)"
+BOTH_OFF = "new connections (the detour is off), open connections (the detour is off)"
+
+
+def cluster(detours, *more, marks_pods=False):
+    """``marks_pods``: None for a cluster without a Lease."""
+    bodies = [group("web", *members()), service("web", "10.0.0.5"), *map(node, NODES)]
+    for name, detour in zip(NODES, detours, strict=True):
+        bodies.append(carp_node(name))
+        bodies[-1]["status"]["detour"] = detour
+    if marks_pods is not None:
+        bodies.append(lease())
+        bodies[-1]["metadata"]["annotations"] = {MARKS_PODS_ANNOTATION: "operator-1"} if marks_pods else {}
+    return FakeApi(*bodies, *more)
+
+
+def shown(api):
+    return " ".join(run(api, "status")[1].split())
+
+
+@pytest.mark.parametrize(
+    "detours, marks_pods, line",
+    [
+        ([ON] * 3, True, f"protected: new connections, open connections, {BEHIND}"),
+        ([ON] * 3, False, f"protected: new connections, open connections; not protected: {NO_MARKS}"),
+        ([ON] * 3, None, f"protected: new connections, open connections; unknown: {BEHIND} (the operator's Lease is not visible)"),
+        ([{}] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
+        ([CILIUM] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
+        ([CILIUM] * 3, True, f"protected: new connections, {BEHIND}; not protected: open connections (the detour is off)"),
+        ([CILIUM, HANGS, HANGS], True, f"not protected: {BOTH_OFF}, {BEHIND} (too few nodes look for dead hosts)"),
+        ([ON, ON, HANGS], True, f"protected: new connections, {BEHIND}; not protected: open connections (the detour is off on node-c)"),
+        ([ON, NO_RING, ON], False, f"protected: new connections; not protected: open connections (see the note of node-b), {NO_MARKS}"),
+        ([ON, ON, ON | {"problems": ["it failed"]}], False, "unknown: new connections (the detour has a problem on node-c)"),
+    ],
+)
+def test_the_last_line_names_what_is_protected_and_what_is_not(detours, marks_pods, line):
+    assert shown(cluster(detours, marks_pods=marks_pods)).endswith(f" {line}")
+
+
+def test_programs_get_a_state_for_each():
+    document = json.loads(run(cluster([CILIUM] * 3, marks_pods=True), "status", "-o", "json")[1])
+    assert document["protections"] == {
+        "newConnections": {"state": "Protected"},
+        "openConnections": {"state": "NotProtected", "reason": "the detour is off"},
+        "behindIngress": {"state": "Protected"},
+    }
+
+
+def test_the_old_report_of_a_node_that_is_not_ready_does_not_count():
+    assert " protected: new connections, open connections;" in shown(cluster([ON, ON, HANGS], node("node-c", ready=False)))
+
+
+def test_not_all_is_well_if_the_kernel_refuses_the_ring():
+    text = shown(cluster([ON, NO_RING, ON]))
+    assert text.startswith("1 group, a handover would reset open connections ")
+    assert text.count(REFUSAL) == 1
+
+
+def test_without_rules_a_dead_host_is_shown_and_nothing_is_promised():
+    report = CILIUM | {"avoidedHosts": [{"name": "node-b", "state": "Dead", "since": "2026-01-01T00:00:00Z"}]}
+    text = shown(cluster([report, CILIUM, report]))
+    assert "it stopped answering node-a" in text
+    assert "avoid its pods" not in text
+    assert "are reset" not in text
