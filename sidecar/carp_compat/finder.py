@@ -24,8 +24,8 @@ class OldImportFinder:
         spec = PathFinder.find_spec(fullname, path, target)
         if spec is None or spec.loader is None:
             return ModuleSpec(fullname, _GoneModuleLoader())  # type: ignore[arg-type]  # importlib.abc would cost the guardian memory
-        # The module is still there. Its loader knows whether that is source, bytecode or an archive, so only the empty module is ours.
-        vars(spec.loader)["create_module"] = lambda found: _module_with_old_names(found.name)
+        # The module is still there. Its loader knows whether that is source or bytecode, so only the empty module is ours.
+        vars(spec.loader)["create_module"] = _create_module
         return spec
 
 
@@ -42,6 +42,11 @@ class _GoneModuleLoader:
         # It has moved whole. Both names then mean one object, so that a program that patches the old one changes the new one.
         _report(old, MOVED_MODULES[old])
         sys.modules[old] = import_module(MOVED_MODULES[old])
+
+
+def _create_module(spec: ModuleSpec) -> ModuleType | None:
+    """None stands for an ordinary module. The loader of a zip archive also loads modules that are not in the table."""
+    return _module_with_old_names(spec.name) if spec.name in MOVED_NAMES else None
 
 
 def _module_with_old_names(old: str) -> ModuleType:
