@@ -50,14 +50,15 @@ test: $(VENV)/.all programs ## run these and real sidecars beside ucarp and keep
 test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
 	@$(RUN) --part slow unit simulation fuzz netns interop
 
-test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster (most of an hour; the first run also builds Kubernetes)
+test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster (half an hour; the first run also builds Kubernetes)
 	-@PYTHONPATH=tests $(PY) -m lab.programs
-	@$(RUN) api chart cluster
+	@$(RUN) --part quick api chart cluster
 
-acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take long: kubeadm, moves from MetalLB and kube-vip, random faults
+acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take long: kubeadm, upgrades, Kubernetes 1.31 (needs micromamba), moves from MetalLB and kube-vip, random faults
 	@tests/setup.sh programs chromium qemu-system-x86_64
 	-@PYTHONPATH=tests $(PY) -m lab.programs
 	-@PYTHONPATH=tests $(PY) -m lab.programs kubeadm metallb-controller metallb-speaker kube-vip
+	@$(RUN) --part slow cluster
 	@$(RUN) acceptance
 	@PYTHONPATH=sidecar:tests $(PY) -m chaos.run
 

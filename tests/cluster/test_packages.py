@@ -27,6 +27,7 @@ authentication = {{ mode = "Strict", key_file = "/etc/kubecarp/key" }}
 INSTALL_S = 120
 
 
+@pytest.mark.slow
 def test_two_releases_of_debian_share_an_address(cluster: RealCluster, tmp_path: Path) -> None:
     """Each installs the package with one command. Removing it from the master loses no packet, and leaves nothing behind."""
     package = cluster.release.debian_package
