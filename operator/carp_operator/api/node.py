@@ -86,6 +86,8 @@ class GroupReport:
     master_is_local: bool = False
     authentication_failed: bool = False
     conflicting_mac: str = ""
+    checks: Mapping[str, bool | None] = field(default_factory=dict)
+    """Whether each check that runs passes; None: it has no result yet."""
     failing_checks: Mapping[str, str] = field(default_factory=dict)
     """What each failing check said."""
     services_without_pods: tuple[str, ...] = ()
@@ -99,7 +101,7 @@ class GroupReport:
 
     def passes(self, check: str) -> bool:
         """A check without a result neither passes nor fails."""
-        return any(one["name"] == check and one.get("passing") for one in self.raw.get("healthChecks") or ())
+        return bool(self.checks.get(check))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -325,6 +327,7 @@ def _read_report(entry: Mapping[str, Any], before: GroupReport | None) -> GroupR
         master_is_local=bool(master.get("local")),
         authentication_failed=bool(entry.get("authenticationFailed")),
         conflicting_mac=(entry.get("addressConflict") or {}).get("mac", ""),
+        checks={check["name"]: check.get("passing") for check in checks},
         failing_checks={check["name"]: check.get("message", "") for check in checks if check.get("passing") is False},
         services_without_pods=tuple(map(str, entry.get("servicesWithoutPods") or ())),
         unfenced=(entry.get("fence") or {}).get("reason", ""),

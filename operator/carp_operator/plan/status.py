@@ -365,14 +365,14 @@ def _forbidden_checks(given: StatusInput) -> Iterator[Refusal]:
         if not isinstance(check.action, Exec):
             continue
         ordered = [name for name, entry in running.items() if _has_check(entry, check.name)]
-        nodes = [name for name in ordered if not _has_check(given.reports[name].raw, check.name)]
+        nodes = [name for name in ordered if check.name not in given.reports[name].checks]
         if nodes:
             sentence = f"health check {check.name} does not run on {_nodes(sorted(nodes))}, because it runs a program"
             yield Refusal(Reason.HEALTH_CHECK_NOT_ALLOWED, f"{sentence}; set sidecar.allowExecChecks=true in the values of the chart")
 
 
-def _has_check(entry_or_report: Mapping[str, Any], name: str) -> bool:
-    return any(check["name"] == name for check in entry_or_report.get("healthChecks") or ())
+def _has_check(entry: Mapping[str, Any], name: str) -> bool:
+    return any(check["name"] == name for check in entry.get("healthChecks") or ())
 
 
 _URGENCY = (Reason.ADDRESS_TAKEN, Reason.AUTHENTICATION_FAILED, Reason.HEALTH_CHECK_FAILED)
