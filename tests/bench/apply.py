@@ -81,35 +81,19 @@ def main() -> int:
 
 
 def write(runs: list[dict[str, float]]) -> None:
-    """The page, and the figures it was made from."""
+    """The raw figures and their table."""
     about = {"machine": platform.platform(), "cores": os.cpu_count(), "python": platform.python_version(), "command": "make bench-apply"}
     document = {"about": about, "runs": runs}
-    results.save("apply", document, page)
-    print(page(document))
+    results.save("apply", document, table)
+    print(table(document))
 
 
-def page(document: dict[str, Any]) -> str:
-    """The results for people."""
-    about, runs = document["about"], document["runs"]
-    by_step = {title: [run[step] for run in runs] for step, title in zip(STEPS, TITLES, strict=True)}
-    rows = [f"| {title} | {statistics.median(values):.0f} | {min(values):.0f} | {max(values):.0f} |" for title, values in by_step.items()]
-    return f"""\
-# From `kubectl apply` to the first reply
-
-A new address answers its first ping {statistics.median(by_step[TITLES[2]]):.0f} ms after you start `kubectl apply`.
-This is the median of {len(runs)} runs.
-
-| time from the start of kubectl until | median, ms | shortest, ms | longest, ms |
-|---|---|---|---|
-{chr(10).join(rows)}
-
-## How we measured
-
-We created a CarpGroup with one address and no other settings in a cluster of three nodes. The API server, etcd, the operator, the agents,
-the sidecars and the client ran on one machine ({about["cores"]} cores, {about["machine"]}, Python {about["python"]}).
-
-`{about["command"]}` repeats the measurement.
-"""
+def table(document: dict[str, Any]) -> str:
+    rows = []
+    for step, title in zip(STEPS, TITLES, strict=True):
+        values = [run[step] for run in document["runs"]]
+        rows.append([title, f"{statistics.median(values):.0f}", f"{min(values):.0f}", f"{max(values):.0f}"])
+    return results.markdown(["time from the start of kubectl until", "median, ms", "shortest, ms", "longest, ms"], rows)
 
 
 if __name__ == "__main__":

@@ -194,6 +194,7 @@ def main() -> int:
             if not clusters:
                 parser.error("none of these rows applies to these contenders. Choose other rows, or leave out --contender")
             rounds = Rounds(console, progress, sum(len(rows) for _, _, rows in clusters))
+            rounds.tell(f"{table.title}\n\n{table.legend}")
             for cluster in clusters:
                 measure_rows(rounds, table, *cluster, choose_network(arguments.cni, arguments.cni_folder), arguments.cni)
         elif arguments.beside:

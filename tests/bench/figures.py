@@ -1,10 +1,12 @@
-"""What the raw runs say: medians, worst cases, ratios within one measurement, and whether it is what was promised. Knows no page."""
+"""What the raw runs of ``outages`` say: medians, worst cases, and whether the goals are reached."""
 
-__all__ = ["COLUMNS", "PLANNED", "Figures", "promises", "ratio"]
+__all__ = ["table"]
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from statistics import mean, median
 from typing import Any
+
+from bench import results
 
 COLUMNS = ("kubecarp, virtual MAC", "kubecarp", "keepalived", "ucarp")
 OURS, PEER = COLUMNS[:2], "keepalived"
@@ -34,25 +36,44 @@ class Figures:
         """A step of a takeover as the successor told it, by run: decided_ms, to_kernel_ms, to_answer_ms; of many groups the slowest."""
         return [run[name] for run in self.runs if name in run]
 
-    @property
-    def decision_to_answer_ms(self) -> list[float]:
-        """From the decision to the end of the longest outage, of the runs that had one."""
-        longest = [(run["decided_ms"], max(run["4"]["outages"], key=lambda one: one[1])) for run in self.runs if run["4"]["outages"]]
-        return [round(start + duration - decided, 1) for decided, (start, duration) in longest]
-
-    @property
-    def first_and_last_ms(self) -> list[tuple[float, float]]:
-        """When the first and the last of many addresses answered."""
-        return [(run["answers_ms"][0], run["answers_ms"][-1]) for run in self.runs if "answers_ms" in run]
-
-    @property
-    def two_hosts_to_the_end(self) -> bool:
-        """Whether two hosts still answered when the run was over, in any."""
-        return any(len(run.get("4", {}).get("answering_at_the_end", ())) > 1 for run in self.runs)
+    def summary(self) -> str:
+        """The figures that the runs have, as median and (longest)."""
+        if not self.runs:
+            return "failed" if self.failed else "-"
+        figures = {
+            "outage ms": self.of("longest_ms"),
+            "IPv6 ms": self.of("longest_ms", 6),
+            "two hosts ms": self.of("two_hosts_ms"),
+            "last address ms": [run["answers_ms"][-1] for run in self.runs if "answers_ms" in run],
+            "failovers": self.takeovers,
+        }
+        return ", ".join(f"{name} {_spread(values)}" for name, values in figures.items() if values)
 
     def lost(self) -> int:
         """Probes without an answer, of all runs and families."""
         return int(sum(sum(self.of("lost", family)) for family in self.families))
+
+
+def table(document: dict[str, Any]) -> str:
+    """A row for each fault and interval, then the start of a sidecar, then the goals."""
+    rows: dict[tuple[int, str, float], dict[str, Figures]] = {}
+    for cell in document["cells"]:
+        if cell["runs"] or cell["failures"]:
+            rows.setdefault((cell["groups"], cell["fault"], cell["interval_s"]), {})[cell["column"]] = Figures(cell)
+    lines = []
+    for (groups, fault, interval_s), row in rows.items():
+        what = f"{fault}, adverts every {interval_s * 1000:g} ms"
+        if groups > 1:
+            what = f"{groups} groups, {what}"
+        lines.append([what, *(row[column].summary() if column in row else "-" for column in COLUMNS), "-"])
+    if starts_ms := document["starts_ms"]:
+        lines.append(["from the start of a lone sidecar to its first answer, ms", "-", _spread(starts_ms), "-", "-", "-"])
+    lines += [[goal, "-", "-", "-", "-", f"{reached}: {measured}"] for goal, measured, reached in promises(rows)]
+    return results.markdown(["median (longest)", *COLUMNS, "goal reached"], lines)
+
+
+def _spread(values: Sequence[float]) -> str:
+    return f"{median(values):.0f} ({max(values):.0f})"
 
 
 def ratio(ours: list[float], theirs: list[float]) -> float | None:

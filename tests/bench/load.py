@@ -14,7 +14,7 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from bench import results
-from bench.report import machine
+from bench.machine import machine
 from lab.namespace import LabError, become_root, wait_until
 from lab.network import Host, Lab
 from lab.sidecar import Sidecar, group
@@ -153,30 +153,9 @@ COLUMNS = (
     "master, packets sent per second", "backup, packets sent per second", "master, memory in MB", "backup, memory in MB",
     "slowdown by other work", "load average",
 )  # fmt: skip
-ABOUT = """\
-# Processor time and memory of a sidecar
-
-We measured what a sidecar uses while all groups are healthy and no address moves.
-"""
-METHOD = f"""\
-## How we measured
-
-One host is the master of all groups, and the others are their backups. Each group has one IPv4 address and a virtual MAC, and uses Strict
-mode. We measured each row for {WATCH_S:g} s. If there are several backups, the table shows the one with the highest figures.
-
-The processor time includes all threads of the sidecar and the work of the kernel for its system calls. The hosts are network namespaces of
-one machine. When a host sends a packet, its processor time therefore includes the delivery to the other hosts. With a real network
-card, the sender does not do this work.
-
-The members share the processors and caches of the machine with other programs. To see the effect, we repeated a fixed piece of work during
-the measurement. *Slowdown by other work* compares its duration with the fastest row. Without this slowdown, the processor times would be
-shorter at least by the same factor. The load average is that of the machine over one minute.
-
-`make bench-costs` repeats the measurement.
-"""
 
 
-def _row(row: dict[str, Any], quickest_us: float) -> str:
+def _row(row: dict[str, Any], quickest_us: float) -> list[Any]:
     adverts = row["groups"] / {"1s": 1.0, "200ms": 0.2, "100ms": 0.1}[row["interval"]]
     cpu = [row[f"{who}_cpu_percent"] for who in ("master", "backup")]
     cells = [row["groups"], row["interval"], row["members"]]
@@ -184,17 +163,14 @@ def _row(row: dict[str, Any], quickest_us: float) -> str:
     cells += [f"{row[f'{who}_packets_per_s']:g}" for who in ("master", "backup")]
     cells += [f"{row[f'{who}_kb'] / 1024:.1f}" for who in ("master", "backup")]
     cells += [f"x {row['reference_us'] / quickest_us:.2f}", f"{row['load']:.2f}"]
-    return f"| {' | '.join(map(str, cells))} |"
+    return cells
 
 
-def page(document: dict[str, Any]) -> str:
-    """The results for people."""
+def table(document: dict[str, Any]) -> str:
+    """Of several backups, it shows the one with the highest figures."""
     rows = document["cells"]
     quickest_us = min(row["reference_us"] for row in rows)
-    lines = [f"| {' | '.join(COLUMNS)} |", "|" + " --- |" * len(COLUMNS), *(_row(row, quickest_us) for row in rows)]
-    facts = [f"| {name} | {f'`{value}`' if name == 'command' else value} |" for name, value in document["machine"].items()]
-    failed = [f"- Failed: {one}." for one in document["failed"]]
-    return "\n".join([ABOUT, *promises(rows), *failed, "", *lines, "", METHOD, "| | |", "| --- | --- |", *facts, ""])
+    return results.markdown(COLUMNS, [_row(row, quickest_us) for row in rows])
 
 
 def main() -> int:
@@ -211,8 +187,8 @@ def main() -> int:
         except LabError as error:
             document["failed"].append(f"{name}: {error}")
         results.save("costs", document)
-    results.save("costs", document, page)
-    print(page(document))
+    results.save("costs", document, table)
+    print(table(document), *promises(document["cells"]), *(f"- Failed: {one}." for one in document["failed"]), sep="\n")
     return 1 if document["failed"] else 0
 
 

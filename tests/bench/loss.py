@@ -11,11 +11,10 @@ where r = 1 - (1 - p)^2. A burst is a time, exponential with mean b, in which on
 it covers the next adverts and lasts until T after the last one: (b / U) (e^-(T - U)/b - e^-T/b), its start uniform in U.
 """
 
-__all__ = ["MONTH_S", "burst_share", "false_per_advert", "patience_s"]
+__all__ = ["burst_share", "false_per_advert", "patience_s"]
 
 from math import exp
 
-MONTH_S = 30 * 86400.0
 _QUESTIONS, _REMINDERS = 4, 2
 
 

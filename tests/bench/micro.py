@@ -1,6 +1,6 @@
 """Micro-benchmarks of the packet path and the engine, with pytest-benchmark; ``make bench-micro`` runs them and writes build/bench.
 
-No socket and no kernel: what the program itself costs. Run as a program it writes the page, as a test file it only measures.
+No socket and no kernel: what the program itself costs. Run as a program it writes the results, as a test file it only measures.
 """
 
 import json
@@ -16,7 +16,7 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from bench import results
-from bench.report import machine
+from bench.machine import machine
 from bench.traffic import Stream, Watch, forged
 
 BATCH = 1000
@@ -83,33 +83,10 @@ TITLES = {
 }
 
 
-ABOUT = f"""\
-# Speed of the packet processing
-
-A sidecar can decode and verify {{per_s:,}} adverts per second on one processor core (median). Our goal is {WANTED_PER_S:,}.
-"""
-METHOD = f"""\
-## How we measured
-
-We measured the processor time of one thread, without sockets and without the kernel. There were {ROUNDS} rounds. Each round processes
-{BATCH} adverts, or one advert of every group.
-
-- To decode and verify an advert means to check the IP header, the checksum, the HMAC-SHA-256 and the counter in Strict mode.
-- In the forged adverts, only the HMAC is wrong.
-- The rows of master and backup include this work and the next deadline of the group. With 255 groups, less of their data fits into the
-  caches of the processor.
-
-`make bench-micro` repeats the measurement.
-"""
-
-
-def page(document: dict[str, Any]) -> str:
-    """The results for people."""
-    head = "| operation | per second, median | per second, slowest round | µs per advert, median |"
-    rows = [f"| {one['what']} | {one['per_s']:,} | {one['slowest_per_s']:,} | {one['each_us']:.2f} |" for one in document["results"]]
-    facts = [f"| {name} | {f'`{value}`' if name == 'command' else value} |" for name, value in document["machine"].items()]
-    about = ABOUT.format(per_s=document["results"][0]["per_s"])
-    return "\n".join([about, head, "| --- | --- | --- | --- |", *rows, "", METHOD, "| | |", "| --- | --- |", *facts, ""])
+def table(document: dict[str, Any]) -> str:
+    head = ["operation", "per second, median", "per second, slowest round", "µs per advert, median"]
+    rows = [[one["what"], f"{one['per_s']:,}", f"{one['slowest_per_s']:,}", f"{one['each_us']:.2f}"] for one in document["results"]]
+    return results.markdown(head, rows)
 
 
 def main() -> int:
@@ -131,8 +108,9 @@ def main() -> int:
             "slowest_per_s": round(count / max(seconds)),
             "each_us": middle / count * 1e6,
         })  # fmt: skip
-    results.save("micro", document, page)
-    print(page(document))
+    results.save("micro", document, table)
+    print(table(document))
+    print(f"Our goal is to decode and verify {WANTED_PER_S:,} adverts per second.")
     return 0
 
 

@@ -1,6 +1,6 @@
 """Measures outages with a 1 ms probe, kubecarp beside keepalived and ucarp: ``PYTHONPATH=sidecar:tests python -m bench.outages``.
 
-What is compared runs at the same time or in turn. The page is written after every block, so ``--resume`` goes on after an interruption.
+What is compared runs at the same time or in turn. The results are written after every block, so ``--resume`` goes on after an interruption.
 """
 
 import argparse
@@ -20,8 +20,8 @@ from bench import results
 from bench.bar import Bar
 from bench.contenders import CONTENDERS, INTERVALS_S, Cell, cells
 from bench.faults import FAULTS
-from bench.plots import plots
-from bench.report import machine, markdown
+from bench.figures import table
+from bench.machine import machine
 from bench.runs import Pair, run
 from bench.start import start_to_answer_ms
 from bench.together import all_die
@@ -121,7 +121,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--contenders", nargs="*", default=list(CONTENDERS), choices=list(CONTENDERS), metavar="NAME")
     parser.add_argument("--list", action="store_true", help="the cells and how long they may take, and nothing more")
     parser.add_argument("--resume", action="store_true", help="keep the runs that are in the output already, and add what they lack")
-    parser.add_argument("--output", type=Path, default=results.FOLDER, help="folder of outages.md, outages.json and the plots")
+    parser.add_argument("--output", type=Path, default=results.FOLDER, help="folder of outages.json and outages.md")
     options = parser.parse_args()
     options.watch_limit_s = QUICK_WATCH_S if options.quick else float("inf")
     options.runs = QUICK_RUNS if options.quick else options.runs
@@ -178,18 +178,16 @@ def main() -> int:
     except KeyboardInterrupt:
         print(f"\ninterrupted; what was measured is in {options.output}, --resume goes on", file=sys.stderr)
         return 130
-    print(f"\n{markdown(document)}\nwritten to {options.output}")
+    print(f"\n{table(document)}\nwritten to {options.output}")
     incomplete = [cell for cell in lacking if len(entry_of(document, cell)["runs"]) < options.runs]
     return 1 if incomplete or (starts > 0 and len(document["starts_ms"]) < options.runs) else 0
 
 
 def write(document: Document, folder: Path) -> None:
-    """The page, its plots, and the raw figures."""
+    """The raw figures and their table."""
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "outages.json").write_text(json.dumps(document, indent=1) + "\n")
-    (folder / "outages.md").write_text(markdown(document))
-    for name, drawn in plots(document["cells"]).items():
-        (folder / name).write_text(drawn)
+    (folder / "outages.md").write_text(table(document))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Where the benchmarks leave their results. The figures worth keeping are copied from there to docs/measurements.md."""
+"""Each benchmark leaves its raw figures as JSON, and one table. The figures worth keeping are copied to docs/measurements.md."""
 
 import json
 from pathlib import Path
@@ -14,9 +14,15 @@ def load(name):
     return json.loads(path.read_text())
 
 
-def save(name, document, page=None):
-    """Write the raw figures first, so that an error in the function ``page`` cannot cost the measurement."""
+def save(name, document, table=None):
+    """Write the raw figures first, so that an error in the function ``table`` cannot cost the measurement."""
     FOLDER.mkdir(parents=True, exist_ok=True)
     (FOLDER / f"{name}.json").write_text(json.dumps(document, indent=1) + "\n")
-    if page:
-        (FOLDER / f"{name}.md").write_text(page(document))
+    if table:
+        (FOLDER / f"{name}.md").write_text(table(document))
+
+
+def markdown(head, rows):
+    """A table that can be copied into the documentation."""
+    lines = [head, ["---"] * len(head), *rows]
+    return "".join(f"| {' | '.join(map(str, line))} |\n" for line in lines)

@@ -182,37 +182,15 @@ def written(figures: dict[str, float], prefix: str) -> str:
 
 
 def write(figures: dict[str, float]) -> None:
-    """The page, and the figures it was made from."""
+    """The raw figures and their table."""
     about = {"machine": platform.platform(), "cores": os.cpu_count(), "python": platform.python_version(), "command": "make bench-scale"}
     document = {"about": about, "figures": figures}
-    results.save("scale", document, page)
-    print(page(document))
+    results.save("scale", document, table)
+    print(table(document))
 
 
-def page(document: dict[str, Any]) -> str:
-    """The results for people."""
-    about, figures = document["about"], document["figures"]
-    rows = [f"| {title} | {show(figures)} |" for title, show in ROWS]
-    return f"""\
-# The operator with 1000 groups
-
-We measured the operator in a cluster with 1000 groups on 100 nodes. It needs {figures["rss_mb"]:.0f} MB of memory.
-If you change a group, its nodes use the change after {figures["change_s"] * 1000:.0f} ms (median).
-
-| what we measured | result |
-|---|---|
-{chr(10).join(rows)}
-
-## How we measured
-
-The cluster has ten networks, each with ten nodes and a hundred groups. The API server, etcd and the operator are real. The agents of the
-nodes are replaced by a small program that confirms each configuration at once.
-
-Everything ran on one machine ({about["cores"]} cores, {about["machine"]}, Python {about["python"]}), so the operator
-should be faster in a real cluster.
-
-`{about["command"]}` repeats the measurement.
-"""
+def table(document: dict[str, Any]) -> str:
+    return results.markdown(["what we measured", "result"], [[title, show(document["figures"])] for title, show in ROWS])
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""A thousand segments of 100 nodes and 255 groups, in virtual time: `make bench-simulation` writes build/bench/simulation.md.
+"""A thousand segments of 100 nodes and 255 groups, in virtual time: `make bench-simulation` writes build/bench/simulation.json.
 
-Measures and predicts; what it means is on the page (``simulation_page``). Everything is decided by seeds.
+Everything is decided by seeds.
 """
 
 __all__ = ["main"]
@@ -17,7 +17,6 @@ from typing import Any
 from bench import results
 from bench.loss import burst_share, false_per_advert, patience_s
 from bench.segment import BIN_S, LAN, Group, Segment, Weather, windows
-from bench.simulation_page import page
 from carp_operator.plan.ranks import rank_members
 from carp_protocol.config import Authentication, Detection, GroupConfig
 from simulation.members import make_config
@@ -212,6 +211,20 @@ def against_the_bench() -> list[dict[str, Any]]:
     return rows
 
 
+def table(figures: dict[str, Any]) -> str:
+    """The power cuts. The figures of starts, load and unnecessary failovers are only in the JSON."""
+    head = [
+        "adverts every, ms", "groups", "seed", "lost their master", "takeovers", "no master, median ms", "no master, 99 %, ms",
+        "no master, longest ms", "two masters, longest ms", "packets per second before",
+    ]  # fmt: skip
+    rows = []
+    for cut in figures["cut"]:
+        without_ms = [f"{cut['without_ms'][part]:.0f}" for part in ("median", "p99", "worst")]
+        row = [f"{cut['interval_s'] * 1000:g}", cut["groups"], cut["seed"], cut["orphans"], cut["takeovers"], *without_ms]
+        rows.append([*row, f"{cut['with_two_ms']['worst']:.1f}", f"{cut['steady_per_s']:.0f}"])
+    return results.markdown(head, rows)
+
+
 def main() -> int:
     figures: dict[str, Any] = {"cut": [], "start": [], "load": []}
     for interval_s, groups, seeds in ((1.0, GROUPS, 2), (0.2, GROUPS, 3), (0.1, GROUPS, 2), (0.01, 25, 1)):
@@ -227,7 +240,8 @@ def main() -> int:
     figures["false"] = false_failovers()
     say("against build/bench/outages.json")
     figures["bench"] = against_the_bench()
-    results.save("simulation", figures, page)
+    results.save("simulation", figures, table)
+    print(table(figures))
     say(f"written to {results.FOLDER}")
     return 0
 

@@ -12,15 +12,15 @@ from typing import Any
 
 from bench import results
 from bench.bar import Bar
-from bench.report import machine
+from bench.machine import machine
 from bench.soak_cluster import Cluster
-from bench.soak_page import page, picture, slopes
 from bench.soak_samples import sample
+from bench.soak_slopes import slopes, table
 from lab.namespace import LabError, become_root
 from lab.network import Lab
 
 SAMPLE_EVERY_S = 15.0
-"""At least: 600 samples of a run of hours are a picture and a file that can be kept."""
+"""At least: 600 samples of a run of hours are a file that can be kept."""
 FEWEST_HOSTS = 3
 """Two that live on, of which one takes over when the other suffers, and one that dies."""
 
@@ -62,7 +62,7 @@ def main() -> int:
     parser.add_argument("--groups", type=int, default=24, metavar="N", help="groups on every member (default: 24)")
     parser.add_argument("--every", type=float, default=3.0, metavar="S", help="seconds from fault to fault (default: 3)")
     parser.add_argument("--output", type=Path, default=results.FOLDER, metavar="DIR", help="where the result goes (default: build/bench)")
-    parser.add_argument("--page", action="store_true", help="make page and picture again from the soak.json there is")
+    parser.add_argument("--page", action="store_true", help="make the table again from the soak.json there is")
     options = parser.parse_args()
     if options.hosts < FEWEST_HOSTS:
         parser.error(f"--hosts: at least {FEWEST_HOSTS}")
@@ -86,11 +86,12 @@ def main() -> int:
 
 
 def write(document: Document, output: Path) -> int:
-    """The document, the page and the picture."""
+    """The raw figures and their table. Returns the exit code."""
     (output / "soak.json").write_text(json.dumps(document, indent=1) + "\n")
-    (output / "soak.md").write_text(page(document))
-    (output / "soak.svg").write_text(picture(document))
-    print(page(document))
+    (output / "soak.md").write_text(table(document))
+    print(table(document))
+    for fault in document["unsettled"]:
+        print(f"a group did not have exactly one master after this fault: {fault}")
     return 1 if document["unsettled"] or any(not one.flat for one in slopes(document)) else 0
 
 

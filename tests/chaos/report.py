@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from bench.report import machine
+from bench.machine import machine
 from chaos.invariants import figures
 from chaos.picture import draw
 from chaos.scene import Result

@@ -1,15 +1,14 @@
-"""The bench reads its own runs rightly: overlaps of answers, ratios, promises, pages and plots that hold what was measured."""
+"""The bench reads its own runs rightly: overlaps of answers, ratios and goals."""
 
 import json
 from pathlib import Path
 from typing import Any
-from xml.dom.minidom import parse
 
 import pytest
 
 from bench.contenders import CONTENDERS, cells
+from bench.figures import table
 from bench.outages import write
-from bench.report import markdown
 from lab.witness import Sighting
 
 MACHINE = {"command": "make bench", "processor": "2 x test"}
@@ -56,29 +55,26 @@ def test_who_answers_when_and_how_many_at_once(
 def test_the_ratio_is_of_medians_beside_each_other() -> None:
     ours = cell("kubecarp", "host dies", [run(40, 40), run(60, 60), run(90, 90)])
     theirs = cell("keepalived", "host dies", [run(200, 200), run(300, 300), run(310, 310)])
-    page = markdown(document(ours, theirs))
-    assert "| host dies | 60 (90) | 300 (310) | 0.20 |" in page
-    assert "| 100 ms | - | 10.0 / 1.5 / 51.0 |" in page, "the steps of a takeover"
-    assert "| host dies, adverts every 100 ms, kubecarp: median at most 0.5 of keepalived's | 0.20 | yes |" in page
+    page = table(document(ours, theirs))
+    assert "| - | outage ms 60 (90), two hosts ms 0 (0) | outage ms 300 (310), two hosts ms 0 (0) | - |" in page
+    assert "| host dies, adverts every 100 ms, kubecarp: median at most 0.5 of keepalived's | - | - | - | - | yes: 0.20 |" in page
 
 
 def test_a_promise_that_is_not_kept_is_said() -> None:
     slow = document(cell("kubecarp", "host dies", [run(160, 160)]), cell("keepalived", "host dies", [run(300, 300)]))
-    assert "median at most 0.5 of keepalived's | 0.53 | **no** |" in markdown(slow)
+    assert "| **no**: 0.53 |" in table(slow)
     lossy = document(cell("kubecarp, virtual MAC", "SIGTERM", [run(0, 0), run(1, 1)]))
-    assert "| 1 lost in 2 runs | **no** |" in markdown(lossy)
+    assert "| **no**: 1 lost in 2 runs |" in table(lossy)
     false = document(cell("kubecarp", "loss", [{"takeovers": 3}]), cell("keepalived", "loss", [{"takeovers": 2}]))
-    assert "| 3.0 and 2.0 in a run | **no** |" in markdown(false)
+    assert "| **no**: 3.0 and 2.0 in a run |" in table(false)
     many = document(cell("kubecarp", "host dies", [{"answers_ms": [1.0, 2.0], "to_answer_ms": 101.0, "to_kernel_ms": 9.0}], groups=255))
-    assert "each address answers within 100 ms of detection | 101 ms | **no** |" in markdown(many)
+    assert "| **no**: 101 ms |" in table(many)
 
 
 def test_a_cell_whose_runs_all_failed_is_shown_as_such() -> None:
     failed = cell("keepalived", "host dies", []) | {"failures": ["too busy"]}
-    page = markdown(document(cell("kubecarp", "host dies", [run(40, 40)]), failed, cell("ucarp", "host dies", [])))
-    assert "| ucarp |" not in page, "what was not measured yet is not shown"
-    assert "| host dies | 40 (40) | failed | - |" in page
-    assert "Runs that failed and were repeated: 1." in page
+    page = table(document(cell("kubecarp", "host dies", [run(40, 40)]), failed, cell("ucarp", "host dies", [])))
+    assert "| outage ms 40 (40), two hosts ms 0 (0) | failed | - |" in page
 
 
 def test_files(tmp_path: Path) -> None:
@@ -87,12 +83,8 @@ def test_files(tmp_path: Path) -> None:
     write(measured, tmp_path)
     assert json.loads((tmp_path / "outages.json").read_text()) == measured
     page = (tmp_path / "outages.md").read_text()
-    assert "310 (350) ms from the start of its process" in page
-    for name in ("outages-100ms.svg", "host-dies.svg", "together.svg"):
-        assert f"]({name})" in page
-        parse(str(tmp_path / name))  # noqa: S318 - ours
-    dots = parse(str(tmp_path / "outages-100ms.svg")).getElementsByTagName("circle")  # noqa: S318 - ours
-    assert len(dots) == 2, "a dot for each run"
+    assert "| 310 (350) |" in page
+    assert "| last address ms 140 (140) |" in page
 
 
 def test_what_is_compared_is_measured_in_turn() -> None:

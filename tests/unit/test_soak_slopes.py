@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from bench.soak_page import page, picture, slope_of, slopes
 from bench.soak_samples import KERNEL, PROCESS
+from bench.soak_slopes import slope_of, slopes, table
 
 HOURS = [number / 100 for number in range(100)]
 
@@ -52,14 +52,11 @@ def document(**figures: Any) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def test_the_page_names_what_grew_and_nothing_else() -> None:
+def test_the_table_names_what_grew_and_nothing_else() -> None:
     grown = document(fds=range(100), rss_kb=walk(1, 0), log_bytes=range(100))
     assert [one.figure for one in slopes(grown) if not one.flat] == ["fds"]
-    said = page(grown)
-    assert f"Figures that grew: **a: file descriptors**, of {len(PROCESS) + len(KERNEL)}." in said
-    assert "| a | file descriptors | 19 | 99 | 19 | 99 | +100.0 ± 0.0 | **grew** |" in said
-    assert "60 minutes, 1000 failovers, 3 faults" in said
-    assert "<polyline" in picture(grown)
+    rows = [row for row in table(grown).splitlines() if "**grew**" in row]
+    assert rows == ["| a | file descriptors | 19 | 99 | +100.0 ± 0.0 | **grew** |"]
 
 
 def test_the_warm_up_is_not_judged() -> None:
