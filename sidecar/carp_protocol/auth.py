@@ -14,6 +14,7 @@ STRICT_KEY_LENGTH = 32
 
 _DIGEST_LENGTH = 20
 _SHA256_BLOCK = 64
+_VERSION_AND_TYPE = b"\x02\x01"
 _NEVER_HASHED = (IPv4Address(0), IPv4Address(0xFFFFFFFF), IPv6Address(0), IPv6Address(2**128 - 1))
 
 
@@ -27,18 +28,18 @@ class CompatibleDigest:
     def __init__(
         self, password: bytes, vhid: int, addresses: Iterable[IPv4Address | IPv6Address], *, signs_link_local: bool = True
     ) -> None:
-        plain = {IPv6Address(int(a)) if isinstance(a, IPv6Address) else a for a in addresses} - set(_NEVER_HASHED)
-        v4 = b"".join(a.packed for a in sorted(a for a in plain if isinstance(a, IPv4Address)))
-        v6 = sorted(a for a in plain if isinstance(a, IPv6Address))
-        start = b"\x02\x01" + bytes([vhid]) + v4
-        messages = [
-            start + b"".join(a.packed for a in v6),
-            start + b"".join(a.packed for a in v6 if not a.is_link_local),
-        ]
-        if not signs_link_local:
-            messages.reverse()
+        # The BSDs hash each address once, in ascending order and without a scope such as %eth0.
+        without_scope = {IPv6Address(int(a)) if isinstance(a, IPv6Address) else a for a in addresses}
+        hashed = without_scope - set(_NEVER_HASHED)
+        ipv4 = sorted(address for address in hashed if isinstance(address, IPv4Address))
+        ipv6 = sorted(address for address in hashed if isinstance(address, IPv6Address))
+        start = _VERSION_AND_TYPE + bytes([vhid]) + b"".join(address.packed for address in ipv4)
+        with_link_local = start + b"".join(address.packed for address in ipv6)
+        without_link_local = start + b"".join(address.packed for address in ipv6 if not address.is_link_local)
+        # ``sign`` uses the first form. Most groups have no link-local address, so both are equal and only one is kept.
+        forms = [with_link_local, without_link_local] if signs_link_local else [without_link_local, with_link_local]
         key = password[:PASSWORD_LENGTH]
-        self._contexts = [hmac.new(key, message, hashlib.sha1) for message in dict.fromkeys(messages)]
+        self._contexts = [hmac.new(key, form, hashlib.sha1) for form in dict.fromkeys(forms)]
 
     def sign(self, counter: int) -> bytes:
         """The 20 bytes for an advert with this counter."""

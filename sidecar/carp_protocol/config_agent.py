@@ -43,15 +43,17 @@ def read_agent_document(
     known = {group.name: group for group in running}
     problems = Problems(ignore_unknown=True)
     top = Fields(document, "", problems)
-    newest: dict[str, GroupConfig] = {}
-    refused: dict[str, GroupConfig | None] = {}
+    newest: dict[str, GroupConfig] = {}  # the groups that run as the document says
+    refused: dict[str, GroupConfig | None] = {}  # the others, each with the version that runs on
     order: dict[str, None] = {}
     for index, table in enumerate(top.tables("group")):
         own = Problems(ignore_unknown=True)
         group = _read_entry(table, index, own, load_key, allow_exec=allow_exec)
         before = known.get(group.name)
         order[group.name] = None
-        if not own.found or (_is_dispensable(own) and before in (None, group)):
+        # To start without a dispensable setting is better than not to run. But a group that runs is not changed by half an entry.
+        changes_no_running_group = before in (None, group)
+        if not own.found or (_is_dispensable(own) and changes_no_running_group):
             newest[group.name] = group
         else:
             refused[group.name] = before
@@ -79,15 +81,15 @@ def _read_entry(table: object, index: int, problems: Problems, load_key: LoadKey
     name = table.get("name") if isinstance(table, Mapping) else None
     place = f"group[{name if is_name(name) else index}]"
     group = read_group(Fields(table, place, problems), load_key)
-    checks = group.health_checks
-    if any(problem.place.startswith(f"{place}.health_checks") for problem in problems.found):
-        checks = ()
+    has_unreadable_check = any(problem.place.startswith(f"{place}.health_checks") for problem in problems.found)
+    checks = () if has_unreadable_check else group.health_checks
     if not allow_exec:
-        forbidden = [check.name for check in checks if isinstance(check.action, Exec)]
-        programs = [name for name in ("hook", "prepare") if getattr(group, name)]
-        places = [*(f"health_checks[{check}]" for check in forbidden), *programs]
-        problems.ignored += [Problem(f"{place}.{one}", _NO_EXEC) for one in places]
-        checks = tuple(check for check in checks if check.name not in forbidden)
+        forbidden_checks = [check.name for check in checks if isinstance(check.action, Exec)]
+        forbidden_fields = [f"health_checks[{check}]" for check in forbidden_checks]
+        forbidden_fields += [field for field in ("hook", "prepare") if getattr(group, field)]
+        # A problem in ``found`` could refuse the whole entry, but the group should run without its programs.
+        problems.ignored += [Problem(f"{place}.{field}", _NO_EXEC) for field in forbidden_fields]
+        checks = tuple(check for check in checks if check.name not in forbidden_checks)
         group = replace(group, hook=(), prepare=())
     return replace(group, health_checks=checks)
 

@@ -129,7 +129,15 @@ def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
         network=_read_network(fields.table("network"), list(addresses)),
         written=fields.written,
     )
-    if group.required_checks > (count := len(group.health_checks)):
+    _check_combinations(fields, group)
+    return group
+
+
+def _check_combinations(fields: Fields, group: GroupConfig) -> None:
+    """Report settings that are valid alone, but cannot work together."""
+    authentication = group.authentication
+    count = len(group.health_checks)
+    if group.required_checks > count:
         sentence = f"is {group.required_checks}, but the group has only {count} health_checks; leave it out if all have to pass"
         fields.problem("required_checks", sentence)
     if group.fence is Fence.REQUIRED and not group.may_be_fenced:
@@ -137,13 +145,13 @@ def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
         fields.problem("fence", f"Required needs an advertisement_interval of at least {shortest}; lengthen it, or write Auto")
     if group.prepare and authentication.mode is Mode.COMPATIBLE:
         fields.problem("prepare", "a planned handover can wait for the successor in Strict mode only; remove it, and use the hook instead")
-    demotes_by_advskew = (authentication.mode, authentication.dialect) == (Mode.COMPATIBLE, Dialect.COMMON)
+    # A sync group moves by demotion. This dialect can only send a demotion as a worse advskew, which a backup ignores unless it preempts.
+    demotes_by_advskew = authentication.mode is Mode.COMPATIBLE and authentication.dialect is Dialect.COMMON
     if group.sync_group and demotes_by_advskew and not group.preemption.enabled:
         sentence = (
             "in Compatible mode, a host takes over from a demoted one only with preemption = { enabled = true }; write it into each group"
         )
         fields.problem("sync_group", sentence)
-    return group
 
 
 def _read_table(fields: Fields, table: Table, defaults: Mapping[str, Any] | None = None, **values: Any) -> Any:
@@ -217,7 +225,9 @@ def _read_addresses(fields: Fields) -> dict[IPv4Address | IPv6Address, IPv4Inter
     for index, text in enumerate(texts):
         place = f"addresses[{index}]"
         try:
-            interface = ip_interface(text) if "/" in text or "%" in text else None  # It is slow, and there may be thousands.
+            # ``ip_interface`` is slow and there may be thousands of addresses, so plain ones do without it.
+            has_prefix_or_scope = "/" in text or "%" in text
+            interface = ip_interface(text) if has_prefix_or_scope else None
             address = interface.ip if interface else ip_address(text)
         except ValueError:
             fields.problem(place, f"{text!r} is not an IP address; write it as 192.0.2.10, 192.0.2.10/24 or 2001:db8::10")
@@ -449,18 +459,22 @@ def find_clashes(groups: Iterable[GroupConfig]) -> Iterator[tuple[int, str, str]
     names: set[str] = set()
     vhids: dict[tuple[str, str, int], str] = {}
     owners: dict[str, str] = {}
-    synced: dict[str, GroupConfig] = {}
+    first_of_sync_group: dict[str, GroupConfig] = {}
     for index, group in enumerate(groups):
         if group.name in names:
             yield index, "name", f"{group.name!r} is the name of another group too; names must differ"
         names.add(group.name)
         # An interface that is found at run time is looked at then: groups of different subnets may have the same VHID.
         uses = {"adverts": group.advert_interface or group.interface, "addresses": group.interface}
-        owners_of_vhid = {vhids.setdefault((use, name, group.vhid), group.name): name for use, name in uses.items() if name}
-        for owner in owners_of_vhid.keys() - {group.name}:
-            where = f"VHID {group.vhid} on interface {owners_of_vhid[owner]}"
+        interface_of_owner = {}
+        for use, interface in uses.items():
+            if interface:
+                owner = vhids.setdefault((use, interface, group.vhid), group.name)
+                interface_of_owner[owner] = interface
+        for owner in interface_of_owner.keys() - {group.name}:
+            where = f"VHID {group.vhid} on interface {interface_of_owner[owner]}"
             yield index, "vhid", f"{where} is taken by group {owner!r}; give each group its own"
-        first = synced.setdefault(group.sync_group, group) if group.sync_group else group
+        first = first_of_sync_group.setdefault(group.sync_group, group) if group.sync_group else group
         if first.advskew != group.advskew:
             sentence = f"{group.priority}, but group {first.name!r} of the same sync_group has {first.priority}; give both the same"
             yield index, "priority", f"is {sentence}, or they would prefer different hosts"

@@ -196,13 +196,17 @@ def gives_way(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> bool:
     if is_fitter(theirs.fitness, mine.fitness):
         return True
     if mode is Mode.STRICT:
+        # An earlier version compares ranks only. Then this member has to do the same, so that exactly one of the two steps down.
         both_know = mine.provisional_s is not None and theirs.provisional_s is not None
-        if both_know and theirs.demotion == mine.demotion and bool(theirs.provisional_s) != bool(mine.provisional_s):
-            return not theirs.provisional_s
+        only_one_is_provisional = both_know and bool(theirs.provisional_s) != bool(mine.provisional_s)
+        if only_one_is_provisional and theirs.demotion == mine.demotion:
+            return bool(mine.provisional_s)
         return (theirs.demotion, theirs.advskew, theirs.sender_id) < (mine.demotion, mine.advskew, mine.sender_id)
+    # carp(4) has no tie-break, so a master also steps down for its equal.
     not_faster = (mine.advbase, mine.advskew) >= (theirs.advbase, theirs.advskew)
     if not_faster and theirs.demotion <= mine.demotion:
         return True
+    # Only OpenBSD lets the demotion count before the speed.
     return dialect is Dialect.OPENBSD and theirs.demotion < mine.demotion
 
 
@@ -221,12 +225,14 @@ def as_backup(mine: Rank, theirs: Rank, mode: Mode, preempt: bool, tolerated: in
         return Reason.MASTER_BOWED_OUT
     if is_fitter(theirs.fitness, mine.fitness):
         return None
+    # A master that is less fit or more demoted loses the addresses also without preemption, which is only about priorities.
     if is_fitter(mine.fitness, theirs.fitness) or theirs.demotion > max(mine.demotion, tolerated):
         return Reason.MASTER_DEMOTED
     if mode is Mode.STRICT:
         better = (mine.demotion, mine.advskew, mine.sender_id) < (theirs.demotion, theirs.advskew, theirs.sender_id)
         return Reason.PREEMPTED_WORSE if preempt and better else None
-    if preempt and (mine.advbase, mine.advskew) < (theirs.advbase, theirs.advskew) and theirs.demotion >= mine.demotion:
+    is_faster = (mine.advbase, mine.advskew) < (theirs.advbase, theirs.advskew)
+    if preempt and is_faster and theirs.demotion >= mine.demotion:
         return Reason.PREEMPTED_WORSE
     if (3 * mine.advbase, mine.advskew) < (theirs.advbase, theirs.advskew):
         return Reason.MASTER_TIMED_OUT  # it announces an interval that is longer than our dead time

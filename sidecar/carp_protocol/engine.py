@@ -7,6 +7,7 @@ verify packets.
 
 __all__ = ["Engine"]
 
+import math
 from collections import deque
 from collections.abc import Callable
 
@@ -128,24 +129,31 @@ class Engine:
             return
         self._step_down_if_stalled(now)
         try:
-            if origin.ttl != _MULTICAST_TTL and not self.config.peers.addresses:
+            is_multicast = not self.config.peers.addresses
+            if is_multicast and origin.ttl != _MULTICAST_TTL:
                 raise BadPacket("ttl", str(origin.ttl))
             message = self._codec.receive_untrusted(data, origin, now)
         except BadPacket as error:
             self._effects.append(PacketRejected(error.reason, origin.source, error.detail))
             return
-        if message.kind not in _ELECTION and self.strict:
-            if message.trust is Trust.FRESH:
-                self._receive_preparation(self.strict, message, origin, now)
+        is_fresh = message.trust is Trust.FRESH  # Any other packet may be a recording.
+        if self.strict:
+            if message.kind not in _ELECTION:
+                if is_fresh:
+                    self._receive_preparation(self.strict, message, origin, now)
+                return
+            # An unknown sender gets its answer too. Otherwise two members that have just started could never verify each other.
+            if message.challenge:
+                master_for_s = now - self.since if self.state is State.MASTER else None
+                self._packets += self.strict.reply(self._current_rank(now), message, master_for_s, now)
+            if not is_fresh:
+                self._doubt(self.strict, message, origin, now)  # after the reply, which may already prove that the sender lives
+        if not is_fresh:
             return
-        if message.challenge and self.strict:
-            master_for_s = now - self.since if self.state is State.MASTER else None
-            self._packets += self.strict.reply(self._current_rank(now), message, master_for_s, now)
-        if message.trust is not Trust.FRESH and self.strict:
-            self._doubt(self.strict, message, origin, now)  # after the reply, which may already prove that the sender lives
-        if message.kind is Kind.ADVERT and message.trust is Trust.FRESH:
+        if message.kind is Kind.ADVERT:
             self._receive_advert(message, origin, now)
-        elif message.kind is Kind.NOTICE and message.trust is Trust.FRESH and message.master_for_s and self.state is State.MASTER:
+        elif message.kind is Kind.NOTICE and message.master_for_s and self.state is State.MASTER:
+            # The sender was master too, and has stepped down for this member.
             self._note_overlap(message, origin, now, won=True)
             self._effects.append(Announce())  # Clients may still have the MAC of the loser.
 
@@ -271,6 +279,7 @@ class Engine:
 
     def handle_timer(self, now: float) -> None:
         """Call when ``next_timer`` has come, with a time not before it."""
+        # Several timers may be due, and a step may cancel or set later ones. So each is read only when its turn has come.
         self._step_down_if_stalled(now)
         if self._handover_until is not None and now >= self._handover_until:
             self._end_handover(self._handover_until, now)
@@ -278,7 +287,7 @@ class Engine:
             if self.state is State.MASTER:
                 self._advertise(now)
             else:
-                self._send_bow_out(now)
+                self._send_bow_out(now)  # No successor has advertised, so the first one may have been lost.
         if self._solicit_at is not None and now >= self._solicit_at:
             self._solicit(now)
         if self._preparation and self.strict and now >= self._preparation.next_timer():
@@ -337,23 +346,28 @@ class Engine:
 
     def _receive_preparation(self, strict: StrictCodec, message: Message, origin: Origin, now: float) -> None:
         """The master is about to leave and asks this member, or a member answers such a question."""
-        if self._preparation and message.kind is not Kind.PREPARE:
-            if result := self._preparation.receive(message, origin.source, now):
-                self._end_preparation(result)
+        if message.kind is Kind.PREPARE:
+            self._answer_leaving_master(strict, message, now)
+        elif self._preparation and (result := self._preparation.receive(message, origin.source, now)):
+            self._end_preparation(result)
+
+    def _answer_leaving_master(self, strict: StrictCodec, question: Message, now: float) -> None:
+        """The master asks one member whether it is ready, or all members who would take over."""
+        is_from_our_master = self.master and self.master.rank.sender_id == question.rank.sender_id
+        if not (self.state is State.BACKUP and is_from_our_master and self._may_be_master):
             return
-        follows = self.master and self.master.rank.sender_id == message.rank.sender_id
-        if message.kind is not Kind.PREPARE or not (self.state is State.BACKUP and follows and self._may_be_master):
+        if question.peer_id == strict.sender_id:
+            progress = self._assign(question)
+            self._packets.append(strict.prepare_answer(progress, self._rank, question))
             return
-        if message.peer_id == strict.sender_id:
-            self._packets.append(strict.prepare_answer(self._assign(message), self._rank, message))
-            return
-        # The checks of a member with ``prepare`` may pass only after that program has run.
+        # The checks of a member with ``prepare`` may pass only after that program has run. So it counts as fit as the master.
         may_become_fit = self.config.prepare and self._rank.fitness is not Fitness.UNREACHABLE
-        master = message.rank
+        master = question.rank
         if may_become_fit and is_fitter(master.fitness, self._rank.fitness):
             master = master._replace(fitness=self._rank.fitness)
-        if not message.peer_id and self._reason_to_take_over(master, now, preempt=False):
-            self._packets.append(strict.prepare_answer(Kind.PREPARING, self._rank, message))
+        is_for_all = not question.peer_id
+        if is_for_all and self._reason_to_take_over(master, now, preempt=False):
+            self._packets.append(strict.prepare_answer(Kind.PREPARING, self._rank, question))
 
     def _assign(self, question: Message) -> Kind:
         """Begin to prepare with the first question, unless the program of an earlier handover still runs. How far this member is."""
@@ -392,13 +406,22 @@ class Engine:
 
     def _note_overlap(self, message: Message, origin: Origin, now: float, *, won: bool) -> None:
         """Report a split brain once, and a race if the later master lost it. A Strict loser notifies the winner."""
-        rival, self.rival = self.rival, _seen(self.rival, message, origin, now)
-        counted = rival and rival.source == self.rival.source and now - rival.seen_at < self._timing.dead_time_s(self._timing.interval_s)
-        their_s = message.master_for_s if message.master_for_s is not None else now if won else 0.0
-        our_s = now - self.since
-        race, loser_came_later = min(our_s, their_s) < RACE_S, (their_s < our_s) is won
-        if counted or (race and not loser_came_later):
+        last_rival = self.rival
+        self.rival = _seen(last_rival, message, origin, now)
+        dead_time_s = self._timing.dead_time_s(self._timing.interval_s)
+        is_same_overlap = last_rival and last_rival.source == self.rival.source and now - last_rival.seen_at < dead_time_s
+        if is_same_overlap:
             return
+        our_s = now - self.since
+        their_s = message.master_for_s
+        if their_s is None:  # Compatible adverts carry no age, so the winner counts as the later master.
+            their_s = math.inf if won else 0.0
+        race = min(our_s, their_s) < RACE_S
+        they_came_later = their_s < our_s
+        loser_came_later = they_came_later if won else not they_came_later
+        if race and not loser_came_later:
+            return  # A better member has just taken over, as it does in every preemption.
+        # A race is reported by the winner alone, which learns of it from the loser's advert or notice.
         if won or not race:
             self._effects.append(SplitBrain(origin.source, won=won, race=race))
         if self.strict and not won:
@@ -566,11 +589,16 @@ class Engine:
 
     def _change(self, reason: Reason, now: float) -> None:
         """Go where ``reason`` leads, and set up what the new state needs."""
-        old, new = self.state, next_state(self.state, reason)
-        self.state, self.reason = new, reason
-        if not (old is State.HANDOVER and new is State.MASTER):
+        old = self.state
+        new = next_state(old, reason)
+        self.state = new
+        self.reason = reason
+        # After a handover that found no successor, this member has had the addresses all the time.
+        stays_master = old is State.HANDOVER and new is State.MASTER
+        if not stays_master:
             self.since = now
         self._effects.append(StateChanged(old, new, reason))
+        # No timer outlives its state. The new state sets those that it needs.
         self._takeover = self._detector = self._dead_at = self._advert_at = self._handover_until = self._solicit_at = None
         if self._preparation:
             self._end_preparation(SuccessorReady(0, "this host is not the master any more"))
@@ -579,9 +607,10 @@ class Engine:
         if new is State.MASTER:
             self._become_master(now)
         elif new is State.BACKUP:
-            self.master = None if reason is Reason.STALLED else self.master
+            if reason is Reason.STALLED:
+                self.master = None
             self._wait_for_death(self._timing.interval_s, now)
-            if self._closing:
+            if self._closing:  # ``close`` has only waited for the end of the handover.
                 self._change(Reason.CLOSED, now)
             elif reason is Reason.STALLED:
                 self._seek(now)  # the other hosts may have slept as well

@@ -52,13 +52,16 @@ def _search_settings(config: GroupConfig, header: Header, host: str, *, is_accep
     """The cheap guesses come first. The password is blamed last, because only the failure of all other guesses points to it."""
     ours = config.addresses
     if _fits(config, header, ours):
+        # Password and addresses are right, so only the form of the digest can differ.
         yield _other_dialect(config, header, host)
         return
     if CompatibleDigest(b"", config.vhid, ours).verify(header.counter, header.digest):
         yield f"{host} has the same addresses, but no password: give it the password of this group"
         return
+    # Every guess costs digests, so one that fails yields an empty string, at which the caller can pause.
     for lacking in ours:
-        fits = _fits(config, header, [address for address in ours if address != lacking])
+        the_others = [address for address in ours if address != lacking]
+        fits = _fits(config, header, the_others)
         yield f"{host} has the same password, but lacks {lacking}: add that address there, or remove it here" if fits else ""
     for extra in _nearby(ours, host):
         if _fits(config, header, [*ours, extra]):

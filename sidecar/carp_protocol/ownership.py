@@ -309,7 +309,10 @@ class Ownership:
                 elif effect.new is State.HANDOVER:
                     self._effects.append(LeaveToSuccessor())
             case TakeAddresses():
-                if self._decided_at is not None and self._reason in _LIVE_PREDECESSOR:
+                # The engine also asks when a master has lost an address, and then there is no predecessor.
+                is_new_master = self._decided_at is not None
+                if is_new_master and self._reason in _LIVE_PREDECESSOR:
+                    # The predecessor leaves at our first advert, so that waits until the kernel answers for the addresses.
                     self._silent_until = now + widest_rank_delay_s(self._engine.config.advertisement_interval_s)
                     self._unanswered = {str(address) for address in self._engine.config.addresses if address.version == 6}
                 self._ask(now)

@@ -70,10 +70,16 @@ def parse_route(text: str) -> Route:
     """``default via 198.51.100.9 table 100``. ValueError has a sentence that says what is wrong."""
     first, *words = text.split() or [""]
     on_link = "onlink" in words
-    values = _pairs([word for word in words if word != "onlink"], ("via", "dev", "src", "metric", "table", "proto", "scope"), "ip route")
-    via, source = (ip_address(values[name]) if name in values else None for name in ("via", "src"))
-    known = via or source
-    to = _DEFAULTS[known.version if known else 4] if first == "default" else _network(first)
+    paired_words = [word for word in words if word != "onlink"]  # Only this word has no value after it.
+    values = _pairs(paired_words, ("via", "dev", "src", "metric", "table", "proto", "scope"), "ip route")
+    via = ip_address(values["via"]) if "via" in values else None
+    source = ip_address(values["src"]) if "src" in values else None
+    if first == "default":
+        # Both families have this word, so the other addresses of the route decide.
+        other_address = via or source
+        to = _DEFAULTS[other_address.version if other_address else 4]
+    else:
+        to = _network(first)
     if any(one is not None and one.version != to.version for one in (via, source)):
         raise ValueError(f"{text!r} mixes IPv4 and IPv6; write a route for each")
     return Route(

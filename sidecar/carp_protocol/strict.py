@@ -270,21 +270,24 @@ class StrictCodec:
         if header.vhid != self._vhid:
             raise BadPacket("vhid", str(header.vhid))
         signed = signed_part(data)
-        for digest in self._digests:
+        for digest in self._digests:  # There are several while a key is replaced.
             if digest.verify(signed, header.digest):
                 break
         else:
             raise BadPacket("vrrp" if looks_like_vrrp_untrusted(data) else "bad-digest")
         extension = Extension.decode_untrusted(data[HEADER_LENGTH:])
         if extension.sender_id == self.sender_id:
-            ours = header.counter <= self.counter.value or header.counter == self.counter.presigned_bow_out()
-            if ours:
+            # Only a counter that this member cannot have signed proves that another one uses its id.
+            may_be_ours = header.counter <= self.counter.value or header.counter == self.counter.presigned_bow_out()
+            if may_be_ours:
                 raise BadPacket("echo", f"{extension.sender_id:016x}")
             self._change_identity()
             raise BadPacket("twin", f"{extension.sender_id:016x}")
         trust = self._judge(header, extension, origin.source, now)
         option = data[HEADER_LENGTH + _LAYOUT.size :]
-        if trust is Trust.FRESH and (len(option) > _FILLER_LENGTH or self.objections):
+        has_option = len(option) > _FILLER_LENGTH
+        # With the option, the sender objects that a virtual address is its own. A packet without it withdraws the objection.
+        if trust is Trust.FRESH and (has_option or self.objections):
             self._note_objection(extension.sender_id, _own_address_untrusted(option), now)
         return Message(
             kind=extension.kind,

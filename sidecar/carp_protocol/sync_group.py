@@ -57,15 +57,31 @@ class SyncGroup:
 
         Demotions with one name have one cause, such as maintenance of the host, so they count once.
         """
-        worst: dict[str, int] = {}
+        largest_by_name: dict[str, int] = {}
         for situation in situations:
-            worst |= {name: max(amount, worst.get(name, 0)) for name, amount in situation.demotions.items()}
-        total, unable = _sum(worst), sum(situation.unable for situation in situations)
-        apart = situations[0].follows and any(situation.is_master for situation in situations)
-        self._apart_since = (now if self._apart_since is None else self._apart_since) if apart else None
+            for name, amount in situation.demotions.items():
+                largest_by_name[name] = max(amount, largest_by_name.get(name, 0))
+        total = _sum(largest_by_name)
+        for_being_apart = self._demotion_for_being_apart(situations, interval_s, now)
+        unable_groups = sum(situation.unable for situation in situations)
+        shared = []
+        for situation in situations:
+            is_another_unable = unable_groups > int(situation.unable)
+            # A group has its own demotions already, so it gets only the rest. Then all groups have the same sum.
+            rest = total - _sum(situation.demotions)
+            shared.append(UNABLE if is_another_unable else rest + for_being_apart)
+        return shared
+
+    def _demotion_for_being_apart(self, situations: Sequence[Situation], interval_s: float, now: float) -> int:
+        """APART if this host has been master of some groups for a while, although another host has the first one."""
+        is_apart = situations[0].follows and any(situation.is_master for situation in situations)
+        if not is_apart:
+            self._apart_since = None
+            return 0
+        if self._apart_since is None:
+            self._apart_since = now
         patience_s = _PATIENCE_S + _PATIENCE_INTERVALS * interval_s
-        late = APART if self._apart_since is not None and now - self._apart_since >= patience_s else 0
-        return [UNABLE if unable > one.unable else total - _sum(one.demotions) + late for one in situations]
+        return APART if now - self._apart_since >= patience_s else 0
 
 
 def shared_fitness(situations: Sequence[Situation]) -> Fitness:
