@@ -8,6 +8,8 @@ The data of a call, from the beginning of ICMP:
     36  a mark: ``BOTH_WAYS`` in a trial, and ``HAS_CLAIMS`` in a reply that has them. A call of version 0.2.0 ends before it
     40  room for the claims
 
+``nft`` counts in bits, so it shows these places as ``@th,64``, ``@th,192``, ``@th,288`` and ``@th,320``.
+
 A trial leaves its node with a foreign source, and carries the real one in its data. The other node puts the real one back before its
 conntrack sees the packet. So both firewalls see a usual ping, and only the network in between sees what it will see of a client. The
 reply travels the same way, and through the network of the clients, because the trial was sent from our address there.
@@ -40,7 +42,7 @@ _AFTER_TRANSLATION = 200
 _STUCK_S = 3.0
 _MOST_HEARD = 16_384
 _DISCARD_PORT = 9
-_META_PRIORITY, _CONTROL = 2, struct.pack("=I", 7)  # TC_PRIO_CONTROL
+_CONTROL = struct.pack("=I", 7)  # TC_PRIO_CONTROL
 
 
 def hooks(table: nft.Table) -> list[bytes]:
@@ -64,10 +66,14 @@ def make_calls(table: nft.Table, own: bytes, sources: Iterable[bytes], heard_s: 
 
 
 def _rehearse(table: nft.Table) -> Iterator[bytes]:
-    is_rehearsal = segments.is_ours() + ip.is_protocol(socket.IPPROTO_TCP) + _has(0, _DISCARD_PORT.to_bytes(2))
+    is_rehearsal = segments.is_ours() + ip.is_protocol(socket.IPPROTO_TCP) + _has(ip.SOURCE_PORT_AT, _DISCARD_PORT.to_bytes(2))
+    # nft: meta priority ca7b:0 notrack
     yield table.rule("rehearsing", segments.untrack())
+    # nft: meta priority ca7b:0 tcp sport 9 update @stuck { meta protocol timeout 3s }
     yield table.rule("rehearsing", is_rehearsal, ip.LOAD_ETHER_TYPE, ip.remember("stuck", _STUCK_S))
+    # nft: meta priority ca7b:0 tcp sport 9 delete @stuck { meta protocol }
     yield table.rule("calling", is_rehearsal, ip.LOAD_ETHER_TYPE, ip.forget("stuck"))
+    # nft: meta priority ca7b:0 tcp sport 9 drop
     yield table.rule("calling", is_rehearsal, ip.DROP)
 
 
@@ -78,30 +84,42 @@ def rehearsal(address: bytes, port: int) -> segments.Segment:
 
 def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[bytes]:
     version = ip.VERSIONS[len(own)]
-    is_request, is_reply = version.is_icmp(version.echo_request), version.is_icmp(version.echo_reply)
+    is_request = version.is_icmp(version.echo_request)
+    is_reply = version.is_icmp(version.echo_reply)
     is_from_us = version.source() + nft.lookup("own")
     is_trial = is_request + _has(_WORD_AT, TRIAL) + version.source() + nft.lookup("sources")
     is_reply_to_trial = is_reply + _has(_WORD_AT, ANSWER) + _has(_MARK_AT, BOTH_WAYS) + is_from_us
     is_stuck = ip.LOAD_ETHER_TYPE + nft.lookup("stuck")
     # Behind the downloads of a full uplink, a living host would seem dead.
-    go_first = ip.constant(_CONTROL) + nft.expression("meta", nft.number(2, _META_PRIORITY), nft.number(3, nft.REGISTER))
+    go_first = ip.constant(_CONTROL) + ip.set_meta(ip.META_PRIORITY)
 
+    # nft: meta l4proto != icmp accept
     yield table.rule("calling", nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL), ip.ACCEPT)
+    # nft: icmp type echo-request @th,192,32 RING ip saddr @own meta priority set 0:7 accept
     yield table.rule("calling", is_request, _has(_WORD_AT, RING), is_from_us, go_first, ip.ACCEPT)
-    for is_tried in (is_trial, is_reply_to_trial):
-        yield table.rule("calling", is_tried, is_stuck, ip.DROP)
+    # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources meta protocol @stuck drop
+    yield table.rule("calling", is_trial, is_stuck, ip.DROP)
+    # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own meta protocol @stuck drop
+    yield table.rule("calling", is_reply_to_trial, is_stuck, ip.DROP)
     for source in sorted(sources):
+        # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources ip saddr SOURCE
+        #      meta priority set 0:7 @th,64,32 set SOURCE ip saddr set 192.0.0.8 accept
         yield table.rule("calling", is_trial, nft.match(version.source(), source), go_first, _hide_source(source), ip.ACCEPT)
+    # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own
+    #      meta priority set 0:7 @th,64,32 set OWN ip saddr set 192.0.0.8 accept
     yield table.rule("calling", is_reply_to_trial, go_first, _hide_source(own), ip.ACCEPT)
+    # nft: icmp type echo-reply @th,192,32 ANSWER ip saddr @own meta priority set 0:7
     yield table.rule("calling", is_reply, _has(_WORD_AT, ANSWER), is_from_us, go_first)
 
 
 def _receive(table: nft.Table, size: int, heard_s: float) -> Iterator[bytes]:
     version = ip.VERSIONS[size]
     is_for_us = version.destination() + nft.lookup("sources")
+    # nft: icmp type echo-reply ip saddr 192.0.0.8 ip daddr @sources ip saddr set @th,64,32
     yield table.rule("replied", version.is_icmp(version.echo_reply), _is_foreign(size), is_for_us, _restore_source(size))
     # A call that our rules have just answered has the answer too. So a node is heard while either of the two detours runs.
     is_answered = ip.is_protocol(version.icmp) + _has(_WORD_AT, ANSWER) + version.destination() + nft.lookup("own")
+    # nft: meta l4proto icmp @th,192,32 ANSWER ip daddr @own update @heard { ip saddr timeout TIME }
     yield table.rule("replied", is_answered, version.source(), ip.remember("heard", heard_s))
 
 
@@ -112,15 +130,22 @@ def is_heard(node: bytes, *, inverted: bool = False) -> bytes:
 
 def answer_calls(table: nft.Table, own: bytes, *, is_strict: bool, claims: Claims = EVERYTHING) -> Iterator[bytes]:
     """The table needs the ``hooks``, and a set ``own`` with the address of this node. ``is_strict``: as in ``Uplink``."""
-    size, version = len(own), ip.VERSIONS[len(own)]
+    size = len(own)
+    version = ip.VERSIONS[size]
     is_call = version.is_icmp(version.echo_request) + version.has_ttl(ON_LINK_TTL) + version.destination() + nft.lookup("own")
     is_trial = is_call + _has(_WORD_AT, TRIAL) + _is_foreign(size)
     answer = _write(_WORD_AT, ANSWER)
 
     # The answer comes first, because the rule ends where a call of version 0.2.0 does.
+    # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING
+    #      @th,192,32 set ANSWER @th,288,32 set HAS_CLAIMS @th,PLACE,128 set CLAIMS ...
     yield table.rule("called", is_call, _has(_WORD_AT, RING), answer, _write(_MARK_AT, HAS_CLAIMS), _write(_CLAIMS_AT, encode(claims)))
     if is_strict:  # The kernel checks only the restored source, but would drop the packets of all distant clients.
+        # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
+        #      fib saddr oif != 0 fib saddr . iif oif 0 drop
         yield table.rule("called", is_trial, ip.has_route(ip.FIB_SOURCE), ip.has_route(ip.FIB_SOURCE | ip.FIB_IIF, exists=False), ip.DROP)
+    # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
+    #      ip saddr set @th,64,32 @th,192,32 set ANSWER
     yield table.rule("called", is_trial, _restore_source(size), answer)
 
 

@@ -17,6 +17,8 @@ _COMMENT = b"kubernetes forwarding rules\0"
 _LEGACY_RULE = re.compile(_COMMENT + rb".{230}mark\0.{25}(.{4})", re.DOTALL)
 """The comment has 256 bytes. The next match has 2 for its size, 29 for its name and 1 for its revision, and then the mark."""
 _GETRULE = 7
+_MATCH_NAME, _MATCH_INFO = 1, 3  # linux/netfilter/nf_tables_compat.h
+_MARK_BYTES = 4
 
 
 def forward_mark(netfilter: Netfilter) -> int:
@@ -28,16 +30,19 @@ def forward_mark(netfilter: Netfilter) -> int:
 
 
 def _in_nftables(netfilter: Netfilter, family: int) -> bytes:
-    rules = netfilter.dump(nft.message(_GETRULE, nft.DUMP, family, nft.text(1, "filter"), nft.text(2, "KUBE-FORWARD")))
-    for rule in [rule for rule in rules if _COMMENT in rule]:
-        for _, encoded in attributes(dict(attributes(rule))[4]):
+    request = nft.message(_GETRULE, nft.DUMP, family, nft.text(nft.TABLE_NAME, "filter"), nft.text(nft.RULE_CHAIN, "KUBE-FORWARD"))
+    commented = [rule for rule in netfilter.dump(request) if _COMMENT in rule]
+    for rule in commented:
+        expressions = dict(attributes(rule))[nft.RULE_EXPRESSIONS]
+        for _, encoded in attributes(expressions):
             expression = dict(attributes(encoded))
-            fields = dict(attributes(expression.get(2, b"")))
+            name = expression[nft.EXPR_NAME]
+            fields = dict(attributes(expression.get(nft.EXPR_DATA, b"")))
             # It depends on the version of iptables which of the two it writes.
-            if expression[1] == b"cmp\0":
-                return dict(attributes(fields[3]))[1]
-            if expression[1] == b"match\0" and fields[1] == b"mark\0":
-                return fields[3][:4]
+            if name == b"cmp\0":
+                return dict(attributes(fields[nft.CMP_DATA]))[nft.DATA_VALUE]
+            if name == b"match\0" and fields[_MATCH_NAME] == b"mark\0":
+                return fields[_MATCH_INFO][:_MARK_BYTES]
     return b""
 
 

@@ -1,9 +1,11 @@
 """The pieces of which the rules for the ring, the calls and the slots are made. They have a table for each IP version. No IO."""
 
 __all__ = [
-    "ACCEPT", "AT_MOST", "DROP", "ETHER_TYPE", "FIB_DESTINATION", "FIB_IIF", "FIB_SOURCE", "GREATER", "LESS", "LOAD_ETHER_TYPE", "RESET",
-    "RETURN", "SEND_COPY", "VERSIONS", "Copier", "Version", "constant", "copy_to", "forget", "has_route", "has_tcp_flags", "hashed",
-    "is_confirmed", "is_invalid", "is_local", "is_new_or_invalid", "is_protocol", "jump", "remember", "store",
+    "ACCEPT", "AT_MOST", "DESTINATION_PORT_AT", "DROP", "ETHER_TYPE", "FIB_DESTINATION", "FIB_IIF", "FIB_SOURCE", "FIN", "GREATER", "LESS",
+    "LOAD_ETHER_TYPE", "META_PRIORITY", "PSH", "RESET", "RETURN", "RST", "SEND_COPY", "SOURCE_PORT_AT", "SYN", "VERSIONS",
+    "Copier", "Version", "arrives_on_kind", "constant", "copy_to", "forget", "has_route", "has_tcp_flags", "hashed", "is_confirmed",
+    "is_from_local", "is_invalid", "is_local", "is_new_or_invalid", "is_protocol", "is_untranslated", "jump", "load_port", "remember",
+    "set_meta", "store",
 ]  # fmt: skip
 
 import struct
@@ -12,22 +14,44 @@ from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
 
-ACCEPT, DROP, RETURN = nft.verdict(nft.ACCEPT), nft.verdict(nft.DROP), nft.verdict(-5)
-SEND_COPY = nft.expression("dup", nft.number(1, nft.REGISTER))
-"""To the neighbor whose address is in the register. This lowers the TTL by one, and conntrack ignores the copy."""
-RESET = nft.expression("reject", nft.number(1, 1))  # NFT_REJECT_TCP_RST
-ETHER_TYPE, LOAD_ETHER_TYPE = nft.Type(10, 2), nft.meta(1)
-"""All packets of a table have the same one. So a set with this key is a switch, which a timeout can turn off."""
+# Attributes in linux/netfilter/nf_tables.h and nf_tables_compat.h. Each name has NFTA_ before it there.
+_DUP_SREG_ADDR = 1
+_DYNSET_SET_NAME, _DYNSET_OP, _DYNSET_SREG_KEY, _DYNSET_SREG_DATA, _DYNSET_TIMEOUT = 1, 3, 4, 5, 6
+_FIB_DREG, _FIB_RESULT, _FIB_FLAGS = 1, 2, 3
+_HASH_SREG, _HASH_DREG, _HASH_LEN, _HASH_MODULUS, _HASH_SEED = 1, 2, 3, 4, 5
+_PAYLOAD_SREG, _PAYLOAD_CSUM_TYPE, _PAYLOAD_CSUM_OFFSET, _PAYLOAD_CSUM_FLAGS = 5, 6, 7, 8
+_REJECT_TYPE = 1
+_TARGET_NAME, _TARGET_REV, _TARGET_INFO = 1, 2, 3
 
-# linux/netfilter/nf_tables.h, linux/netfilter/nf_conntrack_common.h
+# Their values, from there and from linux/netfilter/nf_conntrack_common.h.
 LESS, AT_MOST, GREATER = 2, 3, 4
-_FIB_OIF, _FIB_ADDRESS_TYPE = 1, 3
 FIB_SOURCE, FIB_DESTINATION, FIB_IIF = 1, 2, 8
+_FIB_OIF, _FIB_ADDRESS_TYPE = 1, 3
+_META_PROTOCOL, META_PRIORITY, _META_IIFKIND = 1, 2, 26
 _CT_STATE, _INVALID, _NEW = 0, 0x1, 0x8
-_CT_STATUS, _CONFIRMED = 2, 0x8
+_CT_STATUS, _CONFIRMED, _DESTINATION_NAT = 2, 0x8, 0x20
 _DYNSET_UPDATE, _DYNSET_DELETE = 1, 2
+_VERDICT_RETURN = -5
+_REJECT_TCP_RST = 1
+_LOCAL = struct.pack("=I", 2)  # RTN_LOCAL
+_KIND_BYTES = 16
+_TEE_REVISION = 1
+_TEE_INFO_BYTES = 40
+"""The size of ``struct xt_tee_tginfo``. It begins with the gateway, and zeros in the rest leave the device to the routes."""
+
+SOURCE_PORT_AT, DESTINATION_PORT_AT = 0, 2
 _TCP_FLAGS_AT = 13
-_LOCAL = struct.pack("=I", 2)
+FIN, SYN, RST, PSH = 0x1, 0x2, 0x4, 0x8
+
+ACCEPT = nft.verdict(nft.ACCEPT)
+DROP = nft.verdict(nft.DROP)
+RETURN = nft.verdict(_VERDICT_RETURN)
+RESET = nft.expression("reject", nft.number(_REJECT_TYPE, _REJECT_TCP_RST))
+SEND_COPY = nft.expression("dup", nft.number(_DUP_SREG_ADDR, nft.REGISTER))
+"""To the neighbor whose address is in the register. This lowers the TTL by one, and conntrack ignores the copy."""
+LOAD_ETHER_TYPE = nft.meta(_META_PROTOCOL)
+ETHER_TYPE = nft.Type(code=10, size=2)
+"""All packets of a table have the same one. So a set with this key is a switch, which a timeout can turn off."""
 
 
 class Copier(Enum):
@@ -63,7 +87,7 @@ class Version(NamedTuple):
     def frontend(self) -> bytes:
         """Load destination . protocol . port."""
         _, protocol, port = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
-        return self.destination() + nft.meta(nft.META_L4PROTO, protocol) + nft.payload(nft.TRANSPORT_HEADER, 2, 2, port)
+        return self.destination() + nft.meta(nft.META_L4PROTO, protocol) + load_port(DESTINATION_PORT_AT, port)
 
     def is_icmp(self, kind: int) -> bytes:
         return is_protocol(self.icmp) + nft.match(nft.payload(nft.TRANSPORT_HEADER, 0, 1), bytes([kind]))
@@ -83,14 +107,30 @@ class Version(NamedTuple):
 
 
 VERSIONS = {
-    4: Version(nft.IPV4, nft.ADDRESS4, 12, 8, 10, 1, 8, 0, (3, 11, 12)),
-    16: Version(nft.IPV6, nft.ADDRESS6, 8, 7, 0, 58, 128, 129, (1, 2, 3, 4)),
+    4: Version(nft.IPV4, nft.ADDRESS4, source_at=12, ttl_at=8, checksum_at=10, icmp=1, echo_request=8, echo_reply=0, errors=(3, 11, 12)),
+    16: Version(
+        nft.IPV6, nft.ADDRESS6, source_at=8, ttl_at=7, checksum_at=0, icmp=58, echo_request=128, echo_reply=129, errors=(1, 2, 3, 4)
+    ),
 }
 """By the size of an address. The family ``inet`` cannot copy packets."""
 
 
 def is_protocol(protocol: int) -> bytes:
     return nft.match(nft.meta(nft.META_L4PROTO), bytes([protocol]))
+
+
+def load_port(offset: int, register: int = nft.REGISTER) -> bytes:
+    return nft.payload(nft.TRANSPORT_HEADER, offset, nft.PORT.size, register)
+
+
+def arrives_on_kind(kind: bytes) -> bytes:
+    """The packet has arrived at a device of this kind, such as ``veth``."""
+    return nft.match(nft.meta(_META_IIFKIND), kind.ljust(_KIND_BYTES, b"\0"))
+
+
+def set_meta(key: int) -> bytes:
+    """Give the packet the mark or the priority that is in the register."""
+    return nft.expression("meta", nft.number(nft.META_KEY, key), nft.number(nft.META_SREG, nft.REGISTER))
 
 
 def is_new_or_invalid() -> bytes:
@@ -113,14 +153,19 @@ def jump(chain: str) -> bytes:
 
 def remember(name: str, lasts_s: float, *, value_in: int | None = None) -> bytes:
     """Add the key in the register to a dynamic set, or give it this new lifetime. A map keeps the value that the key came with first."""
-    lasts = nft.attribute(6, struct.pack("!Q", round(1000 * lasts_s)))
-    value = b"" if value_in is None else nft.number(5, value_in)
-    return nft.expression("dynset", nft.text(1, name), nft.number(3, _DYNSET_UPDATE), nft.number(4, nft.REGISTER), value, lasts)
+    lasts = nft.attribute(_DYNSET_TIMEOUT, struct.pack("!Q", round(1000 * lasts_s)))
+    value = b"" if value_in is None else nft.number(_DYNSET_SREG_DATA, value_in)
+    return _change_set(name, _DYNSET_UPDATE, value, lasts)
 
 
 def forget(name: str) -> bytes:
     """Remove the key in the register from a dynamic set."""
-    return nft.expression("dynset", nft.text(1, name), nft.number(3, _DYNSET_DELETE), nft.number(4, nft.REGISTER))
+    return _change_set(name, _DYNSET_DELETE)
+
+
+def _change_set(name: str, operation: int, *more: bytes) -> bytes:
+    key = nft.number(_DYNSET_SREG_KEY, nft.REGISTER)
+    return nft.expression("dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, *more)
 
 
 def is_confirmed() -> bytes:
@@ -128,8 +173,17 @@ def is_confirmed() -> bytes:
     return _has_bit(_CT_STATUS, _CONFIRMED)
 
 
+def is_untranslated() -> bytes:
+    """The connection still has its first destination."""
+    return nft.match(_load_bits(_CT_STATUS, _DESTINATION_NAT), bytes(4))
+
+
 def _has_bit(key: int, bits: int) -> bytes:
-    return nft.match(nft.masked(nft.ct(key), struct.pack("=I", bits)), bytes(4), nft.NOT_EQUAL)
+    return nft.match(_load_bits(key, bits), bytes(4), nft.NOT_EQUAL)
+
+
+def _load_bits(key: int, bits: int) -> bytes:
+    return nft.masked(nft.ct(key), struct.pack("=I", bits))
 
 
 def has_route(flags: int, *, exists: bool = True) -> bytes:
@@ -142,28 +196,49 @@ def is_local(flags: int = 0) -> bytes:
     return nft.match(_fib(_FIB_ADDRESS_TYPE, FIB_DESTINATION | flags), _LOCAL)
 
 
+def is_from_local() -> bytes:
+    """This host has the source."""
+    return nft.match(_fib(_FIB_ADDRESS_TYPE, FIB_SOURCE), _LOCAL)
+
+
 def _fib(result: int, flags: int) -> bytes:
-    return nft.expression("fib", nft.number(1, nft.REGISTER), nft.number(2, result), nft.number(3, flags))
+    return nft.expression("fib", nft.number(_FIB_DREG, nft.REGISTER), nft.number(_FIB_RESULT, result), nft.number(_FIB_FLAGS, flags))
 
 
 def copy_to(gateway: bytes, copier: Copier) -> bytes:
+    """``nft`` prints both as ``dup to GATEWAY``."""
     if copier is Copier.DUP:
         return constant(gateway) + SEND_COPY
-    return nft.expression("target", nft.text(1, "TEE"), nft.number(2, 1), nft.attribute(3, gateway.ljust(40, b"\0")))
+    info = nft.attribute(_TARGET_INFO, gateway.ljust(_TEE_INFO_BYTES, b"\0"))
+    return nft.expression("target", nft.text(_TARGET_NAME, "TEE"), nft.number(_TARGET_REV, _TEE_REVISION), info)
 
 
 def hashed(size: int, *, modulus: int, seed: int) -> bytes:
     """Replace the first ``size`` bytes of the register with their hash."""
-    registers = nft.number(1, nft.REGISTER), nft.number(2, nft.REGISTER)
-    return nft.expression("hash", *registers, nft.number(3, size), nft.number(4, modulus), nft.number(5, seed))
+    return nft.expression(
+        "hash",
+        nft.number(_HASH_SREG, nft.REGISTER),
+        nft.number(_HASH_DREG, nft.REGISTER),
+        nft.number(_HASH_LEN, size),
+        nft.number(_HASH_MODULUS, modulus),
+        nft.number(_HASH_SEED, seed),
+    )
 
 
 def constant(value: bytes) -> bytes:
-    return nft.expression("immediate", nft.number(1, nft.REGISTER), nft.nested(2, nft.attribute(1, value)))
+    data = nft.nested(nft.IMMEDIATE_DATA, nft.attribute(nft.DATA_VALUE, value))
+    return nft.expression("immediate", nft.number(nft.IMMEDIATE_DREG, nft.REGISTER), data)
 
 
 def store(base: int, offset: int, size: int, *, checksum_at: int = 0, in_pseudo_header: bool = False) -> bytes:
     """Write the register into the packet, and correct the checksums."""
-    place = nft.number(2, base), nft.number(3, offset), nft.number(4, size)
-    checksums = nft.number(6, bool(checksum_at)), nft.number(7, checksum_at), nft.number(8, in_pseudo_header)
-    return nft.expression("payload", *place, nft.number(5, nft.REGISTER), *checksums)
+    return nft.expression(
+        "payload",
+        nft.number(nft.PAYLOAD_BASE, base),
+        nft.number(nft.PAYLOAD_OFFSET, offset),
+        nft.number(nft.PAYLOAD_LEN, size),
+        nft.number(_PAYLOAD_SREG, nft.REGISTER),
+        nft.number(_PAYLOAD_CSUM_TYPE, bool(checksum_at)),
+        nft.number(_PAYLOAD_CSUM_OFFSET, checksum_at),
+        nft.number(_PAYLOAD_CSUM_FLAGS, in_pseudo_header),
+    )

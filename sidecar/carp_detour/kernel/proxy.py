@@ -6,7 +6,7 @@ import socket
 
 from carp_common.kernel.legacy_iptables import legacy_table
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.nft_encoding import ACK, IPV4, IPV6, message, text
+from carp_common.kernel.nft_encoding import ACK, CHAIN_NAME, IPV4, IPV6, TABLE_NAME, message, text
 
 _GETTABLE, _GETCHAIN = 1, 4
 _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"
@@ -14,11 +14,11 @@ _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"
 
 def find_obstacle(netfilter: Netfilter) -> str:
     """Why the detour cannot work here; empty if it can. Raises OSError if that is not known."""
-    if _exists(netfilter, _GETTABLE, text(1, "kube-proxy")):
+    if _exists(netfilter, _GETTABLE, text(TABLE_NAME, "kube-proxy")):
         return ""
     if _has_device("kube-ipvs0"):  # This mode has the chain of the mode iptables too.
         return f"kube-proxy uses IPVS on this node; {_NEEDED}"
-    if _exists(netfilter, _GETCHAIN, text(1, "nat"), text(3, "KUBE-SERVICES")) or _uses_legacy_iptables():
+    if _exists(netfilter, _GETCHAIN, text(TABLE_NAME, "nat"), text(CHAIN_NAME, "KUBE-SERVICES")) or _uses_legacy_iptables():
         return ""
     if _has_device("cilium_host"):
         return f"Cilium runs without kube-proxy on this node; {_NEEDED}"

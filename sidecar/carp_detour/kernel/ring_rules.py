@@ -24,7 +24,7 @@ __all__ = ["LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]
 
 import socket
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
@@ -53,8 +53,8 @@ RETURN_TTL, _QUIET_TTL = 32, 24
 _AFTER_CONNTRACK = -160  # and before all translations
 
 # linux/netfilter/nf_tables.h
-_META_IIF, _META_PKTTYPE, _META_IIFKIND, _LOOPBACK = 4, 19, 26, 1
-_FIN, _SYN, _RST = 0x1, 0x2, 0x4
+_META_IIF, _META_PKTTYPE = 4, 19
+_LOOPBACK_INDEX = 1
 
 
 class _Way(NamedTuple):
@@ -66,7 +66,8 @@ class _Way(NamedTuple):
 
 def listen(ring: Ring) -> list[bytes]:
     """The messages that let this node make calls. Other rules, such as those of the former pod, stay as they are."""
-    table, size = TABLES[len(ring.own)], len(ring.own)
+    size = len(ring.own)
+    table = TABLES[size]
     messages = [table.create(), *call_rules.hooks(table)]
     messages += _addresses(table, size, "own", [ring.own])
     messages += _addresses(table, size, "sources", ring.sources)
@@ -77,7 +78,8 @@ def listen(ring: Ring) -> list[bytes]:
 def build(ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Copier = ip.Copier.DUP) -> list[bytes]:
     """The messages that write the table, with a new lease. The hook stays in place, or a packet could slip between the old and the new."""
     size = len(ring.own)
-    table, version = TABLES[size], ip.VERSIONS[size]
+    table = TABLES[size]
+    version = ip.VERSIONS[size]
     messages = [table.create(), table.flush_rules(), *listen(ring), table.base_chain("received", nft.PRE_ROUTING, _AFTER_CONNTRACK)]
     messages += map(table.chain, ("service", "unknown", "virtual", "nowhere", "given-up"))
     messages += _addresses(table, size, "services", ring.services)
@@ -104,56 +106,87 @@ def _recognize(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[by
     yield table.flush_set("ports")
     yield from table.elements("ports", [nft.element(encode_key(key)) for key in sorted(ring.ports)])
     is_tcp = ip.is_protocol(socket.IPPROTO_TCP)
+    is_only_bridged = nft.match(nft.meta(_META_PKTTYPE), bytes([socket.PACKET_HOST]), nft.NOT_EQUAL)
     is_service_port = version.frontend() + nft.lookup("ports") if ring.ports else b""
+    # nft: ct state invalid,new ip daddr @services goto service
     yield table.rule("received", ip.is_new_or_invalid(), version.destination(), nft.lookup("services"), nft.goto("service"))
+    # nft: ct status confirmed accept
     yield table.rule("service", ip.is_confirmed(), ip.ACCEPT)
-    yield table.rule("service", nft.match(nft.meta(_META_IIF), struct.pack("=I", _LOOPBACK)), ip.ACCEPT)
-    yield table.rule("service", nft.match(nft.meta(_META_PKTTYPE), bytes([socket.PACKET_HOST]), nft.NOT_EQUAL), ip.ACCEPT)  # only bridged
-    yield table.rule("service", is_tcp, ip.has_tcp_flags(_SYN, any_of_them=False), is_service_port, nft.goto("unknown"))
-    yield from (table.rule("service", version.is_icmp(kind), nft.goto("unknown")) for kind in version.errors)
+    # nft: iif "lo" accept
+    yield table.rule("service", _arrives_on(_LOOPBACK_INDEX), ip.ACCEPT)
+    # nft: meta pkttype != host accept
+    yield table.rule("service", is_only_bridged, ip.ACCEPT)
+    # nft: tcp flags ! syn ip daddr . meta l4proto . tcp dport @ports goto unknown
+    yield table.rule("service", is_tcp, ip.has_tcp_flags(ip.SYN, any_of_them=False), is_service_port, nft.goto("unknown"))
+    for kind in version.errors:
+        # nft: icmp type ERROR goto unknown
+        yield table.rule("service", version.is_icmp(kind), nft.goto("unknown"))
+
+
+def _arrives_on(index: int) -> bytes:
+    return nft.match(nft.meta(_META_IIF), struct.pack("=I", index))
 
 
 def _leave_pods(table: nft.Table, own_links: Iterable[int]) -> Iterator[bytes]:
     """A virtual link leads to pods, unless it has the address of this node, or has that of the Service or the route to it."""
     for kind in POD_LINKS:
-        yield table.rule("unknown", nft.match(nft.meta(_META_IIFKIND), kind.ljust(16, b"\0")), ip.jump("virtual"))
+        # nft: meta iifkind "KIND" jump virtual
+        yield table.rule("unknown", ip.arrives_on_kind(kind), ip.jump("virtual"))
     for index in own_links:
-        yield table.rule("virtual", nft.match(nft.meta(_META_IIF), struct.pack("=I", index)), ip.RETURN)
+        # nft: iif "DEVICE" return
+        yield table.rule("virtual", _arrives_on(index), ip.RETURN)
+    # nft: fib daddr . iif type local return
     yield table.rule("virtual", ip.is_local(ip.FIB_IIF), ip.RETURN)
+    # nft: fib daddr . iif oif != 0 return
     yield table.rule("virtual", ip.has_route(ip.FIB_DESTINATION | ip.FIB_IIF), ip.RETURN)
+    # nft: accept
     yield table.rule("virtual", ip.ACCEPT)
 
 
 def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Iterator[bytes]:
     """Begins a round, or goes on with it."""
+    # nft: ip ttl <= 24 fib daddr type local accept
     yield table.rule("unknown", version.has_ttl(_QUIET_TTL, ip.AT_MOST), ip.is_local(), ip.ACCEPT)
+    # nft: ip ttl <= 24 drop
     yield table.rule("unknown", version.has_ttl(_QUIET_TTL, ip.AT_MOST), ip.DROP)
+    # nft: ip ttl <= 32 goto given-up
     yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), nft.goto("given-up"))
     if picks_up:
         # Such a packet would be new if its connection were unknown. So it is a bad packet of a known one, which the master would reset.
-        is_data = ip.is_protocol(socket.IPPROTO_TCP) + ip.has_tcp_flags(_FIN | _RST, any_of_them=False)
+        is_data = ip.is_protocol(socket.IPPROTO_TCP) + ip.has_tcp_flags(ip.FIN | ip.RST, any_of_them=False)
+        # nft: ip ttl 233 ct state invalid tcp flags ! fin,rst drop
         yield table.rule("unknown", version.has_ttl(_OWNER_TTL), ip.is_invalid(), is_data, ip.DROP)
+    # nft: ip ttl < 129 ip ttl set 234
     yield table.rule("unknown", version.has_ttl(ROUND_TTLS.start, ip.LESS), version.set_ttl(_CLIENT_TTL))
-    yield table.rule(
-        "unknown", version.has_ttl(_LAST_COUNTED_TTL, ip.GREATER), version.destination(), nft.lookup("ways", into=nft.VERDICT_REGISTER)
-    )
+    follow_way = version.destination() + nft.lookup("ways", into=nft.VERDICT_REGISTER)
+    # nft: ip ttl > 132 ip daddr vmap @ways
+    yield table.rule("unknown", version.has_ttl(_LAST_COUNTED_TTL, ip.GREATER), follow_way)
+    # nft: goto nowhere
     yield table.rule("unknown", nft.goto("nowhere"))
 
 
 def _end_round(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier) -> Iterator[bytes]:
     """The packet returns to the master if it came from another node, and if no router lies on that way."""
+    # nft: fib daddr type local goto given-up
     yield table.rule("nowhere", ip.is_local(), nft.goto("given-up"))
+    # nft: ip ttl > 233 goto given-up
     yield table.rule("nowhere", version.has_ttl(_OWNER_TTL, ip.GREATER), nft.goto("given-up"))
+    # nft: ip daddr @routed goto given-up
     yield table.rule("nowhere", version.destination(), nft.lookup("routed"), nft.goto("given-up"))
     if copier is ip.Copier.DUP:
+        # nft: ip ttl set 32 dup to ip daddr drop
         yield table.rule("nowhere", version.set_ttl(RETURN_TTL), version.destination(), ip.SEND_COPY, ip.DROP)
     else:
+        # TEE cannot take its gateway from the packet, so each address needs its own rule.
         for address in sorted(ring.services - ring.routed):
             is_for_address = nft.match(version.destination(), address)
+            # nft: ip daddr ADDRESS ip ttl set 32 dup to ADDRESS drop
             yield table.rule("nowhere", is_for_address, version.set_ttl(RETURN_TTL), ip.copy_to(address, copier), ip.DROP)
 
+    # nft: ip daddr @awaited drop
     yield table.rule("given-up", version.destination(), nft.lookup("awaited"), ip.DROP)
     # If this node routes the packet to the master, no further round may begin there.
+    # nft: ip ttl set 32 accept
     yield table.rule("given-up", version.set_ttl(RETURN_TTL), ip.ACCEPT)
 
 
@@ -164,20 +197,43 @@ def _ways(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier) 
     nodes = sorted({node for way in chains for node in (*way.lowest, *way.following)})
     hops = {node: f"hop-{number}" for number, node in enumerate(nodes, 1)}
     for node, chain in hops.items():
-        yield table.chain(chain)
-        yield table.rule(chain, call_rules.is_heard(node, inverted=True), ip.RETURN)
-        yield table.rule(chain, version.has_ttl(_ROUND_TTL - 1, ip.GREATER), version.set_ttl(_ROUND_TTL + 1))
-        yield table.rule(chain, nft.expression("counter"), ip.copy_to(node, copier), ip.DROP)
-    begins, wraps = version.has_ttl(_ROUND_TTL, ip.GREATER), version.has_ttl(_ROUND_TTL, ip.LESS)
+        yield from _hop(table, chain, node, copier)
     for way, chain in chains.items():
-        yield table.chain(chain)
-        yield from (table.rule(chain, begins, ip.jump(hops[node])) for node in way.lowest)
-        yield from (table.rule(chain, ip.jump(hops[node])) for node in way.following)
-        yield from (table.rule(chain, wraps, ip.jump(hops[node])) for node in way.lowest)
-        yield table.rule(chain, nft.goto("nowhere"))
+        yield from _try_hops(table, version, chain, way, hops)
     yield table.set("ways", version.address, nft.VERDICT)
     yield table.flush_set("ways")
     yield from table.elements("ways", [nft.element(address, chain=chains[way]) for address, way in ways.items()])
+
+
+def _hop(table: nft.Table, chain: str, node: bytes, copier: ip.Copier) -> Iterator[bytes]:
+    """Passes the packet to this node, or returns if the kernel has not heard it lately."""
+    version = ip.VERSIONS[len(node)]
+    yield table.chain(chain)
+    # nft: ip daddr & NODE | NODE != @heard return
+    yield table.rule(chain, call_rules.is_heard(node, inverted=True), ip.RETURN)
+    # The copy lowers the TTL by one, so it arrives with that of a round. A lower one is counting down, and stays as it is.
+    # nft: ip ttl > 231 ip ttl set 233
+    yield table.rule(chain, version.has_ttl(_ROUND_TTL - 1, ip.GREATER), version.set_ttl(_ROUND_TTL + 1))
+    # nft: counter packets N bytes N dup to NODE drop
+    yield table.rule(chain, nft.expression("counter"), ip.copy_to(node, copier), ip.DROP)
+
+
+def _try_hops(table: nft.Table, version: ip.Version, chain: str, way: _Way, hops: Mapping[bytes, str]) -> Iterator[bytes]:
+    """The first hop that does not return takes the packet. ``hops``: the chain of each node."""
+    yield table.chain(chain)
+    # A round begins at the lowest claimant. So only a packet that is not in a round yet may go down.
+    for node in way.lowest:
+        # nft: ip ttl > 232 jump hop-N
+        yield table.rule(chain, version.has_ttl(_ROUND_TTL, ip.GREATER), ip.jump(hops[node]))
+    for node in way.following:
+        # nft: jump hop-N
+        yield table.rule(chain, ip.jump(hops[node]))
+    # A round that has met version 0.2.0 may have begun anywhere, so it wraps around.
+    for node in way.lowest:
+        # nft: ip ttl < 232 jump hop-N
+        yield table.rule(chain, version.has_ttl(_ROUND_TTL, ip.LESS), ip.jump(hops[node]))
+    # nft: goto nowhere
+    yield table.rule(chain, nft.goto("nowhere"))
 
 
 def _way(own: bytes, claimants: tuple[bytes, ...]) -> _Way:

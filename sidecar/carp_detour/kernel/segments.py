@@ -11,12 +11,12 @@ from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.socket_buffers import widen
+from carp_detour.kernel import ip_rules as ip
 from carp_protocol.packet import checksum
 
 BEFORE_CONNTRACK = -310
 _PRIORITY = struct.pack("=I", 0xCA7B0000)
 """Our rules recognise the segments by this. Unlike a mark, it changes no route."""
-_META_PRIORITY = 2
 _BUFFER_BYTES = 16 << 20
 """Thousands of segments may wait for the network card at once."""
 _TCP = struct.Struct("!HHIIBBHH2x")  # ports, sequence numbers, length, flags, window, checksum
@@ -38,7 +38,7 @@ class Segment(NamedTuple):
 
 def is_ours() -> bytes:
     """The beginning of a rule."""
-    return nft.match(nft.meta(_META_PRIORITY), _PRIORITY)
+    return nft.match(nft.meta(ip.META_PRIORITY), _PRIORITY)
 
 
 def untrack() -> bytes:

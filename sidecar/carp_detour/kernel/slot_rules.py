@@ -34,6 +34,7 @@ RENEWAL, RENEWAL_PORT = b"kubecarp", 9
 
 _PASSED_TTL = ROUND_TTLS.stop
 _BEFORE_RING, _FIRST = -165, -500
+_UDP_DATA_AT = 8
 _SEED = 0xCA7B
 """Without a seed, each kernel would choose its own."""
 
@@ -51,7 +52,8 @@ class Route(NamedTuple):
 
 def begin(size: int) -> list[bytes]:
     """Replaces the table with one that has no frontend and no lease."""
-    table, version = TABLES[size], ip.VERSIONS[size]
+    table = TABLES[size]
+    version = ip.VERSIONS[size]
     return [
         *table.remove(),
         table.create(),
@@ -66,25 +68,34 @@ def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     has_lease = ip.LOAD_ETHER_TYPE + nft.lookup("lease")
     yield table.base_chain("received", nft.PRE_ROUTING, _BEFORE_RING)
     yield table.chain("unknown")
+    # nft: ct state invalid,new meta protocol @lease fib daddr . iif type local goto unknown
     yield table.rule("received", ip.is_new_or_invalid(), has_lease, ip.is_local(ip.FIB_IIF), nft.goto("unknown"))
+    # nft: ct status confirmed accept
     yield table.rule("unknown", ip.is_confirmed(), ip.ACCEPT)
+    # nft: ip ttl <= 32 accept
     yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), ip.ACCEPT)
+    # nft: ip ttl > 128 ip ttl <= 233 accept
     yield table.rule("unknown", version.has_ttl(ROUND_TTLS.start - 1, ip.GREATER), version.has_ttl(_PASSED_TTL, ip.AT_MOST), ip.ACCEPT)
+    # nft: ip daddr . meta l4proto . th dport vmap @frontends
     yield table.rule("unknown", version.frontend(), nft.lookup("frontends", into=nft.VERDICT_REGISTER))
 
 
 def _renewal(table: nft.Table) -> Iterator[bytes]:
     is_udp = ip.is_protocol(socket.IPPROTO_UDP)
-    is_renewal = nft.match(nft.payload(nft.TRANSPORT_HEADER, 2, 2), RENEWAL_PORT.to_bytes(2))
-    is_renewal += nft.match(nft.payload(nft.TRANSPORT_HEADER, 8, len(RENEWAL)), RENEWAL) + ip.is_local()
+    is_renewal = nft.match(ip.load_port(ip.DESTINATION_PORT_AT), RENEWAL_PORT.to_bytes(2))
+    is_renewal += nft.match(nft.payload(nft.TRANSPORT_HEADER, _UDP_DATA_AT, len(RENEWAL)), RENEWAL) + ip.is_local()
     yield table.base_chain("sent", nft.LOCAL_OUT, _FIRST)
+    # nft: udp dport 9 @th,64,64 RENEWAL fib daddr type local update @lease { meta protocol timeout 5s } drop
     yield table.rule("sent", is_udp, is_renewal, ip.LOAD_ETHER_TYPE, ip.remember("lease", LEASE_S), ip.DROP)
 
 
 def add_chain(size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier.DUP) -> Iterator[bytes]:
     """The table of slots belongs to its rule, and is removed with the chain. ``TEE`` needs ``add_gateway`` for each node first."""
-    table, version = TABLES[size], ip.VERSIONS[size]
+    table = TABLES[size]
+    version = ip.VERSIONS[size]
     yield table.chain(chain)
+    # The copy lowers the TTL by one.
+    # nft: ip ttl set 234
     yield table.rule(chain, version.set_ttl(_PASSED_TTL + 1))
     passed_on = {slot: node for slot, owner in enumerate(route.owners) if (node := route.nodes[owner])}
     if copier is ip.Copier.DUP:
@@ -98,6 +109,8 @@ def add_chain(size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier
         pass_on = nft.lookup(chain, into=nft.VERDICT_REGISTER)
     yield table.set(chain, nft.MARK, value_type, flags=nft.ANONYMOUS | nft.CONSTANT, size=SLOTS)
     yield from table.elements(chain, elements)
+    # nft: dup to jhash CLIENT mod 512 seed 0xca7b map { SLOT : NODE, ... } drop
+    # nft: jhash CLIENT mod 512 seed 0xca7b vmap { SLOT : goto to-NODE, ... }
     yield table.rule(chain, _slot(version, by_address=route.by_address), pass_on)
 
 
@@ -105,6 +118,7 @@ def add_gateway(node: bytes) -> list[bytes]:
     """The chain that passes a packet to this node with ``TEE``. All tables of slots share it, and it stays as long as the table."""
     table = TABLES[len(node)]
     chain = _gateway_chain(node)
+    # nft: dup to NODE drop
     return [table.chain(chain), table.rule(chain, ip.copy_to(node, ip.Copier.TEE), ip.DROP)]
 
 
@@ -124,10 +138,12 @@ def _element_starts(size: int) -> list[bytes]:
 
 
 def _slot(version: ip.Version, *, by_address: bool) -> bytes:
-    client, size = version.source(), version.address.size
+    client = version.source()
+    size = version.address.size
     if not by_address:
         _, port = nft.registers(version.address, nft.PORT)
-        client, size = client + nft.payload(nft.TRANSPORT_HEADER, 0, 2, port), version.address.then(nft.PORT).size
+        client += ip.load_port(ip.SOURCE_PORT_AT, port)
+        size = version.address.then(nft.PORT).size
     return client + ip.hashed(size, modulus=SLOTS, seed=_SEED)
 
 

@@ -11,6 +11,7 @@ import contextlib
 import struct
 import threading
 
+from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
 from carp_detour.kernel import segments, waiting_rules
@@ -19,9 +20,8 @@ from carp_detour.kernel.segments import Segment
 _REPEAT_S = 0.6
 """A tickle may be lost, or come before another node is ready to reset. Linux replies to only one in half a second."""
 
-# linux/netfilter/nf_tables.h
-_ELEMENTS, _KEY, _VALUE, _BYTES = 3, 1, 2, 1
-_NUMBERS, _PORTS = struct.Struct("!II"), struct.Struct("!H2xH2x")
+_NUMBERS = struct.Struct("!II")
+_PORTS = struct.Struct("!H2xH2x")
 
 
 def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
@@ -57,8 +57,12 @@ def elements(netfilter: Netfilter, size: int, name: str) -> dict[bytes, bytes]:
         answers = netfilter.ask(waiting_rules.TABLES[size].list_elements(name))
     except FileNotFoundError:
         return {}
-    found = (element for answer in answers for _, element in attributes(_field(answer, _ELEMENTS)))
-    return {_field(_field(element, _KEY), _BYTES): _field(_field(element, _VALUE), _BYTES) for element in found}
+    found = (element for answer in answers for _, element in attributes(_field(answer, nft.SET_ELEM_LIST_ELEMENTS)))
+    return {_value(element, nft.SET_ELEM_KEY): _value(element, nft.SET_ELEM_DATA) for element in found}
+
+
+def _value(element: bytes, kind: int) -> bytes:
+    return _field(_field(element, kind), nft.DATA_VALUE)
 
 
 def _field(data: bytes, kind: int) -> bytes:

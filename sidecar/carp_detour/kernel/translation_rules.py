@@ -12,6 +12,8 @@ The key of a frontend is address . protocol . port. IPv4 has these sets and maps
 
 All frontends share the maps, because the kernel takes quadratic time to create one for each. A single map would need the pod's number in
 its key, and ``nft`` could not load a ruleset again that somebody has saved with it.
+
+In the rules below, KEY is ``ip daddr . meta l4proto . th dport``.
 """
 
 __all__ = ["LEASE_S", "POD_LINKS", "TABLE", "build", "encode_key", "end_lease", "renew"]
@@ -24,6 +26,7 @@ from typing import NamedTuple
 from carp_common.detour_view import Frontend, FrontendKey
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.nft_encoding import element, expression, goto, lookup, match, number
+from carp_detour.kernel import ip_rules as ip
 
 TABLE = nft.Table(nft.INET, "kubecarp-pods")
 LEASE_S = 5.0
@@ -32,12 +35,16 @@ _BEFORE_PROXY, _AFTER_PROXY = -110, 110
 POD_LINKS = (b"veth", b"bridge", b"netkit", b"openvswitch")
 _PORT, _NUMBER = struct.Struct("!H2x"), struct.Struct("=I")
 
-# linux/netfilter/nf_tables.h
-_META_IIFKIND, _CT_STATUS, _CT_DESTINATION_PORT = 26, 2, 12
-_RETURN = -5
-_FIB_OIF, _FIB_TYPE = 1, 3
-_FIB_SOURCE, _FIB_DESTINATION, _FIB_IIF = 1, 2, 8
-_LOCAL, _RANDOM, _DNAT, _TRANSLATED, _FULLY_RANDOM = 2, 1, 1, 0x20, 0x10
+# Attributes in linux/netfilter/nf_tables.h. Each name has NFTA_ before it there.
+_NAT_TYPE, _NAT_FAMILY, _NAT_REG_ADDR_MIN, _NAT_REG_PROTO_MIN = 1, 2, 3, 5
+_NG_DREG, _NG_MODULUS, _NG_TYPE = 1, 2, 3
+_MASQ_FLAGS = 1
+
+# Their values.
+_CT_DESTINATION_PORT = 12
+_NG_RANDOM = 1
+_DNAT = 1
+_FULLY_RANDOM = 0x10
 
 
 class _Family(NamedTuple):
@@ -60,7 +67,7 @@ class _Family(NamedTuple):
 
     def load_key(self) -> bytes:
         _, protocol, port = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
-        transport = nft.meta(nft.META_L4PROTO, protocol) + nft.payload(nft.TRANSPORT_HEADER, 2, 2, port)
+        transport = nft.meta(nft.META_L4PROTO, protocol) + ip.load_port(ip.DESTINATION_PORT_AT, port)
         return self.only() + self.load_address(self.destination_at) + transport
 
     def load_original_key(self, protocol: int) -> bytes:
@@ -71,23 +78,36 @@ class _Family(NamedTuple):
         return only + nft.ct(self.ct_destination, original=True) + transport
 
 
-_FAMILIES = _Family(4, nft.IPV4, nft.ADDRESS4, 12, 16, 20), _Family(6, nft.IPV6, nft.ADDRESS6, 8, 24, 22)
+_FAMILIES = (
+    _Family(4, nft.IPV4, nft.ADDRESS4, source_at=12, destination_at=16, ct_destination=20),
+    _Family(6, nft.IPV6, nft.ADDRESS6, source_at=8, destination_at=24, ct_destination=22),
+)
 
 
 def build(frontends: Sequence[Frontend], node: str, forward_mark: int) -> list[bytes]:
     """Replaces the table. ``forward_mark`` lets connections from outside pass the firewall of the host; 0: there is none."""
-    messages = [*TABLE.remove(), TABLE.create(), *_hooks(cluster_ips=not all(frontend.external for frontend in frontends))]
+    has_cluster_ips = not all(frontend.external for frontend in frontends)
+    messages = [*TABLE.remove(), TABLE.create(), *_hooks(cluster_ips=has_cluster_ips)]
     for family in _FAMILIES:
-        if of_family := [frontend for frontend in frontends if len(frontend.address) == family.address.size]:
-            messages += _pods(family, of_family)
-            if external := [frontend for frontend in of_family if frontend.external]:
-                messages += _source_ranges(family, external)
-                messages += _take(family, "external", external, forward_mark)
-                messages += _masquerade(family, "external", external, [b""])
-            if internal := [frontend for frontend in of_family if not frontend.external]:
-                messages += _take(family, "internal", internal, 0)
-                messages += _masquerade_internal(family, internal, node)
+        of_family = [frontend for frontend in frontends if len(frontend.address) == family.address.size]
+        if of_family:
+            messages += _translate(family, of_family, node, forward_mark)
     return messages + renew()
+
+
+def _translate(family: _Family, frontends: Sequence[Frontend], node: str, forward_mark: int) -> Iterator[bytes]:
+    external = [frontend for frontend in frontends if frontend.external]
+    internal = [frontend for frontend in frontends if not frontend.external]
+    yield from _pods(family, frontends)
+    if external:
+        # The source ranges come first, so that no forbidden client reaches the rule that translates.
+        yield from _source_ranges(family, external)
+        yield from _take(family, "external", external, forward_mark)
+        # The pod may be on another node, and its answer has to come back through this one. So every client is masqueraded.
+        yield from _masquerade(family, "external", external, cases=[b""])
+    if internal:
+        yield from _take(family, "internal", internal, mark=0)
+        yield from _masquerade_internal(family, internal, node)
 
 
 def renew() -> list[bytes]:
@@ -104,30 +124,39 @@ def end_lease() -> list[bytes]:
 
 
 def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
-    accept = nft.verdict(nft.ACCEPT)
-    yield from (TABLE.set(name, nft.FAMILY, flags=nft.TIMEOUT) for name in (_LEASE, _MASQUERADE_LEASE))
+    for name in (_LEASE, _MASQUERADE_LEASE):
+        yield TABLE.set(name, nft.FAMILY, flags=nft.TIMEOUT)
     for chain, hook, priority, lease in (
         ("received", nft.PRE_ROUTING, _BEFORE_PROXY, _LEASE),
         ("sent", nft.LOCAL_OUT, _BEFORE_PROXY, _LEASE),
         ("leaving", nft.POST_ROUTING, _AFTER_PROXY, _MASQUERADE_LEASE),
     ):
         yield TABLE.base_chain(chain, hook, priority, kind="nat")
-        yield TABLE.rule(chain, nft.meta(nft.META_NFPROTO), lookup(lease, inverted=True), accept)
-    yield TABLE.rule("leaving", match(nft.masked(nft.ct(_CT_STATUS), _NUMBER.pack(_TRANSLATED)), bytes(4)), accept)
+        # nft: meta nfproto != @LEASE accept
+        yield TABLE.rule(chain, nft.meta(nft.META_NFPROTO), lookup(lease, inverted=True), ip.ACCEPT)
+    # nft: ct status ! dnat accept
+    yield TABLE.rule("leaving", ip.is_untranslated(), ip.ACCEPT)
     yield TABLE.chain("external")
-    yield from (TABLE.rule(chain, nft.verdict(nft.JUMP, "external")) for chain in ("received", "sent"))
+    for chain in ("received", "sent"):
+        # nft: jump external
+        yield TABLE.rule(chain, ip.jump("external"))
     if cluster_ips:
         yield TABLE.chain("internal")
+        # nft: goto internal
         yield TABLE.rule("sent", goto("internal"))
         # Only kube-proxy knows whether to masquerade a client that another host has routed to a ClusterIP. So we take only packets of
         # our pods, which arrive on a virtual link that is not the uplink.
-        yield TABLE.rule("received", match(_fib(_FIB_OIF, _FIB_DESTINATION | _FIB_IIF), bytes(4), nft.NOT_EQUAL), accept)
-        yield from (TABLE.rule("received", match(nft.meta(_META_IIFKIND), kind.ljust(16, b"\0")), goto("internal")) for kind in POD_LINKS)
+        # nft: fib daddr . iif oif != 0 accept
+        yield TABLE.rule("received", ip.has_route(ip.FIB_DESTINATION | ip.FIB_IIF), ip.ACCEPT)
+        for kind in POD_LINKS:
+            # nft: meta iifkind "KIND" goto internal
+            yield TABLE.rule("received", ip.arrives_on_kind(kind), goto("internal"))
 
 
 def _pods(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
     """The chain that draws a pod. From the highest N down, it takes pod N with the chance 1/N if there is one, which is fair to all."""
-    chain, value = f"draw{family.version}", family.address.then(nft.PORT)
+    chain = f"draw{family.version}"
+    value = family.address.then(nft.PORT)
     # The pods of a frontend share the beginning of their elements. We encode it once, because there may be 10 000.
     waiting = [(element(encode_key(frontend.key), bytes(value.size))[: -value.size], frontend.endpoints) for frontend in frontends]
     most = 0
@@ -136,15 +165,27 @@ def _pods(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
         most += 1
         yield TABLE.set(f"pod{family.version}-{most}", family.key, value, size=len(elements))
         yield from TABLE.elements(f"pod{family.version}-{most}", elements)
-        waiting = [entry for entry in waiting if len(entry[1]) > most]
-    _, port = nft.registers(family.address, nft.PORT)
-    dnat = expression("nat", number(1, _DNAT), number(2, family.code), number(3, nft.REGISTER), number(5, port))
+        waiting = [(start, pods) for start, pods in waiting if len(pods) > most]
     load_key = family.load_key()
+    dnat = _dnat(family)
     yield TABLE.chain(chain)
     for place in range(most, 0, -1):
         name = f"pod{family.version}-{place}"
-        is_drawn = match(expression("numgen", number(1, nft.REGISTER), number(2, place), number(3, _RANDOM)), bytes(4))
-        yield TABLE.rule(chain, is_drawn, load_key, lookup(name, into=nft.REGISTER), dnat)
+        # nft: numgen random mod N 0 dnat ip to KEY map @pod4-N
+        yield TABLE.rule(chain, _once_in(place), load_key, lookup(name, into=nft.REGISTER), dnat)
+
+
+def _once_in(times: int) -> bytes:
+    """Go on with the rule by chance."""
+    draw = expression("numgen", number(_NG_DREG, nft.REGISTER), number(_NG_MODULUS, times), number(_NG_TYPE, _NG_RANDOM))
+    return match(draw, bytes(4))
+
+
+def _dnat(family: _Family) -> bytes:
+    """To the address . port in the register."""
+    _, port = nft.registers(family.address, nft.PORT)
+    target = number(_NAT_REG_ADDR_MIN, nft.REGISTER) + number(_NAT_REG_PROTO_MIN, port)
+    return expression("nat", number(_NAT_TYPE, _DNAT), number(_NAT_FAMILY, family.code), target)
 
 
 def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
@@ -154,29 +195,37 @@ def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[b
     chains = {frontend.sources: f"{name}-{index}" for index, frontend in enumerate(restricted)}
     for sources, chain in chains.items():
         yield TABLE.chain(chain)
-        yield from (TABLE.rule(chain, _is_from(family, network), nft.verdict(_RETURN)) for network in sources)
-        yield TABLE.rule(chain, nft.verdict(nft.ACCEPT))
+        for network in sources:
+            # nft: ip saddr NETWORK return
+            yield TABLE.rule(chain, _is_from(family, network), ip.RETURN)
+        # nft: accept
+        yield TABLE.rule(chain, ip.ACCEPT)
     yield TABLE.set(name, family.key, nft.VERDICT)
     yield from TABLE.elements(name, [element(encode_key(frontend.key), chain=chains[frontend.sources]) for frontend in restricted])
     yield TABLE.chain(name)
+    # nft: KEY vmap @restricted4
     yield TABLE.rule(name, family.load_key(), lookup(name, into=nft.VERDICT_REGISTER))
-    yield TABLE.rule("external", nft.verdict(nft.JUMP, name))
+    # nft: jump restricted4
+    yield TABLE.rule("external", ip.jump(name))
 
 
 def _take(family: _Family, side: str, frontends: Sequence[Frontend], mark: int) -> Iterator[bytes]:
     name = f"{side}{family.version}"
     yield TABLE.set(name, family.key, size=len(frontends))
     yield from TABLE.elements(name, [element(encode_key(frontend.key)) for frontend in frontends])
+    # nft: KEY @external4 meta mark set meta mark | MARK goto draw4
+    # nft: KEY @internal4 goto draw4
     yield TABLE.rule(side, family.load_key(), lookup(name), _add_mark(mark), goto(f"draw{family.version}"))
 
 
 def _masquerade(family: _Family, side: str, frontends: Sequence[Frontend], cases: Sequence[bytes]) -> Iterator[bytes]:
+    """``cases``: each is a further condition, and gets its own rule."""
     name = f"{side}{family.version}"
+    masquerade = expression("masq", number(_MASQ_FLAGS, _FULLY_RANDOM))
     for protocol in sorted({frontend.protocol for frontend in frontends}):
         for case in cases:
-            yield TABLE.rule(
-                "leaving", family.load_original_key(protocol), lookup(name), case, expression("masq", number(1, _FULLY_RANDOM))
-            )
+            # nft: ... meta l4proto PROTOCOL ct original ip daddr . meta l4proto . ct original proto-dst @NAME ... masquerade fully-random
+            yield TABLE.rule("leaving", family.load_original_key(protocol), lookup(name), case, masquerade)
 
 
 def _masquerade_internal(family: _Family, frontends: Sequence[Frontend], node: str) -> Iterator[bytes]:
@@ -187,7 +236,7 @@ def _masquerade_internal(family: _Family, frontends: Sequence[Frontend], node: s
     yield from TABLE.elements(name, [element(address + address) for address in own_pods])
     _, second = nft.registers(family.address, family.address)
     to_itself = family.load_address(family.source_at) + family.load_address(family.destination_at, second) + lookup(name)
-    from_host = match(_fib(_FIB_TYPE, _FIB_SOURCE), _NUMBER.pack(_LOCAL))
+    from_host = ip.is_from_local()
     yield from _masquerade(family, "internal", frontends, [to_itself, from_host])
 
 
@@ -204,8 +253,4 @@ def _add_mark(mark: int) -> bytes:
     if not mark:
         return b""
     marked = nft.masked(nft.meta(nft.META_MARK), _NUMBER.pack(mark ^ 0xFFFFFFFF), _NUMBER.pack(mark))
-    return marked + expression("meta", number(2, nft.META_MARK), number(3, nft.REGISTER))
-
-
-def _fib(result: int, flags: int) -> bytes:
-    return expression("fib", number(1, nft.REGISTER), number(2, result), number(3, flags))
+    return marked + ip.set_meta(nft.META_MARK)

@@ -11,6 +11,8 @@ client's acknowledgement for the sign, unless that replies to a tickle (``tickle
 
 An idle connection leaves ``waiting`` by a short timeout. To delete and add it for each request would fill one bucket of the kernel's hash
 table with dead entries, which are collected only once a second.
+
+In the rules below, CLIENT is ``ip saddr . tcp sport . ip daddr . tcp dport``, and TRACKED the same from ``ct original``.
 """
 
 __all__ = ["ENDED", "LEASE_S", "NUMBERS", "TABLES", "WAITING", "build", "doom", "key_of", "renew"]
@@ -35,9 +37,7 @@ _IDLE_S = 0.7
 _TICKLED_S = 1.0
 _MOST_WAITING, _MOST_DOOMED = 1 << 16, 1 << 20
 _BEFORE_SLOTS = -170
-_FIN, _SYN, _RST, _PSH = 0x1, 0x2, 0x4, 0x8
 _PORT = struct.Struct("!H2x")
-_SOURCE_PORT_AT, _DESTINATION_PORT_AT = 0, 2
 _IS_TCP = ip.is_protocol(socket.IPPROTO_TCP)
 _LONGEST_HEADERS = {4: (2, 20 + 60), 16: (4, 60)}
 """Where the IP header has its length, and what that is at most for a segment without data."""
@@ -51,20 +51,24 @@ _FREE_REGISTER = 2
 
 def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
     """The messages that watch the clients of these addresses. What the table knows of them stays."""
-    table, version = TABLES[size], ip.VERSIONS[size]
+    table = TABLES[size]
+    version = ip.VERSIONS[size]
     messages = [table.create(), table.flush_rules(), *_sets(table, size), table.flush_set("watched")]
     messages += table.elements("watched", [nft.element(address) for address in sorted(addresses)])
     messages += map(table.chain, ("client", "request", "judge"))
 
     is_from_client = version.destination() + nft.lookup("watched")
     is_reply = nft.match(nft.ct(_CT_DIRECTION), b"\1")
-    is_answer = ip.has_tcp_flags(_PSH | _FIN | _RST) + is_reply + _tracked_key(size) + nft.lookup(WAITING)
+    is_answer = ip.has_tcp_flags(ip.PSH | ip.FIN | ip.RST) + is_reply + _tracked_key(size) + nft.lookup(WAITING)
     for chain, hook in (("received", nft.PRE_ROUTING), ("sent", nft.LOCAL_OUT)):
         messages.append(table.base_chain(chain, hook, _BEFORE_SLOTS))
+        # nft: meta l4proto tcp ip daddr @watched goto client
         messages.append(table.rule(chain, _IS_TCP, is_from_client, nft.goto("client")))
+        # nft: tcp flags fin,rst,psh ct direction reply TRACKED @waiting update @waiting { TRACKED timeout 700ms : @th,32,128 }
         messages.append(table.rule(chain, _IS_TCP, is_answer, _note(size, _IDLE_S, is_tracked=True)))
 
     messages.append(table.base_chain("waking", nft.LOCAL_OUT, segments.BEFORE_CONNTRACK))
+    # nft: meta priority ca7b:0 notrack update @tickled { ip daddr . tcp dport . ip saddr . tcp sport timeout 1s }
     messages.append(table.rule("waking", segments.untrack(), _IS_TCP, _key(size, is_reversed=True), ip.remember("tickled", _TICKLED_S)))
     return [*messages, *_watch_client(table, size), *_judge(table, size)]
 
@@ -87,23 +91,34 @@ def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
     length_at, longest = _LONGEST_HEADERS[size]
     is_long = nft.match(nft.payload(nft.NETWORK_HEADER, length_at, 2), longest.to_bytes(2), ip.GREATER)
     # A client may use its port again for a living pod.
-    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(_SYN), _key(size), ip.forget("doomed"))
-    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(_PSH), nft.goto("request"))
+    # nft: tcp flags syn delete @doomed { CLIENT }
+    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.SYN), _key(size), ip.forget("doomed"))
+    # nft: tcp flags psh goto request
+    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.PSH), nft.goto("request"))
+    # nft: ip length > 80 goto request
     yield table.rule("client", is_long, nft.goto("request"))
+    # nft: update @waiting { CLIENT timeout 10m : @th,32,128 }
     yield table.rule("request", _IS_TCP, _note(size, _LONGEST_WAIT_S))
+    # nft: goto judge
     yield table.rule("request", nft.goto("judge"))  # also if the set is full
 
     # The rest concerns packets without data.
+    # nft: CLIENT != @waiting accept
     yield table.rule("client", _IS_TCP, _key(size), nft.lookup(WAITING, inverted=True), ip.ACCEPT)
-    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(_RST), _note(size, _IDLE_S))
+    # nft: tcp flags rst update @waiting { CLIENT timeout 700ms : @th,32,128 }
+    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.RST), _note(size, _IDLE_S))
     is_no_reply_to_tickle = _key(size) + nft.lookup("tickled", inverted=True)
+    # nft: ct state invalid,new CLIENT != @tickled update @waiting { CLIENT timeout 700ms : @th,32,128 }
     yield table.rule("client", _IS_TCP, ip.is_new_or_invalid(), is_no_reply_to_tickle, _note(size, _IDLE_S))
+    # nft: goto judge
     yield table.rule("client", nft.goto("judge"))
 
 
 def _judge(table: nft.Table, size: int) -> Iterator[bytes]:
     is_doomed = ip.LOAD_ETHER_TYPE + nft.lookup("lease") + _IS_TCP + _key(size) + nft.lookup("doomed")
+    # nft: meta protocol @lease CLIENT @doomed update @ended { CLIENT timeout 5s }
     yield table.rule("judge", is_doomed, _key(size), ip.remember(ENDED, LEASE_S))
+    # nft: meta protocol @lease CLIENT @doomed reject with tcp reset
     yield table.rule("judge", is_doomed, ip.RESET)
 
 
@@ -117,7 +132,7 @@ def _note(size: int, lasts_s: float, *, is_tracked: bool = False) -> bytes:
     if is_tracked:
         ports = nft.ct(_CT_SOURCE_PORT, first, original=True) + nft.ct(_CT_DESTINATION_PORT, last, original=True)
     else:
-        ports = _port(_SOURCE_PORT_AT, first) + _port(_DESTINATION_PORT_AT, last)
+        ports = ip.load_port(ip.SOURCE_PORT_AT, first) + ip.load_port(ip.DESTINATION_PORT_AT, last)
     return key + ip.remember(WAITING, lasts_s) + ports + numbers + ip.remember(NUMBERS, lasts_s, value_in=_FREE_REGISTER)
 
 
@@ -125,10 +140,10 @@ def _key(size: int, *, is_reversed: bool = False) -> bytes:
     """Load client . port . Service . port from a packet of the client, or from one that goes to it."""
     version = ip.VERSIONS[size]
     registers = nft.registers(version.address, nft.PORT, version.address, nft.PORT)
-    ends = [(version.source_at, _SOURCE_PORT_AT), (version.source_at + size, _DESTINATION_PORT_AT)]
+    ends = [(version.source_at, ip.SOURCE_PORT_AT), (version.source_at + size, ip.DESTINATION_PORT_AT)]
     loads = b""
     for address_at, port_at in reversed(ends) if is_reversed else ends:
-        loads += nft.payload(nft.NETWORK_HEADER, address_at, size, next(registers)) + _port(port_at, next(registers))
+        loads += nft.payload(nft.NETWORK_HEADER, address_at, size, next(registers)) + ip.load_port(port_at, next(registers))
     return loads
 
 
@@ -137,10 +152,6 @@ def _tracked_key(size: int) -> bytes:
     fields = _CT_SOURCE[size], _CT_SOURCE_PORT, _CT_DESTINATION[size], _CT_DESTINATION_PORT
     registers = nft.registers(address, nft.PORT, address, nft.PORT)
     return b"".join(nft.ct(field, register, original=True) for field, register in zip(fields, registers, strict=True))
-
-
-def _port(offset: int, register: int) -> bytes:
-    return nft.payload(nft.TRANSPORT_HEADER, offset, 2, register)
 
 
 def key_of(connection: Connection) -> bytes:
