@@ -8,7 +8,6 @@ import gc
 import os
 import signal
 import sys
-from functools import partial
 from pathlib import Path
 
 from carp_common.logs import LEVELS, Log
@@ -29,8 +28,6 @@ _SHORTEST_RESET_S = 1.0
 """An idle client could not be told from a waiting one any sooner."""
 _SWITCH_S = 0.0005
 """While the loop computes, the prober waits this long after each packet. Python's default is 5 ms."""
-_FORMATTER = partial(argparse.HelpFormatter, width=78)
-"""To find the width of the terminal, argparse would load shutil and three compression libraries."""
 
 
 def _parts(folder: Path) -> list[Part]:
@@ -41,10 +38,10 @@ def _parts(folder: Path) -> list[Part]:
 
 def build_parser() -> argparse.ArgumentParser:
     """The parser."""
-    parser = argparse.ArgumentParser("carp-detour", description=_DESCRIPTION, formatter_class=_FORMATTER)
+    parser = argparse.ArgumentParser("carp-detour", description=_DESCRIPTION)
     parser.add_argument("--version", action="version", version=f"carp-detour {__version__}")
     commands = parser.add_subparsers(dest="command", metavar="COMMAND", required=True, title="commands")
-    run = commands.add_parser("run", help="run in the foreground until SIGTERM or SIGINT", formatter_class=_FORMATTER)
+    run = commands.add_parser("run", help="run in the foreground until SIGTERM or SIGINT")
     run.add_argument("--folder", required=True, type=_folder, help="the folder that `carp-agent run --detour-folder` names")
     text = f"reset the clients that wait for a host which has been silent for so long (default: {RESET_AFTER_S:g}s)"
     run.add_argument("--reset-after", metavar="DURATION", type=_reset_after_s, default=RESET_AFTER_S, help=text)

@@ -71,27 +71,35 @@ class Loop:
     def run(self) -> int:
         """Until ``stop``; the exit code."""
         start_thread("prober", self._prober.run, self._inbox, self._log)
-        renew_at, has_crashed = 0.0, False
+        renew_at = 0.0
+        has_crashed = False
         while not (self._is_stopping or has_crashed):
             is_due = time.monotonic() >= renew_at
             if is_due:
                 renew_at = time.monotonic() + RENEW_S
                 faulthandler.dump_traceback_later(_HUNG_S, exit=True)
-                self._attempt("proxy", "looking for kube-proxy", self._find_obstacle)
-            if is_due or "view" not in self._problems:
-                self._attempt("view", f"reading {VIEW_FILE}", self._read_view)
-            if is_due or self._view is not self._completed_from:
-                self._attempt("subnets", "reading the addresses of this node", self._read_subnets)
-            has_changed = self._apply()
-            if is_due:
-                self._renew()
-            if is_due or has_changed:
-                self._attempt("status", f"writing {STATUS_FILE}", self._write_status)
+            self._turn(is_due=is_due)
+            # New findings end this wait early.
             has_crashed = "crashed" in self._inbox.take(_LOOK_S)
         self._attempt("view", f"reading {VIEW_FILE}", self._read_view)
         for part in self._parts:
             self._attempt(part, "removing the rules", partial(part.close, self._view))
         return int(has_crashed)
+
+    def _turn(self, *, is_due: bool) -> None:
+        """A change is carried out at once. All else happens only when a renewal ``is_due``."""
+        if is_due:
+            self._attempt("proxy", "looking for kube-proxy", self._find_obstacle)
+        # A bad file would be parsed again in every turn, so it waits for the renewal.
+        if is_due or "view" not in self._problems:
+            self._attempt("view", f"reading {VIEW_FILE}", self._read_view)
+        if is_due or self._view is not self._completed_from:
+            self._attempt("subnets", "reading the addresses of this node", self._read_subnets)
+        has_changed = self._apply()
+        if is_due:
+            self._renew()
+        if is_due or has_changed:
+            self._attempt("status", f"writing {STATUS_FILE}", self._write_status)
 
     def _attempt(self, key: object, doing: str, step: Callable[[], None]) -> None:
         """An error stops this step alone. It is logged once, and stands in the status until the step works."""

@@ -108,6 +108,7 @@ class PassingBack:
             "neighbors": [str(ip_address(ring.neighbor)) for ring in rings if ring.neighbor],
             "problems": problems,
         }
+        # The commands that move an address read only the warnings.
         warnings = problems + self._handover_warnings(view, verdicts, rings, held)
         return status | ({"handoverWarnings": warnings} if warnings else {})
 
@@ -121,11 +122,9 @@ class PassingBack:
     def _plan(self, view: View, verdicts: Verdicts) -> None:
         if view is self._planned[0] and verdicts is self._planned[1]:
             return
-        self._rings = {size: ring for size in view.sizes() if (ring := ring_of(view, verdicts, size))}
+        self._rings = _rings_of(view, verdicts)
         self._services = frozenset().union(*(ring.services for ring in self._rings.values()))
-        self._with_slots = {packed(offer.address) for offer in offers_of(view) if view.node in offer.nodes}
-        if view.problem:  # Without the pods, this node cannot know whether the master gives it slots.
-            self._with_slots = {packed(address) for spread in view.spread for address in spread.addresses}
+        self._with_slots = _may_get_slots(view)
         self._planned = view, verdicts
 
     def _keep_tables(self, addresses: list[tuple[int, bytes]], held: frozenset[bytes], now: float) -> list[str]:
@@ -138,16 +137,28 @@ class PassingBack:
                 table.keep(self._rings.get(size), claimed, addresses, now)
             except OSError as error:
                 cause = table.features.explain(error, Feature.DUP, Feature.FIB)
-                problems.append(f"open connections over IPv{4 if size == 4 else 6} are reset in a move, because {cause}")
+                version = 4 if size == 4 else 6
+                problems.append(f"open connections over IPv{version} are reset in a move, because {cause}")
         return problems
 
     def _leave_rules(self) -> None:
         """The last rules have to serve the claims that begin while no process runs here."""
         view, verdicts = self._given
-        self._rings = {size: ring for size in view.sizes() if (ring := ring_of(view, verdicts, size, is_last=True))}
+        self._rings = _rings_of(view, verdicts, is_last=True)
         addresses = local_addresses()
         held = self._services.intersection(address for _, address in addresses)
         self._keep_tables(addresses, held, time.monotonic())
+
+
+def _rings_of(view: View, verdicts: Verdicts, *, is_last: bool = False) -> dict[int, Ring]:
+    return {size: ring for size in view.sizes() if (ring := ring_of(view, verdicts, size, is_last=is_last))}
+
+
+def _may_get_slots(view: View) -> set[bytes]:
+    """The spread addresses that this node may serve without having them."""
+    if view.problem:  # Without the pods, this node cannot know whether the master gives it slots.
+        return {packed(address) for spread in view.spread for address in spread.addresses}
+    return {packed(offer.address) for offer in offers_of(view) if view.node in offer.nodes}
 
 
 class _Table:
@@ -167,7 +178,9 @@ class _Table:
         return self._netfilter.finds(self._table.find())
 
     def remove(self) -> None:
-        self.ring, self._written, self._begin_at = None, None, math.inf
+        self.ring = None
+        self._written = None
+        self._begin_at = math.inf
         if self.exists():
             self._netfilter.commit(self._table.remove())
 
@@ -176,21 +189,39 @@ class _Table:
         if ring is None:
             self.remove()
             return
+        # At first this node only listens, and the rules of the former pod go on working.
         if self._begin_at == math.inf:
             self._netfilter.commit(ring_rules.listen(ring))
             self._begin_at = now + _LISTEN_S
         if now < self._begin_at:
             return
-        before, uplink = self.ring, find_uplink(ring.own, addresses)
-        if (ring, uplink, claimed) != self._written or now > self._rewrite_at or not self.exists():
-            self._netfilter.commit(ring_rules.build(ring, uplink, claimed, self.features.copier()))
-            self.ring, self._written = ring, (ring, uplink, claimed)
-            self._rewrite_at = now + (RENEW_S / 2 if ring.awaited else _REWRITE_S)
-        # Only the master wakes them. It would take the reply to another node's tickle for the sign that a client has got its answer.
-        if before and (cut := cut_off(before, ring).intersection(address for _, address in addresses)):
-            waiting = tickles.waiting_clients(self._netfilter, self._size)
-            tickles.wake(self._size, [tickle for tickle in waiting.values() if tickle.source in cut])
+        before = self.ring
+        self._write(ring, find_uplink(ring.own, addresses), claimed, now)
+        if before:
+            self._wake_clients(cut_off(before, ring), addresses)
         if ring.neighbor and now >= self._rehearse_at:
-            self._rehearse_at = now + RENEW_S / 2
-            address, _, port = min(ring.ports, default=(min(ring.services), 0, 0))
-            segments.send(self._size, [call_rules.rehearsal(address, port)], via=ring.neighbor)
+            self._rehearse(ring, ring.neighbor, now)
+
+    def _write(self, ring: Ring, uplink: Uplink, claimed: claims.Claims, now: float) -> None:
+        wanted = ring, uplink, claimed
+        if wanted == self._written and now <= self._rewrite_at and self.exists():
+            return
+        self._netfilter.commit(ring_rules.build(ring, uplink, claimed, self.features.copier()))
+        self.ring = ring
+        self._written = wanted
+        # An awaited address has a short lease, so that its packets are not dropped for long if this process hangs.
+        self._rewrite_at = now + (RENEW_S / 2 if ring.awaited else _REWRITE_S)
+
+    def _wake_clients(self, cut: frozenset[bytes], addresses: list[tuple[int, bytes]]) -> None:
+        """Only the master wakes them. It would take the reply to another node's tickle for the sign that a client has got its answer."""
+        held = cut.intersection(address for _, address in addresses)
+        if held:
+            waiting = tickles.waiting_clients(self._netfilter, self._size)
+            tickles.wake(self._size, [tickle for tickle in waiting.values() if tickle.source in held])
+
+    def _rehearse(self, ring: Ring, neighbor: bytes, now: float) -> None:
+        """Shows the firewall of this node a packet like a copy (``call_rules``). Any port of a Service does for that."""
+        self._rehearse_at = now + RENEW_S / 2
+        without_ports = min(ring.services), 0, 0
+        address, _, port = min(ring.ports, default=without_ports)
+        segments.send(self._size, [call_rules.rehearsal(address, port)], via=neighbor)

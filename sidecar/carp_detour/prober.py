@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 from carp_common.detour_view import View
 from carp_detour.kernel.probes import Neighbors, Pings
-from carp_detour.plan.calls import RING, Calls
-from carp_detour.plan.hosts import RESET_AFTER_S, Findings, Hosts, HostState
+from carp_detour.plan.calls import RING, Call, Calls
+from carp_detour.plan.hosts import RESET_AFTER_S, Findings, Hosts, HostState, Questions
 
 _ANSWER_S = 0.005
 """We read all answers together after this time. To wake up for each would cost more than the pings."""
@@ -29,13 +29,13 @@ class Prober:
         return self._pings.problem
 
     def run(self) -> None:
-        hosts, calls, followed = self._hosts, self._calls, None
+        hosts = self._hosts
+        calls = self._calls
+        followed = None
         while True:
-            if (view := self.view) is not None and view is not followed:
-                if followed is None or view.hosts != followed.hosts:
-                    self._greet(view)
-                hosts.follow(view, time.monotonic())
-                calls.follow(view)
+            view = self.view  # We read it once, because another thread may replace it.
+            if view is not None and view is not followed:
+                self._follow(view, followed)
                 followed = view
             # The time is taken first, so a verdict has seen every answer that arrived before it, however long this thread was held up.
             now = time.monotonic()
@@ -44,16 +44,24 @@ class Prober:
             further = calls.step(now, hosts.findings.silences.missing)
             if followed is not None:
                 self._publish(hosts.findings._replace(answers=calls.answers))
-            self._pings.send(questions.pings)
-            for address, word, source in further:
-                self._pings.send([address], word, source)
-            for address in questions.neighbors:
-                if self._neighbors.ask(address):
-                    hosts.asked_neighbor(address)
-            if questions.pings or further:
-                time.sleep(_ANSWER_S)
-            else:
-                time.sleep(max(0.0, hosts.next_step - time.monotonic()))
+            self._ask(questions, further)
+            expects_answers = questions.pings or further
+            pause_s = _ANSWER_S if expects_answers else hosts.next_step - time.monotonic()
+            time.sleep(max(0.0, pause_s))
+
+    def _follow(self, view: View, before: View | None) -> None:
+        if before is None or view.hosts != before.hosts:
+            self._greet(view)
+        self._hosts.follow(view, time.monotonic())
+        self._calls.follow(view)
+
+    def _ask(self, questions: Questions, further: list[Call]) -> None:
+        self._pings.send(questions.pings)
+        for address, word, source in further:
+            self._pings.send([address], word, source)
+        for address in questions.neighbors:
+            if self._neighbors.ask(address):
+                self._hosts.asked_neighbor(address)
 
     def _publish(self, findings: Findings) -> None:
         if findings != self.findings:

@@ -56,14 +56,17 @@ class Calls:
         self.answers = Answers()
 
     def follow(self, view: View) -> None:
-        self._nodes = {address: node for size in view.sizes() for node, address in view.node_addresses(size).items() if node != view.node}
+        self._nodes = {}
+        for size in view.sizes():
+            self._nodes |= {address: node for node, address in view.node_addresses(size).items() if node != view.node}
+        # The search for dead hosts already calls the first address of each. The ring of the other IP version needs calls of its own.
         probed = {host.addresses[0] for host in view.hosts if host.addresses}
         self._further_addresses = [address for address in self._nodes if address not in probed]
         self._networks = defaultdict(int)
         for address, source in view.sources().items():
             self._networks[len(address), source] |= bit_of(address)
         self._spread_sizes = {len(packed(address)) for spread in view.spread for address in spread.addresses}
-        self.forget(frozenset())
+        self.forget(frozenset())  # This drops the claims of nodes that have left the view.
 
     def forget(self, dead: frozenset[str]) -> None:
         """A dead host may come back without rules. Its first address shows that at once, but its second one is asked less often."""

@@ -134,8 +134,10 @@ class Hosts:
 
     def follow(self, view: View, now: float) -> None:
         """Watch the hosts of this view from now on."""
-        self._view, self._has_changed = view, True
-        known, self._watched = self._watched, {}
+        self._view = view
+        self._has_changed = True
+        known = self._watched
+        self._watched = {}
         # If a new node has got the address of a lost one, the new one comes last and wins.
         for host in sorted(view.hosts, key=lambda host: host.ready):
             if host.name == view.node or not host.addresses:
@@ -281,12 +283,14 @@ class Hosts:
         self._has_changed = False
         hosts = self._watched.values()
         answering = sum(watched.state in (HostState.ALIVE, HostState.RETURNING) for watched in hosts)
+        # If Kubernetes has lost a host too, its silence is no sign of a fault here.
         silent = [watched for watched in hosts if watched.state in (HostState.SILENT, HostState.OUT_OF_REACH) and watched.host.ready]
         is_isolated = len(silent) > max(1, answering)
         if is_isolated:
             for watched in silent:
                 watched.state = HostState.OUT_OF_REACH
-        booted = frozenset(watched.host.name for watched in hosts if watched.state is HostState.RETURNING and watched.silence.has_booted)
+        returning = [watched for watched in hosts if watched.state is HostState.RETURNING]
+        booted = frozenset(watched.host.name for watched in returning if watched.silence.has_booted)
         states = {watched.host.name: watched.state for watched in hosts}
         findings = Findings(states, is_isolated, silences=self.findings.silences, booted=booted)
         if findings != self.findings:

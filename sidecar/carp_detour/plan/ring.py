@@ -65,18 +65,14 @@ def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False)
         return None
     nodes = _nodes(view, verdicts, size)
     sources = {address: source for address, source in view.sources().items() if address in services}
-    awaited = services.intersection(_awaited(view, verdicts, nodes))
 
     @cache  # Many addresses may have the same bit.
     def split(bit: int, source: str) -> tuple[tuple[bytes, ...], list[bytes]]:
-        reached, filtered = verdicts.answers.trials(source)
-        if is_last and not source:  # A node without a claim has had no trial. It is in our own subnet, so it most likely passes one.
-            reached = verdicts.answers.in_ring - filtered
-        claiming = [node for node in nodes if is_last or node.claims.connections & bit]
-        usable = tuple(node.packed for node in claiming if node.address in reached and not _has_lapsed(node, bit, verdicts))
-        return usable, [node.packed for node in claiming if node.packed not in usable]
+        return _split_claiming(nodes, verdicts, bit, source, is_last=is_last)
 
-    claimants, lost = {}, set[tuple[bytes, bytes]]()
+    # An address without a source is in no subnet of this node. No trial can prove its way, so it gets no claimants.
+    claimants = {}
+    lost = set[tuple[bytes, bytes]]()
     for address, source in sources.items():
         usable, unusable = split(bit_of(address), source)
         if usable:
@@ -87,22 +83,55 @@ def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False)
         services=services,
         claimants=claimants,
         lost=frozenset(lost),
-        awaited=awaited,
-        routed=frozenset(address for address in services if not any(subnet.has(address) for subnet in view.subnets)),
-        ports=frozenset(one.key for one in view.frontends if one.protocol == PROTOCOLS["TCP"] and one.address in services),
-        sources=frozenset(packed(source or own) for source in sources.values()),
+        awaited=services.intersection(_awaited(view, verdicts, nodes)),
+        routed=_outside_subnets(view, services),
+        ports=_tcp_ports(view, services),
+        sources=frozenset(packed(source or own) for source in sources.values()),  # An empty source stands for the InternalIP.
         nodes=len(view.hosts),
         neighbor=_neighbor(packed(own), nodes, verdicts),
     )
 
 
+def _split_claiming(
+    nodes: list[_Node], verdicts: Verdicts, bit: int, source: str, *, is_last: bool
+) -> tuple[tuple[bytes, ...], list[bytes]]:
+    """Of the nodes that claim the address with this bit: those that can get its packets, and those that claim it in vain."""
+    reached, filtered = verdicts.answers.trials(source)
+    if is_last and not source:  # A node without a claim has had no trial. It is in our own subnet, so it most likely passes one.
+        reached = verdicts.answers.in_ring - filtered
+    usable = []
+    unusable = []
+    for node in nodes:
+        is_claiming = is_last or node.claims.connections & bit
+        if not is_claiming:
+            continue
+        if node.address in reached and not _has_lapsed(node, bit, verdicts):
+            usable.append(node.packed)
+        else:
+            unusable.append(node.packed)
+    return tuple(usable), unusable
+
+
+def _outside_subnets(view: View, services: frozenset[bytes]) -> frozenset[bytes]:
+    return frozenset(address for address in services if not any(subnet.has(address) for subnet in view.subnets))
+
+
+def _tcp_ports(view: View, services: frozenset[bytes]) -> frozenset[FrontendKey]:
+    return frozenset(one.key for one in view.frontends if one.protocol == PROTOCOLS["TCP"] and one.address in services)
+
+
 def _nodes(view: View, verdicts: Verdicts, size: int) -> list[_Node]:
+    """In ascending order of their addresses."""
     claims = verdicts.answers.claims
+    # If two addresses share a bit, a claim does not show of which one the node is master.
     uses = Counter(bit_of(packed(address)) for address in view.addresses if size_of(address) == size)
     unambiguous = sum(bit for bit, count in uses.items() if count == 1)
     others = {address: name for name, address in view.node_addresses(size).items() if name != view.node and address in claims}
-    trusted = {address: claims[address]._replace(master=claims[address].master & unambiguous) for address in others}
-    return sorted(_Node(packed(address), address, name, trusted[address]) for address, name in others.items())
+    nodes = []
+    for address, name in others.items():
+        trusted = claims[address]._replace(master=claims[address].master & unambiguous)
+        nodes.append(_Node(packed(address), address, name, trusted))
+    return sorted(nodes)
 
 
 def _has_lapsed(node: _Node, bit: int, verdicts: Verdicts) -> bool:
@@ -112,21 +141,31 @@ def _has_lapsed(node: _Node, bit: int, verdicts: Verdicts) -> bool:
 
 
 def _awaited(view: View, verdicts: Verdicts, nodes: list[_Node]) -> Iterator[bytes]:
+    """The spread addresses whose unknown packets are dropped for now, instead of being answered with a reset."""
     silences = verdicts.silences
     if not (silences.missing or silences.ended):
         return
     reached = {node.name: node for node in nodes if node.address in verdicts.answers.reached}
-    returned = silences.ended.intersection(node.name for node in nodes if node.address not in verdicts.answers.filtered)
-    with_living_pod = {one.address for one in view.frontends if any(pod.host not in verdicts.dead for pod in one.endpoints)}
+    unfiltered = {node.name for node in nodes if node.address not in verdicts.answers.filtered}
+    returned = silences.ended & unfiltered
+    may_return = (silences.missing - silences.expired).intersection(reached)
+    with_living_pod = _with_living_pod(view, verdicts)
     for offer in offers_of(view):
         address = packed(offer.address)
-        silent = silences.missing.intersection(offer.nodes)
-        is_in_doubt = any(name in reached and not reached[name].claims.master & bit_of(address) for name in silent - silences.expired)
+        # A silent owner may come back with its connections. We do not wait for a master, because it is replaced at once.
+        silent_owners = [reached[name] for name in may_return.intersection(offer.nodes)]
+        is_in_doubt = any(not owner.claims.master & bit_of(address) for owner in silent_owners)
         # Until every node has the returned one as a claimant again, a packet may pass it by.
         is_settling = not returned.isdisjoint(offer.nodes)
-        is_reset_useless = not verdicts.dead.isdisjoint(offer.nodes) and address not in with_living_pod
+        # A client that is reset connects again, which helps only if a pod is left.
+        has_dead_owner = not verdicts.dead.isdisjoint(offer.nodes)
+        is_reset_useless = has_dead_owner and address not in with_living_pod
         if is_in_doubt or is_settling or is_reset_useless:
             yield address
+
+
+def _with_living_pod(view: View, verdicts: Verdicts) -> set[bytes]:
+    return {frontend.address for frontend in view.frontends if any(pod.host not in verdicts.dead for pod in frontend.endpoints)}
 
 
 def _neighbor(own: bytes, nodes: list[_Node], verdicts: Verdicts) -> bytes | None:
@@ -142,9 +181,11 @@ def cut_off(before: Ring, now: Ring) -> frozenset[bytes]:
 
 def handover_warnings(view: View, verdicts: Verdicts, ring: Ring, held: frozenset[bytes]) -> Iterator[str]:
     """Why a planned move would reset open connections. ``held``: the addresses of which this node is master."""
-    sources, held = view.sources(), held & ring.services
+    sources = view.sources()
+    held &= ring.services
     filtered = {source: verdicts.answers.trials(source).filtered for source in set(sources.values())}
     nodes = {node.packed: node for node in _nodes(view, verdicts, len(ring.own))}
+    # A claim is also lost while its node is silent. That passes by itself, so only a failed trial is worth a warning.
     unreached = {nodes[node].name for address, node in ring.lost if nodes[node].address in filtered[sources[address]]}
     if unreached:
         yield (
@@ -152,12 +193,14 @@ def handover_warnings(view: View, verdicts: Verdicts, ring: Ring, held: frozense
             "source address of a client do not get there and back; check source filters, and the firewall and rp_filter of both nodes "
             "(docs/detour.md)"
         )
+    # Only the master of an address reports the next two faults, or every node would repeat them.
     if outside := held - sources.keys():
         addresses = _listed(str(ip_address(address)) for address in outside)
         yield f"open connections to {addresses} are reset in a move, because this node has no address in that subnet; give the nodes one"
     elif held and verdicts.alive and not nodes:
+        version = ip_address(ring.own).version
         yield (
-            f"open connections over IPv{4 if len(ring.own) == 4 else 6} are reset if an address leaves this node, because no other detour "
+            f"open connections over IPv{version} are reset if an address leaves this node, because no other detour "
             "answers; allow pings, and keep the InternalIPs in one subnet"
         )
 

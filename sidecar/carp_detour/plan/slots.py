@@ -82,25 +82,30 @@ def _with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, 
 
 def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: Verdicts) -> Share:
     """As ``node`` sees it. ``addresses``: that of each node, in the IP version of the offer."""
-    answers, avoided = verdicts.answers, verdicts.avoided
+    answers = verdicts.answers
+    avoided = verdicts.avoided
     if offer.problem:
         return Share(problem=offer.problem)
     if node not in addresses:
         return Share(problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one")
+    # Only the nodes of the ring count. The first test spares small clusters the work of the second.
     if len(addresses) > MOST_HOPS and len(answers.in_ring.intersection(addresses.values())) > MOST_HOPS:
         return Share(problem=f"the network has more than {MOST_HOPS + 1} nodes, so open connections would break when a slot moves")
-    serving, left_out = [], []
+    serving = []
+    left_out = []
     for name in offer.nodes:
         address = addresses.get(name)
+        # A host that has answered and is no longer alive need not be avoided: it may ignore pings, or this node may be cut off.
+        has_stopped_answering = address in answers.in_ring and name not in verdicts.alive
         if name == node:
             serving.append(name)
-        elif name in avoided or (address in answers.in_ring and name not in verdicts.alive):
+        elif name in avoided or has_stopped_answering:
             left_out.append((name, LeftOut.AVOIDED))
         elif address not in answers.in_ring:
             left_out.append((name, LeftOut.NO_DETOUR))
         elif address in answers.filtered:
             left_out.append((name, LeftOut.FILTERED))
-        elif address in answers.reached:
+        elif address in answers.reached:  # Until its first trial has ended, a node is in neither list.
             serving.append(name)
     return Share(tuple(serving), tuple(left_out))
 
@@ -114,7 +119,8 @@ def owners(nodes: tuple[str, ...]) -> bytes:
 @lru_cache(256)
 def _bids(node: str) -> "array[int]":
     """The generator SplitMix64. Nodes with different versions of kubecarp or Python have to get the same numbers."""
-    state, bids = int.from_bytes(node.encode()) % _PRIME, array("Q")
+    state = int.from_bytes(node.encode()) % _PRIME
+    bids = array("Q")
     for _ in range(SLOTS):
         state = bid = state + 0x9E3779B97F4A7C15 & _WORD
         bid = (bid ^ bid >> 30) * 0xBF58476D1CE4E5B9 & _WORD

@@ -3,7 +3,7 @@
 __all__ = ["PROXY_LAG_S", "Plan", "Planner", "Target", "stale_flows"]
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, FrontendKey, Obstacle, View
@@ -52,10 +52,30 @@ class Planner:
             self._affected_until.clear()
             return Plan()
         self._remember(view, avoided, now)
+        translated, skipped, with_other_pod = self._sort_frontends(view, avoided, now)
+        # To end a connection is of no use unless the next one gets another pod.
+        replaceable = {target: host for target, host in self._hosts.items() if target.frontend in with_other_pod}
+        # The answer of a host that only stalls needs the entry. TCP repeats its attempt after a second, but a datagram would be lost.
+        overdue = _on_hosts(replaceable, verdicts.silences.overdue)
+        return Plan(
+            translated=tuple(translated),
+            skipped=tuple(sorted(skipped)),
+            retried=frozenset(target for target in overdue if target.is_tcp),
+            reset=_on_hosts(replaceable, verdicts.certain),
+            lost=_on_hosts(replaceable, verdicts.booted),
+        )
+
+    def _sort_frontends(
+        self, view: View, avoided: frozenset[str], now: float
+    ) -> tuple[list[Frontend], set[tuple[str, Obstacle]], set[FrontendKey]]:
+        """Those that we translate, the Services that we have to skip, and the frontends at which a new connection gets a living pod."""
         claims = Counter(frontend.key for frontend in view.frontends)
         with_targets = {target.frontend for target in self._hosts}
-        translated, skipped, with_other_pod = [], set(), set()
+        translated = []
+        skipped = set()
+        with_other_pod = set()
         for frontend in view.frontends:
+            # A frontend is affected while kube-proxy may choose an avoided pod. Afterwards it can still have connections to one.
             # The view omits the pods of a Service that is too large, so any of them may be affected.
             is_affected = now < self._affected_until.get(frontend.key, now) or frontend.obstacle is Obstacle.TOO_LARGE
             if not (is_affected or frontend.key in with_targets):
@@ -64,17 +84,13 @@ class Planner:
             obstacle = _obstacle(frontend, living, claims[frontend.key])
             if not obstacle:
                 with_other_pod.add(frontend.key)
-            if is_affected and obstacle:
+            if not is_affected:
+                continue
+            if obstacle:
                 skipped.add((frontend.service, obstacle))
-            elif is_affected:
+            else:
                 translated.append(frontend._replace(endpoints=living))
-        # To end a connection is of no use unless the next one gets another pod.
-        replaceable = {target: host for target, host in self._hosts.items() if target.frontend in with_other_pod}
-        # The answer of a host that only stalls needs the entry. TCP repeats its attempt after a second, but a datagram would be lost.
-        retried = frozenset(target for target, host in replaceable.items() if target.is_tcp and host in verdicts.silences.overdue)
-        reset = frozenset(target for target, host in replaceable.items() if host in verdicts.certain)
-        lost = frozenset(target for target, host in replaceable.items() if host in verdicts.booted)
-        return Plan(tuple(translated), tuple(sorted(skipped)), retried, reset, lost)
+        return translated, skipped, with_other_pod
 
     def _remember(self, view: View, avoided: frozenset[str], now: float) -> None:
         remembered = {target.address for target in self._hosts}
@@ -88,6 +104,10 @@ class Planner:
                     self._hosts.pop(Target(frontend.key, address, port), None)
             if has_avoided_pod and any(endpoint.host in avoided for endpoint in _chosen(frontend.endpoints)):
                 self._affected_until[frontend.key] = now + PROXY_LAG_S
+
+
+def _on_hosts(targets: Mapping[Target, str], hosts: frozenset[str]) -> frozenset[Target]:
+    return frozenset(target for target, host in targets.items() if host in hosts)
 
 
 def stale_flows(translated: Iterable[Frontend], view: View) -> frozenset[Target]:
