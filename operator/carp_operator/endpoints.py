@@ -3,55 +3,26 @@
 __all__ = ["serve"]
 
 import asyncio
+import concurrent.futures
 import contextlib
 import logging
-from collections import deque
+import os
+import socket
+import threading
 from collections.abc import AsyncIterator, Callable
 
-from aiohttp import web
-from aiohttp.http import HttpProcessingError
 from prometheus_client import CONTENT_TYPE_LATEST
 
+from carp_common.webserver import Page, WebServer
 from carp_operator.api.errors import OperatorError
+from carp_protocol.host_port import parse_host_port
 
-_QUEUE = 64
-"""Connections that wait to be accepted. asyncio accepts as many in one turn of its loop."""
-_CLIENTS = 6 * _QUEUE
-"""Connections at the same time, well below the usual limit of 1024 open files. An answer takes up to five turns of the loop."""
-_CONNECTION_S = 10.0
-"""Seconds a connection may last."""
+_LOOP_ANSWER_S = 10.0
+"""Seconds that a request waits for the event loop."""
+_STOP_S = 2.0
+"""Seconds that the end waits for a thread of the server."""
 
 _log = logging.getLogger(__name__)
-# aiohttp logs a traceback for each malformed request, with which any client could fill the log.
-_log.addFilter(lambda record: not (record.exc_info and isinstance(record.exc_info[1], HttpProcessingError)))
-
-
-class _Connections:
-    """Ends a connection when its time is over, or when ``_CLIENTS`` newer ones have arrived."""
-
-    def __init__(self, server: web.Server) -> None:
-        self._server = server
-        self._newest: deque[tuple[web.RequestHandler, asyncio.TimerHandle]] = deque()
-
-    def accept(self) -> web.RequestHandler:
-        if len(self._newest) == _CLIENTS:
-            oldest, deadline = self._newest.popleft()
-            deadline.cancel()
-            _hang_up(oldest)
-        client = self._server()
-        self._newest.append((client, asyncio.get_running_loop().call_later(_CONNECTION_S, _hang_up, client)))
-        return client
-
-
-def _hang_up(client: web.RequestHandler) -> None:
-    if client.transport:
-        client.transport.abort()
-
-
-def _last(answer: web.Response) -> web.Response:
-    """A scraper must not use its connection again, because the deadline could end it in the middle of a request."""
-    answer.force_close()
-    return answer
 
 
 @contextlib.asynccontextmanager
@@ -63,33 +34,67 @@ async def serve(address: str, metrics: Callable[[], bytes], trouble: Callable[[]
     if not address:
         yield
         return
-    host, _, port = address.rpartition(":")
+    loop = asyncio.get_running_loop()
+    pages = {
+        "/healthz": lambda: _verdict(trouble()),
+        "/readyz": lambda: _verdict(problem()),
+        "/metrics": lambda: Page(200, metrics(), CONTENT_TYPE_LATEST),
+    }
 
-    def say(reason: str) -> web.Response:
-        return _last(web.Response(status=503 if reason else 200, text=f"{reason or 'ok'}\n"))
+    def page(path: str, _accept: str) -> Page:
+        if path not in pages:
+            return Page(404, b"not found; this server has /metrics, /healthz and /readyz\n")
+        return _make_in(loop, pages[path])
 
-    async def health(_: web.Request) -> web.Response:
-        return say(trouble())
-
-    async def ready(_: web.Request) -> web.Response:
-        return say(problem())
-
-    async def figures(_: web.Request) -> web.Response:
-        return _last(web.Response(body=metrics(), headers={"Content-Type": CONTENT_TYPE_LATEST}))
-
-    application = web.Application()
-    application.add_routes([web.get("/healthz", health), web.get("/readyz", ready), web.get("/metrics", figures)])
-    runner = web.AppRunner(application, access_log=None, logger=_log)
-    await runner.setup()
-    assert runner.server is not None
-    connections = _Connections(runner.server)
     try:
-        listening = await asyncio.get_running_loop().create_server(connections.accept, host.strip("[]") or None, int(port), backlog=_QUEUE)
-    except (OSError, ValueError, OverflowError) as error:
-        await runner.cleanup()
+        servers = await asyncio.to_thread(_listen, address, page)
+    except (OSError, ValueError) as error:
         raise OperatorError(f"--metrics-address {address} cannot be used: {error}; give HOST:PORT, or nothing for none") from error
+    stop = os.eventfd(0)
+    threads = [threading.Thread(target=server.run, args=(stop,), name="endpoints", daemon=True) for server in servers]
+    for thread in threads:
+        thread.start()
     try:
         yield
     finally:
-        listening.close()
-        await runner.cleanup()
+        os.eventfd_write(stop, 1)
+        for thread in threads:
+            await asyncio.to_thread(thread.join, _STOP_S)
+        os.close(stop)
+
+
+def _listen(address: str, page: Callable[[str, str], Page]) -> list[WebServer]:
+    """One server for each address of the host, because a name may have one of each IP version. Raises OSError and ValueError."""
+    host, port = parse_host_port(address)
+    if not host:
+        return [WebServer(host, port, page)]
+    hosts = {str(found[0]) for *_, found in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
+    with contextlib.ExitStack() as on_failure:
+        servers = [on_failure.enter_context(contextlib.closing(WebServer(one, port, page, dual_stack=False))) for one in hosts]
+        on_failure.pop_all()
+    return servers
+
+
+def _make_in(loop: asyncio.AbstractEventLoop, make: Callable[[], Page]) -> Page:
+    """The server calls us in its threads, but only the event loop may read what the operator knows."""
+    made: concurrent.futures.Future[Page] = concurrent.futures.Future()
+
+    def answer() -> None:
+        try:
+            made.set_result(make())
+        except Exception:  # noqa: BLE001 - a defect in a page must not end the operator
+            _log.exception("a page failed because of an internal error")
+            made.set_result(Page(500, b"internal error; the log of the operator says more\n"))
+
+    try:
+        loop.call_soon_threadsafe(answer)
+        return made.result(_LOOP_ANSWER_S)
+    except RuntimeError:  # The loop is closed.
+        return _verdict("the operator is stopping")
+    except TimeoutError:
+        return _verdict(f"the event loop did not answer within {_LOOP_ANSWER_S:g} s")
+
+
+def _verdict(reason: str) -> Page:
+    """``reason`` is empty if all is well."""
+    return Page(503, f"{reason}\n".encode()) if reason else Page(200, b"ok\n")

@@ -4,28 +4,12 @@ __all__ = ["configure"]
 
 import logging
 import sys
-from datetime import UTC, datetime
-from typing import Any
 
-from carp_common.output import escape_unencodable, json_text, printable
+from carp_common.logs import JsonFormatter, Logs
+from carp_common.output import escape_unencodable, printable
 
 _NOISY = {"kopf": logging.CRITICAL, "urllib3": logging.WARNING, "aiohttp": logging.WARNING, "asyncio": logging.WARNING}
 """Libraries whose logs repeat ours. kopf logs a traceback when a watch fails, and we log the cause."""
-
-
-class _Json(logging.Formatter):
-    def format(self, record: logging.LogRecord) -> str:
-        line: dict[str, Any] = {
-            "time": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"),
-            "level": record.levelname.lower(),
-            "logger": record.name,
-            "msg": record.getMessage(),
-        }
-        for name, value in getattr(record, "fields", {}).items():
-            line.setdefault(name, value)
-        if record.exc_info:
-            line["exception"] = self.formatException(record.exc_info)
-        return json_text(line)
 
 
 class _Text(logging.Formatter):
@@ -40,9 +24,9 @@ class _Text(logging.Formatter):
 def configure(style: str, level: str) -> None:
     """``style``: json, text, or auto: text on a terminal."""
     escape_unencodable(sys.stdout)
-    handler = logging.StreamHandler(sys.stdout)
+    handler = Logs(sys.stdout, program="carp_operator")
     as_text = style == "text" or (style == "auto" and sys.stdout.isatty())
-    handler.setFormatter(_Text() if as_text else _Json())
+    handler.setFormatter(_Text() if as_text else JsonFormatter())
     logging.basicConfig(level=level.upper(), handlers=[handler], force=True)
     for name, lowest in _NOISY.items():
         logging.getLogger(name).setLevel(max(lowest, logging.getLevelName(level.upper())))

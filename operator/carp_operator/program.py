@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from carp_common.backoff import Backoff
 from carp_operator import __version__
 from carp_operator.controller.cache import Cache
 from carp_operator.controller.marker import marking
@@ -162,16 +163,15 @@ class _Leader:
         await _until_one_ends(self._work(), *([self.lease.hold()] if self.lease else []))
 
     async def _work(self) -> None:
-        delay_s = _RETRY_S[0]
+        backoff = Backoff(*_RETRY_S)
         self._problem = "the operator has not read the cluster yet"
         try:
             while True:
                 began_s = time.monotonic()
                 retry_after_s = await self._serve_term()
                 if time.monotonic() - began_s > _RETRY_S[1]:
-                    delay_s = _RETRY_S[0]
-                await asyncio.sleep(retry_after_s + delay_s * random.uniform(0.5, 1.0))  # noqa: S311  jitter
-                delay_s = min(_RETRY_S[1], delay_s * 2)
+                    backoff.reset()
+                await asyncio.sleep(retry_after_s + backoff.next_s())
         finally:
             self._problem = ""
 

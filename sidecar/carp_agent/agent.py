@@ -78,7 +78,7 @@ class Agent:
         self._watcher = Watcher(self._connection(), settings.node, self, log)
         self._follower = Follower(options.control_socket, partial(self._inbox.put, "sidecar"), log.warning)
         # A refusal of these requests is no outage of the API server, so they have a contact of their own, which logs none.
-        connect = partial(Connection, options.server, Contact(Log("error")), _USER_AGENT)
+        connect = partial(Connection, options.server, Contact(None), _USER_AGENT)
         self._view_file = ViewFile(
             options.detour_folder,
             settings.node,

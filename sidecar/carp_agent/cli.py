@@ -13,8 +13,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from carp_agent import __version__
-from carp_agent.agent import Options
+from carp_agent.agent import Agent, Options
+from carp_agent.document import Settings
+from carp_agent.endpoints import Endpoints
 from carp_agent.errors import UsageError
+from carp_agent.kubeapi import Server
+from carp_common.logs import LEVELS, Log
 from carp_common.output import printable
 from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR
 
@@ -109,7 +113,7 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
     observed = run.add_argument_group("observability")
     text = "HOST:PORT of the agent's endpoints; empty: none (default: %(default)s)"
     observed.add_argument("--metrics-address", metavar="ADDRESS", default="127.0.0.1:10113", help=text)
-    observed.add_argument("--log-level", choices=("debug", "info", "warning", "error"), default="info", help="(default: info)")
+    observed.add_argument("--log-level", choices=tuple(LEVELS), default="info", help="(default: info)")
     passed = run.add_argument_group("passed on to the sidecar")
     text = "HOST:PORT of the sidecar's endpoints; empty: none (default: %(default)s)"
     passed.add_argument("--sidecar-metrics-address", metavar="ADDRESS", default="127.0.0.1:10112", help=text)
@@ -151,10 +155,6 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    from carp_agent.agent import Agent
-    from carp_agent.endpoints import Endpoints
-    from carp_common.logs import Log
-
     log = Log(arguments.log_level)
     if arguments.namespace is not None:
         log.warning("--namespace is old and has no effect, because the agent reads no Secrets any more; you can leave it out")
@@ -171,14 +171,12 @@ def _run(arguments: argparse.Namespace) -> int:
     except Exception as error:  # noqa: BLE001  a defect is logged, and the container starts again
         log.crash("the loop", error)
         return _FAILED
+    finally:
+        log.flush()
 
 
 def _options(arguments: argparse.Namespace) -> Options:
     """Raises UsageError."""
-    from carp_agent.agent import Options
-    from carp_agent.document import Settings
-    from carp_agent.kubeapi import Server
-
     if not _NAME.fullmatch(arguments.node):
         raise UsageError(f"{arguments.node!r} is not the name of a node; give --node, or NODE_NAME in the environment")
     if arguments.detour_cluster_ips and not arguments.detour_folder:

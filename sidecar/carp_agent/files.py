@@ -6,8 +6,8 @@ import contextlib
 import os
 from pathlib import Path
 
-_MODE = 0o640
-"""The sidecar reads it as a member of the agent's group; keys are in it."""
+from carp_common import atomic_files
+
 _MAX_BYTES = 8 * 1024 * 1024
 """What the sidecar reads at most."""
 
@@ -31,23 +31,7 @@ def written_at(path: str) -> float:
 
 def replace(path: str, data: bytes) -> None:
     """The file is the old one or the new one, whatever happens, and the new one is on the disk. Raises OSError."""
-    target = Path(path)
-    draft = str(target.with_name(f".{target.name}.new"))
-    remove(draft)  # of a predecessor that was killed
-    number = os.open(draft, os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_CLOEXEC, 0o600)
-    try:
-        with open(number, "wb", buffering=0) as file:
-            view = memoryview(data)
-            while view:
-                view = view[file.write(view) :]
-            os.fchown(number, -1, os.getegid())
-            os.fchmod(number, _MODE)
-            os.fsync(number)
-        Path(draft).rename(target)
-    except OSError:
-        with contextlib.suppress(OSError):  # the error before says more
-            remove(draft)
-        raise
+    atomic_files.replace_file(Path(path), data, for_group=True)  # The sidecar reads it as a member of the agent's group.
 
 
 def remove(path: str) -> None:
@@ -57,13 +41,5 @@ def remove(path: str) -> None:
 
 def sync_folder(path: str) -> None:
     """Make the replacement last through a power cut. Until then the old file may come back, which is whole as well."""
-    try:
-        number = os.open(Path(path).parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    except OSError:
-        return
-    try:
-        os.fsync(number)
-    except OSError:
-        pass  # a file system that cannot: nothing can be done here
-    finally:
-        os.close(number)
+    with contextlib.suppress(OSError):  # Not every file system can do this.
+        atomic_files.sync_folder(Path(path).parent)

@@ -101,7 +101,7 @@ def _read(path: str) -> str:
 class Contact:
     """Whether the API server answers: counts requests, and logs an outage once when it begins and once when it ends."""
 
-    def __init__(self, log: Log) -> None:
+    def __init__(self, log: Log | None) -> None:
         self._log = log
         self._lock = threading.Lock()
         self._out_since: float | None = None
@@ -122,9 +122,12 @@ class Contact:
             self._requests[verb, status] = self._requests.get((verb, status), 0) + 1
             began = self._out_since
             if not out:
-                self.last, self._out_since = now, None
+                self.last = now
+                self._out_since = None
             elif began is None:
                 self._out_since = now
+        if self._log is None:
+            return
         if out and began is None:
             self._log.warning(f"the API server cannot be used: {why}; what runs goes on without it")
         elif not out and began is not None:

@@ -11,9 +11,10 @@ def jittered(seconds: float) -> float:
 
 
 class Backoff:
-    """Doubles from ``first_s`` to ``longest_s``, with jitter."""
+    """Doubles from ``first_s`` to ``longest_s``."""
 
-    def __init__(self, first_s: float, longest_s: float) -> None:
+    def __init__(self, first_s: float, longest_s: float, *, jitter: bool = True) -> None:
+        self._jitter = jitter
         self._first_s = first_s
         self._longest_s = longest_s
         self._next_s = first_s
@@ -22,7 +23,7 @@ class Backoff:
         """Seconds to wait now; ``longest_s`` is a lower limit for this kind of failure."""
         wait_s = min(self._next_s, self._longest_s if longest_s is None else longest_s)
         self._next_s = min(2 * self._next_s, self._longest_s)
-        return jittered(wait_s)
+        return jittered(wait_s) if self._jitter else wait_s
 
     def reset(self) -> None:
         """All is well again."""

@@ -14,6 +14,6 @@ def read_time(text: object) -> float | None:
     return moment.timestamp() if moment.tzinfo is not None else None
 
 
-def write_time(at: float) -> str:
-    """``2026-03-01T12:00:00.123Z``, as the sidecar writes it."""
-    return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+def write_time(at: float, precision: str = "milliseconds") -> str:
+    """In UTC, such as ``2026-03-01T12:00:00.123Z``. ``precision`` may also be "seconds" or "microseconds"."""
+    return datetime.fromtimestamp(at, UTC).isoformat(timespec=precision).replace("+00:00", "Z")

@@ -4,7 +4,7 @@ Any host may open connections. A client gets a thread only when its request is c
 new one. Kubelet ends a container that does not answer it, so programs of this host also have a socket of their own.
 """
 
-__all__ = ["Page", "WebServer"]
+__all__ = ["Page", "WebServer", "listen_when_possible"]
 
 import contextlib
 import io
@@ -52,22 +52,28 @@ _Pages = Callable[[str, str], Page]
 
 
 class WebServer:
-    """Serves ``page(path, accept)`` for GET, HEAD and OPTIONS. Raises OSError if it cannot bind."""
+    """Serves ``page(path, accept)`` for GET, HEAD and OPTIONS. Raises OSError if it cannot bind.
 
-    def __init__(self, host: str, port: int, page: _Pages) -> None:
-        self._servers = [_Server(listening, page) for listening in _listen(host, port)]
+    An empty ``host`` means every address. With ``dual_stack``, "::" includes those of IPv4.
+    """
+
+    def __init__(self, host: str, port: int, page: _Pages, *, dual_stack: bool = True) -> None:
+        if not host:
+            host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"
+        self._servers = [_Server(listening, page) for listening in _listen(host, port, dual_stack=dual_stack)]
 
     @property
     def bound(self) -> tuple[str, int]:
         """Address and port it really listens on."""
         return self._servers[0].bound
 
-    def run(self, stop: int) -> None:
-        """Serve until the file descriptor ``stop`` is readable."""
+    def run(self, stop: int | None) -> None:
+        """Serve until the file descriptor ``stop`` is readable. Without one, serve until the process ends."""
         try:
             while True:
                 poll = select.poll()
-                poll.register(stop, select.POLLIN)
+                if stop is not None:
+                    poll.register(stop, select.POLLIN)
                 for server in self._servers:
                     for connection in (server.socket, *server.silent):
                         poll.register(connection, select.POLLIN)
@@ -79,14 +85,34 @@ class WebServer:
                     server.step(readable)
                 time.sleep(_PAUSE_S)
         finally:
-            for server in self._servers:
-                server.close()
+            self.close()
+
+    def close(self) -> None:
+        """``run`` does this when it ends."""
+        for server in self._servers:
+            server.close()
 
 
-def _listen(host: str, port: int) -> list[socket.socket]:
+def listen_when_possible(
+    host: str, port: int, page: _Pages, *, retry_s: float, stop: threading.Event, complain: Callable[[str], None]
+) -> WebServer | None:
+    """Try until it works, because the address may belong to an interface that comes later. None if ``stop`` is set before that."""
+    complained = False
+    while not stop.is_set():
+        try:
+            return WebServer(host, port, page)
+        except OSError as error:
+            if not complained:
+                complain(f"cannot listen on {host}:{port} for metrics: {error.strerror or error}; trying again")
+            complained = True
+        stop.wait(retry_s)
+    return None
+
+
+def _listen(host: str, port: int, *, dual_stack: bool) -> list[socket.socket]:
     """A socket for all hosts and, at the same port, one for this host. TCP prefers the one with the more specific address."""
     family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
-    listen = partial(socket.create_server, family=family, backlog=_QUEUE, dualstack_ipv6=family == socket.AF_INET6)
+    listen = partial(socket.create_server, family=family, backlog=_QUEUE, dualstack_ipv6=dual_stack and family == socket.AF_INET6)
     listening = [listen(address)]
     if this_host := _THIS_HOST.get(str(address[0])):
         # Only now, so that a port of another program is refused and not shared.
@@ -104,7 +130,8 @@ class _Handler(BaseHTTPRequestHandler):
     sys_version = ""
 
     def __init__(self, connection: socket.socket, request: bytes, page: _Pages) -> None:
-        self._request, self._page = request, page
+        self._request = request
+        self._page = page
         super().__init__(connection, ("", 0), None)  # type: ignore[arg-type]
 
     def setup(self) -> None:
@@ -185,7 +212,10 @@ class _Server:
             self._drop(connection)
             return
         request += data
-        if b"\n\r\n" in request or b"\n\n" in request or len(request) > _REQUEST_BYTES or (not data and request.endswith(b"\n")):
+        has_whole_head = b"\n\r\n" in request or b"\n\n" in request
+        is_too_long = len(request) > _REQUEST_BYTES  # http.server then answers with an error.
+        has_ended_after_a_line = not data and request.endswith(b"\n")  # as with `echo GET /healthz | nc`
+        if has_whole_head or is_too_long or has_ended_after_a_line:
             del self.silent[connection]
             self.ready.append((connection, bytes(request)))
         elif not data:

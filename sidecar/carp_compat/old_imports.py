@@ -5,6 +5,7 @@ __all__ = ["MOVED_MODULES", "MOVED_NAMES"]
 MOVED_MODULES = {
     "carp_agent.backoff": "carp_common.backoff",
     "carp_agent.inbox": "carp_common.inbox",
+    "carp_agent.key_program": "carp_agent.key_pair",
     "carp_agent.logs": "carp_common.logs",
     "carp_agent.times": "carp_common.times",
     "carp_detour.plan.view": "carp_common.detour_view",
@@ -52,6 +53,9 @@ MOVED_MODULES = {
 """Modules that no longer have a file, and the module that has their names."""
 
 MOVED_NAMES = {
+    "carp_agent.logs": {
+        "Log": "carp_compat.agent_log:Log",
+    },
     "carp_detour.plan.slots": {
         "SLOTS": "carp_common.detour_view:SLOTS",
     },
@@ -128,6 +132,10 @@ MOVED_NAMES = {
     },
     "carp_sidecar.kernel.socket_options": {
         "widen": "carp_common.kernel.socket_buffers:widen",
+    },
+    "carp_sidecar.logs": {
+        "Logs": "carp_common.logs:Logs",
+        "log_event": "carp_common.logs:log_event",
     },
 }
 """For each old module, the names that have left it, as ``module:name``. The old module may still exist, have moved, or be gone."""

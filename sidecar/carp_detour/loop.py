@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from carp_common.atomic_files import replace_file
 from carp_common.detour_view import REWRITE_S, VIEW_FILE, Frontend, View, decode_untrusted, packed
 from carp_common.inbox import Inbox, start_thread
 from carp_common.kernel.netfilter import Netfilter
@@ -199,8 +200,4 @@ class Loop:
             status["reason"] = reason[:_SENTENCE]
         if any(problems):
             status["problems"] = [problem[:_SENTENCE] for problem in dict.fromkeys(problems) if problem][:_MAX_PROBLEMS]
-        draft = self._folder / f".{STATUS_FILE}.new"
-        draft.unlink(missing_ok=True)
-        with draft.open("x") as file:  # The agent can write to this folder, so we follow no link that lies there.
-            file.write(json.dumps(status))
-        draft.rename(self._folder / STATUS_FILE)
+        replace_file(self._folder / STATUS_FILE, json.dumps(status).encode(), mode=0o644, durable=False)

@@ -23,6 +23,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_address, ip_interface
 from typing import Any, TypeVar
 
+from carp_protocol.host_port import parse_host_port
 from carp_protocol.user_text import secret_oddity
 
 from .auth import PASSWORD_LENGTH, STRICT_KEY_LENGTH
@@ -55,7 +56,6 @@ LoadKey = Callable[[str], bytes]
 """Gives the bytes of a key file; raises ValueError with a sentence that says what to do."""
 
 _STRICT_INTERVAL_S = (0.01, 60.0)
-_HOST_AND_PORT = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[^][:\s]+):([0-9]{1,5})")
 _MAX_CHOICES = 8
 """Repetitions and alternatives. Measured with a name of 15 characters: the worst such pattern takes 25 ms, nested repetitions minutes."""
 _NOT_SYNTAX = re.compile(r"\\.|\[\^?\]?(?:\\.|[^]\\])*\]")
@@ -100,8 +100,10 @@ def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig
         notices=tuple(top.problems.notices),
     )
     top.refuse_unknown()
-    found = _HOST_AND_PORT.fullmatch(config.metrics_address)
-    if config.metrics_address and (not found or int(found[1]) > 65_535):
+    try:
+        if config.metrics_address:
+            parse_host_port(config.metrics_address)
+    except ValueError:
         sentence = f'{config.metrics_address!r} is not HOST:PORT; write 127.0.0.1:10112, 0.0.0.0:10112 for every address, or "" for none'
         top.problem("metrics_address", sentence)
     return config

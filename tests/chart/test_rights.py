@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from carp_agent.key_program import open_untrusted
+from carp_agent.key_pair import open_untrusted
 from carp_common.sealed_keys import sealing_context
 from chart.helm import CHART, NAMESPACE, RELEASE, Helm
 from lab import objects

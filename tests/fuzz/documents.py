@@ -12,7 +12,7 @@ from typing import Any
 from carp_agent.carpnode import parse_event_untrusted, parse_list_untrusted
 from carp_agent.document import KeyName, Settings, render_untrusted
 from carp_agent.errors import BadAnswer
-from carp_agent.key_program import open_untrusted
+from carp_agent.key_pair import open_untrusted
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import read_group
 from carp_operator.api.node import read_carp_node, read_node

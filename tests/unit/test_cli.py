@@ -436,6 +436,10 @@ def test_completion_is_a_script_the_shell_understands(shell: str) -> None:
         (["carp-sidecar", "sta"], {"status"}),
         (["carp-sidecar", "demote", "--ex"], {"--exclude"}),
         (["carp-sidecar", "completion", ""], {"bash", "zsh", "--help"}),
+        (["carp-sidecar", "timeline", "web", "-o", ""], {"table", "html"}),
+        (["carp-sidecar", "status", "--output", ""], {"table", "wide", "json", "name"}),
+        (["carp-sidecar", "import", "-o", "/dev/nul"], {"/dev/null"}),
+        (["carp-sidecar", "doctor", "--vhid", ""], set()),
     ],
 )
 def test_completion_completes(words: list[str], expected: set[str]) -> None:

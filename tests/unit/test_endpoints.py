@@ -216,6 +216,8 @@ async def test_no_address_is_no_server() -> None:
         ("[::1]:0", ("::1", 0)),
         ("localhost:80", ("localhost", 80)),
         ("0.0.0.0:1", ("0.0.0.0", 1)),
+        (":10112", ("", 10112)),
+        ("::1:10112", ("::1", 10112)),
     ],
 )
 def test_addresses(text: str, address: tuple[str, int] | None) -> None:
@@ -223,9 +225,7 @@ def test_addresses(text: str, address: tuple[str, int] | None) -> None:
     assert read_document({"metrics_address": text}, load_key=lambda _path: b"").metrics_address == text
 
 
-@pytest.mark.parametrize(
-    "text", ["10112", ":10112", "127.0.0.1", "127.0.0.1:", "127.0.0.1:http", "127.0.0.1:70000", "::1:10112", "x:-1", "[]:1"]
-)
+@pytest.mark.parametrize("text", ["10112", "127.0.0.1", "127.0.0.1:", "127.0.0.1:http", "127.0.0.1:70000", "fd00::1", "x:-1", "a b:1"])
 def test_bad_addresses_are_problems_of_the_configuration(text: str) -> None:
     with pytest.raises(ConfigError) as raised:
         Endpoints(text, FakeDaemon(), Measurements())

@@ -9,8 +9,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from carp_common.logs import Logs, log_event
 from carp_sidecar.runtime import logs
-from carp_sidecar.runtime.logs import Logs, RejectedPackets, configure, iso_time, log_change, log_event
+from carp_sidecar.runtime.logs import RejectedPackets, configure, iso_time, log_change
 from unit.fake_daemon import transition
 
 LOGGER = logging.getLogger("carp_sidecar.test")

@@ -15,7 +15,7 @@ from carp_operator import endpoints as operator_endpoints
 from carp_sidecar.console import endpoints as sidecar_endpoints
 from released.ports import reserved_port
 from unit.fake_daemon import DEADLINE_S, FakeDaemon, until
-from unit.test_endpoints import exchange, get, served
+from unit.test_endpoints import get, served
 
 
 @contextlib.asynccontextmanager
@@ -40,8 +40,6 @@ def sidecar():
 @pytest.fixture
 def crowd(monkeypatch):
     """Opens connections. No deadline of a server ends them, so only making room can help a good client."""
-    monkeypatch.setattr(operator_endpoints, "_CONNECTION_S", 600)
-    monkeypatch.setattr(agent_endpoints._Handler, "timeout", 600)
     monkeypatch.setattr(webserver, "_CONNECTION_S", 600)
     monkeypatch.setattr(webserver._Handler, "timeout", 600)
     with contextlib.ExitStack() as stack:
@@ -58,8 +56,9 @@ def crowd(monkeypatch):
 
 
 @pytest.mark.parametrize("sent", [b"", b"GET /healthz HTTP/1.1\r\nHo"])
-@pytest.mark.parametrize("server, limit", [(operator, 384), (agent, 32), (sidecar, 64)])
-async def test_silent_clients_make_room(crowd, caplog, server, limit, sent):
+@pytest.mark.parametrize("server", [operator, agent, sidecar])
+async def test_silent_clients_make_room(crowd, caplog, server, sent):
+    limit = webserver._WAITING
     async with server() as address:
         still_open = await crowd(address, limit + 30, sent)
         assert await get(address, "/healthz") == (200, "ok\n")
@@ -75,13 +74,9 @@ async def test_clients_that_do_not_read_make_room(crowd, monkeypatch):
         assert await get(address, "/healthz") == (200, "ok\n")
 
 
-async def test_the_operator_ends_a_silent_connection(monkeypatch):
-    monkeypatch.setattr(operator_endpoints, "_CONNECTION_S", 0.5)
-    async with operator() as address:
-        assert await asyncio.to_thread(exchange, address, b"GET") == (0, "")
-
-
-async def test_a_malformed_request_leaves_nothing_in_the_log_of_the_operator(caplog):
-    async with operator() as address:
-        status, _ = await asyncio.to_thread(exchange, address, b"GET / HTTP/1.1\r\nno header\r\n\r\n")
-    assert (status, caplog.text) == (400, "")
+async def test_the_operator_answers_both_ip_versions_at_the_address_of_the_chart():
+    with reserved_port() as port:
+        async with operator_endpoints.serve(f":{port}", lambda: b"figures", str, lambda: "standby"):
+            assert await get(("127.0.0.1", port), "/readyz") == (503, "standby\n")
+            assert await get(("::1", port), "/metrics") == (200, "figures")
+            assert (await get(("::1", port), "/"))[0] == 404

@@ -8,11 +8,11 @@ __all__ = [
 import contextlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
+from carp_common.times import read_time, write_time
 from carp_protocol.config import GroupConfig, Mode, PeerMode
 
 from .conditions import writable
@@ -289,13 +289,9 @@ def _read_status(status: Mapping[str, Any]) -> GroupStatus:
 
 def parse_time(text: str) -> float | None:
     """Seconds since 1970 of an RFC 3339 time; None for anything else."""
-    try:
-        time = datetime.fromisoformat(text)
-    except (ValueError, TypeError):
-        return None
-    return time.timestamp() if time.tzinfo else None
+    return read_time(text)
 
 
 def format_time(seconds: float, precision: str = "seconds") -> str:
     """RFC 3339 in UTC, as Kubernetes writes it."""
-    return datetime.fromtimestamp(seconds, UTC).isoformat(timespec=precision).replace("+00:00", "Z")
+    return write_time(seconds, precision)

@@ -5,6 +5,7 @@ __all__ = ["NodeLabels"]
 import asyncio
 import logging
 
+from carp_common.backoff import Backoff
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.plan.node_labels import label_changes
@@ -32,15 +33,15 @@ class NodeLabels:
 
     async def run(self) -> None:
         """Until cancelled."""
-        retry_s = _PAUSE_S
+        backoff = Backoff(2 * _PAUSE_S, _LONGEST_PAUSE_S, jitter=False)
         while True:
             self._woken.clear()
             if errors := await self._round():
-                retry_s = min(2 * retry_s, _LONGEST_PAUSE_S)
+                retry_s = backoff.next_s()
                 _log.warning("the labels of the addresses on Nodes are out of date, trying again in %.0f s: %s", retry_s, errors[0])
                 await asyncio.sleep(max(retry_s, *(error.retry_after_s for error in errors)))
             else:
-                retry_s = _PAUSE_S
+                backoff.reset()
                 await asyncio.sleep(_PAUSE_S)
                 await self._woken.wait()
 

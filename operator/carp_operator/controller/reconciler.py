@@ -10,7 +10,6 @@ __all__ = ["Reconciler"]
 import asyncio
 import contextlib
 import logging
-import random
 import re
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -18,6 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
 
+from carp_common.backoff import Backoff
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import NO_KEYS
 from carp_operator.api.service import Service
@@ -46,7 +46,7 @@ from .cache import Cache, Kind
 
 _PARALLEL = 4
 """Requests at a time: more gains nothing (one Python process encodes them all) and floods an API server after an outage."""
-_RETRY_S = (0.2, 30.0)
+_RETRY_S = (0.4, 30.0)
 """First and longest wait after a failure."""
 _LONGEST_WAIT_S = 60.0
 """The loop goes round at least this often, to show that it lives."""
@@ -91,7 +91,7 @@ class Reconciler:
         self._namespace = namespace
         self._identity = identity
         self._woken = asyncio.Event()
-        self._failures = 0
+        self._backoff = Backoff(*_RETRY_S)
         self._news: asyncio.Queue[Event] = asyncio.Queue()
         """Events that nothing waits for."""
         self._failed: list[Changes] = []
@@ -124,7 +124,7 @@ class Reconciler:
             began_s = self.last_step_s = time.monotonic()
             again_in_s = await self._round()
             if not self._failed:
-                self._failures = 0
+                self._backoff.reset()
             lasted_s = time.monotonic() - began_s
             if lasted_s > _LONG_ROUND_S and self._cache.users_changed():
                 await asyncio.sleep(min(_REST * lasted_s, _LONGEST_REST_S))
@@ -205,9 +205,7 @@ class Reconciler:
 
     def _retry_later(self, changes: Changes, error: ApiError) -> None:
         """What could not be written is tried again later; what changes meanwhile does not wait for it."""
-        self._failures += 1
-        longest_s = min(_RETRY_S[1], _RETRY_S[0] * 2 ** min(self._failures, 10))
-        delay_s = longest_s * random.uniform(0.5, 1.0)  # noqa: S311  jitter
+        delay_s = self._backoff.next_s()
         self._failed.append(changes)
         self._retry_at = time.monotonic() + delay_s
         _log.warning("not everything could be written, trying again in %.1f s: %s", delay_s, error)

@@ -8,9 +8,9 @@ __all__ = [
 import base64
 import binascii
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from typing import Any
 
+from carp_common.times import write_time
 from carp_operator.api.conditions import writable
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import (
@@ -148,7 +148,7 @@ def event_body(event: Event, namespace: str, instance: str, now: float) -> Json:
         "apiVersion": "events.k8s.io/v1",
         "kind": "Event",
         "metadata": {"name": event.name, "namespace": namespace},
-        "eventTime": datetime.fromtimestamp(now, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z"),
+        "eventTime": write_time(now, "microseconds"),
         "reportingController": f"{GROUP}/{CONTROLLER}",
         "reportingInstance": instance[:128],
         "action": event.action,

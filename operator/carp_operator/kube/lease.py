@@ -13,9 +13,9 @@ import random
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
 from typing import Any, TypeVar
 
+from carp_common.times import write_time
 from carp_operator.api.names import LEASE_NAME, MARKS_PODS_ANNOTATION
 
 from . import paths
@@ -124,7 +124,7 @@ class Lease:
         return time.monotonic() - self._seen[1] > float(spec.get("leaseDurationSeconds", DURATION_S))
 
     def _spec(self, before: Mapping[str, Any]) -> Json:
-        now = datetime.now(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
+        now = write_time(time.time(), "microseconds")
         ours = before.get("holderIdentity") == self._identity
         return {
             "holderIdentity": self._identity,

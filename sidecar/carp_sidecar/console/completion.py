@@ -11,13 +11,8 @@ _{function}() {{
     for word in "${{COMP_WORDS[@]:1:COMP_CWORD-1}}"; do
         case $word in {commands_or}) command=$word; break;; esac
     done
-    case $command$previous in
-        import-o|import--output) COMPREPLY=($(compgen -f -- "$current")); return;;
-    esac
-    case $previous in
-        -o|--output) COMPREPLY=($(compgen -W "table wide json name" -- "$current")); return;;
-        -c|--config|-s|--socket) COMPREPLY=($(compgen -f -- "$current")); return;;
-    esac
+    case "$command $previous" in
+{values}    esac
     case $command in
         "") COMPREPLY=($(compgen -W "{commands} --help --version" -- "$current"));;
 {cases}    esac
@@ -29,6 +24,8 @@ _ZSH = """\
 # zsh completion for {program}; use it with: source <({program} completion zsh)
 autoload -U +X bashcompinit && bashcompinit
 {bash}"""
+_PATHS = {"FILE": "-f", "PATH": "-f", "DIR": "-d"}
+"""The argument of compgen, by what the help calls the value of an option."""
 
 
 def script(shell: str, program: str, parsers: dict[str, argparse.ArgumentParser]) -> str:
@@ -36,19 +33,37 @@ def script(shell: str, program: str, parsers: dict[str, argparse.ArgumentParser]
     cases = "".join(
         f'        {name}) COMPREPLY=($(compgen {_candidates(parser, program)} -- "$current"));;\n' for name, parser in parsers.items()
     )
+    values = "".join(_value_cases(name, parser) for name, parser in parsers.items())
     bash = _BASH.format(
         program=program,
         function=program.replace("-", "_"),
         commands=" ".join(parsers),
         commands_or="|".join(parsers),
         cases=cases,
+        values=values,
     )
     return bash if shell == "bash" else _ZSH.format(program=program, bash=bash)
 
 
+def _value_cases(command: str, parser: argparse.ArgumentParser) -> str:
+    """A case for each option that takes a value. It offers the choices of the option, or files, or nothing."""
+    cases = []
+    for action in parser._actions:  # noqa: SLF001  argparse has no public way to ask a parser what it takes
+        if not action.option_strings or action.nargs == 0:
+            continue
+        if action.choices:
+            candidates = f'-W "{" ".join(action.choices)}"'
+        else:
+            candidates = _PATHS.get(str(action.metavar), '-W ""')
+        patterns = "|".join(f'"{command} {option}"' for option in action.option_strings)
+        cases.append(f'        {patterns}) COMPREPLY=($(compgen {candidates} -- "$current")); return;;\n')
+    return "".join(cases)
+
+
 def _candidates(parser: argparse.ArgumentParser, program: str) -> str:
     """Arguments of compgen: the options of a command, and its groups, files or choices."""
-    words, more = [], ""
+    words = []
+    more = ""
     for action in parser._actions:  # noqa: SLF001  argparse has no public way to ask a parser what it takes
         words += [option for option in action.option_strings if option.startswith("--")]
         if action.dest == "group":

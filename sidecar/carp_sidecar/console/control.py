@@ -26,8 +26,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
+from carp_common.logs import log_event
 from carp_protocol.errors import CarpError
-from carp_sidecar.runtime.logs import log_event
 from carp_sidecar.runtime.permissions import CannotShare, give_to_group, share_folder
 
 DEFAULT_DEMOTION = 128

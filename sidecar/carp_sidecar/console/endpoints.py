@@ -12,11 +12,12 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Protocol, TypeVar
 
-from carp_common.webserver import Page, WebServer
+from carp_common.logs import log_event
+from carp_common.webserver import Page, listen_when_possible
 from carp_protocol.errors import ConfigError, Problem
+from carp_protocol.host_port import parse_host_port
 from carp_sidecar.console.control import StatusSource, groups_in_steps
 from carp_sidecar.console.metrics import render
-from carp_sidecar.runtime.logs import log_event
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.timers import in_slices
 
@@ -52,16 +53,11 @@ def parse_address(text: str) -> tuple[str, int] | None:
     """``HOST:PORT`` or ``[IPV6]:PORT``; None for an empty text (no endpoints). Raises ConfigError."""
     if not text:
         return None
-    host, colon, port = text.rpartition(":")
-    bracketed = host.startswith("[") and host.endswith("]")
-    if not colon or not port.isascii() or not port.isdigit() or int(port) > 65_535 or (":" in host and not bracketed):
+    try:
+        return parse_host_port(text)
+    except ValueError as error:
         sentence = f'"{text}" is not HOST:PORT; write for example "127.0.0.1:10112", "[::1]:10112", or "" for no endpoints'
-        raise ConfigError([Problem("metrics_address", sentence)])
-    host = host[1:-1] if bracketed else host
-    if not host:
-        sentence = f'"{text}" names no host; write "0.0.0.0:{port}" to listen on every IPv4 address, "[::]:{port}" on every address'
-        raise ConfigError([Problem("metrics_address", sentence)])
-    return host, int(port)
+        raise ConfigError([Problem("metrics_address", sentence)]) from error
 
 
 class Endpoints:
@@ -101,21 +97,13 @@ class Endpoints:
             os.close(self._wake)
 
     def _serve(self, host: str, port: int) -> None:
-        complained = False
-        while not self._stop.is_set():
-            try:
-                server = WebServer(host, port, self.page)
-            except OSError as error:
-                if not complained:
-                    sentence = f"cannot listen on {host}:{port} for metrics: {error.strerror or error}; trying again"
-                    log_event(_log, logging.WARNING, sentence, retry_s=self._bind_retry_s)
-                complained = True
-                self._stop.wait(self._bind_retry_s)
-                continue
-            self.bound = server.bound
-            log_event(_log, logging.INFO, f"serving /metrics, /healthz and /readyz on {host}:{self.bound[1]}")
-            server.run(self._wake)
+        complain = partial(log_event, _log, logging.WARNING, retry_s=self._bind_retry_s)
+        server = listen_when_possible(host, port, self.page, retry_s=self._bind_retry_s, stop=self._stop, complain=complain)
+        if server is None:
             return
+        self.bound = server.bound
+        log_event(_log, logging.INFO, f"serving /metrics, /healthz and /readyz on {host}:{self.bound[1]}")
+        server.run(self._wake)
 
     def page(self, path: str, accept: str) -> Page:
         """The answer to GET ``path``; called by the server's threads."""

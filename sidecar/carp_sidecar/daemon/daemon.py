@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
+from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig, SidecarConfig
 from carp_protocol.config_agent import Reading
 from carp_protocol.effects import State
@@ -50,7 +51,7 @@ from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.packets.probe import Responder
 from carp_sidecar.packets.sockets import check_room
 from carp_sidecar.runtime import logs
-from carp_sidecar.runtime.logs import RejectedPackets, iso_time, log_change, log_event
+from carp_sidecar.runtime.logs import RejectedPackets, iso_time, log_change
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.old_names import FIRST_METRICS_ADDRESS, with_old_fields
 from carp_sidecar.runtime.timers import IdleQueue, Timers, in_slices

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn
 
+from carp_common.logs import log_event
 from carp_common.output import printable
 from carp_protocol.config import SidecarConfig
 from carp_protocol.errors import CarpError, ConfigError
@@ -24,7 +25,6 @@ from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.guardian.supervisor import Connection
 from carp_sidecar.host.state_file import StateDir, StateDirInUse
 from carp_sidecar.runtime import logs
-from carp_sidecar.runtime.logs import log_event
 from carp_sidecar.runtime.permissions import CannotShare, share_folder
 
 _log = logging.getLogger("carp_sidecar.process")

@@ -12,6 +12,8 @@ from collections.abc import Callable
 from functools import partial, wraps
 from typing import Any, Protocol, TypeVar, cast
 
+from carp_common.backoff import Backoff
+
 _log = logging.getLogger("carp_sidecar.breaker")
 
 _Result = TypeVar("_Result")
@@ -28,7 +30,7 @@ class Breaker:
         self._loop = loop
         self._group = group
         self._changed = self.around(changed)
-        self._pause_s = _FIRST_PAUSE_S
+        self._backoff = Backoff(_FIRST_PAUSE_S, _LONGEST_PAUSE_S, jitter=False)
         self._resumed_at = 0.0
 
     def call(self, function: Callable[..., _Result], /, *arguments: Any, **named: Any) -> _Result | None:
@@ -49,12 +51,12 @@ class Breaker:
             _log.debug("group %s: a further error during its pause", self._group, exc_info=error)
             return
         if self._loop.time() - self._resumed_at > _LONGEST_PAUSE_S:
-            self._pause_s = _FIRST_PAUSE_S
-        self.problem = f"an internal error ({type(error).__name__}) stopped this group here for {self._pause_s:g} s; please report it"
+            self._backoff.reset()
+        pause_s = self._backoff.next_s()
+        self.problem = f"an internal error ({type(error).__name__}) stopped this group here for {pause_s:g} s; please report it"
         _log.error("%s", self.problem, exc_info=error, extra={"fields": {"group": self._group}})
         self._loop.call_soon(self._changed)  # Not at once, because our caller may be in the middle of a change.
-        self._loop.call_later(self._pause_s, self._resume)
-        self._pause_s = min(2 * self._pause_s, _LONGEST_PAUSE_S)
+        self._loop.call_later(pause_s, self._resume)
 
     def _resume(self) -> None:
         self.problem = ""

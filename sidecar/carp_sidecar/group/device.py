@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig
 from carp_sidecar.group.breaker import Breaker
 from carp_sidecar.host.host_services import HostServices
@@ -21,7 +22,6 @@ from carp_sidecar.kernel.macvlan import DeviceAlias
 from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.kernel.requests import Sysctl, encode_device_sysctls, encode_link_mtu
 from carp_sidecar.kernel.sysctls import read_sysctl
-from carp_sidecar.runtime.logs import log_event
 
 _log = logging.getLogger("carp_sidecar.device")
 

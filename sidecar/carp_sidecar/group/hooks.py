@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from carp_sidecar.runtime.logs import log_event
+from carp_common.logs import log_event
 from carp_sidecar.runtime.subprocesses import Outcome, run_program
 
 _HOOK_TIMEOUT_S = 30.0

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig
 from carp_protocol.engine import Engine
 from carp_protocol.ownership import Ownership
@@ -14,7 +15,6 @@ from carp_sidecar.group.statistics import Statistics
 from carp_sidecar.group.wanted import Wanted
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.address_plan import AddressPlan
-from carp_sidecar.runtime.logs import log_event
 
 _log = logging.getLogger(__package__)
 

@@ -31,6 +31,7 @@ from typing import NamedTuple
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_table
 from carp_common.kernel.netfilter import Netfilter
+from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig, MacAddress
 from carp_sidecar.host.state_file import State, StateStore
 from carp_sidecar.kernel import macvlan
@@ -39,7 +40,6 @@ from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.netlink import Netlink, Task
 from carp_sidecar.kernel.requests import encode_tentative_add, encode_tentative_del
 from carp_sidecar.kernel.sysctls import Sysctls
-from carp_sidecar.runtime.logs import log_event
 
 _log = logging.getLogger("carp_sidecar.calico")
 

@@ -21,9 +21,9 @@ from functools import partial
 from ipaddress import ip_address
 
 from carp_common.kernel.socket_buffers import widen
+from carp_common.logs import log_event
 from carp_sidecar.kernel.nft import HANDOVER, OPEN, FencedGroup, Tables, errnos
 from carp_sidecar.kernel.nft_portmap import Exemptions
-from carp_sidecar.runtime.logs import log_event
 from carp_sidecar.runtime.timers import in_slices
 
 _log = logging.getLogger("carp_sidecar.fence")

@@ -11,6 +11,7 @@ import struct
 from concurrent.futures import Executor
 from pathlib import Path
 
+from carp_common.atomic_files import replace_file
 from carp_common.kernel.netlink import split
 from carp_sidecar.kernel import reports
 
@@ -65,11 +66,9 @@ class RouteRecord:
     def _write(self) -> None:
         self._is_due = False
         content = b"".join(map(b"".join, self._removals.copy().values()))
-        draft = self._path.with_suffix(".new")
         try:
             if content:
-                draft.write_bytes(content)
-                draft.replace(self._path)
+                replace_file(self._path, content, mode=0o644, durable=False, own_draft=self._path.with_suffix(".new"))
             else:
                 self._path.unlink(missing_ok=True)
         except OSError as error:

@@ -25,11 +25,12 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
 from typing import Any
 
+from carp_common.atomic_files import replace_file, sync_folder
+from carp_common.logs import log_event
 from carp_protocol.config import MacAddress, SidecarConfig
 from carp_protocol.counter import Identity
 from carp_protocol.errors import CarpError
 from carp_sidecar.host.route_record import RouteRecord
-from carp_sidecar.runtime.logs import log_event
 
 _log = logging.getLogger("carp_sidecar.state_file")
 
@@ -122,12 +123,8 @@ class StateDir:
         Blocks; call it in a worker thread.
         """
         try:
-            with open(os.open(self._draft, os.O_CREAT | os.O_WRONLY | os.O_TRUNC | os.O_CLOEXEC, 0o600), "wb") as file:
-                file.write(json.dumps(asdict(state)).encode())
-                file.flush()
-                os.fsync(file.fileno())
-            self._draft.replace(self._file)
-            self._sync()
+            replace_file(self._file, json.dumps(asdict(state)).encode(), own_draft=self._draft)
+            sync_folder(self.path)
         except OSError as error:
             sentence = f"{self._file} was not written: {error.strerror}; make room or correct the permissions; elections go on"
             log_event(_log, logging.ERROR, sentence)
@@ -136,14 +133,6 @@ class StateDir:
 
     def close(self) -> None:
         os.close(self._lock)
-
-    def _sync(self) -> None:
-        """Write the new name of the file to the disk as well."""
-        folder = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
 
     def _read(self, config: SidecarConfig) -> State | None:
         place = self._file

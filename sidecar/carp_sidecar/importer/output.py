@@ -4,10 +4,10 @@ __all__ = ["write_configuration", "write_list", "write_secret"]
 
 import itertools
 import sys
-import tempfile
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
+from carp_common.atomic_files import replace_file
 from carp_common.output import printable, write_document
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.importer.lines import Line
@@ -35,11 +35,7 @@ def write_secret(path: Path, content: bytes) -> None:
     try:
         path.parent.mkdir(exist_ok=True)
         _back_up(path, content)
-        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-            draft = Path(folder, path.name)
-            draft.touch(mode=0o600)
-            draft.write_bytes(content)
-            draft.replace(path)
+        replace_file(path, content)
     except OSError as error:
         raise ConfigError([Problem(str(path), f"cannot be written: {error.strerror}")]) from error
 

@@ -15,11 +15,11 @@ import struct
 from collections.abc import Callable, Iterator, Sequence
 
 from carp_common.kernel.socket_buffers import widen
+from carp_common.logs import log_event
 from carp_protocol.failure_detector import ProbeAnswer
 from carp_sidecar.guardian.supervisor import close_early
 from carp_sidecar.packets.frames import arp_request, neighbor_solicitation
 from carp_sidecar.packets.sockets import PacketSockets
-from carp_sidecar.runtime.logs import log_event
 
 _log = logging.getLogger(__name__)
 

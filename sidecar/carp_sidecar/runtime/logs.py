@@ -1,25 +1,21 @@
-"""One line per event, as text for people or JSON for machines. A thread writes them, so that no election waits for the reader."""
+"""The log of the sidecar, as text for people or JSON for machines. ``carp_common.logs`` writes the lines."""
 
-__all__ = ["Logs", "RejectedPackets", "configure", "iso_time", "log_change", "log_event"]
+__all__ = ["RejectedPackets", "configure", "iso_time", "log_change"]
 
 import json
 import logging
 import sys
-import threading
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from queue import Empty, Full, Queue
 from typing import Any, TextIO
 
-from carp_common.output import escape_unencodable, json_text, printable
+from carp_common.logs import JsonFormatter, Logs, log_event
+from carp_common.output import escape_unencodable, printable
+from carp_common.times import write_time
 from carp_sidecar.runtime.event_text import LOUD_EVENTS, describe_change
 
-_QUEUED_LINES = 1000
-"""Lines that wait for a slow reader; beyond it lines are dropped and counted."""
-_FLUSH_S = 1.0
-"""Seconds ``close`` waits for the last lines to be written."""
 _SUMMARY_INTERVAL_S = 60.0
 """Seconds between two lines about rejected packets of one group and reason: a flood of forged packets fills no disk."""
 _REJECTED_KEYS = 1024
@@ -29,13 +25,6 @@ _COLOURS = {logging.WARNING: "\x1b[33m", logging.ERROR: "\x1b[31m", logging.CRIT
 _RESET = "\x1b[0m"
 _QUOTED = frozenset(' "=')
 """Characters that make a value of the text format need quotes."""
-
-
-def log_event(logger: logging.Logger, level: int, sentence: str, /, **fields: Any) -> None:
-    """Log one event with its fields (``group``, ``vhid``, ``interface``, ``from_``, ``to``, ``reason``...); None is left out."""
-    if logger.isEnabledFor(level):
-        kept = {name.rstrip("_"): value for name, value in fields.items() if value is not None}
-        logger.log(level, "%s", sentence, extra={"fields": kept})
 
 
 def log_change(logger: logging.Logger, change: Mapping[str, Any]) -> None:
@@ -52,35 +41,16 @@ def log_change(logger: logging.Logger, change: Mapping[str, Any]) -> None:
 
 def iso_time(at: float | None = None) -> str:
     """RFC 3339 in UTC with milliseconds, of a wall clock reading or of now."""
-    moment = datetime.fromtimestamp(time.time() if at is None else at, UTC)
-    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return write_time(time.time() if at is None else at)
 
 
 def _error(record: logging.LogRecord, *, full: bool) -> str:
-    """The exception of a record: with its traceback on one line in JSON and at debug level, else only what happened."""
+    """The exception of a record: with its traceback if ``full``, else only what happened."""
     if not record.exc_info or record.exc_info[1] is None:
         return ""
     if full:
         return logging.Formatter().formatException(record.exc_info)
     return f"{record.exc_info[1].__class__.__name__}: {record.exc_info[1]}"
-
-
-class _JsonFormatter(logging.Formatter):
-    """One JSON object per line with stable keys."""
-
-    def format(self, record: logging.LogRecord) -> str:
-        fields = getattr(record, "fields", {})
-        line: dict[str, Any] = {
-            "time": fields.get("time") or iso_time(record.created),  # a change is logged a moment after it happened
-            "level": record.levelname.lower(),
-            "logger": record.name,
-            "msg": record.getMessage(),
-        }
-        for name, value in fields.items():
-            line.setdefault(name, value)
-        if error := _error(record, full=True):
-            line["exception"] = error
-        return json_text(line)
 
 
 class _TextFormatter(logging.Formatter):
@@ -113,58 +83,6 @@ def _value(value: object) -> str:
     return json.dumps(text, ensure_ascii=False) if not text or not _QUOTED.isdisjoint(text) else text
 
 
-class Logs(logging.Handler):
-    """Formats lines at once, writes them in a thread, and drops them if the reader is too slow."""
-
-    def __init__(self, stream: TextIO) -> None:
-        super().__init__()
-        self._stream = stream
-        self._lines: Queue[str | None] = Queue(_QUEUED_LINES)
-        self._dropped = 0
-        self._writer = threading.Thread(target=self._write, name="logs", daemon=True)
-        self._writer.start()
-
-    def emit(self, record: logging.LogRecord) -> None:
-        try:
-            line = self.format(record)
-        except (TypeError, ValueError) as error:
-            line = f"a log line could not be written: {error}"
-        try:
-            self._lines.put_nowait(line)
-        except Full:
-            self._dropped += 1
-
-    def close(self) -> None:
-        """Write what waits, for at most a second, and stop."""
-        logging.getLogger().removeHandler(self)
-        try:
-            self._lines.put(None, timeout=_FLUSH_S)
-        except Full:
-            pass  # the reader hangs, and the process must end all the same
-        else:
-            self._writer.join(_FLUSH_S)
-        super().close()
-
-    def _write(self) -> None:
-        while (line := self._lines.get()) is not None:
-            text = line + "\n"
-            try:
-                while (line := self._lines.get_nowait()) is not None:
-                    text += line + "\n"
-            except Empty:
-                pass
-            if dropped := self._dropped:
-                self._dropped -= dropped
-                text += f"{dropped} log lines were dropped because the reader was too slow\n"
-            try:
-                self._stream.write(text)
-                self._stream.flush()
-            except (OSError, ValueError):
-                pass  # the reader has gone, and the election goes on
-            if line is None:
-                return
-
-
 def configure(log_format: str, level: str, *, stream: TextIO | None = None) -> Logs:
     """Log everything to ``stream`` (standard output by default); ``close`` the result at the end. Replaces an earlier one."""
     stream = stream or sys.stdout
@@ -178,7 +96,7 @@ def configure(log_format: str, level: str, *, stream: TextIO | None = None) -> L
     if log_format == "text" or (log_format == "auto" and terminal):
         handler.setFormatter(_TextFormatter(colour=terminal, tracebacks=level == "debug"))
     else:
-        handler.setFormatter(_JsonFormatter())
+        handler.setFormatter(JsonFormatter())
     root.addHandler(handler)
     root.setLevel(level.upper())
     for chatty in ("asyncio", "pyroute2"):

@@ -37,6 +37,7 @@ class World:
         write_private_key(self.sidecar.config)
         self.log_path = folder / "log"
         self.log_file = self.log_path.open("a")
+        self._log = Log(fd=self.log_file.fileno())
         (folder / "token").write_text(TOKEN)
         self.agent: Agent
         self._thread: threading.Thread | None = None
@@ -51,7 +52,7 @@ class World:
             control_socket=str(self.sidecar.socket_path),
             gone_after_s=gone_after_s,
         )
-        self.agent = Agent(options, Log(fd=self.log_file.fileno()))
+        self.agent = Agent(options, self._log)
         self.code = None
         self._thread = threading.Thread(target=self._run, args=(self.agent,), daemon=True)
         self._thread.start()
@@ -79,6 +80,7 @@ class World:
         return self.api.wait_report(lambda report: report.get("observedGeneration") == generation, f"generation {generation} runs")
 
     def log(self) -> str:
+        self._log.flush()
         return self.log_path.read_text()
 
 
@@ -94,10 +96,11 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
             made.agent._inbox.put("crashed")
             made.join()
     wait_for(lambda: set(threading.enumerate()) <= others, "every thread ends")
+    log = made.log()
     made.log_file.close()
-    assert "internal error" not in made.log()
-    assert KEY not in made.log()
-    assert TOKEN not in made.log()
+    assert "internal error" not in log
+    assert KEY not in log
+    assert TOKEN not in log
 
 
 def entry(report: dict[str, Any], name: str = "intranet") -> dict[str, Any]:

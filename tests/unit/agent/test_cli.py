@@ -1,11 +1,10 @@
-"""The command line of the agent, and what the whole program costs."""
+"""The command line of the agent."""
 
 import gc
 import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -17,8 +16,6 @@ from carp_agent.errors import UsageError
 from carp_protocol import config
 
 SOURCES = Path(__file__).resolve().parents[3] / "sidecar"
-MEMORY_LIMIT_KB = 24 * 1024
-"""With everything imported. At work it needs 4 MB more (tests/api)."""
 FILES = ["--token-file", "t", "--ca-file", "c"]
 
 
@@ -105,29 +102,6 @@ def test_values_that_are_none(argv: list[str], capsys: pytest.CaptureFixture[str
         main(["run", *argv])
     assert done.value.code == 2
     assert argv[0] in capsys.readouterr().err
-
-
-def everything_imported(then: str) -> str:
-    """The output of a new interpreter after it has imported the agent, without the program that decrypts keys."""
-    names = {path.stem for path in (SOURCES / "carp_agent").glob("[!_]*.py")} - {"key_program"}
-    modules = ["carp_agent", *(f"carp_agent.{name}" for name in sorted(names))]
-    code = f"import sys, {', '.join(modules)}\n{then}"
-    done = subprocess.run(
-        [sys.executable, "-S", "-c", code],
-        env={"PYTHONPATH": str(SOURCES), "PATH": os.environ["PATH"]},
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=True,
-    )
-    return done.stdout
-
-
-def test_memory(record_property: Callable[[str, object], None]) -> None:
-    shown = everything_imported("print(next(line for line in open('/proc/self/status') if line.startswith('VmRSS')))")
-    rss_kb = int(shown.split()[1])
-    record_property("rss_kb", rss_kb)
-    assert rss_kb <= MEMORY_LIMIT_KB
 
 
 def test_a_signal_ends_it(tmp_path: Path) -> None:

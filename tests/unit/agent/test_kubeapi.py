@@ -26,7 +26,8 @@ class Client:
         self.token_file, self.log_file = folder / "token", folder / "log"
         self.token_file.write_text(TOKEN + "\n")
         self._log = self.log_file.open("a")
-        self.contact = Contact(Log(fd=self._log.fileno()))
+        self.log = Log(fd=self._log.fileno())
+        self.contact = Contact(self.log)
         self.ca_file = folder / "ca.crt"
         self.ca_file.write_bytes(server.ca.read_bytes())
         files = {"token_file": str(self.token_file), "ca_file": str(self.ca_file)}
@@ -37,10 +38,12 @@ class Client:
 
     @property
     def sentences(self) -> list[str]:
+        self.log.flush()
         return [json.loads(line)["msg"] for line in self.log_file.read_text().splitlines()]
 
     def close(self) -> None:
         self.connection.close()
+        self.log.flush()
         self._log.close()
 
 
@@ -106,6 +109,7 @@ def test_token_is_read_for_every_request(tmp_path: Path) -> None:
         client.close()
         assert client.sentences[0].startswith("the API server cannot be used: ")
         assert client.sentences[1].startswith("the API server answers again, after ")
+        client.log.flush()
         assert TOKEN not in client.log_file.read_text()
 
 

@@ -1,14 +1,14 @@
 """The agent's log lines: the shape of the sidecar's, and no reader can stop the agent."""
 
+import importlib
 import json
-import logging
 import os
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from carp_common.logs import Log
-from carp_sidecar.runtime import logs as sidecar_logs
 
 
 class Pipe:
@@ -32,13 +32,8 @@ def pipe() -> Iterator[Pipe]:
 def test_the_shape_is_that_of_the_sidecar(pipe: Pipe) -> None:
     Log(fd=pipe.writing).warning("sentence", generation=7, group=None)
     (line,) = pipe.lines()
-    with os.fdopen(os.dup(pipe.writing), "w") as stream:
-        handler = sidecar_logs.configure("json", "info", stream=stream)
-        sidecar_logs.log_event(logging.getLogger("carp_sidecar"), logging.WARNING, "sentence", generation=7, group=None)
-        handler.close()
-    (other,) = pipe.lines()
-    assert list(line) == list(other) == ["time", "level", "logger", "msg", "generation"]
-    assert len(str(line.pop("time"))) == len(str(other.pop("time"))) == len("2026-03-01T12:00:00.123Z")
+    assert list(line) == ["time", "level", "logger", "msg", "generation"]
+    assert len(str(line.pop("time"))) == len("2026-03-01T12:00:00.123Z")
     assert line == {"level": "warning", "logger": "carp_agent", "msg": "sentence", "generation": 7}
 
 
@@ -66,26 +61,30 @@ def test_a_defect_has_its_traceback(pipe: Pipe) -> None:
 
 def test_a_reader_that_does_not_read_stops_nobody(pipe: Pipe) -> None:
     log = Log(fd=pipe.writing)
-    for number in range(1000):
-        log.info("x" * 500, number=number)
-    assert len(pipe.lines()) < 1000
-    log.info("again")
-    loss, last = pipe.lines()
-    assert "log lines were dropped" in str(loss["msg"])
-    assert last["msg"] == "again"
+    for _ in range(3000):
+        log.info("x" * 500)
+    log.flush()
+    with open(pipe.reading, closefd=False) as reader:
+        kept = lost = 0
+        while kept + lost < 3000:
+            line = json.loads(reader.readline())
+            if "log lines were dropped" in line["msg"]:
+                assert (line["level"], line["logger"]) == ("warning", "carp_agent")
+                lost += int(line["msg"].split()[0])
+            else:
+                kept += 1
+    assert lost
 
 
-def test_too_long(pipe: Pipe) -> None:
-    log = Log(fd=pipe.writing)
-    log.info("x" * 9000)
-    log.info("x", field="y" * 9000)
-    first, second = pipe.lines()
-    assert len(str(first["msg"])) == 1000
-    assert (second["msg"], second["field"]) == ("x", "y" * 2251 + "...")
+def test_a_long_sentence_is_cut(pipe: Pipe) -> None:
+    Log(fd=pipe.writing).info("x" * 9000)
+    (line,) = pipe.lines()
+    assert line["msg"] == "x" * 1000
 
 
-def test_a_reader_that_has_gone() -> None:
-    reading, writing = os.pipe()
-    os.close(reading)
-    Log(fd=writing).info("x")
-    os.close(writing)
+def test_under_its_old_name_a_line_is_written_when_the_call_returns(tmp_path: Path) -> None:
+    with (tmp_path / "log").open("w") as file:
+        log = importlib.import_module("carp_agent.logs").Log(fd=file.fileno())
+        for count in range(1, 50):
+            log.info("x")
+            assert len((tmp_path / "log").read_text().splitlines()) == count

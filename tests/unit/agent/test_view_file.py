@@ -14,6 +14,9 @@ from carp_detour import loop
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 from lab.namespace import wait_until
 
+LOG = Log()
+"""Its thread begins before the tests, which wait for the end of their own threads."""
+
 
 class Api:
     """Lists one Service. Each watch expires at once."""
@@ -50,7 +53,7 @@ def api(tmp_path, monkeypatch):
         monkeypatch.setattr(module, name, 0.01)
     monkeypatch.setattr(view_file, "REWRITE_S", 0.05)
     api, others = Api(), set(threading.enumerate())
-    writer = view_file.ViewFile(str(tmp_path), "a", lambda: api, Log(), cluster_ips=False, on_change=api.news.append)
+    writer = view_file.ViewFile(str(tmp_path), "a", lambda: api, LOG, cluster_ips=False, on_change=api.news.append)
     writer.start()
     wait_for(tmp_path, api.address)
     yield api
@@ -77,7 +80,7 @@ def test_on_request_the_nodes_are_probed_although_no_service_has_an_address(api,
     api.address, folder = "", tmp_path / "always"
     folder.mkdir()
     api.nodes = [{"metadata": {"name": "b"}, "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.2"}]}}]
-    writer = view_file.ViewFile(str(folder), "a", lambda: api, Log(), cluster_ips=False, always_probe=True)
+    writer = view_file.ViewFile(str(folder), "a", lambda: api, LOG, cluster_ips=False, always_probe=True)
     writer.start()
     try:
         wait_for(folder, "10.0.0.2")

@@ -39,7 +39,7 @@ class Followed:
         self.ear = Ear()
         self.log_path = folder / "log"
         self.log_file = self.log_path.open("a")
-        log = Log(fd=self.log_file.fileno())
+        self._log = log = Log(fd=self.log_file.fileno())
         (folder / "token").write_text(TOKEN)
         server = Server(api.server.url, token_file=str(folder / "token"), ca_file=str(api.server.ca))
         self.connection = Connection(server, Contact(log), "test/1")
@@ -59,7 +59,12 @@ class Followed:
         if self._thread.is_alive():
             self._thread.join(20)
         self.connection.close()
+        self._log.flush()
         self.log_file.close()
+
+    def log(self) -> str:
+        self._log.flush()
+        return self.log_path.read_text()
 
     def wait_told(self, *expected: tuple[str, int] | None) -> None:
         wait_for(lambda: self.ear.told[-len(expected) :] == list(expected), f"told {expected}; so far {self.ear.told}")
@@ -144,7 +149,7 @@ def test_a_line_that_cannot_be_read(api: FakeApi, followed: Followed, kind: str,
     api.send(kind, **content)
     followed.wait_told(("uid-1", 1), ("uid-1", 1))
     assert len(api.asked(f"GET {NODES}?fieldSelector")) == 2
-    assert "cannot be read" in followed.log_path.read_text()
+    assert "cannot be read" in followed.log()
 
 
 def test_an_outage_says_nothing_about_the_object(api: FakeApi, followed: Followed) -> None:
@@ -152,7 +157,7 @@ def test_an_outage_says_nothing_about_the_object(api: FakeApi, followed: Followe
     followed.start()
     followed.wait_told(("uid-1", 1))
     api.stop()
-    wait_for(lambda: "cannot be used" in followed.log_path.read_text())
+    wait_for(lambda: "cannot be used" in followed.log())
     reaches = followed.ear.reaches
     api.set_node(group(advskew=0))
     api.start()
@@ -171,7 +176,7 @@ def test_a_refused_list_says_nothing_about_the_object(api: FakeApi, followed: Fo
     assert not followed.ear.told
     api.trouble.clear()
     followed.wait_told(None)
-    lines = followed.log_path.read_text().splitlines()
+    lines = followed.log().splitlines()
     assert len(lines) == 1 + (status == 500), "said once, not with every attempt"
 
 

@@ -5,6 +5,8 @@ __all__ = ["PodSettings", "static_pod"]
 from dataclasses import dataclass
 from typing import Any
 
+from carp_protocol.host_port import parse_host_port
+
 Json = dict[str, Any]
 
 
@@ -73,9 +75,10 @@ def static_pod(settings: PodSettings) -> Json:
 
 def _liveness(metrics_address: str) -> Json | None:
     """Only a minute of silence says that the process hangs; a restart costs a handover."""
-    host, _, port = metrics_address.rpartition(":")
-    if not port.isdigit():
+    try:
+        host, port = parse_host_port(metrics_address)
+    except ValueError:  # The sidecar has no endpoints.
         return None
-    asked = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "[::]": "::1"}.get(host, host.strip("[]"))
-    get = {"host": asked, "port": int(port), "path": "/healthz"}
+    asked = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
+    get = {"host": asked, "port": port, "path": "/healthz"}
     return {"httpGet": get, "periodSeconds": 10, "timeoutSeconds": 5, "failureThreshold": 6}
