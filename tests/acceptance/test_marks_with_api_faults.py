@@ -6,6 +6,8 @@ import time
 import pytest
 
 from carp_operator.api.crds import CRDS
+from carp_operator.api.pod import read_pod
+from carp_operator.controller.marker import _mark_body
 from lab.control_plane import ControlPlane
 from lab.kube_client import PATCHES, ApiError
 from lab.marks import add_nodes, add_ready_pod, add_service, marked_pods, report, set_ready, wait_marking
@@ -77,11 +79,16 @@ def test_a_refused_pod_is_tried_again_and_the_others_are_marked_only_once(plane,
 
 
 def test_a_new_pod_of_the_same_name_is_not_marked(plane, operator):
+    late_write = _mark_body("c", read_pod(plane.api.get("v1/Pod", "web-1", "default")))
     plane.api.delete("v1/Pod", "web-1", "default", gracePeriodSeconds="0")
     add_ready_pod(plane.api, "web-1", "b")
+    with pytest.raises(ApiError) as refusal:
+        plane.api.patch("v1/Pod", "web-1", late_write, "default", how="strategic", subresource="status")
+    assert refusal.value.status == 409
     report(plane.api, "ab", "c")
     wait_until(lambda: "PodsMarked" in operator.log(), WAIT_S, "the operator has marked", 0.1)
     assert marked_pods(plane.api) == {"web-2", "web-3"}
+    wait_until(lambda: "PodsMarked" in plane.kubectl("events", "--for", "node/c"), WAIT_S, "kubectl shows the Event", 0.5)
 
 
 def freeze_before_the_verdict(plane):

@@ -47,8 +47,8 @@ class Installation:
 
     def upgrade(self, marks_pods):
         helm = Helm("helm4", self.directory, self.plane)
-        values = {"detour": {"markPods": marks_pods}}
-        helm.run("upgrade", "--install", RELEASE, str(CHART), "--namespace", NAMESPACE, "--create-namespace", values=values)
+        values = ["--reset-then-reuse-values", "--set", f"detour.markPods={str(marks_pods).lower()}"]
+        helm.run("upgrade", "--install", RELEASE, str(CHART), "--namespace", NAMESPACE, "--create-namespace", *values)
         (container,) = self.plane.api.get("apps/v1/Deployment", "kubecarp-operator", NAMESPACE)["spec"]["template"]["spec"]["containers"]
         return [argument for argument in container["args"] if "mark" in argument]
 
