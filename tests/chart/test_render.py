@@ -194,6 +194,21 @@ def test_the_detour_comes_and_goes_with_its_rights(helm, values, flags):
     assert any("endpointslices" in str(role["rules"]) for role in objects if role["kind"] == "ClusterRole") == bool(flags)
 
 
+@pytest.mark.parametrize(
+    "values, marks",
+    [
+        ({}, False),
+        ({"detour": {"markPods": True, "enabled": False}}, False),
+        ({"detour": {"markPods": True}, "loadBalancer": {"enabled": False}}, True),
+    ],
+)
+def test_marks_come_and_go_with_their_rights_and_with_nodes_that_probe(helm, values, marks):
+    objects = helm.render(values)
+    assert ("--mark-pods" in containers(objects)["operator"]["args"]) is marks
+    assert ("--detour-always-probe" in containers(objects)["agent"]["args"]) is marks
+    assert any("pods/status" in str(role["rules"]) for role in objects if role["kind"] == "ClusterRole") is marks
+
+
 @pytest.mark.parametrize("values, seconds", [({}, 3), ({"resetAfter": "1m30s"}, 90), ({"resetAfter": "1500ms"}, 1.5)])
 def test_the_detour_understands_the_time_until_a_reset(helm, values, seconds, tmp_path):
     arguments = containers(helm.render({"detour": values}))["detour"]["args"]
