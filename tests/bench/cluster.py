@@ -35,11 +35,10 @@ from bench.cluster_survival import SURVIVAL
 from bench.cluster_table import Shape, Table
 from lab.cluster_faults import FAULTS, suffer
 from lab.cni_plugins import choose_network
-from lab.ingress import find_traefik
 from lab.manifests import carp_group
 from lab.namespace import LabError
 from lab.pod_network import DualStack, PodNetwork
-from lab.programs import build
+from lab.programs import NO_TRAEFIK, build, find_traefik
 from lab.real_cluster import VIP, RealCluster
 
 RUNS = 5
@@ -177,11 +176,8 @@ def main() -> int:
     names = [name for name in available if name in (arguments.only or available)]
     if foreign := [name for name in arguments.only or () if name not in available]:
         parser.error(f"this table has no row '{foreign[0]}'. Choose from: {'; '.join(available)}")
-    if table is INGRESS:
-        try:
-            find_traefik()
-        except LabError as error:
-            parser.error(str(error))
+    if table is INGRESS and not find_traefik():
+        parser.error(NO_TRAEFIK)
     usual = [name for name in CONTENDERS if table or name != WITHOUT_DETOUR]
     contenders = [CONTENDERS[name] for name in arguments.contender or usual]
     console = Console(stderr=True)

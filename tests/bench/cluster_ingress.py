@@ -16,6 +16,8 @@ WATCH_S = 65.0
 SOON_S = 5.0
 ALARM_S = 20.0
 OPEN = 30
+_DEFAULTS = {"detour": {"markPods": False}}
+"""Helm keeps the values of the row before if it gets none at all."""
 _MARK_PODS = {"detour": {"markPods": True}}
 _CLUSTER_IPS = {"detour": {"clusterIPs": True}}
 
@@ -37,7 +39,7 @@ def _failures(requests, since):
 def _watch(cluster, ways, fault):
     """Sends requests on all ways for WATCH_S. ``fault`` returns when it began, and counts of its own."""
     with contextlib.ExitStack() as stack:
-        clients = {name: stack.enter_context(ingress.Requests(cluster.client.namespace, way)) for name, way in ways.items()}
+        clients = {name: stack.enter_context(ingress.Requests(cluster.client.namespace, way, WATCH_S)) for name, way in ways.items()}
         end = time.monotonic() + WATCH_S
         time.sleep(1)
         began, counts = fault(end)
@@ -128,7 +130,7 @@ def _prepare(cluster, contender):
 
 def _settle(cluster, contender, row):
     if contender.name == "kubecarp":
-        cluster.install(row.values or {})
+        cluster.install(row.values or _DEFAULTS)
     contender.settle(cluster)
     ingress.wait_ways(cluster)
     if contender.name == "kubecarp":

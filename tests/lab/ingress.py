@@ -2,17 +2,15 @@
 
 import contextlib
 import http.client
-import os
-import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
 from itertools import takewhile
-from pathlib import Path
 from typing import NamedTuple
 
 from lab.connections import SILENCE_S, Repeating, new_socket
 from lab.image import KUBECARP
 from lab.namespace import LabError, wait_until
+from lab.programs import find_traefik
 from lab.real_cluster import READY_S, VIP
 from lab.services import SERVICE
 from lab.web_server import web_service
@@ -36,14 +34,6 @@ _FLAGS = (
 """At its defaults, Traefik would ask its makers for a newer version."""
 _NATIVE = {"traefik.ingress.kubernetes.io/service.nativelb": "true"}
 """Traefik connects to the ClusterIP of such a Service, and not to its pods."""
-
-
-def find_traefik():
-    """The program. Raises LabError if there is none."""
-    found = shutil.which("traefik", path=os.environ.get("KUBEBUILDER_ASSETS", "")) or shutil.which("traefik")
-    if found is None:
-        raise LabError("The program traefik is neither in KUBEBUILDER_ASSETS nor in the PATH. Install the package traefik of conda-forge.")
-    return Path(found).resolve()
 
 
 def _named(api_version, kind, **fields):
@@ -156,19 +146,21 @@ def request(namespace, way):
 
 
 class Requests(Repeating):
-    """PER_S requests a second, of which none waits for another. ``made`` is complete after the ``with`` block."""
+    """PER_S requests a second for ``seconds``. None waits for another, and ``made`` is complete after the ``with`` block."""
 
     _every_s = 1 / PER_S
 
-    def __init__(self, namespace, way):
+    def __init__(self, namespace, way, seconds):
         self.made = []
+        self._count = round(seconds * PER_S)
         self._namespace = namespace
         self._way = way
         self._pool = ThreadPoolExecutor(round(2 * PATIENCE_S * PER_S))
         self._begun = []
 
     def _step(self):
-        self._begun.append(self._pool.submit(request, self._namespace, self._way))
+        if len(self._begun) < self._count:
+            self._begun.append(self._pool.submit(request, self._namespace, self._way))
 
     def _close(self):
         self._pool.shutdown()

@@ -6,8 +6,8 @@ version, change it everywhere in the module's go.mod and run `go mod tidy` besid
 """
 
 __all__ = [
-    "CONTROL_PLANE", "MODULES", "ON_REQUEST", "PROGRAMS", "ProgramError", "build", "cache_folder", "find", "locked", "say", "source",
-    "version",
+    "CONTROL_PLANE", "MODULES", "NO_TRAEFIK", "ON_REQUEST", "PROGRAMS", "ProgramError", "build", "cache_folder", "find", "find_traefik",
+    "locked", "say", "source", "version",
 ]  # fmt: skip
 
 import argparse
@@ -113,6 +113,7 @@ PROGRAMS = {
 ON_REQUEST = ("kubeadm", "metallb-controller", "metallb-speaker", "kube-vip")
 """What only the acceptance tests and measurements need. These are built when they are named."""
 CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl")
+NO_TRAEFIK = "traefik is neither in KUBEBUILDER_ASSETS nor in the PATH; install the package traefik of conda-forge"
 
 
 def _version_in(go_mod: str, module: str) -> str:
@@ -142,6 +143,12 @@ def find(program: str) -> Path | None:
     if ready := os.environ.get("KUBEBUILDER_ASSETS"):
         places.insert(0, Path(ready) / program)
     return next((place for place in places if os.access(place, os.X_OK)), None)
+
+
+def find_traefik() -> Path | None:
+    """The executable, if there is one. Unlike the other programs, it is never built here."""
+    found = shutil.which("traefik", path=os.environ.get("KUBEBUILDER_ASSETS", "")) or shutil.which("traefik")
+    return Path(found).resolve() if found else None
 
 
 def _cache(module: Module) -> Path:
