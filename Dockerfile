@@ -8,7 +8,7 @@ ARG PIP_INDEX_URL
 ARG PIP_CERT
 RUN apt-get update && apt-get install -y --no-install-recommends python3 python3-venv
 WORKDIR /src
-COPY requirements.lock pyproject.toml tests/closure.py ./
+COPY requirements.lock pyproject.toml tools/closure.py ./
 RUN python3 closure.py --build >build.lock \
  && python3 closure.py operator >runtime.lock \
  && python3 -m venv /build \

@@ -25,7 +25,7 @@ demo: ## watch an address survive the failure of its host (half a minute, needs 
 
 release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (root)
 	@tests/setup.sh programs buildah mmdebstrap
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.release
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m tools.release
 	@tests/setup.sh owner
 
 cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; the first run also builds Kubernetes)
@@ -126,8 +126,8 @@ kubernetes: $(VENV)/.all programs cluster-programs ## build Kubernetes, etcd and
 	@PYTHONPATH=tests $(PY) -m lab.programs
 
 pages: $(VENV)/.all ## write the pages of docs/ that are made from code
-	@$(PY) tests/pages.py
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m chart.generate
+	@PYTHONPATH=operator:sidecar $(PY) -m tools.pages
+	@PYTHONPATH=operator:sidecar $(PY) -m tools.chart_files
 
 site: $(VENV)/.all ## build the documentation as a website in build/site, and check its links
 	@rm -rf build/pages && mkdir -p build/pages
@@ -140,7 +140,7 @@ lock: ## write requirements.lock again after a change of dependencies (needs uv)
 
 clean: ## remove everything that the other commands made here
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .coverage build dist
-	@find operator sidecar tests -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
+	@find operator sidecar tests tools -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
 
 programs:
 	@tests/setup.sh programs ip unshare tc ping tcpdump nft ps mkfs.ext4 systemd ucarp keepalived conntrackd conntrack iptables /usr/lib/cni/portmap

@@ -94,7 +94,7 @@ install_python_packages() {
     venv=$1
     shift
     say "installing Python packages from requirements.lock into $venv"
-    "$venv/bin/python" tests/closure.py "$@" >"$venv/wanted.lock"
+    "$venv/bin/python" tools/closure.py "$@" >"$venv/wanted.lock"
     "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r "$venv/wanted.lock"
 }
 

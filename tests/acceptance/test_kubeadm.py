@@ -19,7 +19,7 @@ from lab.namespace import wait_until
 from lab.network import Lab
 from lab.prober import Prober
 from lab.programs import find
-from lab.release import Release
+from tools.release import Release
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kube-scheduler", "kubelet", "kubeadm", "containerd", "buildah", "curl"),

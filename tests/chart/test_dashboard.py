@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from chart.dashboard import PANELS
 from lab.namespace import wait_until
 from lab.network import Lab
 from lab.sidecar import Sidecar, group, wait_single_master
+from tools.dashboard import PANELS
 
 pytestmark = pytest.mark.needs("netns", "prometheus")
 

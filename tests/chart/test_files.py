@@ -12,10 +12,10 @@ from carp_operator.api.names import LEASE_NAME
 from carp_operator.metrics import Metrics
 from carp_operator.plan.world import World
 from carp_sidecar import __version__
-from chart.dashboard import dashboard
 from chart.extremes import ALERTS
-from chart.generate import crd_files, defaults_file, readme, uncommented, value_rows
 from chart.helm import CHART
+from tools.chart_files import crd_files, defaults_file, readme, uncommented, value_rows
+from tools.dashboard import dashboard
 
 ROOT = CHART.parents[1]
 VALUES = uncommented((CHART / "values.yaml").read_text())

@@ -17,18 +17,19 @@ import pytest
 from packaging.requirements import Requirement
 
 from carp_sidecar import __version__
-from closure import closure, roots
 from lab.control_plane import ControlPlane
 from lab.groups import INTERFACES, wait_condition
-from lab.image import KUBECARP, PAUSE, ROOT, SOURCES, key_of, kubecarp_image, pause_image
-from lab.image_root import ImageRoot
+from lab.image import PAUSE, pause_image
 from lab.kube_fixtures import control_plane, crds, shared_control_plane
 from lab.manifests import carp_group
 from lab.namespace import wait_until
 from lab.operator_process import NAMESPACE, Operator
-from lab.sbom import bill_of_materials
 from lab.sidecar import MALLOC
 from lab.stub_agents import StubAgents
+from tools.closure import closure, roots
+from tools.image import KUBECARP, ROOT, SOURCES, key_of, kubecarp_image
+from tools.image_root import ImageRoot
+from tools.sbom import bill_of_materials
 
 __all__ = ["control_plane", "crds", "shared_control_plane"]
 

@@ -1,18 +1,12 @@
-"""The pages and their code blocks, so that a test runs what the page shows."""
+"""The code blocks of the pages, so that a test runs what the page shows."""
 
-__all__ = ["code_blocks", "markdown_pages"]
+__all__ = ["code_blocks"]
 
 import re
 from pathlib import Path
 from textwrap import dedent
 
 ROOT = Path(__file__).resolve().parents[2]
-
-
-def markdown_pages() -> list[str]:
-    """The path of every page, from the root of the repository."""
-    patterns = ("*.md", "docs/**/*.md", "examples/**/*.md", "charts/**/*.md", "sidecar/**/*.md")
-    return sorted(str(page.relative_to(ROOT)) for pattern in patterns for page in ROOT.glob(pattern))
 
 
 def code_blocks(page: str, heading: str) -> list[str]:

@@ -25,7 +25,7 @@ from lab.network import Lab
 from lab.node import Node
 from lab.pod_network import PodNetwork
 from lab.prober import Prober
-from lab.release import CHART, NAMESPACE, write_release
+from tools.release import CHART, NAMESPACE, write_release
 
 RELEASE = "kubecarp"
 CLIENT = "client"

@@ -14,12 +14,12 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import NormalizedName, canonicalize_name
 
-from closure import closure, roots
+from tools.closure import closure, roots
 
 ROOT = Path(__file__).resolve().parents[2]
 PRODUCT = [ROOT / "operator", ROOT / "sidecar"]
 TOP_LEVEL = {
-    "operator", "sidecar", "charts", "tests", "docs", "examples",
+    "operator", "sidecar", "charts", "tests", "tools", "docs", "examples",
     "Dockerfile", "pyproject.toml", "README.md", "Makefile", "LICENSE", "CHANGELOG.md", "CONTRIBUTING.md",
     "SECURITY.md", "requirements.lock",
 }  # fmt: skip
@@ -152,6 +152,16 @@ def test_a_closure_is_of_entries_of_the_lock_and_holds_nothing_of_development() 
 def test_a_closure_of_what_is_not_locked_is_an_error() -> None:
     with pytest.raises(KeyError, match=r"not in requirements\.lock: left-pad"):
         closure(LOCK, {"left-pad"})
+
+
+def test_the_image_is_built_without_the_tests() -> None:
+    assert "tests" not in (ROOT / "Dockerfile").read_text()
+    assert "!tests" not in (ROOT / ".dockerignore").read_text()
+
+
+def test_the_wheel_has_every_package() -> None:
+    packages = {short(init.parent) for folder in PRODUCT for init in folder.glob("*/__init__.py")}
+    assert set(tomllib.loads(PYPROJECT)["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]) == packages
 
 
 def test_the_dockerfile_says_the_version() -> None:

@@ -11,7 +11,8 @@ import pytest
 
 from carp_operator.cli.main import carp
 from carp_sidecar.cli import build_parser
-from lab.documentation import code_blocks, markdown_pages
+from lab.documentation import code_blocks
+from tools.pages import markdown_pages
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / page for page in markdown_pages()]

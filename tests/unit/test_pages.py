@@ -5,8 +5,9 @@ import re
 import pytest
 
 from carp_sidecar import __version__
-from lab import publishing
-from pages import PAGES, ROOT
+from tools import publishing
+from tools.pages import PAGES
+from tools.publishing import ROOT
 
 
 @pytest.mark.parametrize("path", PAGES)

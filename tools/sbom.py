@@ -16,8 +16,8 @@ from typing import Any
 from urllib.parse import quote
 
 from carp_sidecar import __version__
-from lab.image import ROOT
-from lab.image_root import ImageRoot
+from tools.image import ROOT
+from tools.image_root import ImageRoot
 
 INSTALLED = "install ok installed"
 LICENSE_NAME = 60

@@ -19,10 +19,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from carp_sidecar import __version__
-from lab.image import DATE, ROOT, ImageError, kubecarp_image, write_tar
-from lab.packages import debian_package, kubectl_plugin
 from lab.programs import ProgramError, build, find, say
-from lab.sbom import materials_of
+from tools.image import DATE, ROOT, ImageError, kubecarp_image, write_tar
+from tools.packages import debian_package, kubectl_plugin
+from tools.sbom import materials_of
 
 DIST = ROOT / "dist"
 CHART = ROOT / "charts" / "kubecarp"

@@ -11,8 +11,8 @@ import tempfile
 from pathlib import Path
 
 from carp_sidecar import __version__
-from lab.image import DATE, ROOT
 from lab.programs import ProgramError
+from tools.image import DATE, ROOT
 
 DEBIAN = ROOT / "sidecar" / "debian"
 UNIT = ROOT / "examples" / "systemd" / "carp-sidecar.service"
@@ -50,7 +50,7 @@ def debian_package(wheel: Path, target: Path) -> None:
 
 def kubectl_plugin(target: Path) -> None:
     """Write the plugin with all packages that it needs, for each Python from 3.11 to 3.14."""
-    wanted = re.split(r"^(?=[a-z])", _run(sys.executable, "tests/closure.py", "kubectl"), flags=re.MULTILINE)
+    wanted = re.split(r"^(?=[a-z])", _run(sys.executable, "tools/closure.py", "kubectl"), flags=re.MULTILINE)
     with tempfile.NamedTemporaryFile("w", prefix="kubecarp-plugin-", suffix=".lock") as lock:
         lock.write("".join(entry for entry in wanted if entry.partition("==")[0] not in UNUSED))
         lock.flush()
@@ -68,7 +68,7 @@ def _install_python_packages(folder: Path, wheel: Path) -> None:
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps", "--no-compile"]
     lock = folder / "wanted.lock"
     folder.mkdir(parents=True, exist_ok=True)
-    lock.write_text(_run(sys.executable, "tests/closure.py"))
+    lock.write_text(_run(sys.executable, "tools/closure.py"))
     _run(*pip, "--target", str(folder), "--only-binary=:all:", "--require-hashes", "-r", str(lock))
     _run(*pip, "--target", str(folder), "--no-index", "--upgrade", str(wheel))
     lock.unlink()

@@ -1,26 +1,25 @@
-#!/usr/bin/env python3
 """Writes the pages of docs/ that are made from code: `make pages`. A unit test says when one of them is out of date."""
 
-__all__ = ["PAGES"]
+__all__ = ["PAGES", "markdown_pages"]
 
 import json
-import sys
 from collections.abc import Callable, Iterator
 from functools import partial
-from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path[:0] = [str(ROOT / folder) for folder in ("operator", "sidecar", "tests")]
-
-from carp_operator.api.crds import CRDS  # noqa: E402  the paths come first
-from carp_operator.api.group_schema import group_crd  # noqa: E402
-from carp_operator.api.reasons import ConditionType, EventReason, PoolReason, Reason, ServiceReason, SpreadReason  # noqa: E402
-from lab.documentation import markdown_pages  # noqa: E402
-from lab.publishing import VERSIONED, chart_file, page  # noqa: E402
-from lab.settings_page import with_settings  # noqa: E402
+from carp_operator.api.crds import CRDS
+from carp_operator.api.group_schema import group_crd
+from carp_operator.api.reasons import ConditionType, EventReason, PoolReason, Reason, ServiceReason, SpreadReason
+from tools.publishing import ROOT, VERSIONED, chart_file, page
+from tools.settings_page import with_settings
 
 Schema = dict[str, Any]
+
+
+def markdown_pages() -> list[str]:
+    """The path of every page, from the root of the repository."""
+    patterns = ("*.md", "docs/**/*.md", "examples/**/*.md", "charts/**/*.md", "sidecar/**/*.md")
+    return sorted(str(page.relative_to(ROOT)) for pattern in patterns for page in ROOT.glob(pattern))
 
 
 def reference() -> str:

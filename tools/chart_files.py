@@ -14,9 +14,9 @@ from typing import Any
 import yaml
 
 from carp_operator.api.crds import crds_yaml
-from chart.dashboard import dashboard
+from tools.dashboard import dashboard
 
-CHART = Path(__file__).resolve().parents[2] / "charts" / "kubecarp"
+CHART = Path(__file__).resolve().parents[1] / "charts" / "kubecarp"
 CRDS = CHART / "files" / "crds"
 BEGIN, END = "<!-- made from values.yaml: make pages -->\n", "<!-- end -->\n"
 _KEY = re.compile(r"^( *)([A-Za-z]+):")

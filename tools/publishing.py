@@ -3,7 +3,7 @@
 Without an owner, people build the files themselves, and the documentation says how. ``make pages`` writes these parts.
 """
 
-__all__ = ["OWNER", "REPOSITORY", "VERSIONED", "chart_file", "page"]
+__all__ = ["OWNER", "REPOSITORY", "ROOT", "VERSIONED", "chart_file", "page"]
 
 import re
 import tomllib
@@ -11,7 +11,7 @@ from pathlib import Path
 
 from carp_sidecar import __version__
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[1]
 OWNER: str = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["kubecarp"]["owner"]
 REPOSITORY = f"ghcr.io/{OWNER}/kubecarp" if OWNER else "kubecarp"
 """The image without its tag, as the chart has it."""

@@ -1,0 +1,244 @@
+"""Builds container images as archives that `ctr images import`, `docker load`, Podman and k3s accept.
+
+buildah builds kubecarp's image from the Dockerfile, the same file that a user builds with Docker. The base image is pulled, or made with
+mmdebstrap where no registry can be reached. The archives stay in a cache folder outside the tree, each under a hash of its sources.
+buildah's layers stay there too, so a change of our sources does not install every package again. Your own images are not touched.
+"""
+
+__all__ = ["DATE", "KUBECARP", "ROOT", "SOURCES", "ImageError", "cached_archive", "commit_layer", "key_of", "kubecarp_image", "write_tar"]
+
+import hashlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import tarfile
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import IO, Any
+
+from carp_sidecar import __version__
+from lab.programs import cache_folder, locked, say
+from tools.publishing import OWNER, REPOSITORY
+
+ROOT = Path(__file__).resolve().parents[1]
+BASE = "docker.io/library/debian:trixie-slim"
+KUBECARP = f"{REPOSITORY if OWNER else 'docker.io/library/kubecarp'}:{__version__}"
+"""What a container runtime calls the image of the chart."""
+
+SOURCES = (
+    "Dockerfile", ".dockerignore", "LICENSE", "README.md", "pyproject.toml", "requirements.lock", "tools/closure.py", "operator", "sidecar",
+)  # fmt: skip
+"""Every file and folder that goes into the image."""
+SLIM = ["doc", "info", "locale", "man"]
+"""Folders of /usr/share that Debian's slim images leave empty."""
+BUNDLES = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"]
+
+KEPT = 3
+"""Archives of older sources that are kept: another worktree may want them."""
+DAYS_OF_A_LAYER = 7
+LAYERS_LIMIT_MB = 3000
+"""More than this, and buildah's layers are thrown away; the next build makes those it needs."""
+SPACE_MB = 1500
+"""A build from nothing takes this much of the disk."""
+DATE = 1580601600
+"""2020-02-02: the date of every file in our archives, as in wheels. The same sources then give the same bytes."""
+PULL_LIMIT_S = 60
+STEP_LIMIT_S = 300
+BUILD_LIMIT_S = 1200
+
+
+class ImageError(Exception):
+    """An image is not there and cannot be built; the message says what to do."""
+
+
+def kubecarp_image(source: Path = ROOT, name: str = KUBECARP) -> Path:
+    """The archive of the image that is built from ``source``, with its ``name`` in it."""
+    kind = "image" if source == ROOT else "other"  # kept apart, so that new builds do not push the images of releases out of the cache
+    return cached_archive(kind, f"{key_of(source)}-{_week()}", name, lambda: _build_kubecarp(source, name))
+
+
+def _week() -> str:
+    """Year and number of the week. Images are built again after it, so that they get Debian's security updates."""
+    return time.strftime("%G-%V")
+
+
+def key_of(tree: Path) -> str:
+    """What tells the image that is built from ``tree`` from others: content, not times."""
+    content = hashlib.sha256(os.uname().machine.encode())
+    for name in SOURCES:
+        found = tree / name
+        files = [found] if found.is_file() else sorted(path for path in found.rglob("*") if path.is_file())
+        for file in files:
+            if "__pycache__" not in file.parts:
+                content.update(f"{file.relative_to(tree)} {file.stat().st_size}\n".encode())
+                content.update(file.read_bytes())
+    return content.hexdigest()[:12]
+
+
+def cached_archive(kind: str, key: str, image: str, build: Callable[[], None]) -> Path:
+    """The archive in the cache. Whoever comes while another builds, waits for it."""
+    archive = cache_folder(f"{kind}-{key}") / "oci.tar"
+    if archive.exists():
+        return archive
+    archive.parent.mkdir(parents=True, exist_ok=True)
+    with locked(cache_folder("buildah.lock")):
+        if not archive.exists():
+            _check_machine()
+            say(f"building the image {image} (once; a minute or two the first time, seconds after a change)")
+            started = time.monotonic()
+            build()
+            unfinished = archive.with_suffix(".new")
+            unfinished.unlink(missing_ok=True)
+            _save(image, unfinished)
+            unfinished.replace(archive)
+            _tidy(kind)
+            say(f"{image} is ready after {time.monotonic() - started:.0f} s: {archive} ({archive.stat().st_size / 1e6:.0f} MB)")
+    return archive
+
+
+def _save(image: str, target: Path) -> None:
+    """Write the format that `docker save` has written since Docker 25.
+
+    It is an OCI layout with compressed layers. containerd and Podman read index.json; older versions of Docker read manifest.json.
+    """
+    with tempfile.TemporaryDirectory(prefix="layout-", dir=target.parent) as folder:
+        layout = Path(folder)
+        _buildah("push", "--quiet", "--format=oci", "--compression-level=9", image, f"oci:{layout}:{image.rpartition(':')[2]}")
+        index = json.loads((layout / "index.json").read_text())
+        descriptor = index["manifests"][0]
+        descriptor["annotations"]["io.containerd.image.name"] = image
+        (layout / "index.json").write_text(json.dumps(index))
+        manifest = json.loads((layout / _blob(descriptor)).read_text())
+        older = {"Config": _blob(manifest["config"]), "RepoTags": [image], "Layers": [_blob(layer) for layer in manifest["layers"]]}
+        (layout / "manifest.json").write_text(json.dumps([older]))
+        with target.open("wb") as file:
+            write_tar(file, layout)
+
+
+def _blob(descriptor: dict[str, Any]) -> str:
+    return f"blobs/{descriptor['digest'].replace(':', '/')}"
+
+
+def write_tar(file: IO[bytes], folder: Path, prefix: str = "") -> None:
+    """Pack the files of a folder, without hidden ones. Only their names and contents decide the bytes."""
+    with tarfile.open(fileobj=file, mode="w") as tar:
+        for path in sorted(path for path in folder.rglob("[!.]*") if path.is_file()):
+            member = tarfile.TarInfo(f"{prefix}{path.relative_to(folder)}")
+            member.size, member.mtime = path.stat().st_size, DATE
+            with path.open("rb") as content:
+                tar.addfile(member, content)
+
+
+def _check_machine() -> None:
+    if missing := [name for name in ("buildah", "mmdebstrap") if shutil.which(name) is None]:
+        raise ImageError(f"not installed: {', '.join(missing)}. On Debian or Ubuntu: sudo apt-get install {' '.join(missing)}")
+    if os.geteuid():
+        raise ImageError("images are built as root: use sudo")
+    layers = cache_folder("buildah")
+    if layers.exists() and _megabytes(layers) > LAYERS_LIMIT_MB:
+        subprocess.run(["umount", "--quiet", "--lazy", layers / "root" / "overlay"], timeout=STEP_LIMIT_S, check=False)
+        shutil.rmtree(layers)
+    free = shutil.disk_usage(cache_folder("")).free // 10**6
+    if free < SPACE_MB:
+        raise ImageError(
+            f"an image needs {SPACE_MB} MB of free disk, and {cache_folder('')} has {free} MB. Free some, or set XDG_CACHE_HOME"
+        )
+
+
+def _megabytes(folder: Path) -> int:
+    done = subprocess.run(["du", "-sm", folder], capture_output=True, text=True, timeout=STEP_LIMIT_S, check=True)
+    return int(done.stdout.split()[0])
+
+
+def _tidy(kind: str) -> None:
+    """Removes the oldest archives."""
+    folders = sorted(cache_folder("").glob(f"{kind}-*"), key=lambda path: path.stat().st_mtime)
+    for folder in folders[:-KEPT]:
+        shutil.rmtree(folder)
+
+
+def _build_kubecarp(source: Path, name: str) -> None:
+    made = cache_folder("buildah") / f"base-{_week()}"
+    if not made.exists():
+        _make_base()
+        made.touch()
+    with tempfile.TemporaryDirectory(prefix="certificates-", dir=cache_folder("")) as folder:
+        options = ["--layers", f"--cache-ttl={DAYS_OF_A_LAYER * 24}h", "--pull=never", "--tag", name]
+        bundle = next((path for path in (os.environ.get("PIP_CERT"), *BUNDLES) if path and Path(path).exists()), None)
+        if bundle:
+            # A folder that every base image has: for a mount point that is missing, an empty file would stay in the image.
+            shutil.copy(bundle, Path(folder) / "ca.crt")
+            options += [f"--volume={folder}:/mnt:ro", "--build-arg=PIP_CERT=/mnt/ca.crt"]
+        if index := os.environ.get("PIP_INDEX_URL"):
+            options.append(f"--build-arg=PIP_INDEX_URL={index}")
+        _buildah("build", *options, str(source), limit_s=BUILD_LIMIT_S)
+
+
+def _make_base() -> None:
+    """Debian's image if it can be pulled, else its like: Debian's smallest system without documentation."""
+    try:
+        _buildah("pull", "--quiet", BASE, limit_s=PULL_LIMIT_S)
+    except ImageError:
+        say(f"{BASE} cannot be pulled; mmdebstrap makes its like (half a minute)")
+    else:
+        return
+    with tempfile.TemporaryDirectory(prefix="base-", dir=cache_folder("")) as folder:
+        system = Path(folder) / "system.tar"
+        options = [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in SLIM]
+        options.append('--customize-hook=rm -f "$1/etc/hostname" "$1/etc/resolv.conf"')  # this machine's
+        _run("mmdebstrap", "--quiet", "--variant=minbase", *options, BASE.rpartition(":")[2].removesuffix("-slim"), str(system))
+        commit_layer(BASE, system, "/", "--cmd", "bash")
+
+
+def commit_layer(image: str, source: Path, target: str, *configuration: str) -> None:
+    """An image of one layer."""
+    container = _buildah("from", "scratch")
+    _buildah("add", "--quiet", container, str(source), target)
+    _buildah("config", *configuration, container)
+    _buildah("commit", "--quiet", "--rm", container, image)
+
+
+def _buildah(*arguments: str, limit_s: float = STEP_LIMIT_S) -> str:
+    """buildah with images of its own."""
+    layers = cache_folder("buildah")
+    return _run("buildah", "--root", str(layers / "root"), "--runroot", str(layers / "run"), *arguments, limit_s=limit_s)
+
+
+def _run(*command: str, limit_s: float = STEP_LIMIT_S) -> str:
+    """What a program printed. The steps of a build are told on the way."""
+    environment = os.environ | {"BUILDAH_ISOLATION": "chroot", "STORAGE_DRIVER": "overlay"}
+    program = subprocess.Popen(
+        command,
+        env=environment,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+        start_new_session=True,
+    )
+    timer = threading.Timer(limit_s, os.killpg, (program.pid, signal.SIGKILL))
+    timer.start()
+    lines = []
+    with program:
+        assert program.stdout
+        try:
+            for line in program.stdout:
+                lines.append(line.rstrip())
+                if " STEP " in line:
+                    say(f"  {lines[-1][:110]}")
+        except BaseException:
+            os.killpg(program.pid, signal.SIGKILL)
+            raise
+        finally:
+            timer.cancel()
+    code = program.returncode
+    if code:
+        ending = f"was ended after {limit_s:.0f} s" if code == -signal.SIGKILL else f"ended with {code}"
+        raise ImageError("\n".join([f"{command[0]} {ending}:", *lines[-20:]]))
+    return "\n".join(lines).strip()
