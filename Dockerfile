@@ -16,27 +16,16 @@ RUN python3 closure.py --build >build.lock \
  && python3 -m venv --without-pip /opt/kubecarp \
  && /build/bin/pip --python /opt/kubecarp/bin/python install --no-cache-dir --no-compile --only-binary :all: --require-hashes -r runtime.lock
 
-# Out goes what no program of ours can reach. Of the kubernetes package they use the dynamic client: generated
-# methods, the asynchronous twin, and all models but the three that kopf imports are 115 of its 118 MB. rich colours source
-# code with pygments, which nobody asks for. Tests, commands of other packages, and files of compilers and type checkers.
-RUN cd /opt/kubecarp/lib/python3.*/site-packages \
- && rm -r kubernetes/aio kubernetes/client/api kubernetes/client/apis pygments \
- && find kubernetes/client/models -type f ! -name __init__.py ! -name v1_object_meta.py ! -name v1_owner_reference.py ! -name v1_managed_fields_entry.py -delete \
- && find kubernetes -type f \( -name 'test_*.py' -o -name '*_test.py' -o -name example.py \) -delete \
- && find . -type d -name tests -prune -exec rm -r {} + \
- && find . -type f -regex '.*\.\(c\|h\|pxd\|pyi\|pyx\)' -delete \
+# The packages stay whole, except for the asynchronous twin of the kubernetes client, which nothing imports. Their commands stay off the PATH.
+# The root file system is read-only at run time, so Python could not store bytecode then, and would compile everything at each start.
+RUN rm -r /opt/kubecarp/lib/python3.*/site-packages/kubernetes/aio \
  && find /opt/kubecarp/bin -type f -delete \
- && /opt/kubecarp/bin/python -m compileall -q -j 0 --invalidation-mode unchecked-hash .
+ && /opt/kubecarp/bin/python -m compileall -q -j 0 --invalidation-mode unchecked-hash /opt/kubecarp/lib
 
 COPY . .
-# Every node downloads this layer at each upgrade, so it has only bytecode, with line numbers but no columns. That is optimized,
-# except in the modules whose docstrings click shows as help.
 RUN /build/bin/pip wheel --no-cache-dir --no-build-isolation --no-deps --wheel-dir /wheels . \
  && /build/bin/pip --python /opt/kubecarp/bin/python install --no-cache-dir --no-compile --no-index --no-deps --prefix /ours /wheels/*.whl \
- && compile="/opt/kubecarp/bin/python -X no_debug_ranges -m compileall -q -b --invalidation-mode unchecked-hash -s /ours -p /opt/kubecarp" \
- && $compile -o 2 /ours/lib \
- && $compile -f $(grep -rlx --include='*.py' 'import click' /ours/lib) \
- && find /ours \( -name '*.py' -o -name '*.md' -o -name RECORD \) -delete
+ && /opt/kubecarp/bin/python -m compileall -q --invalidation-mode unchecked-hash -s /ours -p /opt/kubecarp /ours/lib
 
 FROM debian:trixie-slim
 RUN apt-get update \

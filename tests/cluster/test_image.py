@@ -1,11 +1,14 @@
 """The image as a runtime gets it: what is in it, what is not, and that every program of it works with a read-only root and as any user."""
 
 import contextlib
+import csv
+import http.client
 import json
 import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import tomllib
@@ -23,9 +26,11 @@ from lab.image import PAUSE, pause_image
 from lab.kube_fixtures import control_plane, crds, shared_control_plane
 from lab.manifests import carp_group
 from lab.namespace import wait_until
+from lab.network import Lab
 from lab.operator_process import NAMESPACE, Operator
 from lab.sidecar import MALLOC
 from lab.stub_agents import StubAgents
+from lab.web_server import PORT, web_server
 from tools.closure import closure, roots
 from tools.image import KUBECARP, ROOT, SOURCES, key_of, kubecarp_image
 from tools.image_root import ImageRoot
@@ -35,10 +40,8 @@ __all__ = ["control_plane", "crds", "shared_control_plane"]
 
 pytestmark = [pytest.mark.needs("machines", "buildah", "mmdebstrap"), pytest.mark.timeout(1500)]
 
-LIMIT_MB = 70
-"""The documentation says 63 MB. That is compressed; unpacked, the image takes 180 MB."""
-OURS_LIMIT_MB = 1.5
-"""The layer that changes from version to version."""
+LIMIT_MB = 75
+"""Compressed, as a node downloads it."""
 PACKAGES = Path("opt/kubecarp/lib/python3.13/site-packages")
 SCRIPTS = sorted(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"])
 
@@ -91,7 +94,6 @@ def test_the_size(image: ImageRoot, record_property: Callable[[str, object], Non
     sizes = [layer.stat().st_size / 1e6 for layer in image.layers]
     record_property("megabytes", round(sum(sizes)))
     assert sum(sizes) < LIMIT_MB
-    assert sizes[-1] < OURS_LIMIT_MB
 
 
 @pytest.mark.parametrize(
@@ -99,7 +101,7 @@ def test_the_size(image: ImageRoot, record_property: Callable[[str, object], Non
     [
         "pip", "pip3*", "ensurepip", "setuptools", "hatchling", "*.whl", "*.deb",
         "bin/*gcc*", "bin/cc", "bin/ld", "bin/make", "bin/git",
-        "*.pyi", "*.pyx", "pip.conf", "ca.crt", "requirements.lock",
+        "pip.conf", "ca.crt", "requirements.lock",
         "usr/share/doc/*", "usr/share/man/*", "usr/share/locale/*", "var/lib/apt/lists/*", "var/log/*",
     ],
 )  # fmt: skip
@@ -135,14 +137,32 @@ def test_the_bill_of_materials_names_every_package_with_its_version_and_the_hash
     assert {tuple(unquote(part) for part in one.groups()) for one in listed if one} == debian
 
 
-def test_every_module_of_ours_and_all_that_is_left_of_kubernetes_can_be_imported(image: ImageRoot) -> None:
+def test_every_module_of_ours_and_of_kopf_can_be_imported(image: ImageRoot) -> None:
     packages = [path.parent for folder in ("operator", "sidecar") for path in (ROOT / folder).glob("*/__init__.py")]
-    done = image.run("python", "-c", IMPORT_ALL, *(path.name for path in packages), "kubernetes", "kopf")
+    done = image.run("python", "-c", IMPORT_ALL, *(path.name for path in packages), "kopf")
     assert done.returncode == 0, done.stderr
     here = {".".join(path.relative_to(package.parent).with_suffix("").parts) for package in packages for path in package.rglob("*.py")}
     modules = {name for name in here if not name.endswith(("__init__", "__main__"))}
     assert modules
     assert modules <= set(done.stdout.split())
+
+
+def test_every_package_is_whole_except_the_asynchronous_twin_of_kubernetes(image: ImageRoot) -> None:
+    """pip has recorded the files that it installed. Those outside the folder are commands."""
+    folder = image.folder / PACKAGES
+    recorded = [row[0] for record in folder.glob("*.dist-info/RECORD") for row in csv.reader(record.read_text().splitlines())]
+    missing = {name for name in recorded if not name.startswith("../") and not (folder / name).exists()}
+    assert missing == {name for name in recorded if name.startswith("kubernetes/aio/")}
+    assert missing
+
+
+def test_a_traceback_shows_the_source_lines(image: ImageRoot) -> None:
+    done = image.run("python", "-c", "from carp_operator.__main__ import main; main(['run', '--vhid-range=x'], standalone_mode=False)")
+    frames = re.findall(rf'File "/{PACKAGES}/(carp_operator/\S+)", line (\d+), in \w+\n +(.+)', done.stderr)
+    assert frames, done.stderr
+    for path, number, shown in frames:
+        lines = (ROOT / "operator" / path).read_text().splitlines()
+        assert shown == lines[int(number) - 1].strip()
 
 
 def test_all_code_is_compiled_and_no_start_looks_at_the_source(image: ImageRoot) -> None:
@@ -179,13 +199,28 @@ def test_nothing_can_be_written(image: ImageRoot) -> None:
     assert done.stderr.count("Read-only file system") == 2, "the tests here mean something"
 
 
-def test_a_web_server_of_the_tests_runs_in_it(image: ImageRoot) -> None:
-    assert image.run("python", "-m", "http.server", "--help").returncode == 0
+@pytest.mark.needs("netns")
+def test_a_web_server_of_the_tests_runs_in_it(image: ImageRoot, tmp_path: Path) -> None:
+    (container,) = web_server()["spec"]["template"]["spec"]["containers"]
+    with Lab.simple(1) as lab:
+        host = lab["a"]
+        host.namespace.start(image.command("env", "NODE=node-a", *container["command"]), tmp_path / "server.log")
+
+        def answer() -> bytes:
+            with contextlib.closing(http.client.HTTPConnection(host.address())) as connection, contextlib.suppress(ConnectionRefusedError):
+                connection.sock = lab.client.namespace.socket(socket.AF_INET, socket.SOCK_STREAM)
+                connection.sock.settimeout(10)
+                connection.sock.connect((host.address(), PORT))
+                connection.request("GET", "/")
+                return connection.getresponse().read()
+            return b""
+
+        assert wait_until(answer, 30, "the web server answers", 0.1) == b"node-a"
 
 
 @pytest.mark.needs("netns", "kubernetes")
 def test_operator_and_kubectl_carp_work_with_an_api_server(image: ImageRoot, control_plane: ControlPlane, tmp_path: Path) -> None:
-    """With what is left of the kubernetes package: configuration, certificates, requests."""
+    """Without the asynchronous twin of the kubernetes package: configuration, certificates, requests."""
     plane, shared = control_plane, control_plane.directory
     kubeconfig = plane._local_admin.read_text().replace(str(shared), "/mnt")
     (shared / "of-the-image").write_text(kubeconfig)

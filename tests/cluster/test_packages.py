@@ -3,11 +3,14 @@
 import contextlib
 import os
 import shutil
+import subprocess
+import zipfile
 from pathlib import Path
 
 import pytest
 
 from lab.debian import debian
+from lab.image import ROOT
 from lab.namespace import wait_until
 from lab.network import Lab
 from lab.prober import Prober
@@ -60,6 +63,17 @@ def test_two_releases_of_debian_share_an_address(cluster: RealCluster, tmp_path:
         left = "ls -d /var/lib/kubecarp /usr/lib/kubecarp /usr/lib/systemd/system/carp-sidecar.service 2>/dev/null || true"
         assert systems["b"].run("sh", "-c", left) == ""
         assert systems["b"].run("cat", "/etc/kubecarp/key") == KEY, "what the administrator wrote stays"
+
+
+def test_each_file_has_the_packages_that_its_programs_need(cluster: RealCluster) -> None:
+    ours = {init.parent.name for folder in ("operator", "sidecar") for init in (ROOT / folder).glob("*/__init__.py")}
+    for path in (cluster.release.wheel, cluster.release.plugin):
+        with zipfile.ZipFile(path) as archive:
+            assert {f"{name}/__init__.py" for name in ours} <= set(archive.namelist()), path.name
+    command = ["dpkg-deb", "--contents", cluster.release.debian_package]
+    listing = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_S, check=True).stdout
+    on_a_host = {name for name in ours if f"/usr/lib/kubecarp/{name}/__init__.py" in listing}
+    assert on_a_host == {"carp_common", "carp_compat", "carp_protocol", "carp_sidecar"}
 
 
 def test_the_plugin_is_one_file(kubecarp: RealCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -512,29 +512,25 @@ def test_who_mistakes_a_command_is_told_the_words_of_that_command(capsys: pytest
     assert said.endswith("carp-sidecar run: error: unrecognized arguments: --file=sidecar.toml\n")
 
 
-def test_the_path_to_run_imports_nothing_heavy() -> None:
-    script = "import sys, carp_sidecar.cli as m; m.main(['key']); print([x for x in HEAVY if x in sys.modules])"
-    heavy = (
-        "asyncio",
-        "ssl",
-        "socket",
-        "json",
-        "logging",
-        "subprocess",
-        "http.server",
-        "prometheus_client",
-        "pyroute2",
-        "carp_sidecar.daemon.process",
-    )
-    done = subprocess.run(
-        [sys.executable, "-c", f"HEAVY = {heavy!r}; {script}"],
-        env=ENVIRONMENT,
-        capture_output=True,
-        text=True,
-        timeout=DEADLINE_S,
-        check=True,
-    )
-    assert done.stdout.splitlines()[-1] == "[]"
+def imported_by(script: str) -> set[str]:
+    """The script has to call ``report`` at the moment of interest."""
+    report = "import os, sys\ndef report(*_):\n    print(*sys.modules, flush=True)\n    os._exit(0)\n"
+    command = [sys.executable, "-c", report + script]
+    done = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=DEADLINE_S, check=True)
+    return set(done.stdout.split())
+
+
+def test_the_path_to_run_imports_nothing_heavy(tmp_path: Path) -> None:
+    """The guardian keeps what is imported when it forks. The sidecar has imported the rest when it reads its configuration."""
+    words = ["run", "--config", str(tmp_path / "missing.toml")]
+    guardian = imported_by(f"os.fork = report; sys.argv[1:] = {words}; from carp_sidecar.__main__ import main; main()")
+    assert "carp_sidecar.guardian.supervisor" in guardian
+    assert not guardian & {"argparse", "asyncio", "dataclasses", "json", "logging", "pyroute2", "ssl", "subprocess", "carp_protocol"}
+
+    sidecar = imported_by(f"from carp_sidecar.cli import main; assert main({words}) == 2; report()")
+    assert "carp_sidecar.daemon.process" in sidecar
+    other_commands = {f"carp_sidecar.{name}" for name in ("bsd", "console.client", "demo", "importer", "keepalived")}
+    assert not sidecar & {"aiohttp", "click", "cryptography", "kubernetes", "rich", "yaml", *other_commands}
 
 
 def test_the_socket_documentation_lists_every_command_reason_and_field() -> None:
