@@ -3,6 +3,7 @@
 __all__ = [
     "FOLLOW_UP_S",
     "HANDOVER_LIMIT_S",
+    "PARKED_S",
     "RACE_S",
     "SOLICIT_COUNT",
     "SOLICIT_SPACING_S",
@@ -21,6 +22,8 @@ from .election import Rank
 
 HANDOVER_LIMIT_S = 0.4
 """A master that bowed out answers for its successor for at most this long. Two rank delays, an attach and a lost packet fit into it."""
+PARKED_S = 60
+"""A master whose sidecar is replaced can leave its addresses in the kernel for so long. No advert can announce a longer interval."""
 SOLICIT_COUNT = 4
 SOLICIT_SPACING_S = 0.0125
 """A starting member asks four times in 50 ms whether there is a master. If no other member answers, it takes over."""

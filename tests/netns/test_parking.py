@@ -96,3 +96,31 @@ def test_parked_addresses_expire(lab):
     links = json.loads(lab["a"].namespace.run("ip", "-j", "address", "show", "to", VIP4))
     (lifetime_s,) = [one["valid_life_time"] for link in links for one in link["addr_info"] if one]
     assert 40 < lifetime_s <= 60
+
+
+def test_a_backup_that_starts_during_the_pause_waits_until_it_can_serve(lab):
+    first, second = start(lab)
+    report(first, "replaced")
+    first.stop()
+    second.stop()
+    second.start().wait_for(lambda status: status["health_checks"][0]["passing"] is False, "has failed its check")
+    stays([second], ["BACKUP"], 5)
+    assert who_answers(lab) == "a"
+    (lab.directory / "service-b").touch()
+    second.wait_state("MASTER", 10)
+
+
+@pytest.mark.parametrize("address, mac", [(VIP4, "Virtual"), (VIP4, "Interface"), (VIP6, "Virtual")])
+def test_a_host_with_parked_addresses_lets_no_client_find_it_after_a_takeover(lab, address, mac):
+    first, second = start(lab, addresses=[address], mac_address=mac)
+    report(first, "replaced")
+    first.stop()
+    (lab.directory / "service-b").touch()
+    second.wait_state("MASTER", 10)
+    wait_until(lambda: who_answers(lab, address=address) == "b", 10, "b answers")
+    lab["b"].namespace.ip("link set eth0 down")
+    client = lab.client.namespace
+    client.ip("neigh flush all")
+    client.run("sh", "-c", f"ping -c 1 -W 2 {address} || true")
+    assert lab["a"].held_addresses()
+    assert "lladdr" not in client.run("ip", "neigh", "show", address)

@@ -22,6 +22,8 @@ A set belongs to one family, so there are two tables of the same name, and each 
 
 A backup has a lease that does not end, so that it can route packets to the addresses as if there were no fence. In a handover, the old
 master still answers packets, but not ARP or neighbor discovery. The answers would mislead clients and switches that know the successor.
+
+The comment above each rule is the line that ``nft list`` prints for it, for IPv4 and without the values of counters.
 """
 
 __all__ = ["HANDOVER", "OPEN", "FencedGroup", "Tables", "errnos"]
@@ -29,21 +31,12 @@ __all__ = ["HANDOVER", "OPEN", "FencedGroup", "Tables", "errnos"]
 import hashlib
 import struct
 from collections.abc import Iterable, Iterator, Sequence
+from ipaddress import IPv6Address
 from typing import NamedTuple
 
+from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netlink import acknowledgements
-from carp_common.kernel.nft_encoding import attribute as _attribute
-from carp_common.kernel.nft_encoding import expression as _expression
-from carp_common.kernel.nft_encoding import match as _match
-from carp_common.kernel.nft_encoding import message as _message
-from carp_common.kernel.nft_encoding import meta as _meta
-from carp_common.kernel.nft_encoding import nested as _nested
-from carp_common.kernel.nft_encoding import number as _number
-from carp_common.kernel.nft_encoding import payload as _load
-from carp_common.kernel.nft_encoding import text as _text
-from carp_common.kernel.nft_encoding import transaction as _transaction
-from carp_common.kernel.nft_encoding import verdict as _verdict
-from carp_protocol.timing import HANDOVER_LIMIT_S
+from carp_protocol.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX, device_name
 from carp_sidecar.kernel.requests import PROTOCOL_CARP
 
@@ -51,46 +44,71 @@ OPEN, HANDOVER = 0, 1
 """Instead of a lease's length: the lease does not end; packets are answered for a moment, but not ARP and neighbor discovery."""
 _HANDOVER_MS = round(1250 * HANDOVER_LIMIT_S)  # longer than an old master waits for its successor
 _ENDLESS_MS = 10 * 365 * 86_400_000  # an element without a timeout could not get one later
-_ELEMENTS_AT_ONCE = 500  # of at most 100 bytes: their list is an attribute, of at most 64 KiB
+_MOST_LEASES = 0xFFFF
 
 _RENEWAL = struct.Struct("!BBHHHBBH4s4sI")  # an IPv4 header and the length of the lease
 
-# linux/netlink.h, linux/netfilter/nfnetlink.h
-_NLM_F_ACK, _NLM_F_CREATE, _NLM_F_APPEND = 0x4, 0x400, 0x800
-
 # linux/netfilter.h, linux/netfilter/nf_tables.h
-_INET, _ARP_FAMILY, _NETDEV = 1, 3, 5
-_INGRESS = {_NETDEV: 0, _INET: 5}  # NF_NETDEV_INGRESS, NF_INET_INGRESS
-_LOCAL_IN, _LOCAL_OUT = 1, 3
+_ARP_FAMILY = 3
+_INGRESS = {nft.NETDEV: 0, nft.INET: 5}  # NF_NETDEV_INGRESS, NF_INET_INGRESS
+_FIRST = {nft.NETDEV: -500, nft.INET: -499}
+"""Priorities at the ingress of a device. A renewal has to pass the table ``netdev`` before ``inet`` drops it."""
+_RAW = -300
+_AFTER_MANGLE = -140
 _AFTER_IPVS = 150
 """IPVS takes its packets at priorities up to 100."""
-_NEWTABLE, _GETTABLE, _DELTABLE, _NEWCHAIN, _NEWRULE, _NEWSET, _NEWELEMENT, _GETELEMENT = 0, 1, 2, 3, 6, 9, 12, 13
-_MAP, _TIMEOUT, _DYNAMIC = 0x8, 0x10, 0x20  # of a set
-_VERDICT, _REGISTER = 0, 1
-_META_PROTOCOL, _META_MARK, _META_OIFNAME, _META_NFPROTO, _META_L4PROTO = 1, 3, 7, 15, 16
-_NETWORK_HEADER, _TRANSPORT_HEADER = 1, 2
-_EQUAL, _AT_LEAST = 0, 5
-_INVERTED = 1  # of a lookup
+_NEWTABLE, _NEWSET, _GETELEMENT = 0, 9, 13
+_META_PROTOCOL, _META_OIFNAME = 1, 7
+_CT_DIRECTION = 1
+_REPLY = b"\x01"
+_AT_LEAST = 5
 _UPDATE, _DELETE = 1, 2  # of a dynamic set
-_DROP, _ACCEPT, _GOTO = 0, 1, -4
 _TCP_RESET, _ICMPX_UNREACHABLE = 1, 2  # the types of a refusal
 _ICMPX_PORT = 1  # the code of the second one
-_DATA_VERDICT = 0xFFFFFF00
-_PRE_ROUTING, _AFTER_MANGLE = 0, -140  # a hook and a priority
-_CT_DIRECTION, _CT_DESTINATION4, _CT_DESTINATION6 = 1, 20, 22
-_ORIGINAL, _REPLY = b"\x00", b"\x01"
 
-# Numbers of nftables for types, which "nft list" needs.
-_TYPE_IPV4, _TYPE_IPV6, _TYPE_MARK = 7, 8, 19
-_SIZES = {_TYPE_IPV4: 4, _TYPE_IPV6: 16, _TYPE_MARK: 4}
+# The numbers of attributes that only these rules need.
+_TABLE_USERDATA = 6
+_DYNSET_SET_NAME, _DYNSET_OP, _DYNSET_SREG_KEY, _DYNSET_TIMEOUT = 1, 3, 4, 6
+_REJECT_TYPE, _REJECT_ICMP_CODE = 1, 2
+_VALUES_IN_HOST_ORDER = struct.pack("=BBI", 1, 4, 1)  # NFTNL_UDATA_SET_DATABYTEORDER, so that "nft list" shows marks correctly
 
-_IPV4, _IPV6, _ARP = b"\x08\x00", b"\x86\xdd", b"\x08\x06"
-_NFPROTO = {_IPV4: b"\x02", _IPV6: b"\x0a"}
-_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)  # NFTNL_UDATA_SET_KEYBYTEORDER, so that "nft list" shows the keys correctly
-_VALUES_IN_HOST_ORDER = struct.pack("=BBI", 1, 4, 1)  # NFTNL_UDATA_SET_DATABYTEORDER
-_ICMP, _TCP = b"\x01", b"\x06"
-_ICMPV6, _SOLICITATION, _LISTENER_REPORT = b"\x3a", b"\x87", b"\x8f"  # RFC 4861 4.3, RFC 3810 5.2
-_ROUTER_ADVERTISEMENT = b"\x86"  # RFC 4861 4.2
+_ETHERTYPE_ARP = b"\x08\x06"
+_ARP_SENDER_AT, _ARP_TARGET_AT = 14, 24
+_ICMP, _TCP, _ICMPV6 = b"\x01", b"\x06", b"\x3a"
+_ROUTER_ADVERTISEMENT, _SOLICITATION, _NEIGHBOR_ADVERTISEMENT = b"\x86", b"\x87", b"\x88"  # RFC 4861, 4.2 to 4.4
+_NEIGHBOR_TARGET_AT = 8
+_LISTENER_REPORT = b"\x8f"  # RFC 3810, 5.2
+_ALL_NODES = IPv6Address("ff02::1").packed
+
+
+class _Ip(NamedTuple):
+    """What differs between the two versions."""
+
+    version: int
+    address: nft.Type
+    ethertype: bytes
+    family: int
+    source_at: int
+    destination_at: int
+    ct_destination: int
+
+    def of(self, addresses: Iterable[bytes]) -> list[bytes]:
+        return [address for address in addresses if len(address) == self.address.size]
+
+    def source(self) -> bytes:
+        return nft.payload(nft.NETWORK_HEADER, self.source_at, self.address.size)
+
+    def destination(self) -> bytes:
+        return nft.payload(nft.NETWORK_HEADER, self.destination_at, self.address.size)
+
+    @property
+    def groups(self) -> str:
+        """The map from each address to the chain of its group."""
+        return f"groups{self.version}"
+
+
+_IPV4 = _Ip(4, nft.ADDRESS4, b"\x08\x00", nft.IPV4, source_at=12, destination_at=16, ct_destination=20)
+_IPV6 = _Ip(6, nft.ADDRESS6, b"\x86\xdd", nft.IPV6, source_at=8, destination_at=24, ct_destination=22)
 
 
 class FencedGroup(NamedTuple):
@@ -121,10 +139,10 @@ def errnos(data: bytes) -> Iterator[int]:
 
 
 class _Part(NamedTuple):
-    """What one table has for one group. ``elements``: by the length of the address."""
+    """What one table has for one group. ``elements``: by IP version."""
 
     chain: bytes
-    elements: dict[int, list[bytes]]
+    elements: dict[_Ip, list[bytes]]
 
 
 class Tables:
@@ -134,39 +152,63 @@ class Tables:
         digest = hashlib.sha256(owner.encode())
         self.name = f"kubecarp-{digest.hexdigest()[:8]}"
         self._loopback = b"\x7f" + digest.digest()[:3]  # where this sidecar sends its renewals
-        note = owner.encode() + b"\0"
-        self._note = _attribute(6, struct.pack("=BB", 0, len(note)) + note)
-        self._parts: dict[FencedGroup, dict[int, _Part]] = {}
-        """By group and family. They are kept, because one new address would otherwise encode thousands again."""
-        self.remove = _transaction(self._remove())
+        comment = owner.encode() + b"\0"
+        self._comment = nft.attribute(_TABLE_USERDATA, bytes([0, len(comment)]) + comment)
+        self._netdev = nft.Table(nft.NETDEV, self.name)
+        self._inet = nft.Table(nft.INET, self.name)
+        self._both = self._netdev, self._inet
+        self._parts: dict[FencedGroup, dict[nft.Table, _Part]] = {}
+        """They are kept, because one new address would otherwise encode thousands again."""
+        self._removals = [*self._netdev.remove(), *self._inet.remove()]
+        self.remove = nft.transaction(self._removals)
         """The transaction that removes both tables, whether they exist or not."""
-        self.find_old = self._message(_GETTABLE, _ARP_FAMILY, flags=_NLM_F_ACK)
+        arp = nft.Table(_ARP_FAMILY, self.name)
+        self.find_old = arp.find()
         """A request that fails unless 211f64c has left its tables, ``arp`` and ``inet``. It waits for no transaction."""
-        self.remove_old = _transaction(self._remove((_ARP_FAMILY, _INET)))
+        self.remove_old = nft.transaction([*arp.remove(), *self._inet.remove()])
         """This is a transaction of its own, because a kernel without the family ``arp`` refuses all of it."""
 
     def build(self, groups: Sequence[FencedGroup], masters: Iterable[int]) -> bytes:
         """The transaction that replaces both tables. ``masters``: the numbers of groups whose addresses this host has."""
         self._parts = {group: self._parts.get(group) or self._encode(group) for group in groups}
         masters = set(masters)
-        leases = {group.number: _ENDLESS_MS for group in groups}
-        leases |= {group.number: group.lease_ms for group in groups if group.lease_ms and group.number in masters}
-        made = [message for family in (_NETDEV, _INET) for message in self._table(family, groups, leases)]
-        return _transaction([*self._remove(), *made])
+        leases = []
+        for group in groups:
+            lease_ends = group.lease_ms and group.number in masters
+            leases.append(nft.element(_mark(group.number), lasts_ms=group.lease_ms if lease_ends else _ENDLESS_MS))
+        made = [message for table in self._both for message in self._table(table, groups, leases)]
+        return nft.transaction([*self._removals, *made])
 
-    def _encode(self, group: FencedGroup) -> dict[int, _Part]:
-        elements = {size: [_element(ip, chain=_chain(group.number)) for ip in group.addresses if len(ip) == size] for size in (4, 16)}
-        return {family: _Part(b"".join(self._check(family, group.number)), elements) for family in (_NETDEV, _INET)}
+    def park(self, group: FencedGroup, interface: str) -> bytes:
+        """The transaction that lets the kernel begin a handover by itself when another host announces an address of the group.
+
+        A kernel sends no announcements without a sidecar, so it is not misled by a switch that reflects its own frames.
+        """
+        chain = f"parked-{group.number}"
+        # update @handover { meta mark & NUMBER | NUMBER timeout 1m }
+        hand_over = _constant(group.number) + _change("handover", _UPDATE, PARKED_S * 1000)
+        messages = [_at_ingress(table, chain, interface) for table in self._both]
+        for address in _IPV4.of(group.addresses):
+            is_sender = nft.match(_arp_address(_ARP_SENDER_AT), address)
+            is_target = nft.match(_arp_address(_ARP_TARGET_AT), address)
+            # arp saddr ip ADDRESS arp daddr ip ADDRESS update ...
+            messages.append(self._netdev.rule(chain, _is_arp(), is_sender, is_target, hand_over))
+        for address in _IPV6.of(group.addresses):
+            is_to_all = nft.match(_IPV6.destination(), _ALL_NODES)
+            is_target = nft.match(nft.payload(nft.TRANSPORT_HEADER, _NEIGHBOR_TARGET_AT, len(address)), address)
+            # icmpv6 type nd-neighbor-advert ip6 daddr ff02::1 @th,64,128 ADDRESS update ...
+            messages.append(self._inet.rule(chain, _is_icmpv6(self._inet, _NEIGHBOR_ADVERTISEMENT), is_to_all, is_target, hand_over))
+        return nft.transaction(messages)
 
     def find(self, numbers: Iterable[int]) -> list[bytes]:
         """Requests that fail if one of the tables is gone, or lacks a lease of these numbers. They wait for no transaction."""
-        elements = _nested(3, *(_element(struct.pack("=I", number)) for number in numbers))
-        return [self._message(_GETELEMENT, family, _text(2, "lease"), elements, flags=_NLM_F_ACK) for family in (_NETDEV, _INET)]
+        keys = [_mark(number) for number in numbers]
+        return [_find_elements(table, "lease", keys) for table in self._both]
 
     def find_address(self, address: bytes) -> bytes:
         """A request that fails unless the tables fence this address. It waits for no transaction."""
-        name = "groups4" if len(address) == 4 else "groups6"
-        return self._message(_GETELEMENT, _INET, _text(2, name), _nested(3, _element(address)), flags=_NLM_F_ACK)
+        ip = _IPV4 if len(address) == _IPV4.address.size else _IPV6
+        return _find_elements(self._inet, ip.groups, [address])
 
     def renewal(self, length_ms: int) -> bytes:
         """The packet that gives the group whose number is its mark a lease of this length, or ``OPEN`` or ``HANDOVER``.
@@ -175,185 +217,223 @@ class Tables:
         """
         return _RENEWAL.pack(0x45, 0, _RENEWAL.size, 0, 0, 1, PROTOCOL_CARP, 0, b"\x7f\0\0\x01", self._loopback, length_ms)
 
-    def _remove(self, families: Sequence[int] = (_NETDEV, _INET)) -> list[bytes]:
-        """A table that does not exist cannot be deleted, but one that exists can be created."""
-        return [self._message(kind, family) for family in families for kind in (_NEWTABLE, _DELTABLE)]
+    def _encode(self, group: FencedGroup) -> dict[nft.Table, _Part]:
+        chain = _chain(group.number)
+        elements = {ip: [nft.element(address, chain=chain) for address in ip.of(group.addresses)] for ip in (_IPV4, _IPV6)}
+        return {table: _Part(b"".join(_check(table, group.number)), elements) for table in self._both}
 
-    def _message(self, kind: int, family: int, *attributes: bytes, flags: int = 0) -> bytes:
-        created = kind in (_NEWTABLE, _NEWCHAIN, _NEWRULE, _NEWSET, _NEWELEMENT)
-        return _message(kind, flags | (_NLM_F_CREATE if created else 0), family, _text(1, self.name), *attributes)
+    def _table(self, table: nft.Table, groups: Sequence[FencedGroup], leases: Sequence[bytes]) -> Iterator[bytes]:
+        """The kernel needs each set and chain before the rule or element that names it."""
+        yield _request(table, _NEWTABLE, nft.CREATE, self._comment)
+        for name in ("lease", "handover"):
+            yield table.set(name, nft.MARK, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_LEASES)
+        for ip in (_IPV4, _IPV6):
+            yield table.set(ip.groups, ip.address, nft.VERDICT)
+        yield from self._renewals(table, sorted({group.lease_ms for group in groups} - {0}))
+        parts = [self._parts[group][table] for group in groups]
+        yield from (part.chain for part in parts)
+        yield from _rules_of_netdev(table, groups) if table == self._netdev else _rules_of_inet(table, groups)
+        yield from table.elements("lease", leases)
+        for ip in (_IPV4, _IPV6):
+            yield from table.elements(ip.groups, [element for part in parts for element in part.elements[ip]])
 
-    def _table(self, family: int, groups: Sequence[FencedGroup], leases: dict[int, int]) -> Iterator[bytes]:
-        yield self._message(_NEWTABLE, family, self._note)
-        for number, name in enumerate(("lease", "handover"), 1):
-            flags, size = _number(3, _TIMEOUT | _DYNAMIC), _nested(9, _number(1, 0xFFFF))
-            yield self._message(_NEWSET, family, _text(2, name), flags, *_key(_TYPE_MARK), size, _number(10, number))
-        for number, (name, kind) in enumerate((("groups4", _TYPE_IPV4), ("groups6", _TYPE_IPV6)), 3):
-            yield self._message(
-                _NEWSET, family, _text(2, name), _number(3, _MAP), *_key(kind), _number(6, _DATA_VERDICT), _number(10, number)
-            )
-        yield from self._renewals(family, sorted({group.lease_ms for group in groups} - {0}))
-        for group in groups:
-            yield self._parts[group][family].chain
-        if family == _NETDEV:
-            yield from self._ingress(groups)
-        else:
-            yield from self._output()
-            if marks := {ip: group.reply_mark for group in groups if group.reply_mark for ip in group.addresses}:
-                yield from self._replies(marks)
-            if closed := [ip for group in groups if group.closed for ip in group.addresses]:
-                yield from self._input(closed)
-        yield from self._elements(family, "lease", [_element(struct.pack("=I", number), lasts_ms=ms) for number, ms in leases.items()])
-        for name, length in (("groups4", 4), ("groups6", 16)):
-            found = [element for group in groups for element in self._parts[group][family].elements[length]]
-            yield from self._elements(family, name, found)
-
-    def _elements(self, family: int, name: str, elements: Sequence[bytes]) -> Iterator[bytes]:
-        for start in range(0, len(elements), _ELEMENTS_AT_ONCE):
-            yield self._message(_NEWELEMENT, family, _text(2, name), _nested(3, *elements[start : start + _ELEMENTS_AT_ONCE]))
-
-    def _renewals(self, family: int, lengths_ms: Sequence[int]) -> Iterator[bytes]:
+    def _renewals(self, table: nft.Table, lengths_ms: Sequence[int]) -> Iterator[bytes]:
         """What a packet on the loopback interface changes. The table that sees it last drops it."""
-        yield self._message(_NEWCHAIN, family, _text(3, "renewals"))
-        answers, silence = _change("handover", _DELETE), _change("handover", _UPDATE, _HANDOVER_MS)
-        changes = {OPEN: (_ENDLESS_MS, answers), HANDOVER: (_HANDOVER_MS, silence)} | {one: (one, answers) for one in lengths_ms}
+        yield table.chain("renewals")
+        answer = _change("handover", _DELETE)
+        be_silent = _change("handover", _UPDATE, _HANDOVER_MS)
+        changes = {OPEN: (_ENDLESS_MS, answer), HANDOVER: (_HANDOVER_MS, be_silent)}
+        changes |= {length_ms: (length_ms, answer) for length_ms in lengths_ms}
         for length_ms, (lasts_ms, change) in changes.items():
-            wanted = _match(_load(_TRANSPORT_HEADER, 0, 4), struct.pack("!I", length_ms))
-            yield self._rule(family, "renewals", wanted, _meta(_META_MARK), _change("lease", _UPDATE, lasts_ms), change)
-        if family == _INET:
-            yield self._rule(family, "renewals", _verdict(_DROP))
-        yield self._base(family, "loopback", _INGRESS[family], -500 if family == _NETDEV else -499, "lo")
-        ours = _match(_load(_NETWORK_HEADER, 16, 4), self._loopback)
-        yield self._rule(family, "loopback", _protocol(family, _IPV4), ours, _verdict(_GOTO, "renewals"))
+            has_length = nft.match(nft.payload(nft.TRANSPORT_HEADER, 0, 4), struct.pack("!I", length_ms))
+            # @th,0,32 0x1f4 update @lease { meta mark timeout 500ms } delete @handover { meta mark }
+            yield table.rule("renewals", has_length, nft.meta(nft.META_MARK), _change("lease", _UPDATE, lasts_ms), change)
+        if table == self._inet:
+            # drop
+            yield table.rule("renewals", nft.verdict(nft.DROP))
+        yield _at_ingress(table, "loopback", "lo")
+        # ip daddr 127.X.Y.Z goto renewals
+        yield table.rule("loopback", _is_ip(table, _IPV4), nft.match(_IPV4.destination(), self._loopback), nft.goto("renewals"))
 
-    def _check(self, family: int, number: int) -> Iterator[bytes]:
-        """The chain that decides about everything that concerns one group."""
-        chain = _chain(number)
-        yield self._message(_NEWCHAIN, family, _text(3, chain))
-        yield self._rule(family, chain, _constant(number), _lookup("lease", _number(5, _INVERTED)), _drop())
-        asked = _protocol(family, _ARP) if family == _NETDEV else _icmpv6(_SOLICITATION, _AT_LEAST)
-        yield self._rule(family, chain, asked, _constant(number), _lookup("handover"), _drop())
 
-    def _ingress(self, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
-        yield self._message(_NEWCHAIN, _NETDEV, _text(3, "received"))
-        for protocol, offset, size, name in ((_IPV4, 16, 4, "groups4"), (_IPV6, 24, 16, "groups6"), (_ARP, 24, 4, "groups4")):
-            yield self._rule(_NETDEV, "received", _protocol(_NETDEV, protocol), _load(_NETWORK_HEADER, offset, size), _by_map(name))
-        no_routers = _icmpv6(_ROUTER_ADVERTISEMENT, family=_NETDEV) + _verdict(_DROP)
-        received = _verdict(_GOTO, "received")
-        for device, is_own in sorted({(group.device, group.has_own_device) for group in groups}):
-            yield self._base(_NETDEV, f"from-{device}", _INGRESS[_NETDEV], -500, device)
-            if is_own:
-                yield self._rule(_NETDEV, f"from-{device}", no_routers)
-            yield self._rule(_NETDEV, f"from-{device}", received)
+# ---- chains ---------------------------------------------------------------------------------------------------
 
-    def _output(self) -> Iterator[bytes]:
-        yield self._base(_INET, "sent", _LOCAL_OUT, -300)
-        yield self._rule(_INET, "sent", _match(_meta(_META_OIFNAME), _name("lo")), _verdict(_ACCEPT))
-        for protocol, offset, size, name in ((_IPV4, 12, 4, "groups4"), (_IPV6, 8, 16, "groups6")):
-            yield self._rule(_INET, "sent", _protocol(_INET, protocol), _load(_NETWORK_HEADER, offset, size), _by_map(name))
-        yield self._rule(_INET, "sent", _icmpv6(_LISTENER_REPORT), _match(_meta(_META_OIFNAME), DEVICE_PREFIX.encode()), _drop())
 
-    def _input(self, closed: Sequence[bytes]) -> Iterator[bytes]:
-        """Refuses what the programs of this host would get at these addresses. What kube-proxy redirects does not come here any more."""
-        yield self._base(_INET, "local", _LOCAL_IN, _AFTER_IPVS)
-        # If this host connects to a Service at one of its addresses, that address is the source too, and the answers come here.
-        yield self._rule(_INET, "local", _is_reply(), _verdict(_ACCEPT))
-        for protocol in (_ICMP, _ICMPV6):
-            yield self._rule(_INET, "local", _match(_meta(_META_L4PROTO), protocol), _verdict(_ACCEPT))
-        for number, (name, kind, protocol, offset) in enumerate(
-            (("closed4", _TYPE_IPV4, _IPV4, 16), ("closed6", _TYPE_IPV6, _IPV6, 24)), 5
-        ):
-            size = _SIZES[kind]
-            yield self._message(_NEWSET, _INET, _text(2, name), _number(3, 0), *_key(kind), _number(10, number))
-            yield from self._elements(_INET, name, [_element(ip) for ip in closed if len(ip) == size])
-            is_closed = _protocol(_INET, protocol) + _load(_NETWORK_HEADER, offset, size) + _lookup(name)
-            yield self._rule(_INET, "local", is_closed, _match(_meta(_META_L4PROTO), _TCP), _refuse(_TCP_RESET))
-            yield self._rule(_INET, "local", is_closed, _refuse(_ICMPX_UNREACHABLE))
+def _check(table: nft.Table, number: int) -> Iterator[bytes]:
+    """The chain that decides about everything that concerns one group."""
+    chain = _chain(number)
+    yield table.chain(chain)
+    # meta mark & NUMBER | NUMBER != @lease counter drop
+    yield table.rule(chain, _constant(number), nft.lookup("lease", inverted=True), _drop())
+    # meta protocol arp meta mark & NUMBER | NUMBER == @handover counter drop
+    # icmpv6 type >= nd-neighbor-solicit meta mark & NUMBER | NUMBER == @handover counter drop
+    is_about_neighbors = _is_arp() if table.family == nft.NETDEV else _is_icmpv6(table, _SOLICITATION, _AT_LEAST)
+    yield table.rule(chain, is_about_neighbors, _constant(number), nft.lookup("handover"), _drop())
 
-    def _replies(self, marks: dict[bytes, int]) -> Iterator[bytes]:
-        """Marks the replies in connections to these addresses, also if kube-proxy has redirected them to a pod or to this host."""
-        yield self._base(_INET, "replies-of-pods", _PRE_ROUTING, _AFTER_MANGLE)
-        yield self._base(_INET, "replies-of-host", _LOCAL_OUT, _AFTER_MANGLE, kind="route")
-        set_mark = _expression("meta", _number(2, _META_MARK), _number(3, _REGISTER))
-        to_marks = _number(3, _MAP), _number(6, _TYPE_MARK), _number(7, 4), _attribute(13, _VALUES_IN_HOST_ORDER)
-        for name, kind, key in (("marks4", _TYPE_IPV4, _CT_DESTINATION4), ("marks6", _TYPE_IPV6, _CT_DESTINATION6)):
-            yield self._message(_NEWSET, _INET, _text(2, name), *to_marks, *_key(kind), _number(10, key))
-            yield from self._elements(_INET, name, [_marked(ip, mark) for ip, mark in marks.items() if len(ip) == _SIZES[kind]])
-            asked_address = _expression("ct", _number(1, _REGISTER), _number(2, key), _attribute(3, _ORIGINAL))
-            for chain in ("replies-of-pods", "replies-of-host"):
-                yield self._rule(_INET, chain, _is_reply(), asked_address, _lookup(name, _number(3, _REGISTER)), set_mark)
 
-    def _base(self, family: int, name: str, hook: int, priority: int, device: str = "", *, kind: str = "filter") -> bytes:
-        place = [_number(1, hook), _number(2, priority), *([_text(3, device)] if device else [])]
-        return self._message(_NEWCHAIN, family, _text(3, name), _nested(4, *place), _text(7, kind))
+def _rules_of_netdev(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
+    yield table.chain("received")
+    for ip in (_IPV4, _IPV6):
+        # ip daddr vmap @groups4
+        yield table.rule("received", _is_ip(table, ip), ip.destination(), _to_group(ip))
+    # arp daddr ip vmap @groups4
+    yield table.rule("received", _is_arp(), _arp_address(_ARP_TARGET_AT), _to_group(_IPV4))
+    no_routers = _is_icmpv6(table, _ROUTER_ADVERTISEMENT) + nft.verdict(nft.DROP)
+    received = nft.goto("received")
+    for device, is_own in sorted({(group.device, group.has_own_device) for group in groups}):
+        chain = f"from-{device}"
+        yield _at_ingress(table, chain, device)
+        if is_own:
+            # icmpv6 type nd-router-advert drop
+            yield table.rule(chain, no_routers)
+        # goto received
+        yield table.rule(chain, received)
 
-    def _rule(self, family: int, chain: str, *expressions: bytes) -> bytes:
-        return self._message(_NEWRULE, family, _text(2, chain), _nested(4, *expressions), flags=_NLM_F_APPEND)
+
+def _rules_of_inet(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
+    """The rules for replies and for closed ports switch connection tracking on, so we write them only if a group needs them."""
+    yield from _output(table)
+    if marks := {address: group.reply_mark for group in groups if group.reply_mark for address in group.addresses}:
+        yield from _replies(table, marks)
+    if closed := [address for group in groups if group.closed for address in group.addresses]:
+        yield from _input(table, closed)
+
+
+def _output(table: nft.Table) -> Iterator[bytes]:
+    yield table.base_chain("sent", nft.LOCAL_OUT, _RAW)
+    # oifname "lo" accept
+    yield table.rule("sent", nft.match(nft.meta(_META_OIFNAME), b"lo".ljust(16, b"\0")), nft.verdict(nft.ACCEPT))
+    for ip in (_IPV4, _IPV6):
+        # ip saddr vmap @groups4
+        yield table.rule("sent", _is_ip(table, ip), ip.source(), _to_group(ip))
+    # icmpv6 type mld2-listener-report oifname "carp*" counter drop
+    yield table.rule("sent", _is_icmpv6(table, _LISTENER_REPORT), nft.match(nft.meta(_META_OIFNAME), DEVICE_PREFIX.encode()), _drop())
+
+
+def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
+    """Refuses what the programs of this host would get at these addresses. What kube-proxy redirects does not come here any more."""
+    yield table.base_chain("local", nft.LOCAL_IN, _AFTER_IPVS)
+    # If this host connects to a Service at one of its addresses, that address is the source too, and the answers come here.
+    # ct direction reply accept
+    yield table.rule("local", _is_reply(), nft.verdict(nft.ACCEPT))
+    for protocol in (_ICMP, _ICMPV6):
+        # meta l4proto icmp accept
+        yield table.rule("local", _has_protocol(protocol), nft.verdict(nft.ACCEPT))
+    for ip in (_IPV4, _IPV6):
+        name = f"closed{ip.version}"
+        yield table.set(name, ip.address)
+        yield from table.elements(name, [nft.element(address) for address in ip.of(closed)])
+        is_closed = _is_ip(table, ip) + ip.destination() + nft.lookup(name)
+        # ip daddr @closed4 meta l4proto tcp counter reject with tcp reset
+        yield table.rule("local", is_closed, _has_protocol(_TCP), _refuse(_TCP_RESET))
+        # ip daddr @closed4 counter reject
+        yield table.rule("local", is_closed, _refuse(_ICMPX_UNREACHABLE))
+
+
+def _replies(table: nft.Table, marks: dict[bytes, int]) -> Iterator[bytes]:
+    """Marks the replies in connections to these addresses, also if kube-proxy has redirected them to a pod or to this host."""
+    yield table.base_chain("replies-of-pods", nft.PRE_ROUTING, _AFTER_MANGLE)
+    yield table.base_chain("replies-of-host", nft.LOCAL_OUT, _AFTER_MANGLE, kind="route")
+    set_mark = nft.expression("meta", nft.number(nft.META_KEY, nft.META_MARK), nft.number(nft.META_SREG, nft.REGISTER))
+    for ip in (_IPV4, _IPV6):
+        name = f"marks{ip.version}"
+        yield _map_to_marks(table, name, ip.address)
+        yield from table.elements(name, [nft.element(address, _mark(marks[address])) for address in ip.of(marks)])
+        asked_address = nft.ct(ip.ct_destination, original=True)
+        for chain in ("replies-of-pods", "replies-of-host"):
+            # ct direction reply meta mark set ct original ip daddr map @marks4
+            yield table.rule(chain, _is_reply(), asked_address, nft.lookup(name, into=nft.REGISTER), set_mark)
+
+
+# ---- messages -------------------------------------------------------------------------------------------------
+
+
+def _request(table: nft.Table, kind: int, flags: int, *attributes: bytes) -> bytes:
+    return nft.message(kind, flags, table.family, nft.text(nft.TABLE_NAME, table.name), *attributes)
+
+
+def _find_elements(table: nft.Table, name: str, keys: Iterable[bytes]) -> bytes:
+    elements = nft.nested(nft.SET_ELEM_LIST_ELEMENTS, *map(nft.element, keys))
+    return _request(table, _GETELEMENT, nft.ACK, nft.text(nft.SET_ELEM_LIST_SET, name), elements)
+
+
+def _map_to_marks(table: nft.Table, name: str, key: nft.Type) -> bytes:
+    numbers = {
+        nft.SET_ID: 1,
+        nft.SET_FLAGS: nft.MAP,
+        nft.SET_KEY_TYPE: key.code,
+        nft.SET_KEY_LEN: key.size,
+        nft.SET_DATA_TYPE: nft.MARK.code,
+        nft.SET_DATA_LEN: nft.MARK.size,
+    }
+    attributes = [nft.number(kind, value) for kind, value in numbers.items()]
+    byte_order = nft.attribute(nft.SET_USERDATA, _VALUES_IN_HOST_ORDER)
+    return _request(table, _NEWSET, nft.CREATE, nft.text(nft.SET_NAME, name), *attributes, byte_order)
+
+
+def _at_ingress(table: nft.Table, chain: str, device: str) -> bytes:
+    return table.base_chain(chain, _INGRESS[table.family], _FIRST[table.family], device=device)
 
 
 def _chain(number: int) -> str:
     return f"group-{number}"
 
 
-def _name(device: str) -> bytes:
-    return device.encode().ljust(16, b"\0")
+def _mark(number: int) -> bytes:
+    return struct.pack("=I", number)
 
 
-def _key(kind: int) -> tuple[bytes, ...]:
-    order = (_attribute(13, _HOST_ORDER),) if kind == _TYPE_MARK else ()
-    return _number(4, kind), _number(5, _SIZES[kind]), *order
+# ---- parts of rules -------------------------------------------------------------------------------------------
 
 
-def _element(key: bytes, *, lasts_ms: int = 0, chain: str = "") -> bytes:
-    lasts = _attribute(4, struct.pack("!Q", lasts_ms)) if lasts_ms else b""
-    verdict = _nested(2, _nested(2, _number(1, _GOTO), _text(2, chain))) if chain else b""
-    return _nested(1, _nested(1, _attribute(1, key)), verdict, lasts)
+def _is_ip(table: nft.Table, ip: _Ip) -> bytes:
+    if table.family == nft.INET:
+        return nft.match(nft.meta(nft.META_NFPROTO), bytes([ip.family]))
+    return nft.match(nft.meta(_META_PROTOCOL), ip.ethertype)
 
 
-def _marked(address: bytes, mark: int) -> bytes:
-    return _nested(1, _nested(1, _attribute(1, address)), _nested(2, _attribute(1, struct.pack("=I", mark))))
+def _is_arp() -> bytes:
+    return nft.match(nft.meta(_META_PROTOCOL), _ETHERTYPE_ARP)
 
 
-def _protocol(family: int, ethertype: bytes) -> bytes:
-    return _match(_meta(_META_NFPROTO), _NFPROTO[ethertype]) if family == _INET else _match(_meta(_META_PROTOCOL), ethertype)
+def _arp_address(offset: int) -> bytes:
+    return nft.payload(nft.NETWORK_HEADER, offset, _IPV4.address.size)
 
 
-def _icmpv6(kind: bytes, comparison: int = _EQUAL, family: int = _INET) -> bytes:
+def _has_protocol(protocol: bytes) -> bytes:
+    return nft.match(nft.meta(nft.META_L4PROTO), protocol)
+
+
+def _is_icmpv6(table: nft.Table, kind: bytes, comparison: int = nft.EQUAL) -> bytes:
     """Go on only with ICMPv6 messages of this type, or from this type on."""
-    return _protocol(family, _IPV6) + _match(_meta(_META_L4PROTO), _ICMPV6) + _match(_load(_TRANSPORT_HEADER, 0, 1), kind, comparison)
+    return _is_ip(table, _IPV6) + _has_protocol(_ICMPV6) + nft.match(nft.payload(nft.TRANSPORT_HEADER, 0, 1), kind, comparison)
 
 
 def _is_reply() -> bytes:
-    return _match(_expression("ct", _number(1, _REGISTER), _number(2, _CT_DIRECTION)), _REPLY)
+    return nft.match(nft.ct(_CT_DIRECTION), _REPLY)
 
 
 def _constant(number: int) -> bytes:
     """Bring a number into the register in a way that ``nft`` can write: mark & number | number."""
-    mask, flip = bytes(4), struct.pack("=I", number)
-    size = _number(3, 4)
-    mixed = _expression(
-        "bitwise", _number(1, _REGISTER), _number(2, _REGISTER), size, _nested(4, _attribute(1, mask)), _nested(5, _attribute(1, flip))
-    )
-    return _meta(_META_MARK) + mixed
+    return nft.masked(nft.meta(nft.META_MARK), bytes(4), _mark(number))
 
 
-def _lookup(name: str, *more: bytes) -> bytes:
-    return _expression("lookup", _text(1, name), _number(2, _REGISTER), *more)
-
-
-def _by_map(name: str) -> bytes:
-    return _lookup(name, _number(3, _VERDICT))
+def _to_group(ip: _Ip) -> bytes:
+    return nft.lookup(ip.groups, into=nft.VERDICT_REGISTER)
 
 
 def _change(name: str, operation: int, lasts_ms: int = 0) -> bytes:
-    lasts = _attribute(6, struct.pack("!Q", lasts_ms)) if lasts_ms else b""
-    return _expression("dynset", _text(1, name), _number(3, operation), _number(4, _REGISTER), lasts)
+    """Update or delete the element of a set whose key is in the register."""
+    lasts = nft.attribute(_DYNSET_TIMEOUT, struct.pack("!Q", lasts_ms)) if lasts_ms else b""
+    key = nft.number(_DYNSET_SREG_KEY, nft.REGISTER)
+    return nft.expression("dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, lasts)
 
 
 def _drop() -> bytes:
-    return _expression("counter") + _verdict(_DROP)
+    return nft.expression("counter") + nft.verdict(nft.DROP)
 
 
 def _refuse(kind: int) -> bytes:
     """The client gets "connection refused" at once. The kernel limits how many ICMP errors it sends, so TCP clients get a reset instead."""
-    return _expression("counter") + _expression("reject", _number(1, kind), _attribute(2, bytes([_ICMPX_PORT])))
+    reject = nft.expression("reject", nft.number(_REJECT_TYPE, kind), nft.attribute(_REJECT_ICMP_CODE, bytes([_ICMPX_PORT])))
+    return nft.expression("counter") + reject
