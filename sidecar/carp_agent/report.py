@@ -20,6 +20,7 @@ _GONE = "sidecar-gone"
 """The reason of groups while no sidecar runs."""
 
 _MAX_GROUPS, _MAX_INTERFACES, _MAX_ADDRESSES, _MAX_OWN_ADDRESSES, _MAX_GATEWAYS = 1024, 64, 32, 64, 16
+_MAX_HOST_PORTS = 128
 _MAX_PROBLEMS, _MAX_REASONS, _MAX_CHECKS, _MAX_WARNINGS, _MAX_SERVICES = 32, 32, 8, 16, 128
 _SENTENCE, _WORD, _NAME, _SHORT = 1024, 64, 63, 32
 """Limits of the schema of CarpNode. The API server would refuse a whole report that exceeds one of them."""
@@ -60,6 +61,7 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
         if document is None:
             groups = [_without_sidecar(entry, given) for entry in known.values()]
             interfaces = _list(previous.get("interfaces"))
+            host_ports = _list(previous.get("hostPorts"))
         else:
             same_run = _dict(previous.get("sidecar")).get("started") == document["started"]
             found = document["groups"][:_MAX_GROUPS]
@@ -67,12 +69,15 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
             _limit_sentences(groups)
             in_use = document.get("vhids_in_use", {})
             interfaces = [_interface(entry, in_use) for entry in document.get("interfaces", ())[:_MAX_INTERFACES]]
+            host_ports = [_host_port(entry) for entry in document.get("host_ports", ())[:_MAX_HOST_PORTS]]
             sidecar = {"running": True, "version": _text(document["version"], _SHORT), "started": document["started"]}
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise unreadable(error) from error
     public_key = given.public_key or str(_dict(previous.get("agent")).get("publicKey", ""))[:_WORD]
     agent = {"version": given.agent_version} | ({"publicKey": public_key} if public_key else {})
     status: Entry = {"agent": agent, "sidecar": sidecar, "interfaces": interfaces, "groups": groups}
+    if host_ports:
+        status["hostPorts"] = host_ports
     if given.gateways:
         status["gateways"] = [_text(gateway, _WORD) for gateway in given.gateways[:_MAX_GATEWAYS]]
     if given.outdated_view:
@@ -102,7 +107,7 @@ def _limit_sentences(groups: Sequence[Entry]) -> None:
 
 def _without_sidecar(before: Mapping[str, Any], given: StatusInput) -> Entry:
     """A group while no sidecar runs."""
-    entry: Entry = {key: before[key] for key in ("name", "version", "vhid") if key in before}
+    entry: Entry = {key: before[key] for key in ("name", "version", "vhid", "parked") if key in before}
     stays = before.get("state") == "Init"
     entry |= {"state": "Init", "since": before.get("since", given.time) if stays else given.time}
     entry["reason"] = before.get("reason", _GONE) if stays else _GONE
@@ -134,6 +139,10 @@ def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInp
         entry["missingAddresses"] = missing[:_MAX_ADDRESSES]
     if group.get("fitness", "able") != "able" and group["mode"] == "Strict":  # It counts only there, and no earlier release has it.
         entry["fitness"] = _text(group["fitness"], 16).capitalize()
+    if group.get("parked"):  # not in an earlier release
+        entry["parked"] = True
+    if not group.get("virtual_mac", True):
+        entry["interfaceMac"] = True
     if version := group.get("version"):
         entry["version"] = _text(version, _NAME)
     if group["interface"]:
@@ -185,7 +194,13 @@ def _check(check: Mapping[str, Any]) -> Entry:
         shown["passing"] = bool(check["passing"])
     if check["passing"] is False:
         shown["message"] = _text(check["message"], _SENTENCE)
+        if "http_status" in check:  # not in an earlier release
+            shown["httpStatus"] = int(check["http_status"])
     return shown
+
+
+def _host_port(entry: Mapping[str, Any]) -> Entry:
+    return {"port": int(entry["port"]), "protocol": _text(entry["protocol"], 4), "legacy": bool(entry["legacy"])}
 
 
 def _interface(entry: Mapping[str, Any], in_use: Mapping[str, Any]) -> Entry:

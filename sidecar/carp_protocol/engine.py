@@ -43,7 +43,17 @@ from .preemption import FORCED_S, PROVISIONAL_S, Restraint
 from .preparation import Assignment, Preparation
 from .rate_limit import TokenBucket
 from .strict import StrictCodec
-from .timing import FOLLOW_UP_S, HANDOVER_LIMIT_S, RACE_S, SOLICIT_COUNT, SOLICIT_SPACING_S, VERIFY_WAIT_S, timing_of, widest_rank_delay_s
+from .timing import (
+    FOLLOW_UP_S,
+    HANDOVER_LIMIT_S,
+    PARKED_S,
+    RACE_S,
+    SOLICIT_COUNT,
+    SOLICIT_SPACING_S,
+    VERIFY_WAIT_S,
+    timing_of,
+    widest_rank_delay_s,
+)
 
 _MULTICAST_TTL = 255  # a multicast advert with less has passed a router: it is not from this segment (CARP.md 1.4, row 3)
 _CONFIGURED = "configuration"
@@ -566,10 +576,15 @@ class Engine:
 
     def _master_timed_out(self, due: float, now: float) -> None:
         late = now - due > self._timing.interval_s  # this process was late, and adverts of the master may wait to be read
-        if late:
+        if late or self._leaves_parked_addresses(now):
             self._dead_at = now + self._timing.interval_s
         else:
             self._take_over(Reason.MASTER_TIMED_OUT, due, now)
+
+    def _leaves_parked_addresses(self, now: float) -> bool:
+        """A host that answers for an address without adverts may have parked it. A member that cannot serve would only do harm."""
+        may_be_parked = bool(self._foreign_owner) and self.strict is not None and now - self.since < PARKED_S
+        return may_be_parked and self.demotions.fitness.is_unable
 
     def _plan_takeover(self, reason: Reason, now: float, delay_s: float | None = None) -> None:
         """Take over when the better ranks have had their turn, unless an earlier takeover is planned already."""

@@ -65,6 +65,7 @@ class Agent:
         """What signs and what is believed, by group."""
         self.generation = 0
         self.problems: list[str] = []
+        self.host_ports: list[Json] = []
         self.states: dict[str, Json] = {}
         """State, since and reason, by group."""
         self.seen: dict[str, Json] = {}
@@ -130,6 +131,8 @@ class Agent:
             status["observedGeneration"] = self.generation
         if self.detour:
             status["detour"] = self.detour
+        if self.host_ports:
+            status["hostPorts"] = self.host_ports
         if self.problems:
             status["problems"] = list(self.problems)
         self.cluster.write_status(Kind.CARP_NODE, self.name, status)

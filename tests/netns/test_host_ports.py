@@ -3,11 +3,14 @@
 import contextlib
 import json
 import select
+import shutil
 import socket
 
 import pytest
 
+from carp_sidecar.kernel.host_ports import read_host_ports
 from lab.namespace import wait_until
+from lab.pod import FedSidecar, document
 from lab.sidecar import CALM, VIP4, VIP6, Sidecar, group
 
 PORTMAP = "/usr/lib/cni/portmap"
@@ -55,20 +58,24 @@ class Node(contextlib.ExitStack):
             server.accept()[0].close()
             return self._servers[server]
 
-    def portmap(self, command="ADD"):
+    def portmap(self, command="ADD", *, path="/usr/sbin", **settings):
         mappings = [{"hostPort": port, "containerPort": TARGETS["hostPort"], "protocol": "tcp"} for port in (SERVICE_PORT, HOST_PORT)]
         addresses = [{"address": address, "interface": 0} for address in (f"{PODS[4]}/24", f"{PODS[6]}/64")]
         sandbox = f"/proc/{self.pod.pid}/ns/net"
         network = {"cniVersion": "1.0.0", "name": "pods", "type": "portmap", "runtimeConfig": {"portMappings": mappings}}
+        network |= settings
         network["prevResult"] = {"cniVersion": "1.0.0", "interfaces": [{"name": "eth0", "sandbox": sandbox}], "ips": addresses}
         environment = [f"CNI_COMMAND={command}", "CNI_CONTAINERID=pod", f"CNI_NETNS={sandbox}", "CNI_IFNAME=eth0", "CNI_PATH=/usr/lib/cni"]
-        self.host.run("env", *environment, PORTMAP, stdin=json.dumps(network), timeout_s=60)
+        self.host.run("env", f"PATH={path}", *environment, PORTMAP, stdin=json.dumps(network), timeout_s=60)
 
     def portmap_with_nftables(self):
         """Debian's portmap is too old for this backend, so these rules stand in for it."""
         for family, target in (("ip", PODS[4]), ("ip6", f"[{PODS[6]}]")):
             rules = f"""table {family} cni_hostport {{
-              chain hostports {{ tcp dport {{ {SERVICE_PORT}, {HOST_PORT} }} dnat to {target}:{TARGETS["hostPort"]}; }}
+              chain hostports {{
+                tcp dport {SERVICE_PORT} dnat to {target}:{TARGETS["hostPort"]}
+                tcp dport {HOST_PORT} dnat to {target}:{TARGETS["hostPort"]}
+              }}
               chain prerouting {{ type nat hook prerouting priority -100; fib daddr type local jump hostports; }}
               chain output {{ type nat hook output priority -100; fib daddr type local jump hostports; }}
             }}"""
@@ -172,3 +179,38 @@ def test_host_ports_follow_the_setting_and_portmap_goes_on_working(lab, node):
 
     assert member.stop() == 0
     assert node.host.run("iptables", "-t", "nat", "-S") == before
+
+
+def legacy_programs(folder):
+    for name in ("iptables", "ip6tables"):
+        (folder / name).symlink_to(shutil.which("iptables-legacy"))
+    return str(folder)
+
+
+@pytest.mark.usefixtures("real_root")
+@pytest.mark.parametrize("backend", ["iptables", "nftables", "legacy"])
+def test_the_host_ports_of_each_backend_are_found(node, tmp_path, backend):
+    node.proxy_with_iptables()
+    assert node.host.call(read_host_ports) == []
+    if backend == "nftables":
+        node.portmap_with_nftables()
+    else:
+        node.portmap(path=legacy_programs(tmp_path) if backend == "legacy" else "/usr/sbin")
+    assert node.host.call(read_host_ports) == [("TCP", port, backend == "legacy") for port in (SERVICE_PORT, HOST_PORT)]
+
+
+@pytest.mark.usefixtures("real_root")
+@pytest.mark.parametrize("excluded, left", [(["V4"], 2), (["V4", "V6"], 0)])
+def test_a_host_port_with_the_remedy_for_iptables_legacy_is_not_reported(node, tmp_path, excluded, left):
+    conditions = {f"conditions{family}": ["!", "-d", {"V4": VIP4, "V6": VIP6}[family]] for family in excluded}
+    node.portmap(path=legacy_programs(tmp_path), **conditions)
+    assert len(node.host.call(read_host_ports)) == left
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("real_root")
+def test_the_sidecar_of_a_node_reports_its_host_ports(lab, node):
+    member = FedSidecar(lab, lab["a"]).start()
+    assert member.agent("reload", document(group(**CALM)))["ok"]
+    node.portmap()
+    wait_until(lambda: [one["port"] for one in member.status()["host_ports"]] == [SERVICE_PORT, HOST_PORT], 20, "they are reported")

@@ -119,8 +119,6 @@ def test_a_host_with_parked_addresses_lets_no_client_find_it_after_a_takeover(la
     second.wait_state("MASTER", 10)
     wait_until(lambda: who_answers(lab, address=address) == "b", 10, "b answers")
     lab["b"].namespace.ip("link set eth0 down")
-    client = lab.client.namespace
-    client.ip("neigh flush all")
-    client.run("sh", "-c", f"ping -c 1 -W 2 {address} || true")
+    assert who_answers(lab, address=address) is None
     assert lab["a"].held_addresses()
-    assert "lladdr" not in client.run("ip", "neigh", "show", address)
+    assert "lladdr" not in lab.client.namespace.run("ip", "neigh", "show", address)

@@ -37,7 +37,7 @@ PASSED = (True, "HTTP status 200")
 
 
 async def _attempt(check: HealthCheck) -> tuple[bool, str]:
-    return await health._attempt(check, Links())
+    return (await health._attempt(check, Links()))[:2]
 
 
 @asynccontextmanager
@@ -572,11 +572,21 @@ async def soon(awaitable: Awaitable[tuple[str, bool, str]]) -> tuple[str, bool, 
     return await asyncio.wait_for(awaitable, DEADLINE_S)
 
 
+async def test_a_failing_check_shows_its_http_status():
+    changes = Changes()
+    async with server(b"HTTP/1.1 503 Whatever\r\n\r\n") as port:
+        checker = await checker_with(changes, check(HttpGet(port=port), failure_threshold=1))
+        await soon(changes.get())
+        (shown,) = checker.snapshot()
+        await checker.close()
+    assert shown["http_status"] == 503
+
+
 async def test_checker_reports_changes_and_shows_its_state(tmp_path: Path) -> None:
     flag, changes = tmp_path / "up", Changes()
     action = Exec(command=("/usr/bin/test", "-e", str(flag)))
     checker = await checker_with(changes, check(action, period_s=0.02, success_threshold=2, failure_threshold=2))
-    assert checker.snapshot() == [{"name": "web", "passing": None, "message": "not checked yet", "consecutive": 0}]
+    assert checker.snapshot() == [{"name": "web", "passing": None, "message": "not checked yet", "http_status": 0, "consecutive": 0}]
     assert checker.standings()[0][1] is Standing.UNKNOWN
     try:
         assert await soon(changes.get()) == ("web", False, "exit code 1")

@@ -197,6 +197,7 @@ _MEMBER = record(
         ),
         "demotion": integer("How far it is demoted; among equally fit members, the least demoted wins before the rank counts.", 0, 65535),
         "interface": text("Where it runs.", longest=15),
+        "interfaceMac": boolean("It answers from the MAC of the interface. Left out: from a virtual MAC."),
         "since": time("When it entered the state."),
         "reason": text("Why it is in the state, or why it is not ready.", longest=64),
         "message": text("The same as a sentence.", longest=512),

@@ -90,6 +90,11 @@ class GroupReport:
     """Whether each check that runs passes; None: it has no result yet."""
     failing_checks: Mapping[str, str] = field(default_factory=dict)
     """What each failing check said."""
+    http_statuses: Mapping[str, int] = field(default_factory=dict)
+    """The status that made each check fail; 0: it failed without one. Agents before 0.3 report none."""
+    parked: bool = False
+    """Its kernel serves the addresses while its sidecar is replaced."""
+    interface_mac: bool = False
     services_without_pods: tuple[str, ...] = ()
     """As namespace/name. Only a master reports them."""
     unfenced: str = ""
@@ -179,6 +184,10 @@ class CarpNode:
     """By name. Whether one is up is not here: it decides nothing, and it changes often."""
     gateways: tuple[IPv4Address | IPv6Address, ...] = ()
     """Addresses of the routers behind the node's default routes."""
+    host_ports: frozenset[tuple[str, int]] = frozenset()
+    """Protocol and number of the hostPorts of its pods."""
+    legacy_host_ports: frozenset[tuple[str, int]] = frozenset()
+    """Those of them that its sidecar cannot close."""
     groups: Mapping[str, GroupReport] = field(default_factory=dict)
     detour: DetourReport = field(default_factory=DetourReport)
     outdated_view: str = ""
@@ -248,6 +257,8 @@ def _read_status(status: Mapping[str, Any], known: Mapping[str, GroupReport]) ->
             "sidecar_running": bool((status.get("sidecar") or {}).get("running")),
             "interfaces": tuple(sorted((_read_interface(entry) for entry in status.get("interfaces") or ()), key=lambda one: one.name)),
             "gateways": tuple(address.ip for address in _read_interfaces(status.get("gateways") or ())),
+            "host_ports": _read_ports(status.get("hostPorts") or ()),
+            "legacy_host_ports": _read_ports(entry for entry in status.get("hostPorts") or () if entry.get("legacy")),
             "detour": _read_detour(status.get("detour") or {}),
             "outdated_view": str(status.get("outdatedView", "")),
             "groups": {entry["name"]: _read_report(entry, known.get(entry["name"])) for entry in status.get("groups") or ()},
@@ -255,6 +266,10 @@ def _read_status(status: Mapping[str, Any], known: Mapping[str, GroupReport]) ->
     except _BAD as error:
         sentence = f"this version of the operator cannot read what the agent reports: {type(error).__name__}: {error}"
         return {"problems": (sentence,), "sidecar_running": True}
+
+
+def _read_ports(entries: Iterable[Mapping[str, Any]]) -> frozenset[tuple[str, int]]:
+    return frozenset((str(entry["protocol"]), int(entry["port"])) for entry in entries)
 
 
 def _read_detour(entry: Mapping[str, Any]) -> DetourReport:
@@ -329,6 +344,9 @@ def _read_report(entry: Mapping[str, Any], before: GroupReport | None) -> GroupR
         conflicting_mac=(entry.get("addressConflict") or {}).get("mac", ""),
         checks={check["name"]: check.get("passing") for check in checks},
         failing_checks={check["name"]: check.get("message", "") for check in checks if check.get("passing") is False},
+        http_statuses={check["name"]: int(check["httpStatus"]) for check in checks if "httpStatus" in check},
+        parked=bool(entry.get("parked")),
+        interface_mac=bool(entry.get("interfaceMac")),
         services_without_pods=tuple(map(str, entry.get("servicesWithoutPods") or ())),
         unfenced=(entry.get("fence") or {}).get("reason", ""),
         warnings=tuple(map(str, entry.get("warnings") or ())),

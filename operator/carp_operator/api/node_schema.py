@@ -118,6 +118,8 @@ _STATUS_GROUP = record(
         "fitness": text(
             "Recovering, or why it cannot serve: Failing (health checks) or Unreachable (its host). Left out: it can serve.", longest=16
         ),
+        "parked": boolean("The addresses stay in the kernel of the node while its sidecar is replaced."),
+        "interfaceMac": boolean("The addresses answer from the MAC of the interface. Left out: from a virtual MAC."),
         "missingAddresses": items(
             "Addresses that the master's kernel does not hold.",
             text("An address.", longest=64),
@@ -152,6 +154,7 @@ _STATUS_GROUP = record(
                     "name": text("Its name.", longest=63),
                     "passing": boolean("Absent while it is pending."),
                     "message": text("What it said when it failed.", longest=1024),
+                    "httpStatus": integer("The HTTP status that made it fail; 0 if it failed without one.", 0, 999),
                 },
                 required=("name",),
             ),
@@ -260,6 +263,19 @@ _STATUS = record(
         ),
         "detour": _DETOUR,
         "outdatedView": text("Why the agent's view of Services and their pods is old. Left out: it is up to date.", longest=1024),
+        "hostPorts": items(
+            "The hostPorts that the CNI plugin portmap has opened at every address of the node.",
+            record(
+                "One port.",
+                {
+                    "port": integer("Its number.", 0, 65535),
+                    "protocol": text("TCP, UDP or SCTP.", longest=4),
+                    "legacy": boolean("It is in the rules of iptables-legacy, where the sidecar cannot close it."),
+                },
+                required=("port", "protocol"),
+            ),
+            most=128,
+        ),
         "gateways": items("Routers behind the node's default routes.", text("An address.", longest=IP_NETWORK), most=16),
         "groups": atomic_list("The groups, as the sidecar sees them.", _STATUS_GROUP, most=MAX_GROUPS_OF_A_NODE),
     },

@@ -74,6 +74,8 @@ class Reason(StrEnum):
 
     # Ready
     MASTER_ELECTED = "MasterElected"
+    PARKED = "Parked"
+    """The sidecar of the master is being replaced, and its kernel serves the addresses for up to 60 s meanwhile."""
     MASTER_OUTSIDE = "MasterOutside"
     """A member that is no node of the cluster is master, such as an OpenBSD router."""
     NO_MASTER = "NoMaster"
@@ -96,7 +98,9 @@ class Reason(StrEnum):
     ADDRESS_TAKEN = "AddressTaken"
     """A host without CARP answers for an address."""
     USED_AS_NODE_ADDRESS = "UsedAsNodeAddress"
-    """A CNI plugin or the kubelet has taken an address of the group as that of a node."""
+    """A CNI plugin or the kubelet has taken an address of the group as that of a node, or the node has got it."""
+    HOST_PORTS_NOT_CLOSED = "HostPortsNotClosed"
+    """The group has hostPorts: Closed, but a member has hostPorts in the rules of iptables-legacy."""
     AUTHENTICATION_FAILED = "AuthenticationFailed"
     """Adverts with a wrong signature were heard during the last minute."""
     HEALTH_CHECK_FAILED = "HealthCheckFailed"
@@ -158,10 +162,12 @@ class ServiceReason(StrEnum):
     """Another Service has the same address, and the two do not fit together."""
     ADDRESS_IN_USE = "AddressInUse"
     """A node or a router has got the address of the Service."""
+    HOST_PORT_CONFLICT = "HostPortConflict"
+    """The pool has hostPorts: Open, and a pod has a port of the Service as its hostPort."""
     NOT_SHARED = "NotShared"
     """The Service works, but a Service with the same text in kubecarp.io/share has another address."""
     REQUEST_IGNORED = "RequestIgnored"
-    """The Service works, but not at the address in its externalIPs or in an annotation of Cilium."""
+    """The Service works, but not where its externalIPs or an annotation of Cilium or MetalLB ask for."""
 
 
 class SpreadReason(StrEnum):

@@ -100,16 +100,20 @@ class Cluster:
     def carp_nodes(self) -> dict[str, CarpNode]:
         return {node.name: node for node in map(read_carp_node, self._ours(paths.carp_nodes()))}
 
+    def visible_carp_nodes(self) -> dict[str, CarpNode]:
+        """Empty for a user who may not see them."""
+        try:
+            return self.carp_nodes()
+        except OperatorError:
+            return {}
+
     def handover_warnings(self) -> list[str]:
         """Why a planned move would reset open connections of Services, each with its node. None for a user who may not see them."""
         return [f"{name}: {warning}" for name, detour in self.detours().items() for warning in detour.handover_warnings]
 
     def detours(self) -> dict[str, DetourReport]:
         """By node, in the order of the names. It is empty for a user who may not see CarpNodes."""
-        try:
-            nodes = self.carp_nodes()
-        except OperatorError:
-            return {}
+        nodes = self.visible_carp_nodes()
         return {name: node.detour for name, node in sorted(nodes.items())}
 
     def carp_node(self, name: str) -> CarpNode | None:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from carp_operator.api.node import Node
+from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.node_addresses import CALICO_REMEDY
 from carp_protocol.config import MacAddress, PeerMode
 
@@ -20,13 +20,15 @@ _DEVICE = "carp123-2"
 _KUBE_PROXY_PORT = 10256
 
 
-def of_nodes(nodes: Iterable[Node], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
+def of_nodes(nodes: Iterable[Node], groups: Sequence[GroupSeen], carp_nodes: Mapping[str, CarpNode] | None = None) -> Iterator[Finding]:
     """The programs that have already taken a virtual address as that of their node."""
     virtual = {address for group in groups if group.members for address in group.addresses}
     for node in nodes:
+        carp_node = (carp_nodes or {}).get(node.name)
         for detected in node.detected:
             if detected.address in virtual:
-                yield Finding(Level.DOWN, node.name, detected.complaint(node.name))
+                is_own = carp_node is not None and carp_node.has_own(detected.address)
+                yield Finding(Level.DOWN, node.name, detected.complaint(node.name, is_own=is_own))
 
 
 def of_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
@@ -131,8 +133,8 @@ def _selects_our_devices(settings: Mapping[str, str]) -> bool:
 
 
 def _uses_interface_mac(group: GroupSeen) -> bool:
-    """With Auto, the status of a member has a sentence about it."""
-    return group.mac_address is MacAddress.INTERFACE or any("from the MAC of the interface" in member.message for member in group.members)
+    """With Auto, each member chooses."""
+    return group.mac_address is MacAddress.INTERFACE or any(member.interface_mac for member in group.members)
 
 
 def _cilium(sentence: str, level: Level = Level.LOOK) -> Finding:

@@ -78,7 +78,7 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     if nodes is None:
         yield Finding(Level.NOTE, "nodes", "their addresses were not checked, because you may not list nodes")
     known = list((nodes or {}).values())
-    yield from combinations.of_nodes(known, groups)
+    yield from combinations.of_nodes(known, groups, cluster.visible_carp_nodes())
     yield from (Finding(Level.NOTE, "detour", warning) for warning in cluster.handover_warnings())
     yield from _suggest_marks(cluster)
     checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [

@@ -51,6 +51,7 @@ class MemberSeen:
     reason: str
     message: str
     fitness: Fitness = Fitness.ABLE
+    interface_mac: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -287,6 +288,7 @@ def _see_member(entry: Mapping[str, Any]) -> MemberSeen:
         demotion=int(entry.get("demotion") or 0),
         fitness=Fitness.named(entry.get("fitness")),
         interface=_text(entry, "interface"),
+        interface_mac=bool(entry.get("interfaceMac")),
         since=_text(entry, "since"),
         reason=_text(entry, "reason"),
         message=_text(entry, "message"),

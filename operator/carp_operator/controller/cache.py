@@ -320,6 +320,9 @@ class Cache:
         if has_services and _seen_by_services(now) != _seen_by_services(known):
             self._changes.services = True
 
+        if (now.host_ports, now.legacy_host_ports) != (known.host_ports, known.legacy_host_ports):
+            self._report_all(name)
+
         if _written(now) != _written(known):
             self._changes.written.add(name)
 

@@ -116,6 +116,8 @@ def _master_event(group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str
         if outside:
             note = f"{outside}, a member that is no node of the cluster, has {now['summary']['addresses']}, after {before.node}"
             return _event(group, EventReason.MASTER_ELECTED, "Elect", note, before.node, when=before.since)
+        if before.node in reports and reports[before.node].parked:
+            return None
         note = f"{before.node} is not master any more, and no other member is"
         if before.node in reports and reports[before.node].state == "Master":
             note = f"it is unknown whether {before.node} is still master: its node is not ready or gone, and no other member is"

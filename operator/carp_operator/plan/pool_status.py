@@ -40,19 +40,29 @@ def pool_statuses(
                 assigned[owner.name].add(address)
             else:
                 outside[pools.made.get(address, "")].add(key)
-    objections = {
-        group.place.pool: group.objection + ("; its groups go on with their former settings" if group.is_behind else "")
-        for group in layout.groups.values()
-        if group.objection and (group.is_behind or any(map(pools.owner, group.addresses)))
-    }
+    objections = _objections(layout, pools)
     statuses = {}
     for pool in pools.pools:
         names = {name for name, group in layout.groups.items() if group.place.pool == pool.name}
         objection = objections.get(pool.name, "") if names else _objection_in_advance(pool, pools, trial)
         ready = _ready(pool, pools, objection)
-        obstacle = pool_obstacle(pool, ready, [stored[name] for name in names & stored.keys()], names.intersection(unwritten), trial)
+        groups = [stored[name] for name in names & stored.keys()]
+        obstacle = pool_obstacle(pool, ready, groups, names.intersection(unwritten), trial)
         statuses[pool.name] = _status(pool, ready, obstacle, len(assigned[pool.name]), sorted(outside[pool.name]), time)
     return statuses
+
+
+def _objections(layout: Layout, pools: Pools) -> dict[str, str]:
+    """By pool: why one of its groups cannot serve with its settings."""
+    objections = {}
+    for group in layout.groups.values():
+        if not group.objection:
+            continue
+        if group.is_behind:
+            objections[group.place.pool] = f"{group.objection}; its groups go on with their former settings"
+        elif any(map(pools.owner, group.addresses)):  # An address that has left the pools says nothing about them.
+            objections[group.place.pool] = group.objection
+    return objections
 
 
 def _objection_in_advance(pool: CarpPool, pools: Pools, trial: Trial) -> str:
@@ -84,9 +94,8 @@ def _status(pool: CarpPool, ready: Condition, obstacle: Condition | None, assign
 def _ready(pool: CarpPool, pools: Pools, objection: str) -> Condition:
     if objection:
         return Condition(ConditionType.READY, False, PoolReason.GROUP_REFUSED, objection)
-    for other in pools.pools:
-        if other is pool:
-            break
+    older = pools.pools[: pools.pools.index(pool)]
+    for other in older:
         if any(one.overlap(another) for one in pool.ranges for another in other.ranges):
             sentence = (
                 f"CarpPool {other.name}, which is older, has some of its addresses too, and keeps them; remove them from one of the two"

@@ -24,13 +24,11 @@ class Move:
 
 def find_exchanges(moves: Sequence[Move], users: Mapping[Address, Sequence[Service]]) -> list[Move]:
     """The moves that are possible together, but not one after the other. ``moves``: the oldest Service first."""
-    obstacles = {
-        move.service.key: {(user.key, one) for one in move.wants for user in users.get(one, ()) if not can_share(move.service, user)}
-        for move in moves
-    }
+    obstacles = {move.service.key: _obstacles(move, users) for move in moves}
     circle = [move for move in moves if obstacles[move.service.key]]
     while True:
-        # A move is part of a circle if all that are in its way leave, and if another move waits for it.
+        # A move is part of a circle if all that are in its way leave, and if another move waits for it. Each move that fails this test
+        # can break the circle of others, so we repeat it until all pass.
         left = {(move.service.key, address) for move in circle for address in move.leaves}
         awaited = {key for move in circle for key, _ in obstacles[move.service.key]}
         rest = [move for move in circle if obstacles[move.service.key] <= left and move.service.key in awaited]
@@ -39,6 +37,11 @@ def find_exchanges(moves: Sequence[Move], users: Mapping[Address, Sequence[Servi
         if len(rest) == len(circle):
             return circle
         circle = rest
+
+
+def _obstacles(move: Move, users: Mapping[Address, Sequence[Service]]) -> set[tuple[str, Address]]:
+    """Each Service that is in its way, with the address that it would have to leave."""
+    return {(user.key, address) for address in move.wants for user in users.get(address, ()) if not can_share(move.service, user)}
 
 
 def _without_rivals(moves: Sequence[Move]) -> list[Move]:

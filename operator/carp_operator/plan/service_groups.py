@@ -149,20 +149,30 @@ class _Placing:
 
     def merge(self) -> None:
         """Empty groups into others of their kind: each that cannot start, and one that runs if another group needs its VHID."""
-        is_moving = any(
-            _reason(group) in (None, Reason.ADDRESS_CONFLICT) and not self._is_refused(name) for name, group in self._made.items()
-        )
-        scarce = set() if is_moving else {network for group in self._without_vhid for network in self._networks(group)}
+        scarce = self._scarce_networks()
         for names in self._open.values():
             for name in sorted(names, key=self._size):
-                group, addresses = self._made[name], self.groups[name].addresses
-                is_stuck = self._is_refused(name) and not group.status.addresses
-                frees_vhid = scarce and len(addresses) == len(group.addresses) and scarce & self._networks(group)
-                if (is_stuck or frees_vhid) and len(addresses) <= sum(self._room(other) for other in names if other != name):
+                addresses = self.groups[name].addresses
+                if self._should_go(name, scarce) and len(addresses) <= sum(self._room(other) for other in names if other != name):
                     names.remove(name)
                     while addresses:
                         self._put(addresses.pop(), max(names, key=self._room))
-                    scarce = set()
+                    scarce = set()  # Addresses pause while they move, so the next plan has to show whether one VHID was enough.
+
+    def _scarce_networks(self) -> set[str]:
+        """Those in which a group waits for a VHID. None while addresses move, because a group that they leave may free one."""
+        for name, group in self._made.items():
+            waits_for_addresses = _reason(group) in (None, Reason.ADDRESS_CONFLICT)
+            if waits_for_addresses and not self._is_refused(name):
+                return set()
+        return {network for group in self._without_vhid for network in self._networks(group)}
+
+    def _should_go(self, name: str, scarce: set[str]) -> bool:
+        group = self._made[name]
+        if self._is_refused(name) and not group.status.addresses:
+            return True
+        keeps_all_addresses = len(self.groups[name].addresses) == len(group.addresses)
+        return bool(scarce) and keeps_all_addresses and not scarce.isdisjoint(self._networks(group))
 
     def _is_refused(self, name: str) -> bool:
         return name in self._made and bool(self._trial.refusal(self._made[name]))
@@ -182,25 +192,32 @@ class _Placing:
 
     def add_missing(self) -> None:
         """Each address without a group goes to the smallest one of its kind, or to a new one."""
-        world = self._world
-        taken = {*world.groups, *world.terminating, *self.groups}
+        taken = {*self._world.groups, *self._world.terminating, *self.groups}
         sizes = {name: self._size(name) for name in self.groups}
         for address in sorted(self._wanted.keys() - self.targets.keys(), key=lambda address: (address.version, address)):
             new = self._new_group(address)
-            where, network, _ = kind = self._kind(new, address)
+            kind = self._kind(new, address)
+            _, network, _ = kind
             names = self._open[kind]
             # A refused group that runs cannot be merged, so a new address would be stuck in it.
             roomy = [name for name in names if sizes[name] < MAX_ADDRESSES and (new.objection or not self._runs_refused(name))]
-            name = min(roomy, key=lambda name: (self._is_refused(name), sizes[name], name), default="")
-            has_vhids = not self._without_vhid and len(taken) <= world.last_vhid - world.first_vhid
-            can_spread = has_vhids and not where.endpoint_port and not new.objection
-            if not name or (can_spread and len(names) < min(self._subnets.nodes.get(network, 1), _MOST_SPREAD)):
-                name = new_name(where.pool, taken)
-                self.groups[name], sizes[name] = new, 0
+            if roomy and not self._wants_another_group(new, network, len(names), len(taken)):
+                name = min(roomy, key=lambda name: (self._is_refused(name), sizes[name], name))
+            else:
+                name = new_name(new.place.pool, taken)
+                self.groups[name] = new
+                sizes[name] = 0
                 taken.add(name)
                 names.append(name)
             self._put(address, name)
             sizes[name] += 1
+
+    def _wants_another_group(self, new: PlannedGroup, network: str, of_its_kind: int, in_all: int) -> bool:
+        """Although one has room. With one group for each node, every node can be the master of some addresses."""
+        if new.place.endpoint_port or new.objection:
+            return False
+        has_vhids = not self._without_vhid and in_all <= self._world.last_vhid - self._world.first_vhid
+        return has_vhids and of_its_kind < min(self._subnets.nodes.get(network, 1), _MOST_SPREAD)
 
     def _runs_refused(self, name: str) -> bool:
         return self._is_refused(name) and bool(self._made[name].status.addresses)
@@ -221,11 +238,13 @@ class _Placing:
                 continue
             target = self._world.groups.get(self.targets[address])
             is_served = self._runs(former, address) or not self._trial.refusal(former)
-            if is_served and not (target and self._trial.can_take(target, address)):
+            can_move = target is not None and self._trial.can_take(target, address)
+            if is_served and not can_move:
                 self.groups[former.name].addresses.append(address)
         for name, group in self._made.items():  # The first address decides on the interface, so the order stays.
-            planned = dict.fromkeys(self.groups[name].addresses)
-            self.groups[name].addresses = list(dict.fromkeys(filter(planned.__contains__, group.addresses)) | planned)
+            planned = self.groups[name].addresses
+            staying = [address for address in group.addresses if address in planned]
+            self.groups[name].addresses = list(dict.fromkeys([*staying, *planned]))
 
 
 def _reason(group: CarpGroup) -> str | None:

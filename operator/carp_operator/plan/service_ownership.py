@@ -29,7 +29,10 @@ def own_groups(world: World, needed: Iterable[CarpGroup]) -> dict[str, CarpGroup
             listed |= only_here
 
     for group in needed:
-        if group.made and group.name not in own and (world.entries(group) or not listed.issuperset(group.addresses)):
+        if group.made is None or group.name in own:
+            continue
+        # A user has deleted it. It is made again while nodes still run it, or while no other group has all its addresses.
+        if world.entries(group) or not listed.issuperset(group.addresses):
             name = group.name
             if name in world.groups or name in world.terminating:
                 name = new_name(group.made.pool, {*world.groups, *world.terminating, *own})
@@ -43,17 +46,18 @@ def own_addresses(world: World, groups: Mapping[str, CarpGroup], in_use: Contain
     for group in groups.values():
         assert group.made is not None
         for address in group.addresses:
+            # An address that moves is in two groups, and the one that runs with it counts.
             if address not in own or str(address) in group.status.addresses:
                 own[address] = group.made.pool
 
-    # If the group is gone, the operator's condition still names what it gave. An address that another program wrote is not in it.
+    # If the group is gone, the Service still shows which addresses the operator gave, and which another program wrote.
     former_pools = {key: pool.name for pool in world.pools.values() for key in pool.status.get("outside") or ()}
     for service in world.services.values():
         for address in service.addresses:
             if address not in own and address not in in_use and service.was_given(address):
                 own[address] = former_pools.get(service.key, _UNKNOWN_POOL)
 
-    for name in world.groups.keys() - groups.keys():
+    for name in world.groups.keys() - groups.keys():  # What the group of a user runs with is not ours, whatever a Service shows.
         for address in read_addresses(world.groups[name].status.addresses):
             own.pop(address, None)
     return own

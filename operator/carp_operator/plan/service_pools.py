@@ -33,6 +33,8 @@ class Pools:
     of_hosts: Mapping[Address, str] = field(default_factory=dict)
     """The reserved addresses that sidecars report. Unlike those of a Node object, they are never virtual ones."""
     records: Records = field(default_factory=Records)
+    host_ports: Mapping[Address, Mapping[tuple[str, int], str]] = field(default_factory=dict)
+    """The hostPorts that answer at each address of a group with ``hostPorts: Open``, with a node that has each."""
 
     def __post_init__(self) -> None:
         self.pools = sorted(self.pools, key=lambda pool: (pool.created, pool.uid, pool.name))
@@ -71,16 +73,20 @@ class Pools:
 
     def usable(self, pool: CarpPool, version: int) -> list[AddressRange]:
         """The addresses of a pool that lie in the subnet of a node and in no older pool."""
-        if (found := self._usable.get((pool.name, version))) is None:
-            found = [one for one in pool.ranges if one.version == version]
-            for older in self.pools[: self.pools.index(pool)]:
-                for taken in older.ranges:
-                    found = [left for one in found for left in one.without(taken)]
-            if not pool.group.get("interface"):
-                overlaps = (one.overlap(network) for one in found for network in self.networks)
-                found = list(dict.fromkeys(one for one in overlaps if one))
-            self._usable[pool.name, version] = found
-        return found
+        key = pool.name, version
+        if key not in self._usable:
+            self._usable[key] = self._find_usable(pool, version)
+        return self._usable[key]
+
+    def _find_usable(self, pool: CarpPool, version: int) -> list[AddressRange]:
+        own = [span for span in pool.ranges if span.version == version]
+        for older in self.pools[: self.pools.index(pool)]:
+            for taken in older.ranges:
+                own = [left for span in own for left in span.without(taken)]
+        if pool.group.get("interface"):
+            return own  # The nodes need no address in the subnet of an interface that the pool names.
+        overlaps = (span.overlap(network) for span in own for network in self.networks)
+        return list(dict.fromkeys(filter(None, overlaps)))  # Subnets that contain each other give the same range twice.
 
 
 def address_at(ranges: Sequence[AddressRange], index: int) -> Address:

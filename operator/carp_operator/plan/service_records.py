@@ -47,13 +47,17 @@ class Records:
         services = services or {}
         for group in groups:
             for record in _read(group):
-                is_kept = bool(record.kept_until) and self._is_awaited(record, services.get(record.service))
-                self._records.setdefault(record.service, {})[record.address] = record if is_kept else replace(record, kept_until=0.0)
-                if is_kept:
-                    self.kept.append(record)
+                self._add(record, services.get(record.service))
         deadlines = {key: (parse_time(one.created) or 0.0) + _PATIENCE_S for key, one in services.items() if one.is_restored}
         self.patient = {key: deadline for key, deadline in deadlines.items() if now < deadline}
         """Restored Services that still wait for the rest of the backup, and until when."""
+
+    def _add(self, record: Record, service: Service | None) -> None:
+        if record.kept_until and self._is_awaited(record, service):
+            self.kept.append(record)
+        else:
+            record = replace(record, kept_until=0.0)  # The restore is over for this Service, so it is an ordinary record from now on.
+        self._records.setdefault(record.service, {})[record.address] = record
 
     def _is_awaited(self, record: Record, service: Service | None) -> bool:
         if service is None:

@@ -18,7 +18,7 @@ from .service_sharing import why_not_shared
 def find_remark(register: Register, service: Service, addresses: Sequence[Address]) -> Waiting | None:
     """The most serious one. Call it when all Services have their addresses."""
     for address in addresses:
-        if fault := register.find_fault(address, service):
+        if fault := register.find_fault(address, service) or _find_host_port(register, service, address):
             return fault
     for address in addresses:
         if apart := _find_apart(register, service, address):
@@ -26,6 +26,17 @@ def find_remark(register: Register, service: Service, addresses: Sequence[Addres
     if ignored := next(_ignored_requests(register, service, addresses), ""):
         return Waiting(ServiceReason.REQUEST_IGNORED, ignored)
     return None
+
+
+def _find_host_port(register: Register, service: Service, address: Address) -> Waiting | None:
+    """Of portmap and kube-proxy, the one that started last can get the port. So we report it even while the Service answers."""
+    nodes = register.pools.host_ports.get(address, {})
+    common = service.ports & nodes.keys()
+    if not common:
+        return None
+    protocol, port = min(common)
+    fault = f"a pod on node {nodes[protocol, port]} has the hostPort {port}/{protocol}, and can answer in place of this Service"
+    return Waiting(ServiceReason.HOST_PORT_CONFLICT, f"{fault}; set group.hostPorts of the CarpPool to Closed, or change one of the ports")
 
 
 def _find_apart(register: Register, service: Service, address: Address) -> str:

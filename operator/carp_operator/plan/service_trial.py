@@ -35,21 +35,26 @@ class Trial:
         """Why no node could serve one of the addresses in a group with these settings; empty if there is no reason."""
         text = json.dumps(settings, sort_keys=True)
         for address in addresses:
-            # An address that makes a group invalid must not speak for others, nor they for it.
-            is_odd = address.is_multicast or address.is_loopback or address.is_unspecified or ("via" in text and str(address) in text)
-            kind = text, address if is_odd else address.version
-            if kind not in self._models:
-                self._models[kind] = _model(settings, address)
-            model = self._models[kind]
-            need = need_of_node_address(replace(model, addresses=(address,))) if model.config.network else ""
-            case = kind, self._subnets.holding(address), need
-            if case not in self._objections:
-                group = replace(model, addresses=(address,))
-                refusal = refuse_invalid(group) or why_nobody_serves(self._world, group, select_members(group, self._world))
-                self._objections[case] = refusal.message if refusal else ""
-            if self._objections[case]:
-                return self._objections[case]
+            if objection := self._objection_to(address, settings, text):
+                return objection
         return ""
+
+    def _objection_to(self, address: Address, settings: Mapping[str, Any], text: str) -> str:
+        """``text``: the settings as JSON."""
+        # An address that makes a group invalid must not speak for others, nor they for it.
+        may_be_router = "via" in text and str(address) in text
+        is_odd = address.is_multicast or address.is_loopback or address.is_unspecified or may_be_router
+        kind = text, address if is_odd else address.version
+        if kind not in self._models:
+            self._models[kind] = _model(settings, address)
+        model = self._models[kind]
+        need = need_of_node_address(replace(model, addresses=(address,))) if model.config.network else ""
+        case = kind, self._subnets.holding(address), need
+        if case not in self._objections:
+            group = replace(model, addresses=(address,))
+            refusal = refuse_invalid(group) or why_nobody_serves(self._world, group, select_members(group, self._world))
+            self._objections[case] = refusal.message if refusal else ""
+        return self._objections[case]
 
     def waits_for_nodes(self, settings: Mapping[str, Any]) -> bool:
         """Whether an objection may end without a user: a selected node has not reported yet, or none of them works."""

@@ -10,11 +10,11 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from carp_operator.api.conditions import writable
 from carp_operator.api.group import CarpGroup, MasterRecord, format_time, read_addresses
-from carp_operator.api.names import ASSIGNED_CONDITION, ENDPOINT_CHECK, LOAD_BALANCER_CLASS, SERVICES_ANNOTATION
+from carp_operator.api.names import ENDPOINT_CHECK, LOAD_BALANCER_CLASS, SERVICES_ANNOTATION
 from carp_operator.api.reasons import EventReason, ServiceReason
-from carp_operator.api.service import Service, last_addresses_text
+from carp_operator.api.service import Service
+from carp_protocol.config import HostPorts
 
 from .events import Event
 from .pool_status import pool_statuses
@@ -22,6 +22,7 @@ from .service_addresses import Address, Assignment, Pools, Waiting, assign
 from .service_groups import Layout, Place, PlannedGroup, endpoint_port_of, place
 from .service_ownership import own_addresses, own_groups
 from .service_records import Record, Records, record_text
+from .service_statuses import ServiceWrite, release, status_write
 from .service_trial import Trial
 from .spread_conditions import SpreadConditions, SpreadWrite
 from .spread_wishes import Wishes
@@ -35,8 +36,6 @@ _REMEMBERED = 4096
 """Deleted Services whose addresses the operator remembers."""
 _REMIND_S = 1800.0
 """The API server deletes an Event after an hour, so one about a lasting state is written again."""
-_HARMLESS = (ServiceReason.NOT_SHARED, ServiceReason.REQUEST_IGNORED)
-"""With these remarks the Service works, so its condition is true."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,18 +50,6 @@ class GroupWrite:
     """Those that it has. Users order handovers and new keys there, so they stay."""
     version: str = ""
     """The resourceVersion that it replaces; empty: it is new."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ServiceWrite:
-    """What the status of a Service should say."""
-
-    service: Service
-    addresses: tuple[Address, ...]
-    condition: Json | None
-    """None: the Service is not ours any more, and the condition is removed."""
-    last_text: str = ""
-    """Its annotation for a restore; empty: it is removed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,51 +91,69 @@ class ServicePlanner:
 
     def plan(self, world: World, now: float) -> ServicePlan:
         """What to write; ``now`` in seconds since 1970."""
+        time = format_time(now)
         made = own_groups(world, self._needed)
+        stored = {name: group for name, group in made.items() if name in world.groups}  # without those that a user has deleted
         services = [one for one in world.services.values() if one.is_load_balancer]
         subnets = Subnets(world.carp_nodes.values())
-        stored = {name: group for name, group in made.items() if name in world.groups}
         records = Records(stored.values(), world.services, now)
         pools = self._pools(world, made, subnets, records)
-        # Without a pool, the cluster may have another load balancer. Then only a Service that names this one gets a condition.
+
+        # First each Service gets its addresses. Without a pool, the cluster may have another load balancer. Then only a Service that
+        # names this one gets a condition.
         classes = self._classes if made or world.pools else {LOAD_BALANCER_CLASS}
         assignments = assign(world.services.values(), pools, world.namespaces, classes)
         self._remember(assignments)
         ours = [(one, assignments[one.key]) for one in services if one.key in assignments]
+
+        # Then each address gets its group.
         trial = Trial(world, subnets)
         places = _kept(records, stored) | _wanted(ours, pools)
         layout = place(places, made, world, subnets, trial)
         self._needed = [group for name, group in made.items() if name in layout.groups]
         wishes = Wishes(ours, places, world.pools, made)
         recorded = records.after((service, assignment.addresses) for service, assignment in ours)
-        groups = [_group_write(name, planned, stored.get(name), wishes.spread, recorded) for name, planned in layout.groups.items()]
-        groups = [write for write in groups if self._differs(write, stored.get(write.name))]
-        time = format_time(now)
-        running = {address: group for group in made.values() for address in group.addresses if str(address) in group.status.addresses}
-        refused = _refused(layout, stored, trial, services)
-        writes = [
-            write for one in services if one.key in assignments and (write := _tell(one, assignments[one.key], running, refused, time))
-        ]
-        others = [_release(one) for one in world.services.values() if one.condition and one.key not in assignments]
-        left_alone = [one for one in services if one.key not in assignments] if world.pools else []
-        reminders = self._remind(left_alone, now)
-        deadlines = [*records.deadlines(), *([_reminded_at(now) + _REMIND_S] if self._reminded else [])]
-        # A Service is written once in a round, because the second write would name an old resourceVersion.
-        written = {write.service.key for write in (*writes, *others)}
-        spread = self._spread.plan(world, (one for one in world.services.values() if one.key not in written), wishes, running, now)
+        groups = self._group_writes(layout, stored, wishes.spread, recorded)
         statuses = pool_statuses(pools, assignments, layout, stored, [write.name for write in groups], trial, time)
-        warnings = [event for write in writes if (event := _refusal(write) or _lost_address(write))]
-        waits_s = [self._spread.again_in_s(now), *(deadline - now for deadline in deadlines)]
+
+        # A Service is written once in a round, because the second write would name an old resourceVersion.
+        running = _running(made.values())
+        refused = _refused(layout, stored, trial, services)
+        writes = [write for one, assignment in ours if (write := status_write(one, assignment, running, refused, time))]
+        releases = [release(one) for one in world.services.values() if one.condition and one.key not in assignments]
+        written = {write.service.key for write in (*writes, *releases)}
+        unwritten = [one for one in world.services.values() if one.key not in written]
+        spread = self._spread.plan(world, unwritten, wishes, running, now)
+        written |= {write.service.key for write in spread}
+
+        left_alone = [one for one in services if one.key not in assignments] if world.pools else []
+        events = (*_warnings(writes), *self._remind(left_alone, now), *self._tell_masters(running, services, writes))
         return ServicePlan(
             groups=tuple(groups),
             empty_groups=tuple(group for name, group in stored.items() if name not in layout.groups),
-            services=(*writes, *others),
+            services=(*writes, *releases),
             spread=tuple(spread),
-            unserved=tuple(plan_unserved(world, written | {write.service.key for write in spread}, running, time)),
+            unserved=tuple(plan_unserved(world, written, running, time)),
             pools=tuple((name, status) for name, status in statuses.items() if status != world.pools[name].status),
-            events=(*warnings, *reminders, *self._tell_masters(running, services, writes)),
-            again_in_s=min((wait_s for wait_s in waits_s if wait_s is not None), default=None),
+            events=events,
+            again_in_s=self._again_in_s(records, now),
         )
+
+    def _group_writes(
+        self, layout: Layout, stored: Mapping[str, CarpGroup], spread: frozenset[Address], recorded: Mapping[Address, Sequence[Record]]
+    ) -> list[GroupWrite]:
+        """Only those that change something."""
+        wanted = (_group_write(name, planned, stored.get(name), spread, recorded) for name, planned in layout.groups.items())
+        return [write for write in wanted if self._differs(write, stored.get(write.name))]
+
+    def _again_in_s(self, records: Records, now: float) -> float | None:
+        """When the next plan can differ although no object has changed."""
+        waits_s = [deadline - now for deadline in records.deadlines()]
+        if self._reminded:
+            waits_s.append(_reminded_at(now) + _REMIND_S - now)
+        if (spread_s := self._spread.again_in_s(now)) is not None:
+            waits_s.append(spread_s)
+        return min(waits_s, default=None)
 
     def _remind(self, left_alone: Iterable[Service], now: float) -> list[Event]:
         """An Event on each Service whose user may expect an address of kubecarp. Its status belongs to another program."""
@@ -158,7 +163,8 @@ class ServicePlanner:
             for service in left_alone
             if (why := _why_left_alone(service, self._classes))
         ]
-        before, self._reminded = self._reminded, set(events)
+        before = self._reminded
+        self._reminded = set(events)
         return [event for event in events if event not in before]
 
     def _tell_masters(
@@ -166,13 +172,15 @@ class ServicePlanner:
     ) -> list[Event]:
         """An Event on each Service whose address is new, or has another master than at the last look."""
         written = {write.service.key: write.addresses for write in writes}
-        before, self._served = self._served, {}
+        before = self._served
+        self._served = {}
         events = []
         for service in services:
             for address in written.get(service.key, service.addresses):
                 if address not in running or (master := running[address].status.master) is None:
                     continue
                 self._served[service.key, address] = master
+                # After a start we do not know what the former operator has reported, so only a Service that we write gets an Event.
                 is_known = service.key not in written if before is None else before.get((service.key, address)) == master
                 if not is_known:
                     note = f"node {master.node} serves {address}"
@@ -190,6 +198,7 @@ class ServicePlanner:
             has_reports=any(node.interfaces for node in world.carp_nodes.values()),
             of_hosts=subnets.reserved,
             records=records,
+            host_ports=_open_host_ports(world, made.values()),
         )
 
     def _remember(self, assignments: Mapping[str, Assignment]) -> None:
@@ -228,8 +237,9 @@ def _wanted(given: Sequence[tuple[Service, Assignment]], pools: Pools) -> dict[A
     for service, assignment in given:
         for address in assignment.addresses:
             ports[address].append(service.endpoint_port)
+    assigned = {address: min(filter(None, found), default=0) for address, found in ports.items()}
     wanted = {}
-    for address, port in (former | {address: min(filter(None, found), default=0) for address, found in ports.items()}).items():
+    for address, port in (former | assigned).items():
         owner = pools.owner(address)
         wanted[address] = Place(owner.name if owner else pools.made[address], port)
     return wanted
@@ -267,71 +277,28 @@ def _of_other_groups(world: World, made: Container[str]) -> dict[Address, str]:
     return {address: f"an address of CarpGroup {name}" for address, name in (wanted | running).items()}
 
 
+def _running(groups: Iterable[CarpGroup]) -> dict[Address, CarpGroup]:
+    """The group that runs with each address."""
+    return {address: group for group in groups for address in group.addresses if str(address) in group.status.addresses}
+
+
+def _open_host_ports(world: World, groups: Iterable[CarpGroup]) -> dict[Address, dict[tuple[str, int], str]]:
+    """Every member counts, because it may become the master. The status of a group reports hostPorts that should be closed."""
+    found: dict[Address, dict[tuple[str, int], str]] = {}
+    for group in groups:
+        if group.config.host_ports is HostPorts.OPEN:
+            members = [node for _, node in sorted(world.carp_nodes.items()) if group.name in node.spec_groups]
+            ports = {port: node.name for node in members for port in node.host_ports}
+            found |= dict.fromkeys(group.addresses, ports)
+    return found
+
+
 def _in_use(world: World, subnets: Subnets) -> dict[Address, str]:
     """Addresses that belong to hosts and networks, and what they are."""
     nodes = {address: f"an address of node {one.name}" for one in world.nodes.values() for address in read_addresses(one.addresses)}
     api_servers = dict.fromkeys(read_addresses(world.api_servers), "the address of an API server")
     of_pools = {address: what for pool in world.pools.values() for address, what in pool.reserved.items()}
     return of_pools | nodes | subnets.reserved | api_servers
-
-
-def _tell(
-    service: Service, assignment: Assignment, running: Container[Address], refused: Mapping[Address, Waiting], time: str
-) -> ServiceWrite | None:
-    """What the status should say, if it does not say so yet."""
-    former = {address.version: address for address in service.addresses if address in running}
-    usable = [address for address in assignment.addresses if address in running and address not in refused]
-    found = [one if one in usable or one in service.addresses else former.get(one.version) for one in assignment.addresses]
-    shown = tuple(one for one in found if one)
-    waiting = assignment.waiting or next((refused[one] for one in assignment.addresses if one in refused), None)
-    if waiting is None and (shown != assignment.addresses or not shown):
-        return None  # the group does not run with it yet
-    before, remark = service.condition, assignment.remark
-    if waiting is None and remark and remark.reason in _HARMLESS:
-        said = "True", str(remark.reason), writable(f"{_names(shown)}: {remark.message}")
-    elif waiting is None and remark:
-        said = "False", str(remark.reason), writable(f"it keeps {_names(shown)}: {remark.message}")
-    elif waiting is None and before.get("reason") == ServiceReason.KEPT and shown == service.addresses:
-        said = "True", str(ServiceReason.KEPT), before.get("message", "")  # It is the answer to the user who asked for another one.
-    elif waiting is None:
-        said = "True", str(ServiceReason.ASSIGNED), _names(shown)
-    elif service.reassigned and shown and len(shown) == len(service.addresses):
-        said = "True", str(ServiceReason.KEPT), writable(f"it keeps {_names(shown)}: {waiting.message}")
-    elif shown:
-        said = "False", str(waiting.reason), writable(f"it keeps {_names(shown)}: {waiting.message}")
-    else:
-        said = "False", str(waiting.reason), writable(waiting.message)
-    last_text = _last_text(service, assignment, shown, waiting)
-    is_said = said == (before.get("status"), before.get("reason"), before.get("message"))
-    if is_said and shown == service.addresses and last_text == service.last_text:
-        return None
-    changed = before.get("lastTransitionTime") if before.get("status") == said[0] else None
-    condition = {
-        "type": ASSIGNED_CONDITION,
-        "status": said[0],
-        "reason": said[1],
-        "message": said[2],
-        "lastTransitionTime": changed or time,
-    }
-    return ServiceWrite(service=service, addresses=shown, condition=condition, last_text=last_text)
-
-
-def _last_text(service: Service, assignment: Assignment, shown: Sequence[Address], waiting: Waiting | None) -> str:
-    """The annotation for a restore. A former address stays in it while the Service may still get it again."""
-    if waiting is None:
-        return last_addresses_text(shown, waits=False)
-    is_lost = waiting.reason in (ServiceReason.POOL_EXHAUSTED, ServiceReason.ADDRESS_TAKEN)
-    lacking = set(service.versions) - {address.version for address in shown}
-    former = [one for one in service.last_addresses if one.version in lacking and (one in assignment.addresses or not is_lost)]
-    waits = service.has_waited if waiting.reason is ServiceReason.RESTORING else True
-    return last_addresses_text([*shown, *former], waits=waits)
-
-
-def _release(service: Service) -> ServiceWrite:
-    """For a Service that is not ours any more. One that only lacks a pool may get its former address when the pool is restored."""
-    may_return = service.is_load_balancer and not service.addresses
-    last_text = last_addresses_text(service.last_addresses, waits=service.has_waited and service.is_restored) if may_return else ""
-    return ServiceWrite(service=service, addresses=service.addresses, condition=None, last_text=last_text)
 
 
 def _reminded_at(now: float) -> float:
@@ -363,14 +330,20 @@ def _refused(layout: Layout, stored: Mapping[str, CarpGroup], trial: Trial, serv
     for address, name in layout.targets.items():
         if name not in stored or not (why := trial.refusal(stored[name])):
             continue
+        # A refused group goes on with its former version, so an address that it already serves is not affected.
         if address not in shown or str(address) not in stored[name].status.addresses:
             found[address] = Waiting(ServiceReason.GROUP_REFUSED, f"CarpGroup {name}, which should serve it, cannot run: {why}")
     return found
 
 
+def _warnings(writes: Iterable[ServiceWrite]) -> list[Event]:
+    return [event for write in writes if (event := _refusal(write) or _lost_address(write))]
+
+
 def _refusal(write: ServiceWrite) -> Event | None:
     """An Event for a Service that does not get what it asks for, if its condition did not say so before."""
-    service, condition = write.service, write.condition
+    service = write.service
+    condition = write.condition
     if condition is None or condition["reason"] == ServiceReason.ASSIGNED or condition["message"] == service.condition.get("message"):
         return None
     return _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, "AssignAddress", condition["message"], condition["lastTransitionTime"])

@@ -14,7 +14,7 @@ from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.node import CarpNode, GroupReport, Node
 from carp_operator.api.outages import Outage
 from carp_operator.api.reasons import ConditionType, Reason
-from carp_protocol.config import Exec, Fence, Mode
+from carp_protocol.config import Exec, Fence, HostPorts, Mode
 
 from .decision import Decision
 from .masters import Masters
@@ -67,44 +67,58 @@ class StatusInput:
 
 def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) -> dict[str, Any]:
     """The status to write; ``time`` is now, RFC 3339. ``outages``: those that have lasted."""
-    group, before = given.group, given.group.status
+    group = given.group
+    before = group.status
     ready = [name for name in given.members if name not in given.unready]
     master = given.masters.node
-    changed = bool(master) and (before.master is None or before.master.node != master)
+    former_master = before.master.node if before.master else ""
+    has_new_master = bool(master) and master != former_master
     status: dict[str, Any] = {
         "observedGeneration": group.generation,
-        "transitions": before.transitions + changed,
+        "transitions": before.transitions + has_new_master,
         "memberCount": len(given.members),
         "readyCount": len(ready),
         "members": [_member(given, name) for name in list(given.members)[:MAX_LISTED_MEMBERS]],
+        **_settings(given),
     }
-    running = given.running
-    if running:
-        status |= {"vhid": running["vhid"], "addresses": list(running["addresses"])}
-        if "advertisementInterval" in running:
-            status["advertisementInterval"] = status["interval"] = running["advertisementInterval"]
-    elif before.vhid is not None:
-        status["vhid"] = before.vhid
     if master:
         status["master"] = _master(given, master)
     if best := _successor(given, ready):
-        status["successor"] = status["next"] = best
-    if group.spread and running:
-        best_level = min((given.reports[name].fitness.level for name in ready), default=0)
-        demotions = {name: given.reports[name].demotion for name in ready if given.reports[name].fitness.level == best_level}
-        status |= spread_status(group, given.decision, demotions, master, given.nodes)
+        status["successor"] = status["next"] = best  # The second one is its former name.
+    if group.spread and given.running:
+        status |= spread_status(group, given.decision, _demotions_of_the_fittest(given, ready), master, given.nodes)
     status["summary"] = {
         "addresses": _short(status.get("addresses", list(map(str, group.addresses)))),
         "members": f"{len(ready)}/{len(given.members)}",
     }
-    accepted, programmed = _accepted(given), _programmed(given)
-    conditions = [accepted, programmed, _ready(given), _degraded(given, ready), _split_brain(given)]
+    accepted = _accepted(given)
+    programmed = _programmed(given)
+    conditions = [accepted, programmed, _parked(given, outages) or _ready(given), _degraded(given, ready), _split_brain(given)]
     if outages:
         status["unserved"] = [outage.entry() for outage in outages]
         conditions.append(unserved_condition(outages))
     obstacle = _obstacle(given, accepted, programmed)
     status["conditions"] = with_obstacle(before.raw, conditions, obstacle, generation=group.generation, time=time)
     return status
+
+
+def _settings(given: StatusInput) -> dict[str, Any]:
+    """What the group runs with. One that does not run keeps its VHID, so that it gets the same one again."""
+    running = given.running
+    if not running:
+        vhid = given.group.status.vhid
+        return {} if vhid is None else {"vhid": vhid}
+    settings = {"vhid": running["vhid"], "addresses": list(running["addresses"])}
+    if "advertisementInterval" in running:
+        settings["advertisementInterval"] = settings["interval"] = running["advertisementInterval"]  # The second one is its former name.
+    return settings
+
+
+def _demotions_of_the_fittest(given: StatusInput, ready: list[str]) -> dict[str, int]:
+    """Only these members may serve a spread address."""
+    reports = {name: given.reports[name] for name in ready}
+    best_level = min((report.fitness.level for report in reports.values()), default=0)
+    return {name: report.demotion for name, report in reports.items() if report.fitness.level == best_level}
 
 
 def outages_of(given: StatusInput) -> list[Outage]:
@@ -119,9 +133,11 @@ def _short(addresses: Sequence[str]) -> str:
 
 def _master(given: StatusInput, node: str) -> dict[str, Any]:
     report = given.reports[node]
-    return (
-        {"node": node} | ({"since": report.since} if report.since else {}) | ({"interface": report.interface} if report.interface else {})
-    )
+    return _without_empty({"node": node, "since": report.since, "interface": report.interface})
+
+
+def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if value}
 
 
 def _successor(given: StatusInput, ready: list[str]) -> str:
@@ -132,29 +148,29 @@ def _successor(given: StatusInput, ready: list[str]) -> str:
 
 
 def _member(given: StatusInput, name: str) -> dict[str, Any]:
-    member, report, why = given.members[name], given.reports.get(name), given.unready.get(name)
-    counts = report is not None and _alive(given, name)
+    member = given.members[name]
     shown: dict[str, Any] = {
         "node": name,
-        "state": report.state if report and counts else "Unknown",
-        "ready": not why,
+        "state": "Unknown",
+        "ready": name not in given.unready,
         "priority": member.priority,
         "advskew": member.advskew,
-        "demotion": report.demotion if report else member.demotion,
+        "demotion": member.demotion,
     }
-    if report and (fitness := fitness_of(given.group, report)).level:
-        shown["fitness"] = fitness.name.capitalize()
-    if report and report.interface:
-        shown["interface"] = report.interface
-    if report and report.since and counts:
-        shown["since"] = report.since
-    reason = why[0] if why else report.reason if report else ""
-    if reason:
-        shown["reason"] = reason
-    message = why[1] if why else "; ".join(_notes(given, report)) if report else ""
-    if message:
-        shown["message"] = message[:512]
-    return shown
+    reason = message = ""
+    if report := given.reports.get(name):
+        shown["demotion"] = report.demotion
+        shown |= _without_empty({"interface": report.interface, "interfaceMac": report.interface_mac})
+        if (fitness := fitness_of(given.group, report)).level:
+            shown["fitness"] = fitness.name.capitalize()
+        if _alive(given, name):  # The last report of a dead node may still call it the master.
+            shown["state"] = report.state
+            shown |= _without_empty({"since": report.since})
+        reason = report.reason
+        message = "; ".join(_notes(given, report))
+    if name in given.unready:  # This matters more to a user than anything that it reports.
+        reason, message = given.unready[name]
+    return shown | _without_empty({"reason": reason, "message": message[:512]})
 
 
 def _notes(given: StatusInput, report: GroupReport) -> list[str]:
@@ -168,12 +184,18 @@ def _alive(given: StatusInput, name: str) -> bool:
     """Whether its report still counts."""
     if name in given.masters.unresponsive:
         return False
-    node, carp_node = given.nodes.get(name), given.carp_nodes.get(name)
-    return bool(node and node.ready and carp_node and carp_node.sidecar_running) or name == given.masters.node
+    if name == given.masters.node:
+        return True  # Other members receive its adverts, even if Kubernetes calls it not ready.
+    node = given.nodes.get(name)
+    carp_node = given.carp_nodes.get(name)
+    return bool(node and node.ready and carp_node and carp_node.sidecar_running)
 
 
 def _not_ready(given: StatusInput, name: str) -> tuple[str, str] | None:
-    node, carp_node, report = given.nodes.get(name), given.carp_nodes.get(name), given.reports.get(name)
+    """The first obstacle on the way from the node to the election, because it may be the cause of all later ones."""
+    node = given.nodes.get(name)
+    carp_node = given.carp_nodes.get(name)
+    report = given.reports.get(name)
     if node is None or not node.ready:
         return "NodeNotReady", "the node is not ready"
     if carp_node is None or not carp_node.sidecar_running:
@@ -208,36 +230,15 @@ def _accepted(given: StatusInput) -> Condition:
 
 
 def _programmed(given: StatusInput) -> Condition:
+    """The first place where the newest version is stuck on its way: in the API server, in a node, or in the operator."""
     kind = ConditionType.PROGRAMMED
     if not given.running:
         return Condition(kind, False, Reason.NOT_ACCEPTED, "nothing runs, because the group is not accepted")
-    if without := sorted(node for node, altered in given.altered.items() if not altered.stored):
-        sentence = (
-            f"the API server did not store the group for {_nodes(without)}, and the log of the operator says why; if the CarpNode is "
-            "full, spread the groups with nodeSelector, and otherwise apply the CustomResourceDefinitions of this release"
-        )
-        return Condition(kind, False, Reason.NOT_STORED, sentence)
     if given.altered:
-        fields = sorted({field for altered in given.altered.values() for field in altered.fields})
-        nodes = _nodes(sorted(given.altered))
-        sentence = (
-            f"the API server did not store {', '.join(fields)} for {nodes}, because the definition of CarpNode is older than this "
-            "operator; apply the CustomResourceDefinitions of this release"
-        )
-        return Condition(kind, False, Reason.NOT_STORED, sentence)
-    waiting = [name for name, entry in given.decision.entries.items() if not _runs(given, name, entry)]
-    refused = [
-        f"{name}: {problem}"
-        for name in waiting
-        if name in given.carp_nodes and (problem := given.carp_nodes[name].problem_of(given.group.name))
-    ]
-    if refused:
-        return Condition(
-            kind,
-            False,
-            Reason.REFUSED,
-            f"{refused[0]}{f' (and {_more(len(refused) - 1)})' if refused[1:] else ''}; the version before runs on there",
-        )
+        return Condition(kind, False, Reason.NOT_STORED, _why_not_stored(given.altered))
+    waiting = _behind(given)
+    if refusal := _why_refused(given, waiting):
+        return Condition(kind, False, Reason.REFUSED, refusal)
     if waiting:
         return Condition(kind, False, Reason.PENDING, f"waiting for {_nodes(waiting)} to run the newest version")
     if given.refusal:
@@ -248,6 +249,35 @@ def _programmed(given: StatusInput) -> Condition:
             kind, True, Reason.KEY_ROTATION, f"{sentence}; its key is being replaced, which goes on when every member has followed"
         )
     return Condition(kind, True, Reason.PROGRAMMED, sentence)
+
+
+def _why_not_stored(altered: Mapping[str, Altered]) -> str:
+    if without := sorted(node for node, entry in altered.items() if not entry.stored):
+        return (
+            f"the API server did not store the group for {_nodes(without)}, and the log of the operator says why; if the CarpNode is "
+            "full, spread the groups with nodeSelector, and otherwise apply the CustomResourceDefinitions of this release"
+        )
+    fields = sorted({field for entry in altered.values() for field in entry.fields})
+    return (
+        f"the API server did not store {', '.join(fields)} for {_nodes(sorted(altered))}, because the definition of CarpNode is older "
+        "than this operator; apply the CustomResourceDefinitions of this release"
+    )
+
+
+def _why_refused(given: StatusInput, waiting: list[str]) -> str:
+    """Empty if none of these nodes reports a problem with the group."""
+    reporting = [given.carp_nodes[name] for name in waiting if name in given.carp_nodes]
+    problems = [f"{node.name}: {problem}" for node in reporting if (problem := node.problem_of(given.group.name))]
+    if not problems:
+        return ""
+    first, *others = problems
+    more = f" (and {_more(len(others))})" if others else ""
+    return f"{first}{more}; the version before runs on there"
+
+
+def _behind(given: StatusInput) -> list[str]:
+    """The members that do not run their newest entry."""
+    return [name for name, entry in given.decision.entries.items() if not _runs(given, name, entry)]
 
 
 def _obstacle(given: StatusInput, accepted: Condition, programmed: Condition) -> Condition | None:
@@ -261,8 +291,9 @@ def _obstacle(given: StatusInput, accepted: Condition, programmed: Condition) ->
     if has_rolled_out(given.group.status.raw, given.group.generation):
         return None
     entries = given.decision.entries
-    behind = [name for name, entry in entries.items() if not _runs(given, name, entry)]
-    if len(behind) == len(entries) or any(_alive(given, name) for name in behind):
+    behind = _behind(given)
+    runs_nowhere = len(behind) == len(entries)  # Then we do wait for dead nodes, or a group without a living one would be rolled out.
+    if runs_nowhere or any(_alive(given, name) for name in behind):
         return reconciling(programmed.reason, programmed.message)
     if leaving := sorted(name for name in given.reports if name not in entries and _alive(given, name)):
         return reconciling(Reason.PENDING, f"waiting for {_nodes(leaving)} to leave the group")
@@ -284,23 +315,39 @@ def _runs(given: StatusInput, name: str, entry: Mapping[str, Any]) -> bool:
     return report is not None and report.version == entry["version"]
 
 
+def _parked(given: StatusInput, outages: Sequence[Outage]) -> Condition | None:
+    """Ready while the kernel of the last master serves alone. If the lack of a master has lasted, the addresses have expired."""
+    has_expired = any(outage.reason == Reason.NO_MASTER for outage in outages)
+    if given.masters.node or given.masters.external or has_expired:
+        return None
+    for name in given.members:
+        has_parked = name in given.reports and given.reports[name].parked
+        if has_parked and name in given.nodes and given.nodes[name].ready:
+            return Condition(ConditionType.READY, True, Reason.PARKED, f"{name} serves the addresses while its sidecar is replaced")
+    return None
+
+
+def _without_master(given: StatusInput) -> Condition:
+    kind = ConditionType.READY
+    if external := given.masters.external:
+        return Condition(kind, True, Reason.MASTER_OUTSIDE, f"{external} has the addresses: a member that is no node of the cluster")
+    if not given.members:
+        return Condition(kind, False, Reason.NO_MEMBER, "no node runs the group; the condition Accepted says why")
+    if claimant := _unconfirmed(given):
+        message = (
+            f"{claimant} was the last master, but Kubernetes calls no node of the group ready. Either the kubelets do not reach the "
+            "API server, or the hosts are dead; `carp-sidecar status` on a node says which"
+        )
+        return Condition(kind, None, Reason.NO_READY_NODE, message)
+    detail = "; ".join(f"{name}: {why}" for name, (_, why) in list(given.unready.items())[:_SHOWN_NODES])
+    return Condition(kind, False, Reason.NO_MASTER, f"no member has the addresses{': ' + detail if detail else ''}")
+
+
 def _ready(given: StatusInput) -> Condition:
-    kind, master = ConditionType.READY, given.masters.node
+    kind = ConditionType.READY
+    master = given.masters.node
     if not master:
-        if given.masters.external:
-            return Condition(
-                kind, True, Reason.MASTER_OUTSIDE, f"{given.masters.external} has the addresses: a member that is no node of the cluster"
-            )
-        if not given.members:
-            return Condition(kind, False, Reason.NO_MEMBER, "no node runs the group; the condition Accepted says why")
-        if claimant := _unconfirmed(given):
-            message = (
-                f"{claimant} was the last master, but Kubernetes calls no node of the group ready. Either the kubelets do not reach the "
-                "API server, or the hosts are dead; `carp-sidecar status` on a node says which"
-            )
-            return Condition(kind, None, Reason.NO_READY_NODE, message)
-        detail = "; ".join(f"{name}: {why}" for name, (_, why) in list(given.unready.items())[:_SHOWN_NODES])
-        return Condition(kind, False, Reason.NO_MASTER, f"no member has the addresses{': ' + detail if detail else ''}")
+        return _without_master(given)
     if given.masters.rivals:
         return Condition(
             kind, False, Reason.SEVERAL_MASTERS, f"{_nodes([master, *given.masters.rivals])} have the addresses at the same time"
@@ -335,15 +382,35 @@ def _problems(given: StatusInput, ready: list[str]) -> list[Refusal]:
     """What wants a look, the most urgent first."""
     found = [Refusal(reason, message) for (reason, _, _), message in complaints_of(given).items()]
     found.sort(key=lambda problem: _URGENCY.index(problem.reason))
-    found = [*_used_as_node_address(given), *found, *_forbidden_checks(given)]
-    unready = [name for name in given.unready if given.members[name].advskew != 255]
-    if unready:
-        what = "has the addresses, but" if unready[0] == given.masters.node else "could not take over:"
-        rest = f", and {_more(len(unready) - 1)}" if unready[1:] else ""
-        found.append(Refusal(Reason.MEMBER_NOT_READY, f"{unready[0]} {what} {given.unready[unready[0]][1]}{rest}"))
-    if given.running and not [name for name in ready if name != given.masters.node]:
+    found = [*_used_as_node_address(given), *found, *_forbidden_checks(given), *_unclosed_host_ports(given), *_unready_members(given)]
+    has_backup = any(name != given.masters.node for name in ready)
+    if given.running and not has_backup:
         found.append(Refusal(Reason.NO_BACKUP, "no other node could take over; status.members says why, or add a node"))
     return found
+
+
+def _unready_members(given: StatusInput) -> Iterator[Refusal]:
+    """A member with the priority 0 is no problem, because its user does not want it to take over."""
+    unready = [name for name in given.unready if given.members[name].advskew != 255]
+    if not unready:
+        return
+    first, *others = unready
+    _, why = given.unready[first]
+    what = "has the addresses, but" if first == given.masters.node else "could not take over:"
+    rest = f", and {_more(len(others))}" if others else ""
+    yield Refusal(Reason.MEMBER_NOT_READY, f"{first} {what} {why}{rest}")
+
+
+def _unclosed_host_ports(given: StatusInput) -> Iterator[Refusal]:
+    """Every member counts, because it may become the master."""
+    if given.group.config.host_ports is not HostPorts.CLOSED:
+        return
+    nodes = [name for name in given.members if name in given.carp_nodes and given.carp_nodes[name].legacy_host_ports]
+    if nodes:
+        protocol, port = min(given.carp_nodes[nodes[0]].legacy_host_ports)
+        fault = f"hostPorts such as {port}/{protocol} stay open on {_nodes(nodes)}, where portmap uses iptables-legacy"
+        remedy = "switch to iptables-nft there, or exclude the addresses with conditionsV4 and conditionsV6 of portmap, and boot"
+        yield Refusal(Reason.HOST_PORTS_NOT_CLOSED, f"{fault}, and can answer in place of a Service; {remedy}")
 
 
 def _used_as_node_address(given: StatusInput) -> Iterator[Refusal]:
@@ -395,13 +462,15 @@ def complaints_of(given: StatusInput) -> dict[Complaint, str]:
             )
         for check, message in report.failing_checks.items():
             if check == ENDPOINT_CHECK and given.group.made:
-                continue
-            found[Reason.HEALTH_CHECK_FAILED, name, check] = f"health check {check} fails on {name}{': ' if message else ''}{message}"
+                continue  # Most nodes have no pod of a Service. ``unserved`` reports it if the master has none.
+            detail = f": {message}" if message else ""
+            found[Reason.HEALTH_CHECK_FAILED, name, check] = f"health check {check} fails on {name}{detail}"
     return found
 
 
 def _split_brain(given: StatusInput) -> Condition:
-    kind, masters = ConditionType.SPLIT_BRAIN, given.masters
+    kind = ConditionType.SPLIT_BRAIN
+    masters = given.masters
     if masters.rivals:
         message = (
             f"{_nodes(sorted([masters.node, *masters.rivals]))} are masters and receive no adverts from each other; "

@@ -8,6 +8,7 @@ read that status, and therefore agree.
 __all__ = ["Patience", "find_outages", "fitness_of", "unserved_condition"]
 
 from collections.abc import Iterable, Mapping, Sequence
+from http import HTTPStatus
 
 from carp_operator.api.conditions import Condition
 from carp_operator.api.group import CarpGroup
@@ -16,13 +17,10 @@ from carp_operator.api.node import GroupReport
 from carp_operator.api.outages import MAX_OUTAGES, Outage, read_outages
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_protocol.fitness import Fitness
+from carp_protocol.timing import PARKED_S
 
 _PATIENCE_S = 4.0
 """Checks, reports and writes add up to 2 s, and users should know within 10 s on a busy cluster too."""
-_PARKED_S = 60.0
-"""For so long, parked addresses can answer without a master. The condition Ready does not wait for that."""
-_NO_POD_ANSWER = "HTTP status 503"
-"""What the check reports if kube-proxy answers that the node has no ready pod."""
 
 
 class Patience:
@@ -35,12 +33,15 @@ class Patience:
     def lasting(self, outages: Iterable[Outage], group: CarpGroup, now: float) -> list[Outage]:
         """Those to show. One that the status has already stays there, also if another operator has written it."""
         shown = {outage.service for outage in read_outages(group.status.raw)}
-        before, self._due = self._due, {}
+        before = self._due
+        self._due = {}
         lasting = []
         for outage in outages:
-            patience_s = _PARKED_S if outage.reason == Reason.NO_MASTER else _PATIENCE_S
+            # Parked addresses answer without a master until they expire.
+            patience_s = PARKED_S if outage.reason == Reason.NO_MASTER else _PATIENCE_S
             key = outage.service, patience_s
-            due = self._due[key] = now if outage.service in shown else before.get(key, now + patience_s)
+            due = now if outage.service in shown else before.get(key, now + patience_s)
+            self._due[key] = due
             if due <= now:
                 lasting.append(outage)
         return lasting[:MAX_OUTAGES]
@@ -62,8 +63,9 @@ def find_outages(
     """First the one of the whole group, then those of single Services. ``unready``: why members could not take over."""
     outages = []
     if ready.status is False and ready.reason is not Reason.SEVERAL_MASTERS:
-        # Ready shows this already, but the Services of the group have to learn of it too.
-        if group.made and group.status.addresses:
+        # The Services of the group have to learn of this. And Ready has to learn when parked addresses have expired.
+        has_services = group.made and group.status.addresses
+        if has_services or any(report.parked for report in reports.values()):
             outages.append(Outage(Reason.NO_MASTER, f"{ready.message}; run `kubectl carp describe {group.name}`"))
     elif master and fitness_of(group, reports[master]).is_unable:
         outages.append(_of_master(group, master, reports, unready))
@@ -79,10 +81,10 @@ def _of_master(group: CarpGroup, master: str, reports: Mapping[str, GroupReport]
         cause = "; ".join(report.warnings) or report.fitness.describe(master)
         return Outage(Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; repair the network of that node")
     if group.follows_pods and ENDPOINT_CHECK in report.failing_checks:
-        answer = report.failing_checks[ENDPOINT_CHECK].partition("; ")[0]  # A check that fails again adds how long it has to pass.
-        if answer in ("", _NO_POD_ANSWER):
+        # kube-proxy answers with 503 if the node has no ready pod. An earlier agent reports no status, and this is the usual cause.
+        if report.http_statuses.get(ENDPOINT_CHECK) in (HTTPStatus.SERVICE_UNAVAILABLE, None):
             return Outage(Reason.NO_LOCAL_POD, _no_local_pod(group, master, reports, unready))
-        cause = f"kube-proxy does not report whether it has a ready pod: {answer}"
+        cause = f"kube-proxy does not report whether it has a ready pod: {report.failing_checks[ENDPOINT_CHECK]}"
         return Outage(Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; check that kube-proxy runs there")
     failures = [f"health check {name} fails: {answer}" for name, answer in report.failing_checks.items()]
     cause = "; ".join(failures) or "its health checks have not passed yet"

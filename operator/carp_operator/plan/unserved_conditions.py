@@ -51,10 +51,12 @@ def plan_unserved(world: World, written: Container[str], running: Mapping[Addres
         if service.key in written:
             continue
         before = world.unserved.get(service.key, {})
-        groups = [running[address].name for address in service.addresses if address in running and service.condition]
+        ours = service.addresses if service.condition else ()  # Without our condition, another program has written them.
+        groups = [running[address].name for address in ours if address in running]
         outage = outage_of(service.key, (outage for name in groups for outage in outages.get(name, ())))
         if outage is None:
-            writes += [UnservedWrite(service, None)] if before else []
+            if before:
+                writes.append(UnservedWrite(service, None))
             continue
         condition = {"type": UNSERVED_CONDITION, "status": "True", "reason": outage.reason, "message": outage.message}
         if not condition.items() <= before.items():

@@ -38,6 +38,7 @@ from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.guardian.supervisor import STOP_LIMIT_S
 from carp_sidecar.host.calico import Signpost
 from carp_sidecar.host.fence import Fence
+from carp_sidecar.host.host_ports import HostPorts
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.host.interface import Interface
 from carp_sidecar.host.servers import Servers
@@ -123,6 +124,7 @@ class Daemon:
         self._idle_queue = IdleQueue(self._loop)
         self._netlink = Netlink(self._loop)
         self._fence = Fence(self._loop, owner(config.state_dir), self._fence_changed)
+        self._host_ports = HostPorts()
         self._signpost = Signpost(
             self._netlink,
             self._store,
@@ -185,6 +187,8 @@ class Daemon:
         self._sweep()
         await self._netlink.catch_up(_SWEEP_S)
         self._fence.start()
+        if self._fed:
+            self._host_ports.start()
         self._services.guardian.set_tables(self._fence.removal)
         self._renew_at = self._loop.time() + _RENEW_S
         self._loop.call_at(self._renew_at, self._renew)
@@ -219,6 +223,7 @@ class Daemon:
             responder.close()
         if not has_parked:  # else Calico could take a parked address
             self._signpost.close()
+        self._host_ports.close()
         self._changes.stop_listening()
         self._netlink.close()
         await self._fence.close(keep_tables=has_parked)
@@ -437,6 +442,7 @@ class Daemon:
             "unreadable_kernel_messages": self._netlink.unreadable,
             "interfaces": self._changes.interfaces(),
             "vhids_in_use": vhids_in_use(self._open_interfaces.values(), self._netlink.snapshot, now),
+            "host_ports": self._host_ports.status(),
             "listening_s": round(max(0.0, self._listened_at - now), 3),
             "groups": groups,
         }

@@ -84,6 +84,7 @@ def group_status(runner: GroupRunner, snapshot: Links, now: float, problems: Seq
         "preemption": config.preemption.enabled and not suspended,
         "preemption_suspended": suspended,
         "provisional_s": engine.provisional_s(now),
+        "parked": runner.addresses.parking.is_parked,
         "fitness": engine.demotions.fitness.name.lower(),
         "demotion": {
             "total": engine.demotions.total,

@@ -9,7 +9,7 @@ import os
 import random
 import ssl
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from carp_protocol.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_protocol.errors import BadPacket
@@ -39,6 +39,17 @@ _log = logging.getLogger("carp_sidecar.health")
 class CheckFailed(Exception):
     """One attempt did not pass; the text is a phrase that says why."""
 
+    def __init__(self, phrase: str, http_status: int = 0) -> None:
+        super().__init__(phrase)
+        self.http_status = http_status
+
+
+class _Attempt(NamedTuple):
+    passed: bool
+    phrase: str
+    http_status: int = 0
+    """The status that made it fail; 0 if there was none."""
+
 
 class CheckState:
     """One check: its thresholds and the message of its last attempt."""
@@ -48,6 +59,8 @@ class CheckState:
         self.check = check
         self.thresholds = Thresholds(check.success_threshold, check.failure_threshold)
         self.message = "not checked yet"
+        self.http_status = 0
+        """The status of which ``message`` complains; 0 if it names none."""
         self.wake = asyncio.Event()
         """Set it to run the check now."""
         self._before = before
@@ -61,12 +74,13 @@ class CheckState:
             return Standing.RECOVERING
         return Standing.PASSING if self.thresholds.passing else Standing.FAILING
 
-    def observe(self, passed: bool, message: str, now: float) -> bool:
+    def observe(self, passed: bool, message: str, now: float, http_status: int = 0) -> bool:
         """Count one attempt; true if the check passes now and did not before, or the other way round."""
         changed = self.thresholds.observe(passed, now)
         if self.thresholds.is_recovering:
             return changed  # the message still says why it failed
         self.message = message
+        self.http_status = http_status
         if self.thresholds.passing is False and self.thresholds.probation_s:
             self.message += f"; has to pass for {self.thresholds.probation_s:g} s, because it failed again soon after it had recovered"
         return changed
@@ -77,6 +91,7 @@ class CheckState:
             "name": self.check.name,
             "passing": self.thresholds.passing,
             "message": self.message,
+            "http_status": self.http_status,
             "consecutive": self.thresholds.consecutive,
         }
 
@@ -144,9 +159,9 @@ class HealthChecker:
         due = loop.time()
         while True:
             state.wake.clear()
-            passed, message = await _attempt(check, self._links)
+            passed, message, http_status = await _attempt(check, self._links)
             before = state.standing
-            if state.observe(passed, message, loop.time()):
+            if state.observe(passed, message, loop.time(), http_status):
                 self._on_change(check.name, passed, message)
             if state.standing is not before:
                 self._on_standing()
@@ -163,35 +178,35 @@ def _report_crash(task: asyncio.Task[None]) -> None:
         _log.error("%s stopped because of an internal error: %r", task.get_name(), error)
 
 
-async def _attempt(check: HealthCheck, links: Links) -> tuple[bool, str]:
-    """One attempt, never longer than the timeout; whether it passed, and a phrase."""
+async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
+    """One attempt, never longer than the timeout."""
     try:
         match check.action:
             case Exec(command=command):
-                return True, await _exec(command, check.timeout_s)
+                return _Attempt(True, await _exec(command, check.timeout_s))
             case TcpSocket() as action:
                 async with asyncio.timeout(check.timeout_s):
-                    return True, await _tcp_socket(action, check.timeout_s)
+                    return _Attempt(True, await _tcp_socket(action, check.timeout_s))
             case HttpGet() as action:
                 async with asyncio.timeout(check.timeout_s):
-                    return True, await _http_get(action, check.timeout_s)
+                    return _Attempt(True, await _http_get(action, check.timeout_s))
             case Ping(host=host, interface=interface):
                 async with asyncio.timeout(check.timeout_s):
                     await ping(host, interface)
-                    return True, "answered"
+                    return _Attempt(True, "answered")
             case LinkUp(interface=interface):
-                return _link_up(links, interface)
+                return _Attempt(*_link_up(links, interface))
     except TimeoutError:
-        return False, f"no answer within {check.timeout_s:g} s"
+        return _Attempt(False, f"no answer within {check.timeout_s:g} s")
     except CheckFailed as error:
-        return False, str(error)
+        return _Attempt(False, str(error), error.http_status)
     except BadPacket as error:
-        return False, error.detail
+        return _Attempt(False, error.detail)
     except (OSError, UnicodeError) as error:  # UnicodeError: a host name that is none
-        return False, _phrase(error)
+        return _Attempt(False, _phrase(error))
     except Exception as error:  # noqa: BLE001 - the end of the task would leave the last result in force for good.
         _log.debug("health check %s", check.name, exc_info=True)
-        return False, f"an internal error ({type(error).__name__}); please report it"
+        return _Attempt(False, f"an internal error ({type(error).__name__}); please report it")
 
 
 def _phrase(error: OSError | UnicodeError) -> str:
@@ -270,7 +285,7 @@ async def _http_get(action: HttpGet, timeout_s: float) -> str:
     finally:
         writer.transport.abort()
     if status not in passing:
-        raise CheckFailed(f"HTTP status {status}")
+        raise CheckFailed(f"HTTP status {status}", status)
     return f"HTTP status {status}"
 
 

@@ -66,6 +66,8 @@ class Fence:
         self._on_change = on_change
         self._groups: dict[str, FencedGroup] = {}
         self._masters: set[str] = set()
+        self._parked: list[bytes] = []
+        """The transactions for groups that stay when this process has ended."""
         self._lengths: set[int] = set()
         """Those of the leases that the tables in place know, in milliseconds."""
         self._written: frozenset[int] = frozenset()
@@ -114,7 +116,9 @@ class Fence:
                 async with asyncio.timeout(_CLOSE_LIMIT_S):
                     await self._keeper
                     await self._remove_old_tables()
-                    if not keep_tables:
+                    if keep_tables:
+                        await self._write_parked()
+                    else:
                         await self._exchange(self._tables.remove)
                         await self._exempt_from_host_ports(())
         self._thread.shutdown(wait=False)
@@ -155,6 +159,12 @@ class Fence:
         self._masters.discard(name)
         if group := self._groups.get(name):
             self._send(group.number, OPEN)
+
+    def park(self, name: str, interface: str) -> None:
+        """The addresses stay without a lease. After ``close``, the kernel hands them over when a host on ``interface`` announces one."""
+        self.release(name)
+        if group := self._groups.get(name):
+            self._parked.append(self._tables.park(group, interface))
 
     def _send(self, number: int, length_ms: int) -> bool:
         """Whether the loopback interface took the packet."""
@@ -205,6 +215,10 @@ class Fence:
             if self._failed_exemptions == 2 and closed and not self.problem:
                 remedy = "exclude them with conditionsV4 and conditionsV6 of the CNI plugin portmap"
                 log_event(_log, logging.WARNING, f"hostPorts of pods cannot be closed at the virtual addresses ({error}); {remedy}")
+
+    async def _write_parked(self) -> None:
+        if self._parked and not self.problem and (refusal := await self._exchange(*self._parked)):
+            log_event(_log, logging.WARNING, f"this host may answer beside the next master, because of nftables ({os.strerror(refusal)})")
 
     async def _remove_old_tables(self) -> None:
         """The tables of a killed master of 211f64c drop the ARP replies for its addresses. Saved rules can bring them back."""

@@ -9,7 +9,7 @@ and ``nft`` has the rules that refuse the rest. portmap appends its rules and de
 but an address and a comment, because iptables refuses a whole table in which it cannot read one rule. We create no table and no chain.
 """
 
-__all__ = ["Exemptions"]
+__all__ = ["IPTABLES_CHAIN", "NFTABLES_CHAIN", "Chain", "Exemptions"]
 
 import contextlib
 import re
@@ -23,7 +23,7 @@ from carp_common.kernel.netlink import attributes
 
 # linux/netfilter/nf_tables.h
 _NEWRULE, _GETRULE, _DELRULE = 6, 7, 8
-_HANDLE, _EXPRESSIONS, _USERDATA = 3, 4, 7  # of a rule
+_RULE_HANDLE, _RULE_USERDATA = 3, 7
 _RETURN = -5
 _DESTINATION_AT = {nft.IPV4: 16, nft.IPV6: 24}
 
@@ -31,24 +31,30 @@ _Networks = dict[str, IPv4Network | IPv6Network]
 """By their text."""
 
 
-class _Chain(NamedTuple):
+IPTABLES_CHAIN = "nat", "CNI-HOSTPORT-DNAT"
+NFTABLES_CHAIN = "cni_hostport", "hostports"
+"""The table and the chain of each backend of portmap."""
+_HOST_IP_CHAIN = "cni_hostport", "hostip_hostports"
+
+
+class Chain(NamedTuple):
+    """One of portmap's."""
+
     family: int
     table: str
     name: str
 
-    def find(self) -> bytes:
-        return nft.Table(self.family, self.table).find_chain(self.name)
+    def rules(self, netfilter: Netfilter) -> list[bytes] | None:
+        """None if portmap has not made this chain. Raises OSError."""
+        if not netfilter.finds(nft.Table(self.family, self.table).find_chain(self.name)):
+            return None
+        return netfilter.ask(self.about_rules(_GETRULE, nft.DUMP))
 
     def about_rules(self, kind: int, flags: int, *more: bytes) -> bytes:
-        return nft.message(kind, flags, self.family, nft.text(1, self.table), nft.text(2, self.name), *more)
+        return nft.message(kind, flags, self.family, nft.text(nft.TABLE_NAME, self.table), nft.text(nft.RULE_CHAIN, self.name), *more)
 
 
-_CHAINS = [
-    _Chain(family, table, name)
-    for family in (nft.IPV4, nft.IPV6)
-    for table, name in (("nat", "CNI-HOSTPORT-DNAT"), ("cni_hostport", "hostports"), ("cni_hostport", "hostip_hostports"))
-]
-"""The first is that of portmap's backend iptables, and the others are those of its backend nftables."""
+_CHAINS = [Chain(family, *names) for family in (nft.IPV4, nft.IPV6) for names in (IPTABLES_CHAIN, NFTABLES_CHAIN, _HOST_IP_CHAIN)]
 
 
 class Exemptions:
@@ -69,31 +75,38 @@ class Exemptions:
         with contextlib.closing(Netfilter()) as netfilter:
             changes: list[bytes] = []
             for chain in _CHAINS:
-                if netfilter.finds(chain.find()):
-                    removals, insertions = self._compare(netfilter, chain, networks[chain.family])
-                    changes += insertions if only_add else removals + insertions
+                rules = chain.rules(netfilter)
+                if rules is None:
+                    continue
+                removals, insertions = self._compare(chain, rules, networks[chain.family])
+                if not only_add:
+                    changes += removals
+                changes += insertions
             if changes:
                 netfilter.commit(changes)
         self._may_exist = only_add or any(networks.values())
 
-    def _compare(self, netfilter: Netfilter, chain: _Chain, wanted: _Networks) -> tuple[list[bytes], list[bytes]]:
+    def _compare(self, chain: Chain, rules: list[bytes], wanted: _Networks) -> tuple[list[bytes], list[bytes]]:
         """The requests that remove unwanted rules, and those that add the missing ones."""
-        missing, removals = dict(wanted), []
-        for rule in netfilter.ask(chain.about_rules(_GETRULE, nft.DUMP)):
+        missing = dict(wanted)
+        removals = []
+        for rule in rules:
             # iptables-restore turns the comment into an expression, so we search the whole rule for it.
             ours = self._comment.search(rule)
             if ours and missing.pop(ours[1].decode(), None) is None:
-                removals.append(chain.about_rules(_DELRULE, 0, nft.attribute(_HANDLE, dict(attributes(rule))[_HANDLE])))
+                handle = dict(attributes(rule))[_RULE_HANDLE]
+                removals.append(chain.about_rules(_DELRULE, 0, nft.attribute(_RULE_HANDLE, handle)))
         return removals, [self._insertion(chain, network) for network in missing.values()]
 
-    def _insertion(self, chain: _Chain, network: IPv4Network | IPv6Network) -> bytes:
+    def _insertion(self, chain: Chain, network: IPv4Network | IPv6Network) -> bytes:
         """Without the flag ``APPEND``, the rule becomes the first one."""
         address = network.network_address.packed
         destination = nft.payload(nft.NETWORK_HEADER, _DESTINATION_AT[chain.family], len(address))
         is_ours = nft.match(nft.masked(destination, network.netmask.packed), address)
-        expressions = nft.nested(_EXPRESSIONS, is_ours, nft.expression("counter"), nft.verdict(_RETURN))
+        # ip daddr 192.0.2.16/28 counter return comment "kubecarp-dbb834f8 closes 192.0.2.16/28"
+        expressions = nft.nested(nft.RULE_EXPRESSIONS, is_ours, nft.expression("counter"), nft.verdict(_RETURN))
         comment = f"{self._prefix}{network}\0".encode()
-        return chain.about_rules(_NEWRULE, nft.CREATE, expressions, nft.attribute(_USERDATA, bytes([0, len(comment)]) + comment))
+        return chain.about_rules(_NEWRULE, nft.CREATE, expressions, nft.attribute(_RULE_USERDATA, bytes([0, len(comment)]) + comment))
 
 
 def _networks(addresses: set[bytes]) -> dict[int, _Networks]:

@@ -39,6 +39,16 @@ def test_the_master_names_the_services_without_pods_at_its_addresses(state: str,
     assert (only(status).get("servicesWithoutPods"), status["outdatedView"]) == (expected, "why")
 
 
+def test_the_operator_gets_fields_for_all_that_it_decides_by():
+    check = {"name": "endpoint", "passing": False, "message": "any words", "http_status": 503}
+    group = group_status(state="MASTER", parked=True, virtual_mac=None, health_checks=[check])
+    status = build(status_document(group, host_ports=[{"port": 80, "protocol": "TCP", "legacy": True}]))
+    node = read_carp_node({"metadata": {"name": "a"}, "status": status})
+    assert (node.groups["intranet"].http_statuses, node.groups["intranet"].interface_mac) == ({"endpoint": 503}, True)
+    node = read_carp_node({"metadata": {"name": "a"}, "status": build(None, status)})
+    assert (node.groups["intranet"].parked, node.legacy_host_ports) == (True, {("TCP", 80)}), "both outlast the sidecar"
+
+
 def test_a_healthy_backup() -> None:
     status = build(status_document(group_status(version="abc")), generation=4)
     assert status == {

@@ -72,7 +72,7 @@ def test_a_harmful_setting_is_named_until_it_is_repaired(spec, harmful, remedy, 
 
 
 def test_the_mac_that_a_member_chose_counts():
-    chosen = {"message": "answers from the MAC of the interface, because the switch drops others"}
+    chosen = {"interfaceMac": True}
     code, out = doctor(group("web", *members(node_a=chosen), addresses=("11.0.0.5",)), cilium(enable_bpf_masquerade="true"))
     assert code == 1
     assert "11.0.0.5 of web as the source" in out

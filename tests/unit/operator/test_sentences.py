@@ -424,6 +424,7 @@ def test_what_a_user_reads(cluster: Cluster, title: str) -> None:
 def test_every_reason_has_its_sentence() -> None:
     elsewhere = {Reason.UNREADABLE, Reason.NOT_STORED, Reason.NO_READY_NODE}  # test_unreadable.py, test_stored.py and test_members.py
     elsewhere |= {Reason.NO_LOCAL_POD, Reason.NO_READY_POD, Reason.MASTER_CANNOT_SERVE}  # test_unserved.py
+    elsewhere |= {Reason.PARKED, Reason.HOST_PORTS_NOT_CLOSED}  # test_unserved.py too
     assert {sentence.reason for sentence in SENTENCES.values()} == set(Reason) - elsewhere
 
 

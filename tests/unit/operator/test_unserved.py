@@ -29,8 +29,9 @@ def serving(**spec):
     return world
 
 
-def pods_on(world, nodes, message="HTTP status 503", **fields):
-    failing = {"healthChecks": [{"name": "endpoint", "passing": False, "message": message}], "demotion": {"total": 254}}
+def pods_on(world, nodes, message="any words", http_status=503, **fields):
+    status = {} if http_status is None else {"httpStatus": http_status}
+    failing = {"healthChecks": [{"name": "endpoint", "passing": False, "message": message} | status], "demotion": {"total": 254}}
     for name, agent in world.agents.items():
         agent.seen["lan-1"] = (
             {"healthChecks": [{"name": "endpoint", "passing": True}]} if name in nodes else failing | (fields or {"fitness": "Failing"})
@@ -92,14 +93,52 @@ def test_rollouts_raise_no_alarm():
     assert [note for _, note in world.told if "serves" not in note] == []
 
 
-def test_a_service_whose_addresses_may_be_parked_gets_no_warning():
+@pytest.mark.parametrize("group", ["lan-1", "own"])
+def test_a_group_is_ready_while_its_addresses_are_parked_and_not_after_they_have_expired(group):
     world = serving(**LOCAL)
-    pods_on(world, "a", state="Backup", fitness="Failing")
-    world.agents["a"].up = False
+    world.apply_group("own", "10.77.0.250")
+    world.rest()
+    for name, agent in world.agents.items():
+        agent.seen[group] = {"state": "Init", "parked": True} if name == "a" else {"state": "Backup", "fitness": "Failing"}
     wait(world, 20)
     wait(world, 20)
-    assert conditions(world)["Ready"] == "False"
+    assert world.condition(group, "Ready")[:2] == ("True", "Parked")
     assert world.said("web", UNSERVED) == ("", "")
+    wait(world, 20)
+    assert world.condition(group, "Ready")[:2] == ("False", "NoMaster")
+    world.begin()
+    world.rest()
+    assert world.condition(group, "Ready")[:2] == ("False", "NoMaster")
+
+
+def has_host_port(world, port, *, legacy=False):
+    world.agents["b"].host_ports = [{"port": port, "protocol": "TCP", "legacy": legacy}]
+    world.settle()
+    world.rest()
+
+
+def test_a_host_port_that_can_take_a_port_of_a_service_is_reported_until_the_pool_closes_it():
+    world = serving()
+    addresses = world.objects[Kind.POOL]["lan"]["spec"]["addresses"]
+    world.pool("lan", *addresses, group={"hostPorts": "Open"})
+    has_host_port(world, 9000)
+    assert carp(world, "status", "--check")[0] == 0
+    has_host_port(world, 80)
+    reason, sentence = world.said("web")
+    assert (reason, carp(world, "status", "--check")[0]) == ("HostPortConflict", 1)
+    assert "a pod on node b has the hostPort 80/TCP" in sentence
+    world.pool("lan", *addresses)
+    world.rest()
+    assert carp(world, "status", "--check")[0] == 0
+
+
+def test_a_host_port_that_cannot_be_closed_is_reported():
+    world = serving()
+    has_host_port(world, 9000, legacy=True)
+    status, reason, sentence = world.condition("lan-1", "Degraded")
+    assert (status, reason, carp(world, "status", "--check")[0]) == ("True", "HostPortsNotClosed", 1)
+    assert "9000/TCP stay open on b" in sentence
+    assert "switch to iptables-nft" in sentence
 
 
 def test_the_operator_looks_again_without_a_further_report():
@@ -125,8 +164,8 @@ def test_a_new_operator_does_not_take_the_condition_back():
         ({"fitness": "Recovering"}, "", ""),
         ({"state": "Backup", "fitness": "Failing"}, "NoMaster", "no member has the addresses"),
         ({"reason": "of a version without fitness"}, "NoLocalPod", "no member has a ready pod"),
-        ({"message": "HTTP status 503; has to pass for 1 s, because it failed again"}, "NoLocalPod", "no member has a ready pod"),
-        ({"message": "Connection refused"}, "MasterCannotServe", "Connection refused; check that kube-proxy runs"),
+        ({"message": "of an earlier agent", "http_status": None}, "NoLocalPod", "no member has a ready pod"),
+        ({"message": "Connection refused", "http_status": 0}, "MasterCannotServe", "Connection refused; check that kube-proxy runs"),
         ({"fitness": "Unreachable", "warnings": ["eth0 has lost its subnet"]}, "MasterCannotServe", "eth0 has lost its subnet"),
     ],
 )

@@ -783,6 +783,9 @@ spec:
                       type: string
                       maxLength: 15
                       description: Where it runs.
+                    interfaceMac:
+                      type: boolean
+                      description: 'It answers from the MAC of the interface. Left out: from a virtual MAC.'
                     since:
                       type: string
                       format: date-time

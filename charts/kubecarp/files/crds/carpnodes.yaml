@@ -705,6 +705,30 @@ spec:
                 type: string
                 maxLength: 1024
                 description: 'Why the agent''s view of Services and their pods is old. Left out: it is up to date.'
+              hostPorts:
+                type: array
+                maxItems: 128
+                description: The hostPorts that the CNI plugin portmap has opened at every address of the node.
+                items:
+                  type: object
+                  description: One port.
+                  required:
+                  - port
+                  - protocol
+                  properties:
+                    port:
+                      type: integer
+                      format: int32
+                      minimum: 0
+                      maximum: 65535
+                      description: Its number.
+                    protocol:
+                      type: string
+                      maxLength: 4
+                      description: TCP, UDP or SCTP.
+                    legacy:
+                      type: boolean
+                      description: It is in the rules of iptables-legacy, where the sidecar cannot close it.
               gateways:
                 type: array
                 maxItems: 16
@@ -813,6 +837,12 @@ spec:
                       maxLength: 16
                       description: 'Recovering, or why it cannot serve: Failing (health checks) or Unreachable (its host).
                         Left out: it can serve.'
+                    parked:
+                      type: boolean
+                      description: The addresses stay in the kernel of the node while its sidecar is replaced.
+                    interfaceMac:
+                      type: boolean
+                      description: 'The addresses answer from the MAC of the interface. Left out: from a virtual MAC.'
                     missingAddresses:
                       type: array
                       maxItems: 32
@@ -904,6 +934,12 @@ spec:
                             type: string
                             maxLength: 1024
                             description: What it said when it failed.
+                          httpStatus:
+                            type: integer
+                            format: int32
+                            minimum: 0
+                            maximum: 999
+                            description: The HTTP status that made it fail; 0 if it failed without one.
                     fence:
                       type: object
                       description: What silences the member if it hangs while it is master.
