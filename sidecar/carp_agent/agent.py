@@ -162,6 +162,7 @@ class Agent:
             case "node", None:
                 self._missing(now)
             case "reached", _:
+                # The API server answers, so what has failed need not wait for the end of its backoff.
                 self._rollout.hurry()
                 self._reporter.hurry()
             case "sidecar", _:
@@ -180,20 +181,31 @@ class Agent:
             case "written", (report, error):
                 self._written(report, error, now)
             case "stop", _:
-                self._stop_at = self._stop_at or now + _STOP_S
+                if self._stop_at is None:  # A second signal does not prolong the wait.
+                    self._stop_at = now + _STOP_S
             case "crashed", _:
+                # A thread has died. We end, so that the container starts again with all of them.
                 self._exit_code = 1
 
     def _decide(self, now: float) -> None:
         """Begin what is due now."""
-        if self._stop_at is None and not self._applier.busy:
+        is_stopping = self._stop_at is not None
+        if not is_stopping and not self._applier.busy:
             self._apply_next(now)
-        if not self._writer.busy and (now >= self._report_at or self._stop_at is not None):
+        # The last report does not wait for the pause between reports, because the time to stop is short.
+        may_report = now >= self._report_at or is_stopping
+        if may_report and not self._writer.busy:
             self._report(now)
-        if self._stop_at is not None and self._exit_code is None:
-            reported = not self._writer.busy and (self._rollout.node is None or self._reporter.settled)
-            if now >= self._stop_at or (self._reporter.absent and reported):
-                self._exit_code = 0
+        if self._exit_code is None and self._may_end(now):
+            self._exit_code = 0
+
+    def _may_end(self, now: float) -> bool:
+        """After ``stop``, we wait for the end of the sidecar and report it, or the status would show a master that is gone."""
+        if self._stop_at is None:
+            return False
+        has_nothing_to_report = self._rollout.node is None or self._reporter.settled
+        has_reported = has_nothing_to_report and not self._writer.busy
+        return now >= self._stop_at or (self._reporter.absent and has_reported)
 
     # ---- configuration down -----------------------------------------------------------------------------------
 
@@ -225,7 +237,10 @@ class Agent:
         self._applier.busy = False
         said = self._rollout.problems
         self._rollout.ended(outcome, node, now)
-        self.stats.applies["refused" if outcome.refused else "failed" if outcome.problems else "ok"] += 1
+        if outcome.refused:
+            self.stats.applies["refused"] += 1
+        else:
+            self.stats.applies["failed" if outcome.problems else "ok"] += 1
         generation = node.generation if node else None
         if outcome.problems and outcome.problems != said:
             self._log.warning(f"the newest configuration does not run: {'; '.join(outcome.problems)}", generation=generation)

@@ -100,10 +100,13 @@ def _node_untrusted(content: object, name: str) -> CarpNode:
     metadata = content.get("metadata") if isinstance(content, dict) else None
     if not isinstance(content, dict) or not isinstance(metadata, dict) or metadata.get("name") != name:
         raise BadAnswer(f"the object is not the CarpNode {name}")
-    uid, generation = metadata.get("uid"), metadata.get("generation")
+    uid = metadata.get("uid")
+    generation = metadata.get("generation")
+    # isinstance would take True for a number, and the generation 0 means to the sidecar that there is no CarpNode.
     if not isinstance(uid, str) or type(generation) is not int or generation < 1:
         raise BadAnswer("the CarpNode has no uid or no generation")
-    spec, status = content.get("spec", {}), content.get("status", {})
+    spec = content.get("spec", {})
+    status = content.get("status", {})
     if not isinstance(spec, dict) or not isinstance(status, dict):
         raise BadAnswer("spec or status of the CarpNode is not an object")
     return CarpNode(name, uid, generation, spec, status)

@@ -50,16 +50,17 @@ class Configurator:
             keep_entries(document, refused, before)
         problems = tuple(f"group[{name}]: {sentence}" for name, sentence in refused.items())
         data = encode(document)
-        if data != before:
+        has_changed = data != before
+        if has_changed:
             try:
                 files.replace(self._path, data)
             except OSError as error:
                 return Outcome((f"{self._path} cannot be written: {error.strerror}; the sidecar makes its folder when it starts",))
         elif running is None or not self._is_behind(node, running):
-            return Outcome(problems)
+            return Outcome(problems)  # The sidecar runs this file already, or will read it when it starts.
         outcome = self._reload(document, before, problems)
-        if data != before:
-            files.sync_folder(self._path)
+        if has_changed:
+            files.sync_folder(self._path)  # Only now, so that the reload does not wait for the disk once more.
         return outcome
 
     def _is_behind(self, node: CarpNode | None, running: Mapping[str, Any]) -> bool:

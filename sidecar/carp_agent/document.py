@@ -89,15 +89,19 @@ def _group_untrusted(group: dict[str, Any], keys: Mapping[KeyName, str], node_ip
     names = _keys_of_untrusted(group)
     if any(name not in keys for name in names):
         raise BadNode("the operator has not sent the key of the group to this node yet")
+    # A handover is an order that the agent gives through the control socket, and no setting.
+    settings = {key: value for key, value in group.items() if key != "handover"}
     try:
-        translated: dict[str, Any] = snake({key: value for key, value in group.items() if key != "handover"})
+        translated: dict[str, Any] = snake(settings)
         translated |= _at_node_ip_untrusted(translated.get("health_checks"), node_ip)
     except RecursionError as error:
         raise BadNode("the entry is nested too deeply") from error
+    # The CarpNode only names the keys, and the sidecar needs the keys themselves.
+    signing, *accepted = (keys[name] for name in names)
     authentication = {key: value for key, value in translated["authentication"].items() if key not in _NAMES_OF_KEYS}
-    authentication["key"] = keys[names[0]]
-    if names[1:]:
-        authentication["accept_keys"] = [keys[name] for name in names[1:]]
+    authentication["key"] = signing
+    if accepted:
+        authentication["accept_keys"] = accepted
     return translated | {"authentication": authentication}
 
 

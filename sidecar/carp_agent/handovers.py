@@ -47,21 +47,25 @@ class Handovers:
     def next_untrusted(self, node: CarpNode, running: Container[str], now: float) -> Request | None:
         """The next one, which counts as done from now on; only of groups that run."""
         for group in node.groups:
-            name, handover = group.get("name"), group.get("handover")
+            name = group.get("name")
+            handover = group.get("handover")
             if not isinstance(handover, dict) or not isinstance(name, str) or name not in running:
                 continue
-            id_, to, asked_at = handover.get("id"), handover.get("to", ""), read_time(handover.get("requestedAt"))
+            id_ = handover.get("id")
+            to = handover.get("to", "")
             if not isinstance(id_, str) or not isinstance(to, str) or (name, id_) in self._seen:
                 continue
             self._remember(name, id_)
+            asked_at = read_time(handover.get("requestedAt"))
             if asked_at is None:
                 continue
-            if abs(age_s := now - asked_at) < _FRESH_S:
+            # A request stays in the CarpNode. If it reaches us late, as after an outage, nobody expects the address to move any more.
+            age_s = now - asked_at
+            if abs(age_s) < _FRESH_S:
                 return Request(name, id_, to, handover.get("force") is True)
             where = "old by" if age_s > 0 else "ahead of"
-            self.done(
-                Request(name, id_, to), f"the request is {abs(age_s):.0f} s {where} this node's clock; compare it with the operator's"
-            )
+            refusal = f"the request is {abs(age_s):.0f} s {where} this node's clock; compare it with the operator's"
+            self.done(Request(name, id_, to), refusal)
         return None
 
     def done(self, request: Request, refusal: str) -> None:

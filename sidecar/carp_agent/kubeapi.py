@@ -310,7 +310,8 @@ def _phrase(error: Exception) -> str:
         return _CLOSED
     if isinstance(error, HTTPException):
         return "the answer is not HTTP"
-    if isinstance(error, OSError) and error.errno and not isinstance(error, (ssl.SSLError, socket.gaierror)):
+    has_own_numbers = isinstance(error, (ssl.SSLError, socket.gaierror))  # Their errno is not one of the system.
+    if isinstance(error, OSError) and error.errno and not has_own_numbers:
         return os.strerror(error.errno)
     said = str(getattr(error, "strerror", None) or getattr(error, "reason", None) or error)
     return said[:_MAX_SAID_CHARS] or type(error).__name__

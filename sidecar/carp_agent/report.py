@@ -59,13 +59,15 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
     try:
         document = given.document
         if document is None:
+            # Without a sidecar, the operator still has to know which groups and interfaces this node had.
             groups = [_without_sidecar(entry, given) for entry in known.values()]
             interfaces = _list(previous.get("interfaces"))
             host_ports = _list(previous.get("hostPorts"))
         else:
             same_run = _dict(previous.get("sidecar")).get("started") == document["started"]
-            found = document["groups"][:_MAX_GROUPS]
-            groups = [_group(group, known.get(group["name"], {}) if same_run else {}, given) for group in found]
+            if not same_run:
+                known = {}  # A new sidecar counts its transitions anew, so an equal count does not mean the same state.
+            groups = [_group(group, known.get(group["name"], {}), given) for group in document["groups"][:_MAX_GROUPS]]
             _limit_sentences(groups)
             in_use = document.get("vhids_in_use", {})
             interfaces = [_interface(entry, in_use) for entry in document.get("interfaces", ())[:_MAX_INTERFACES]]
@@ -73,8 +75,11 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
             sidecar = {"running": True, "version": _text(document["version"], _SHORT), "started": document["started"]}
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise unreadable(error) from error
+    # A new agent repeats the key of its predecessor until it has read it, or the operator would have none to encrypt with.
     public_key = given.public_key or str(_dict(previous.get("agent")).get("publicKey", ""))[:_WORD]
-    agent = {"version": given.agent_version} | ({"publicKey": public_key} if public_key else {})
+    agent = {"version": given.agent_version}
+    if public_key:
+        agent["publicKey"] = public_key
     status: Entry = {"agent": agent, "sidecar": sidecar, "interfaces": interfaces, "groups": groups}
     if host_ports:
         status["hostPorts"] = host_ports
@@ -116,8 +121,11 @@ def _without_sidecar(before: Mapping[str, Any], given: StatusInput) -> Entry:
 
 
 def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInput) -> Entry:
+    """The entry of one group. A field that has nothing to report is left out, because a node may have a thousand groups."""
     name = _text(group["name"], _NAME)
-    state, transitions = _STATES[group["state"]], int(group["transitions"])
+    state = _STATES[group["state"]]
+    transitions = int(group["transitions"])
+    # Without a transition we keep the time that we have reported, because every difference costs a write to the API server.
     stays = before.get("state") == state and before.get("transitions") == transitions and "since" in before
     entry: Entry = {
         "name": name,
@@ -135,7 +143,8 @@ def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInp
         "transitions": transitions,
         "splitBrains": int(group["split_brains"]),
     }
-    if missing := [_text(one["address"], _WORD) for one in group["addresses"] if not one["held"] and state == "Master"]:
+    missing = [_text(one["address"], _WORD) for one in group["addresses"] if not one["held"]]
+    if missing and state == "Master":  # A backup is not meant to have them.
         entry["missingAddresses"] = missing[:_MAX_ADDRESSES]
     if group.get("fitness", "able") != "able" and group["mode"] == "Strict":  # It counts only there, and no earlier release has it.
         entry["fitness"] = _text(group["fitness"], 16).capitalize()
@@ -160,7 +169,9 @@ def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInp
     if checks := group["health_checks"]:
         entry["healthChecks"] = [_check(check) for check in checks[:_MAX_CHECKS]]
     if fence := group.get("fence"):  # not in an earlier release
-        entry["fence"] = {"active": _text(fence["active"], 8)} | ({"reason": _text(fence["reason"], _SENTENCE)} if fence["reason"] else {})
+        entry["fence"] = {"active": _text(fence["active"], 8)}
+        if fence["reason"]:
+            entry["fence"]["reason"] = _text(fence["reason"], _SENTENCE)
     if warnings := group["warnings"]:
         entry["warnings"] = [_text(warning, _SENTENCE) for warning in warnings[:_MAX_WARNINGS]]
     return _with_handover(_with_services(entry, given), given)

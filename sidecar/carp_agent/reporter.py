@@ -108,11 +108,16 @@ class Reporter:
     ) -> Report | None:
         """What to write now. Raises BadAnswer."""
         node = rollout.node
-        if node is None or not (self.absent or self.document):
+        knows_of_sidecar = self.absent or bool(self.document)
+        if node is None or not knows_of_sidecar:
             return None
-        if self.document and self.document.get("listening_s") and not (node.groups or self._last.get("interfaces")):
-            return None  # With the first interface that it learns of, the operator gives out VHIDs.
+        # With the first interface that it learns of, the operator gives out VHIDs. So a new node first listens for those of others.
+        is_listening = self.document and self.document.get("listening_s")
+        is_new = not node.groups and not self._last.get("interfaces")
+        if is_listening and is_new:
+            return None
         generation = rollout.running_generation(self.config)
+        # Without a generation, the problems of the sidecar may be those of an earlier CarpNode.
         of_sidecar = self.config.get("problems", ()) if generation else ()
         given = StatusInput(
             self.document,

@@ -8,7 +8,7 @@ __all__ = [
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
 from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Obstacle, Rank, Spread
@@ -78,25 +78,33 @@ def _is_assigned_untrusted(body: Any) -> bool:
 
 
 def read_service_untrusted(body: Any) -> Service:
+    """The addresses and ports at which kube-proxy serves this Service. The detour must not serve any other."""
     spec = body["spec"]
-    internal_local, external_local = (spec.get(f"{side}TrafficPolicy") == "Local" for side in ("internal", "external"))
-    addresses = [Address(ip_address(text).packed, False, internal_local) for text in spec.get("clusterIPs") or () if text != "None"]
-    if not addresses:
+    internal_local = spec.get("internalTrafficPolicy") == "Local"
+    external_local = spec.get("externalTrafficPolicy") == "Local"
+    cluster_ips = [ip_address(text) for text in spec.get("clusterIPs") or () if text != "None"]
+    if not cluster_ips:
         return Service((), (), False)  # kube-proxy ignores it, even if it has external addresses
+    addresses = [Address(address.packed, False, internal_local) for address in cluster_ips]
     addresses += [Address(ip_address(text).packed, True, external_local) for text in spec.get("externalIPs") or ()]
-    ranges = [ip_network(text.strip(), strict=False) for text in spec.get("loadBalancerSourceRanges") or ()]
-    ranges = list(map(_unmapped, ranges))
+    ranges = [_unmapped(ip_network(text.strip(), strict=False)) for text in spec.get("loadBalancerSourceRanges") or ()]
     assigned = []
-    for ingress in body.get("status", {}).get("loadBalancer", {}).get("ingress") or ():
-        if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP":
-            address = ip_address(ingress["ip"])
-            sources = tuple(network for network in ranges if network.version == address.version)
-            addresses.append(Address(address.packed, True, external_local, sources))
-            if _is_assigned_untrusted(body):
-                assigned.append((address.packed, str(address)))
-    sizes = {len(address.packed) for address in addresses if not address.external}
+    for address in _balancer_addresses_untrusted(body):
+        # The source ranges guard only the addresses of a load balancer.
+        sources = tuple(network for network in ranges if network.version == address.version)
+        addresses.append(Address(address.packed, True, external_local, sources))
+        if _is_assigned_untrusted(body):
+            assigned.append((address.packed, str(address)))
+    # kube-proxy serves an IP version only if the Service has a ClusterIP of it.
+    sizes = {len(address.packed) for address in cluster_ips}
     proxied = tuple(address for address in addresses if len(address.packed) in sizes)
     return Service(proxied, _ports_untrusted(spec), spec.get("sessionAffinity") == "ClientIP", tuple(assigned))
+
+
+def _balancer_addresses_untrusted(body: Any) -> list[IPv4Address | IPv6Address]:
+    """Without host names, and without the addresses of the mode Proxy, for which kube-proxy has no rules."""
+    ingresses = body.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
+    return [ip_address(ingress["ip"]) for ingress in ingresses if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP"]
 
 
 def _unmapped(network: IPv4Network | IPv6Network) -> IPv4Network | IPv6Network:
@@ -110,15 +118,21 @@ def read_slice_untrusted(node: str, body: Any) -> Slice:
     """``node`` is the name of this one."""
     if body["addressType"] not in ("IPv4", "IPv6"):
         raise ValueError("kube-proxy ignores names, also those that look like an address")
-    pods, own_zone = [], ""
+    pods = []
+    own_zone = ""
     for endpoint in body.get("endpoints") or ():
-        conditions, hints = endpoint.get("conditions", {}), endpoint.get("hints", {})
+        conditions = endpoint.get("conditions", {})
+        hints = endpoint.get("hints", {})
         if endpoint.get("nodeName") == node:
             own_zone = endpoint.get("zone", own_zone)
         ready = conditions.get("ready", True)
-        if ready or (conditions.get("serving", True) and conditions.get("terminating")):
-            for_nodes, for_zones = ([hint["name"] for hint in hints.get(kind, ())] for kind in ("forNodes", "forZones"))
-            pods.append(_Pod(ip_address(endpoint["addresses"][0]).packed.hex(), endpoint.get("nodeName", ""), ready, for_nodes, for_zones))
+        # If no pod is ready, kube-proxy falls back on those that still serve while they end.
+        serves_while_ending = conditions.get("serving", True) and conditions.get("terminating")
+        if ready or serves_while_ending:
+            address = ip_address(endpoint["addresses"][0])  # kube-proxy uses only the first.
+            for_nodes = [hint["name"] for hint in hints.get("forNodes", ())]
+            for_zones = [hint["name"] for hint in hints.get("forZones", ())]
+            pods.append(_Pod(address.packed.hex(), endpoint.get("nodeName", ""), ready, for_nodes, for_zones))
     metadata = body["metadata"]
     service = f"{metadata['namespace']}/{metadata['labels']['kubernetes.io/service-name']}"
     return Slice(service, _ports_untrusted(body), json.dumps(pods, separators=(",", ":")), own_zone)
@@ -148,10 +162,16 @@ def frontends(name: str, service: Service, slices: Sequence[Slice], node: str, z
             pods = _pods(slices, port, len(address.packed))
             ready = [pod for pod in pods.values() if pod.ready]
             # Hints count only if all ready pods have them.
-            by_node, by_zone = all(pod.for_nodes for pod in ready), all(pod.for_zones for pod in ready)
-            preferred = node if by_node else "", zone if by_zone else ""
-            endpoints = tuple(Endpoint(*target, pod.node, _rank(pod, *preferred)) for target, pod in sorted(pods.items()))
-            obstacle = _obstacle(port, lacks_zone=bool(ready) and by_zone and not zone)
+            by_node = all(pod.for_nodes for pod in ready)
+            by_zone = all(pod.for_zones for pod in ready)
+            preferred_node = node if by_node else ""
+            preferred_zone = zone if by_zone else ""
+            endpoints = tuple(
+                Endpoint(*target, pod.node, _rank(pod, preferred_node, preferred_zone)) for target, pod in sorted(pods.items())
+            )
+            # kube-proxy would choose by the zone of this node, and without it we cannot make the same choice.
+            lacks_zone = bool(ready) and by_zone and not zone
+            obstacle = _obstacle(port, lacks_zone=lacks_zone)
             yield frontend._replace(endpoints=endpoints, sources=address.sources, obstacle=obstacle)
 
 

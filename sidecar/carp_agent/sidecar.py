@@ -121,6 +121,7 @@ class Follower:
         """Pass on each status, and yield after it. Ends with an exception."""
         control.send(command="watch")
         schedule = PollSchedule(self._limiter)
+        # At most one question is open, and None means that there is none. The sidecar answers "watch" with a first status.
         asked_at: float | None = time.monotonic()
         while True:
             now = time.monotonic()
@@ -142,10 +143,13 @@ class Follower:
                 schedule.changed(now)
             else:
                 # It includes all events before it, because the sidecar makes and sends a status in one step.
-                schedule.answered(now, now - asked_at if asked_at is not None else 0.0)
+                took_s = 0.0 if asked_at is None else now - asked_at
+                schedule.answered(now, took_s)
                 asked_at = None
                 document = _document_untrusted(line)
-                if isinstance(listening_s := document.get("listening_s"), float) and listening_s > 0:
+                listening_s = document.get("listening_s")
+                if isinstance(listening_s, float) and listening_s > 0:
+                    # The sidecar still listens for VHIDs that others use, and the first report waits for the end of that.
                     schedule.ask_by(now + listening_s)
                 self._report(document)
                 self._complaint = ""

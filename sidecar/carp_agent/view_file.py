@@ -19,6 +19,7 @@ from carp_agent import files
 from carp_agent.collection import Collection
 from carp_agent.kubeapi import Connection
 from carp_agent.services import (
+    Address,
     Service,
     Slice,
     frontends,
@@ -29,7 +30,7 @@ from carp_agent.services import (
     with_hosts,
     without_pods,
 )
-from carp_common.detour_view import REWRITE_S, VIEW_FILE, Spread, View, encode, encode_frontend
+from carp_common.detour_view import REWRITE_S, VIEW_FILE, Host, Spread, View, encode, encode_frontend
 from carp_common.logs import Log
 
 _NODES = "/api/v1/nodes", ""
@@ -126,15 +127,19 @@ class ViewFile:
             self._changed.clear()
             problem = self._defect or self._services.problem or self._slices.problem or self._hosts.problem
             lines = [encode(View(self._node, problem=problem))] if problem else self._render()
+            # The detour drops a view that is not written now and then, because it takes the agent for dead.
+            is_due = lines != self._written or time.monotonic() >= rewrite_at
             try:
-                if lines is not None and (lines != self._written or time.monotonic() >= rewrite_at):
+                if lines is not None and is_due:
                     files.replace(self._path, b"".join(lines))
-                    self._written, rewrite_at = lines, time.monotonic() + REWRITE_S
+                    self._written = lines
+                    rewrite_at = time.monotonic() + REWRITE_S
             except OSError as error:
                 problem = f"{self._path} cannot be written: {error.strerror}"
                 self._remove()
             self._complain(problem)
             self._report(problem)
+            # The pause gathers a burst of changes into one version of the file.
             if not ended.wait(_PAUSE_S):
                 self._changed.wait(REWRITE_S)
 
@@ -182,13 +187,18 @@ class ViewFile:
         hosts = self._hosts.summaries()
         if slices is None or hosts is None:
             return None
-        head = View(self._node, tuple(sorted(host for host in hosts.values() if host.addresses)), addresses=tuple(sorted(ours.values())))
+        with_address = tuple(sorted(host for host in hosts.values() if host.addresses))
+        self._note_owners(with_address)
+        head = View(self._node, with_address, addresses=tuple(sorted(ours.values())), spread=self._own_spread())
+        return [encode(head), *self._frontends(services, slices, set(ours))]
+
+    def _note_owners(self, hosts: tuple[Host, ...]) -> None:
         # If a new node has got the address of a lost one, the new one comes last and wins.
-        by_readiness = sorted(head.hosts, key=lambda host: host.ready)
+        by_readiness = sorted(hosts, key=lambda host: host.ready)
         owners = {ip_address(address).packed: host.name for host in by_readiness for address in host.addresses}
         if owners != self._owners:
-            self._owners, self._lines = owners, {}
-        return [encode(head._replace(spread=self._own_spread())), *self._frontends(services, slices, set(ours))]
+            self._owners = owners
+            self._lines = {}  # Each of them may name the former owner of an address.
 
     def _own_spread(self) -> tuple[Spread, ...]:
         """If the groups cannot be read, masters serve alone, and the rest of the detour works on."""
@@ -196,17 +206,25 @@ class ViewFile:
         return tuple(spread for key, spread in sorted(groups.items()) if key.removeprefix("/") in self._own_groups)
 
     def _frontends(self, services: dict[str, Service], slices: dict[str, Slice], ours: set[bytes]) -> list[bytes]:
+        # We learn the zone of this node from its pods. A slice that has none of them has an empty one.
         zone = max((part.own_zone for part in slices.values()), default="")
         slices_of = defaultdict(list)
         for part in slices.values():
             slices_of[part.service].append(part)
-        known, self._lines = self._lines, {}
+        # Few Services change at a time, so we keep the lines of those whose inputs are the same as before.
+        known = self._lines
+        self._lines = {}
         for name, whole in sorted(services.items()):
-            if addresses := tuple(at for at in whole.addresses if (at.packed in ours if at.external else self._cluster_ips)):
-                service, parts = whole._replace(addresses=addresses), tuple(slices_of[name])
-                key = name, service, parts, zone
-                self._lines[key] = known.pop(key) if key in known else self._render_service(*key)
+            addresses = tuple(address for address in whole.addresses if self._is_listed(address, ours))
+            if not addresses:
+                continue
+            inputs = name, whole._replace(addresses=addresses), tuple(slices_of[name]), zone
+            self._lines[inputs] = known.pop(inputs) if inputs in known else self._render_service(*inputs)
         return [rendered.lines for rendered in self._lines.values()]
+
+    def _is_listed(self, address: Address, ours: set[bytes]) -> bool:
+        """The addresses of other load balancers are never listed, and ClusterIPs only on request."""
+        return address.packed in ours if address.external else self._cluster_ips
 
     def _render_service(self, name: str, service: Service, parts: tuple[Slice, ...], zone: str) -> _Rendered:
         found = [with_hosts(frontend, self._owners) for frontend in frontends(name, service, parts, self._node, zone)]

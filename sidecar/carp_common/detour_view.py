@@ -147,15 +147,17 @@ class View(NamedTuple):
 
         It is empty for the network of the InternalIP, to which spread addresses always belong. An address in no subnet is left out.
         """
-        internal = {packed(own) for size in self.sizes() if (own := self.node_addresses(size).get(self.node))}
+        own_by_version = (self.node_addresses(size).get(self.node) for size in self.sizes())
+        internal = {packed(own) for own in own_by_version if own}
         spread = {packed(address) for one in self.spread for address in one.addresses}
         sources = {}
         for address in map(packed, self.addresses):
-            near = [subnet.address for subnet in self.subnets if subnet.has(address)]
-            if address in spread or not internal.isdisjoint(near):
+            own_in_subnet = [subnet.address for subnet in self.subnets if subnet.has(address)]
+            is_beside_internal_ip = not internal.isdisjoint(own_in_subnet)
+            if address in spread or is_beside_internal_ip:
                 sources[address] = ""
-            elif near:
-                sources[address] = str(ip_address(near[0]))
+            elif own_in_subnet:
+                sources[address] = str(ip_address(own_in_subnet[0]))  # Any of them would do.
         return sources
 
     def pods_on(self, host: str) -> frozenset[bytes]:

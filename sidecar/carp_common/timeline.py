@@ -49,20 +49,25 @@ class Failover:
 def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | None:
     """The last failover of ``group`` in the ``logs`` of its members; None if they have none."""
     changes = [(at, member, change) for member, lines in logs.items() for at, change in _changes(group, lines)]
-    takeovers = [one for one in changes if _is_takeover(one[2]) and not _was_race(*one, changes)]
+    takeovers = [
+        (at, member, change) for at, member, change in changes if _is_takeover(change) and not _was_race(at, member, change, changes)
+    ]
     if not takeovers:
         return None
     began, master, takeover = max(takeovers, key=lambda one: one[0])
     moments = list(_silence(master, takeover))
     earliest_s = min((moment.after_s for moment in moments), default=0.0) - _BEFORE_S
+    # Changes around the takeover are the moments. Earlier ones only show in which state each member was when these begin.
     states = dict.fromkeys(logs, "")
     for at, member, change in changes:
         state = str(change.get("to", "")) if change["event"] == "transition" else ""
-        if at - began < earliest_s:
+        after_s = at - began
+        if after_s < earliest_s:
             states[member] = state or states[member]
-        elif at - began <= _AFTER_S:
-            moments.append(Moment(at - began, member, str(change.get("msg", change["event"])), state))
+        elif after_s <= _AFTER_S:
+            moments.append(Moment(after_s, member, str(change.get("msg", change["event"])), state))
     moments.sort(key=lambda moment: moment.after_s)
+    # The sentence is "BACKUP -> MASTER: why". We only show its end, and decide nothing by it.
     reason = str(takeover.get("msg", "")).partition(": ")[2]
     return Failover(group, datetime.fromtimestamp(began, UTC), master, reason, tuple(moments), states)
 

@@ -45,14 +45,20 @@ Times count from the takeover, by the clock of each member.</p>
 
 def timeline_page(failover: Failover) -> str:
     """The page. It has a column for each member, whose colour is the state of that member."""
-    members, states = sorted(failover.states), dict(failover.states)
-    last = {moment.member: number for number, moment in enumerate(failover.moments)}
+    members = sorted(failover.states)
+    states = dict(failover.states)
+    last_row = {moment.member: number for number, moment in enumerate(failover.moments)}
     rows = []
     for number, moment in enumerate(failover.moments):
         states[moment.member] = moment.state or states[moment.member]
-        if moment.after_s >= 0:  # a former master that logs nothing more is dead
-            states |= {one: "" for one in members if one != failover.master and states[one] == "MASTER" and last.get(one, -1) < number}
-        cells = [f'<td class="{escape(states[one])}">{escape(moment.text) if one == moment.member else ""}</td>' for one in members]
+        cells = []
+        for member in members:
+            # A master that has died cannot log it. So after the takeover, one that logs nothing more loses its colour.
+            is_former_master = moment.after_s >= 0 and member != failover.master and states[member] == "MASTER"
+            if is_former_master and last_row.get(member, -1) < number:
+                states[member] = ""
+            text = moment.text if member == moment.member else ""
+            cells.append(f'<td class="{escape(states[member])}">{escape(text)}</td>')
         takeover = ' class="takeover"' if moment.after_s == 0 else ""
         rows.append(f"<tr{takeover}><td>{moment.after_s * 1000:+.0f} ms</td>{''.join(cells)}</tr>")
     return _PAGE.format(

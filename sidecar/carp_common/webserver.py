@@ -77,7 +77,9 @@ class WebServer:
                 for server in self._servers:
                     for connection in (server.socket, *server.silent):
                         poll.register(connection, select.POLLIN)
-                timeout_s = _PAUSE_S if any(server.ready for server in self._servers) else _TURN_S
+                # No socket wakes us when a request that waits gets its turn, so we look again soon.
+                some_wait = any(server.ready for server in self._servers)
+                timeout_s = _PAUSE_S if some_wait else _TURN_S
                 readable = {descriptor for descriptor, _ in poll.poll(timeout_s * 1000)}
                 if stop in readable:
                     return

@@ -2,6 +2,7 @@
 
 import signal
 import stat
+import sys
 import time
 from collections.abc import Callable, Iterator
 from functools import cache, partial
@@ -11,7 +12,7 @@ from typing import Any
 import pytest
 
 from carp_common.times import read_time, write_time
-from lab.cluster import Cluster, KubeMember
+from lab.cluster import ROOT, Cluster, KubeMember
 from lab.control_plane import ControlPlane
 from lab.groups import CARP_NODE
 from lab.kube_client import LONG_S, Json, KubeClient
@@ -24,8 +25,10 @@ from lab.sidecar import KEY, VIP4
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 
-MEMORY_LIMIT_KB, NODE_MEMORY_LIMIT_KB = 27 * 1024, 63 * 1024
-"""Of the agent, and of everything on a node without counting shared pages twice: 1.25 times MetalLB's speaker (51 MB, measured)."""
+MEMORY_LIMIT_KB = 41 * 1024
+"""Resident in the agent, with the watches for the detour."""
+NODE_MEMORY_LIMIT_KB = 75 * 1024
+"""Of all four processes of the default pod, without counting shared pages twice."""
 IDLE_CPU_LIMIT = 0.005
 """Share of a core."""
 ROUNDS = 3
@@ -128,14 +131,19 @@ def test_from_the_object_to_the_wire_and_back(pair: Cluster, member: KubeMember)
 
 @pytest.mark.timing
 def test_memory_of_a_node(pair: Cluster, member: KubeMember, record_property: Callable[[str, object], None]) -> None:
+    member.stop_agent()
+    member.start_agent("--detour-folder", "/var/lib/kubecarp/agent")
+    detour = [sys.executable, "-m", "carp_detour", "run", f"--folder={member.sidecar.agent_folder}"]
+    member.host.namespace.start(detour, member.log_path.with_name("detour.log"), {"PYTHONPATH": str(ROOT / "sidecar")})
     wait_running(pair.api, "a", program(pair.api, "a", entry()))
     wait_state(pair.api, "a", "Master")
+    wait_status(pair.api, "a", lambda status: "detour" in status, "has a detour")
     wait_until(lambda: "serving /metrics" in member.sidecar.log(), 10, "everything is loaded")
     resident = {pid: int(status_of(pid, "VmRSS").split()[0]) for pid in member.host.namespace.processes()}
     record_property("agent_rss_kb", resident[member.agent_pid])
     node_kb = sum(proportional_kb(pid) for pid in resident)
     record_property("node_pss_kb", node_kb)
-    assert len(resident) == 3, "agent, sidecar and its guardian"
+    assert len(resident) == 4, "agent, detour, sidecar and its guardian"
     assert resident[member.agent_pid] <= MEMORY_LIMIT_KB
     assert node_kb <= NODE_MEMORY_LIMIT_KB
 

@@ -57,7 +57,8 @@ def connections(netfilter: Netfilter, *, status: int = 0, mask: int = 0, hints: 
 
     Connections that have none of the addresses in ``hints`` may be left out, which is much faster than parsing them.
     """
-    endings = {int.from_bytes(address[-4:], sys.byteorder) for address in hints}  # netlink aligns everything to 4 bytes
+    # netlink aligns everything to 4 bytes, so an answer with one of the addresses has its last 4 bytes as one of its words.
+    endings = {int.from_bytes(address[-4:], sys.byteorder) for address in hints}
     wanted = number(_STATUS, status) + number(_STATUS_MASK, mask) if mask else b""
     for answer in netfilter.dump(message(_GET, DUMP, socket.AF_UNSPEC, wanted, subsystem=_CONNTRACK)):
         if endings and endings.isdisjoint(memoryview(answer).cast("I")):
@@ -68,9 +69,8 @@ def connections(netfilter: Netfilter, *, status: int = 0, mask: int = 0, hints: 
             continue  # Linux ignores the filter before 5.15
         original = _direction(fields[_ORIGINAL])
         if original.protocol in (socket.IPPROTO_TCP, socket.IPPROTO_UDP):
-            identity = nested(_ORIGINAL, fields[_ORIGINAL]) + b"".join(
-                attribute(kind, fields[kind]) for kind in (_ID, _ZONE) if kind in fields
-            )
+            id_and_zone = [attribute(kind, fields[kind]) for kind in (_ID, _ZONE) if kind in fields]
+            identity = nested(_ORIGINAL, fields[_ORIGINAL]) + b"".join(id_and_zone)
             yield Connection(original, _direction(fields[_REPLY]), found_status, _tcp_state(fields), identity)
 
 
