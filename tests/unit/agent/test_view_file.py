@@ -1,5 +1,6 @@
 """The view of the detour under faults. ``tests/api/test_detour_view.py`` has a real API server."""
 
+import contextlib
 import json
 import threading
 from urllib.parse import parse_qs, urlsplit
@@ -171,7 +172,14 @@ def test_a_defect_empties_the_view(api, tmp_path):
 
 
 def test_a_view_that_cannot_be_replaced_is_removed_and_written_later(api, tmp_path):
-    (obstacle := tmp_path / f".{VIEW_FILE}.new").mkdir()
+    obstacle = tmp_path / f".{VIEW_FILE}.new"
+
+    def is_in_the_way():
+        with contextlib.suppress(FileExistsError):  # The agent is writing its draft right now.
+            obstacle.mkdir()
+        return obstacle.is_dir()
+
+    wait_until(is_in_the_way, 10, "a folder has the name of the draft")
     api.address = "192.0.2.2"
     wait_until(lambda: not (tmp_path / VIEW_FILE).exists(), 10, "the old view is gone")
     obstacle.rmdir()
