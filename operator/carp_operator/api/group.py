@@ -157,7 +157,8 @@ class CarpGroup:
 
 def read_group(body: Mapping[str, Any]) -> CarpGroup:
     """The group in an object of the API server; raises BadObject with a sentence."""
-    metadata, spec = body.get("metadata") or {}, body.get("spec") or {}
+    metadata = body.get("metadata") or {}
+    spec = body.get("spec") or {}
     annotations = metadata.get("annotations") or {}
     try:
         today, notices = spec_of_today(spec, metadata)
@@ -166,6 +167,8 @@ def read_group(body: Mapping[str, Any]) -> CarpGroup:
                 f"JSON in {HANDOVER_ANNOTATION} is an old spelling (write the time there, and the node in {HANDOVER_TO_ANNOTATION})"
             )
         config, problems = read_config(metadata["name"], today)
+        authentication = spec.get("authentication") or {}
+        peers = spec.get("peers") or {}
         return CarpGroup(
             name=metadata["name"],
             uid=metadata.get("uid", ""),
@@ -178,8 +181,8 @@ def read_group(body: Mapping[str, Any]) -> CarpGroup:
             notices=tuple(notices),
             node_selector=Selector.from_spec(spec.get("nodeSelector") or {}),
             priorities={str(entry["node"]): int(entry["priority"]) for entry in spec.get("priorities") or ()},
-            secret=((spec.get("authentication") or {}).get("secretRef") or {}).get("name"),
-            peer_mode=PeerMode((spec.get("peers") or {}).get("mode", "Multicast")),
+            secret=(authentication.get("secretRef") or {}).get("name"),
+            peer_mode=PeerMode(peers.get("mode", "Multicast")),
             hand_over_on_cordon=spec.get("onCordon", "HandOver") == "HandOver",
             rotate_key=annotations.get(ROTATE_KEY_ANNOTATION, ""),
             handover=_read_handover(annotations, metadata.get("managedFields") or ()),
@@ -187,6 +190,7 @@ def read_group(body: Mapping[str, Any]) -> CarpGroup:
             made=_read_made(metadata, spec),
         )
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError) as error:
+        # Any field may be missing or of another type. The caller gets one kind of error, so that one group stops no other.
         name = metadata.get("name", "without a name")
         raise BadObject(f"CarpGroup {name} cannot be read: {_reason(error)}") from error
 

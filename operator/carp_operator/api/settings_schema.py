@@ -62,4 +62,6 @@ def _schema(kind: Kind, description: str, reach: Reach) -> Schema:
         case _:
             required = tuple(setting.field for setting in kind.within(reach) if kind.requires(setting))
             schema = record(description, fields_of(kind, reach), required=required)
-    return schema | {name: demand for name, demand in demands.items() if demand and is_strict}
+    if not is_strict:
+        return schema
+    return schema | {name: demand for name, demand in demands.items() if demand}

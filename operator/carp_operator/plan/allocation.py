@@ -135,17 +135,19 @@ class _Vhids:
                 self._taken[network].setdefault(vhid, claim.group.name)
 
     def take(self, claim: Claim, supply: Supply) -> int | Refusal:
-        given, had = claim.group.vhid, claim.running.vhid
+        """Take the VHID that the group names, else the one that it had, else the first free one. Or say why it gets none."""
+        given = claim.group.vhid
+        had = claim.running.vhid
         if given and had and given != had:
             message = f"the group runs with VHID {had}, which cannot change to {given}; delete the group and create it again"
             return Refusal(Reason.VHID_CHANGED, message)
         wanted = given or had
         holder = self._other_holder(claim, wanted) if wanted else None
-        if holder and not given and not claim.running.networks:
-            wanted = holder = None  # it was only reserved, on a network where it is taken, so a change disturbs no client
+        is_only_reserved = not given and not claim.running.networks
+        if holder and is_only_reserved:
+            wanted = holder = None  # The group runs nowhere, so another VHID disturbs no client.
         if wanted is None:
-            in_use = {vhid for network in claim.networks for vhid in supply.in_use.get(network, ())}
-            wanted = next((vhid for vhid in supply.order if vhid not in in_use and not self._other_holder(claim, vhid)), None)
+            wanted = self._first_free(claim, supply)
         if wanted is None:
             message = (
                 f"every VHID from {min(supply.order)} to {max(supply.order)} is taken on {', '.join(sorted(claim.networks))}; "
@@ -159,6 +161,11 @@ class _Vhids:
         for network in claim.networks:
             self._taken[network][wanted] = claim.group.name
         return wanted
+
+    def _first_free(self, claim: Claim, supply: Supply) -> int | None:
+        """One that no other group has on the networks of the claim, and that no router or other cluster advertises there."""
+        in_use = {vhid for network in claim.networks for vhid in supply.in_use.get(network, ())}
+        return next((vhid for vhid in supply.order if vhid not in in_use and not self._other_holder(claim, vhid)), None)
 
     def _other_holder(self, claim: Claim, vhid: int) -> str | None:
         """Another group that has it on a network of the claim."""

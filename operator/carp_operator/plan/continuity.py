@@ -134,10 +134,13 @@ def stand_ins(world: World, group: CarpGroup, held: Mapping[str, Mapping[str, An
 
     The former selector is unknown, so they have to match the present one, and be on the network where the group runs.
     """
-    if not held or group.unreadable or group.follows_pods:  # The last has all nodes already, each with a check of its own.
+    if not held or group.unreadable:
+        return set()
+    if group.follows_pods:  # It has all nodes already, each with a check of its own.
         return set()
     health = {node: _health(world, group, node) for node in held}
-    if list(health.values()).count(_Health.HEALTHY) >= _MASTER_AND_BACKUP:
+    healthy_members = list(health.values()).count(_Health.HEALTHY)
+    if healthy_members >= _MASTER_AND_BACKUP:
         return set()
     place = place_of_entry(held[min(held)])
     networks = networks_of(place, [carrier(place, world.carp_nodes[node].interfaces) for node in held])
@@ -146,4 +149,5 @@ def stand_ins(world: World, group: CarpGroup, held: Mapping[str, Mapping[str, An
         is_allowed = group.node_selector.matches(world.nodes[node].labels) and group.priorities.get(node) != 0
         if interface and is_allowed and networks & networks_of(place, [interface]):
             health[node] = _health(world, group, node)
-    return _fill(group, health, held, _MASTER_AND_BACKUP, Balance()) - held.keys()
+    members = _fill(group, health, held, _MASTER_AND_BACKUP, Balance())
+    return members - held.keys()

@@ -55,7 +55,9 @@ def decide(
     held = world.entries(group)
     stored = {node: entry["advskew"] for node, entry in held.items() if "advskew" in entry}
     known = _known_ranks(stored, held, before)
-    priorities = {node: 255 - member.advskew for node, member in leader.members.items()} if leader else group.priorities
+    priorities = group.priorities
+    if leader:
+        priorities = {node: 255 - member.advskew for node, member in leader.members.items()}
     named = [node for node, priority in priorities.items() if priority]
     chosen = choose_members(world, group, membership.nodes, [*known, *named], balance or Balance())
     ranks = rank_members(group.name, chosen, priorities, before=known, waiting=membership.waiting, balance=balance)
@@ -63,10 +65,12 @@ def decide(
         node: Member(node=node, advskew=advskew, demotion=demotion_of(group, world.nodes.get(node)), interface=membership.nodes[node])
         for node, advskew in ranks.items()
     }
-    ring = world.rings.get(group.name, before.ring if before else None)
+    last_ring = before.ring if before else None
+    ring = world.rings.get(group.name, last_ring)
+    # A rotation takes its next step only when all members run the present ring. So the entries are made with that one first.
     entries = entries_for(group, vhid, members, ring, world.nodes, held) if ring else {}
     source = source_key(group, world.secrets)
-    after = next_ring(
+    changed_ring = next_ring(
         group,
         ring,
         source if isinstance(source, bytes) else None,
@@ -74,8 +78,9 @@ def decide(
         settled=_settled(world, group.name, entries),
         make=lambda: make_key(group.mode),
     )
-    if after is not None:
-        ring, entries = after, entries_for(group, vhid, members, after, world.nodes, held)
+    if changed_ring is not None:
+        ring = changed_ring
+        entries = entries_for(group, vhid, members, ring, world.nodes, held)
     return Decision(None, members, entries, ring, stored)
 
 

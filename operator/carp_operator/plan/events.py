@@ -108,8 +108,10 @@ def _conditions(status: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
 
 
 def _master_event(group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str) -> Event | None:
-    before, master = group.status.master, now.get("master") or {}
-    node, since = master.get("node", ""), master.get("since", "")
+    """The Event for a change of the master; None if it is the same as before."""
+    before = group.status.master
+    master = now.get("master") or {}
+    node = master.get("node", "")
     if not node:
         if before is None:
             return None
@@ -119,15 +121,18 @@ def _master_event(group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str
         if before.node in reports and reports[before.node].parked:
             return None
         note = f"{before.node} is not master any more, and no other member is"
-        if before.node in reports and reports[before.node].state == "Master":
+        # The status does not count the claim of a node that is not ready. But that node may still serve, so the note admits the doubt.
+        still_claims_it = before.node in reports and reports[before.node].state == "Master"
+        if still_claims_it:
             note = f"it is unknown whether {before.node} is still master: its node is not ready or gone, and no other member is"
         return _event(group, EventReason.MASTER_LOST, "Elect", note, before.node, when=before.since, warning=True)
     if before is not None and before.node == node:
         return None
+    since = master.get("since", "")
     why = reports[node].reason if node in reports else ""
     planned = why in _PLANNED and before is not None
     reason = EventReason.HANDOVER if planned else EventReason.MASTER_ELECTED
-    because = {**_UNPLANNED, **_PLANNED}.get(why, why)
+    because = {**_UNPLANNED, **_PLANNED}.get(why, why)  # A reason that this version does not know is shown as it is.
     after = f", after {before.node}" if before else ""
     detail = f": {because}" if because else ""
     return _event(group, reason, "Elect", f"{node} has {now['summary']['addresses']}{after}{detail}", node, when=since)

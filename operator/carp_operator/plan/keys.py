@@ -38,7 +38,8 @@ def source_key(group: CarpGroup, secrets: Mapping[str, Mapping[str, bytes]], rin
 
     ``ring``: the one that the group has.
     """
-    if (own := key_ring_name(group.name)) in secrets:
+    own = key_ring_name(group.name)
+    if own in secrets:  # These are the Secrets of users. The operator's own arrive as rings.
         message = f"Secret {own} is not the operator's, and the group's keys go by this name; delete it, or name the group otherwise"
         return Refusal(Reason.SECRET_TAKEN, message)
     if ring is not None and ring.owner == group.uid and not ring.is_usable:
@@ -52,6 +53,11 @@ def source_key(group: CarpGroup, secrets: Mapping[str, Mapping[str, bytes]], rin
             Reason.SECRET_NOT_FOUND,
             f"Secret {group.secret} is not in the operator's namespace; create it there, or leave secretRef out to have a key made",
         )
+    return _key_in(secret, group)
+
+
+def _key_in(secret: Mapping[str, bytes], group: CarpGroup) -> bytes | Refusal:
+    """The key in a user's Secret, as a ring holds it: a Strict key in hex digits, a Compatible password as it is."""
     fields = _FIELDS[group.mode]
     data = next((secret_bytes(secret[name]) for name in fields if name in secret), None)
     if data is None:
@@ -61,8 +67,9 @@ def source_key(group: CarpGroup, secrets: Mapping[str, Mapping[str, bytes]], rin
         if group.mode is Mode.COMPATIBLE:
             _check_text(key)
     except ValueError as error:
-        line = data.split(b"\n", 1)[0].strip(b"\r")
-        too_long = group.mode is Mode.COMPATIBLE and len(line) > PASSWORD_LENGTH
+        # ``read_key`` has one error for all faults, but a password that is too long has a reason of its own.
+        password = data.split(b"\n", 1)[0].strip(b"\r")
+        too_long = group.mode is Mode.COMPATIBLE and len(password) > PASSWORD_LENGTH
         return Refusal(Reason.KEY_TOO_LONG if too_long else Reason.KEY_INVALID, f"Secret {group.secret}: {error}")
     return key.hex().encode() if group.mode is Mode.STRICT else key
 

@@ -88,26 +88,36 @@ def find_masters(
     heard = _heard(reports, nodes)
     claims = _update(before or Claims(), reports, nodes, carp_nodes, heard, now)
     settled_in_s = claims.changed_at + SETTLE_S - now
-    again_in_s = settled_in_s if settled_in_s > 0 else None
+    is_settling = settled_in_s > 0
+    again_in_s = settled_in_s if is_settling else None
     if not claims.masters:
         external = _stranger(heard, nodes, carp_nodes)
-        may_be_a_node = external in _NO_ADDRESS and again_in_s is not None  # its report may be on its way
+        # An advert without a source address may be that of a node whose report is on its way.
+        may_be_a_node = external in _NO_ADDRESS and is_settling
         if external and not may_be_a_node:
             return Masters(external=external, claims=claims)
-        return Masters(changing=again_in_s is not None, again_in_s=again_in_s, claims=claims)
+        return Masters(changing=is_settling, again_in_s=again_in_s, claims=claims)
     newest, *others = claims.masters
     if not others:
         return Masters(node=newest, claims=claims)
-    if again_in_s is not None:
+    if is_settling:  # The others have probably stepped down, and their reports are on their way.
         return Masters(node=newest, again_in_s=again_in_s, claims=claims)
+    return _decide_by_roll_call(claims, nodes, carp_nodes, now)
+
+
+def _decide_by_roll_call(claims: Claims, nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], now: float) -> Masters:
+    """Several nodes have claimed to be master for too long. Ask them, and judge by the answers so far."""
+    newest = claims.masters[0]
     reachable = [name for name in claims.masters if name in carp_nodes and name in nodes]
     claims = _call(claims, {name: carp_nodes[name] for name in reachable}, now)
+    # A call is raised again in every plan until the CarpNode shows it, because writing may fail.
     roll_calls = {name: call for name, (call, _) in claims.calls.items() if carp_nodes[name].roll_call < call}
-    waits_s = {name: at + ANSWER_S - now for name, (_, at) in claims.calls.items() if name not in claims.answered}
-    if waits_s.get(newest, 0.0) > 0:
+    waits_s = {name: called_at + ANSWER_S - now for name, (_, called_at) in claims.calls.items() if name not in claims.answered}
+    newest_may_still_answer = waits_s.get(newest, 0.0) > 0
+    if newest_may_still_answer:
         return Masters(node=newest, roll_calls=roll_calls, again_in_s=waits_s[newest], claims=claims)
     proven = [name for name in claims.masters if name in claims.answered]
-    master = (proven or claims.masters)[0]
+    master = proven[0] if proven else newest  # If no node answers, the newest claim is still the best guess.
     rivals = tuple(sorted(name for name in proven if name != master))
     unresponsive = tuple(sorted(name for name, wait_s in waits_s.items() if wait_s <= 0 and name != master))
     again_in_s = min((wait_s for wait_s in waits_s.values() if wait_s > 0), default=None)
@@ -123,23 +133,38 @@ def _update(
     now: float,
 ) -> Claims:
     """The claims as the reports are now. One that is new makes it a new question, which everybody has to answer."""
-    told = {name: report.since for name, report in reports.items() if report.state == "Master"}
-    known = [one for one in before.said if told.get(one[0]) == one[1]]
-    new = sorted(told.items() - set(known), key=lambda one: (-(parse_time(one[1]) or 0.0), one[0]))
+    master_since = {name: report.since for name, report in reports.items() if report.state == "Master"}
+    # Known claims keep their order, and new ones go before them. So the clocks of the nodes order only the new ones.
+    known = [(name, since) for name, since in before.said if master_since.get(name) == since]
+    new = sorted(master_since.items() - set(known), key=_latest_first)
     said = (*new, *known)
-    masters = tuple(name for name, _ in said if _alive(name, nodes) or heard & _sources(name, nodes, carp_nodes))
-    # IPv6 adverts come from link-local addresses, which no report lists: so the node that claims it counts.
-    if not masters and any(source.startswith(_LINK_LOCAL) for source in heard):
-        masters = tuple(name for name, _ in said)
-    again = {name for name, _ in new} & {name for name, _ in before.said}
-    if set(masters) - set(before.masters) or again.intersection(masters):
+    masters = _credible([name for name, _ in said], nodes, carp_nodes, heard)
+    became_master_again = {name for name, _ in new} & {name for name, _ in before.said}
+    has_new_claim = set(masters) - set(before.masters) or became_master_again.intersection(masters)
+    if has_new_claim:
         return Claims(said=said, masters=masters, changed_at=now)
+    # No remembered time may lie in the future. Otherwise a clock that is set back would prolong the waits.
     changed_at = min(before.changed_at, now)
+    calls = {name: (call, min(called_at, now)) for name, (call, called_at) in before.calls.items() if name in masters}
     if before.masters and not masters:
-        left = any(name in reports and reports[name].state in _STEPPED_DOWN and _alive(name, nodes) for name in before.masters)
-        changed_at = now if left else _LONG_AGO
-    calls = {name: (call, min(at, now)) for name, (call, at) in before.calls.items() if name in masters}
+        # After a master that has stepped down, the report of its successor is on its way. One that is gone keeps nobody waiting.
+        stepped_down = any(name in reports and reports[name].state in _STEPPED_DOWN and _alive(name, nodes) for name in before.masters)
+        changed_at = now if stepped_down else _LONG_AGO
     return Claims(said=said, masters=masters, changed_at=changed_at, calls=calls, answered=before.answered.intersection(masters))
+
+
+def _latest_first(claim: tuple[str, str]) -> tuple[float, str]:
+    name, since = claim
+    return -(parse_time(since) or 0.0), name
+
+
+def _credible(claimants: list[str], nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], heard: set[str]) -> tuple[str, ...]:
+    """Those whose node is ready, or whose adverts a live member receives."""
+    credible = tuple(name for name in claimants if _alive(name, nodes) or heard & _sources(name, nodes, carp_nodes))
+    # IPv6 adverts come from link-local addresses, which no report lists: so the node that claims it counts.
+    if not credible and any(source.startswith(_LINK_LOCAL) for source in heard):
+        return tuple(claimants)
+    return credible
 
 
 def _call(claims: Claims, carp_nodes: Mapping[str, CarpNode], now: float) -> Claims:

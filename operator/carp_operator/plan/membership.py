@@ -73,19 +73,24 @@ def select_members(group: CarpGroup, world: World) -> Membership:
 
 def _judge(group: CarpGroup, world: World, name: str) -> Interface | str | None:
     """The interface, None if the member has none now, or why it is no member."""
-    carp_node, entry = world.carp_nodes.get(name), world.entry(group, name)
-    if group.unreadable:
+    carp_node = world.carp_nodes.get(name)
+    entry = world.entry(group, name)
+    if group.unreadable:  # Its selector and its interface are unknown, so it stays where it runs.
         return carrier(place_of_entry(entry), carp_node.interfaces) if carp_node and entry else _UNREADABLE
     if not group.node_selector.matches(world.nodes[name].labels):
         return _NOT_SELECTED
-    found = carrier(place_of(group), carp_node.interfaces) if carp_node else None
-    if found is None and carp_node and (bare := carrier(replace(place_of(group), has_routes=True), carp_node.interfaces)):
-        # A member that has lost its address may get it back. But a change must not take the routes from one that depends on them.
-        has_lost_address = runs_here(group, entry) and "network" not in (entry or ())
-        return None if has_lost_address else f"without an address on {bare.name}, so {need_of_node_address(group)}"
-    if found is None and not runs_here(group, entry):
-        return _wanted(group) if carp_node and carp_node.reported else _NOT_REPORTING
-    return found
+    if carp_node:
+        place = place_of(group)
+        if interface := carrier(place, carp_node.interfaces):
+            return interface
+        # With routes of its own, a group can use an interface without an address. So this search finds one that lacks only that.
+        if bare := carrier(replace(place, has_routes=True), carp_node.interfaces):
+            # A member that has lost its address may get it back. But a change must not take the routes from one that depends on them.
+            has_lost_address = runs_here(group, entry) and "network" not in (entry or ())
+            return None if has_lost_address else f"without an address on {bare.name}, so {need_of_node_address(group)}"
+    if runs_here(group, entry):
+        return None  # It stays a member, because its interface or its report may be missing only for a while.
+    return _wanted(group) if carp_node and carp_node.reported else _NOT_REPORTING
 
 
 def runs_here(group: CarpGroup, entry: Mapping[str, Any] | None) -> bool:

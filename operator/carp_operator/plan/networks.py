@@ -59,11 +59,15 @@ def carrier(place: Place, interfaces: Sequence[Interface]) -> Interface | None:
         interfaces = [one for one in interfaces if re.search(place.pattern, one.name) and (one.addresses or place.has_routes)]
     if not place.addresses:
         return None
-    first, longest = place.addresses[0], -1
+    # The narrowest subnet that holds the first address wins. A pattern needs no such subnet, and then its first match is taken.
     best = interfaces[0] if place.pattern and interfaces else None
-    for one in interfaces:
-        if (length := one.prefix_holding(first)) > longest:
-            best, longest = one, length
+    longest_prefix = -1
+    first_address = place.addresses[0]
+    for interface in interfaces:
+        prefix = interface.prefix_holding(first_address)
+        if prefix > longest_prefix:
+            best = interface
+            longest_prefix = prefix
     return best
 
 

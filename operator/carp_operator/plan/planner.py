@@ -29,6 +29,8 @@ from .ranks import Balance
 from .status import StatusInput, build_status, complaints_of, outages_of
 from .world import Changes, KeyRing, Refusal, World
 
+_AFTER_EVERY_ADVSKEW = 256
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CarpNodeWrite:
@@ -85,7 +87,8 @@ class Planner:
 
     def plan(self, world: World, changes: Changes, now: float) -> Plan:
         """What to write, in five steps. Each takes only the groups that ``changes`` may concern. ``now`` in seconds since 1970."""
-        memory, draft = self._memory, _Draft(now)
+        memory = self._memory
+        draft = _Draft(now)
         deleted = memory.groups.keys() - world.groups.keys()
         for name in deleted:
             self._mark_nodes(world, name, draft)
@@ -96,10 +99,11 @@ class Planner:
         # 1. Which nodes can run each group, and on which networks?
         claiming = self._update_claims(world, changes)
         may_release = memory.releasing() if changes.written else set()
-        moved = self._update_running(world, (changes.statuses | may_release) - claiming)
+        running_changed = self._update_running(world, (changes.statuses | may_release) - claiming)
 
         # 2. Which VHID does each group get, or why none? This depends on all groups.
-        allocated = self._allocate(world) if claiming or deleted or changes.nodes or moved else set()
+        must_allocate = claiming or deleted or changes.nodes or running_changed
+        allocated = self._allocate(world) if must_allocate else set()
 
         # 3. What should each member run: with which rank, and which keys?
         reported = memory.need_status(world, changes)
@@ -113,8 +117,10 @@ class Planner:
         # 4. What has a user to know?
         for name in sorted(undecided | reported):
             self._update_status(world, name, draft)
-        avoided_before, self._avoided = self._avoided, find_avoided(world.nodes, world.carp_nodes)
-        draft.events.extend(tell_avoided(world.nodes, avoided_before, self._avoided))
+        avoided = find_avoided(world.nodes, world.carp_nodes)
+        avoided_before = self._avoided
+        self._avoided = avoided
+        draft.events.extend(tell_avoided(world.nodes, avoided_before, avoided))
 
         # 5. Which CarpNodes differ from all this?
         for name in undecided:
@@ -216,11 +222,14 @@ class Planner:
     # ---- what is ----------------------------------------------------------------------------------------------
 
     def _update_status(self, world: World, name: str, draft: _Draft) -> None:
-        group, known = world.groups[name], self._memory.groups[name]
+        """Add what the reports of one group call for to the draft: its status, Events, roll calls, a handover and the next look."""
+        group = world.groups[name]
+        known = self._memory.groups[name]
         assert known.decision is not None
         time = format_time(draft.now)
         reports = {node: one.groups[name] for node, one in world.carp_nodes.items() if name in one.groups}
-        masters = find_masters(reports, world.nodes, world.carp_nodes, draft.now, known.masters or recall_claims(group.status))
+        claims_before = known.masters or recall_claims(group.status)  # An operator that has just started has only the status.
+        masters = find_masters(reports, world.nodes, world.carp_nodes, draft.now, claims_before)
         known.masters = masters.claims
         given = StatusInput(
             group=group,
@@ -231,15 +240,19 @@ class Planner:
             carp_nodes=world.carp_nodes,
             altered={node: altered[name] for node, altered in world.altered_entries.items() if name in altered},
         )
-        status = build_status(given, time, known.patience.lasting(outages_of(given), group, draft.now))
+        lasting_outages = known.patience.lasting(outages_of(given), group, draft.now)
+        status = build_status(given, time, lasting_outages)
         known.status = status
-        told_later = masters.changing and group.status.master is not None and bool(known.decision.members)
-        known.unconfirmed = True
-        if lacks_status(world, name, status) and not told_later:
+        known.unconfirmed = True  # The next plan checks whether the API server has it, because writing may fail.
+        # The old master may report before the new one. A status written in between would show an ordinary handover as a lost master.
+        awaits_successor = masters.changing and group.status.master is not None and bool(known.decision.members)
+        if lacks_status(world, name, status) and not awaits_successor:
             draft.statuses.append((name, status))
             draft.events += tell_transitions(group, status, reports, masters.external)
         complaints = complaints_of(given)
-        draft.events += tell_complaints(group, complaints if known.complaints is None else known.complaints, complaints, time)
+        # At the first look nothing counts as new, or every restart of the operator would repeat the Events.
+        complaints_before = complaints if known.complaints is None else known.complaints
+        draft.events += tell_complaints(group, complaints_before, complaints, time)
         known.complaints = complaints
         for node, call in masters.roll_calls.items():
             draft.calls[node] = max(call, draft.calls.get(node, 0))
@@ -251,27 +264,36 @@ class Planner:
 
     def _hand_over(self, world: World, group: CarpGroup, reports: Mapping[str, GroupReport], master: str, draft: _Draft) -> float | None:
         """Put a handover that a user asked for into the master's entry. Returns the seconds until it is too late."""
-        request, known = group.handover, self._memory.groups[group.name]
+        request = group.handover
+        known = self._memory.groups[group.name]
         if request is None or known.decision is None:
             known.refusals = {}
             return None
-        if known.asked[0] != request.id:
+        is_first_plan = known.refusals is None
+        if known.asked_id != request.id:
             # Clocks may differ, but a new request that comes while the operator runs is from now.
-            known.asked = request.id, draft.now if request.was_new and known.refusals is not None else request.at
+            saw_it_arrive = request.was_new and not is_first_plan
+            known.asked_id = request.id
+            known.asked_at = draft.now if saw_it_arrive else request.at
             known.asked_master = ""
-        left_s = HANDOVER_LIFE_S - abs(draft.now - known.asked[1])
-        done = any(report.handover_id == request.id for report in reports.values())
+        left_s = HANDOVER_LIFE_S - abs(draft.now - known.asked_at)  # A request from the future is as void as an old one.
+        receipts = {node: report for node, report in reports.items() if report.handover_id == request.id}
         # The successor may report before the old master does. If it got the request too, it would hand the addresses back.
-        done = done or known.asked_master not in ("", master)
-        refusals = {name: report.handover_refusal for name, report in reports.items() if report.handover_id == request.id}
-        wrong = _wrong_target(request, master, known.decision, group.mode) if left_s > 0 and not done else ""
-        refusals = {name: why for name, why in refusals.items() if why} | ({master: wrong} if wrong else {})
-        draft.events += tell_handover(group, refusals if known.refusals is None else known.refusals, refusals)
+        master_has_changed = known.asked_master not in ("", master)
+        is_open = left_s > 0 and not receipts and not master_has_changed
+
+        refusals = {node: report.handover_refusal for node, report in receipts.items() if report.handover_refusal}
+        wrong_target = _wrong_target(request, master, known.decision, group.mode) if is_open else ""
+        if wrong_target:
+            refusals[master] = wrong_target
+        # At the first look nothing counts as new, or every restart of the operator would repeat the Events.
+        refusals_before = refusals if known.refusals is None else known.refusals
+        draft.events += tell_handover(group, refusals_before, refusals)
         known.refusals = refusals
-        if left_s <= 0 or done or wrong or master not in known.decision.entries:
+        if not is_open or wrong_target or master not in known.decision.entries:
             return None
-        to, said = known.decision.members.get(request.to), reports.get(request.to)
-        source = (said.source if said else "") or (source_address(group, to.interface, world.nodes.get(request.to)) if to else "")
+
+        source = _advert_source(world, group, known.decision, reports, request.to)
         entry = with_handover(known.decision.entries[master], request, source)
         self._memory.set_entries(group.name, {**known.decision.entries, master: entry})
         known.asked_master = master
@@ -285,36 +307,54 @@ class Planner:
         ``whole``: CarpNodes of which every entry is compared.
         """
         writes = []
-        for node in (whole | draft.touched.keys() | draft.calls.keys()) & (world.nodes.keys() - world.unreadable_nodes):
-            current, owner = world.carp_nodes.get(node), world.nodes[node].uid
+        concerned = whole | draft.touched.keys() | draft.calls.keys()
+        writable = world.nodes.keys() - world.unreadable_nodes
+        for node in concerned & writable:
+            current = world.carp_nodes.get(node)
+            owner = world.nodes[node].uid
             wanted = spelled_for(current, self._memory.entries[node])
             held = current.spec_groups if current else {}
             names = held.keys() | wanted.keys() if node in whole else draft.touched[node]
-            altered = world.altered_entries.get(node, {})
             differing = [name for name in names if held.get(name) != wanted.get(name)]
+            # An old CustomResourceDefinition drops new fields. Such an entry differs however often it is written.
+            altered = world.altered_entries.get(node, {})
             differing = [name for name in differing if name not in altered or not altered[name].explains(wanted.get(name), held.get(name))]
             call = max(draft.calls.get(node, 0), current.roll_call if current else 0)
             is_same = current and not differing and current.owner_uid == owner and current.roll_call == call
             # The keys come last, because comparing them takes a look at every entry of the node.
             if current and is_same and current.keys.version == keys_for(world, node, wanted.values()).version:
                 continue
-            best = min((wanted[name]["advskew"] for name in differing if name in wanted), default=256)
+            best_advskew = min((wanted[name]["advskew"] for name in differing if name in wanted), default=_AFTER_EVERY_ADVSKEW)
             write = CarpNodeWrite(name=node, owner_uid=owner, groups=tuple(wanted[name] for name in sorted(wanted)), roll_call=call)
-            writes.append((best, node, write))
+            writes.append((best_advskew, node, write))
         return tuple(write for _, _, write in sorted(writes, key=lambda item: item[:2]))
 
 
 def _running(world: World, group: CarpGroup, membership: Membership, networks: frozenset[str]) -> Running:
     """What the group has, by its status and by what stands in CarpNodes: either may be written without the other."""
     entries = world.entries(group)
-    moving = {node: entry for node, entry in entries.items() if node not in membership.nodes or not runs_here(group, entry)}
-    where: frozenset[str] = networks if len(moving) < len(entries) else frozenset()
-    for node, entry in moving.items():
+    outdated = {node: entry for node, entry in entries.items() if node not in membership.nodes or not runs_here(group, entry)}
+    runs_as_wanted_somewhere = len(outdated) < len(entries)
+    occupied: frozenset[str] = networks if runs_as_wanted_somewhere else frozenset()
+    # A group that moves uses its VHID on the former network until the last entry there is gone.
+    for node, entry in outdated.items():
         place = place_of_entry(entry)
-        where |= networks_of(place, [carrier(place, world.carp_nodes[node].interfaces)])
+        occupied |= networks_of(place, [carrier(place, world.carp_nodes[node].interfaces)])
     vhid = group.status.vhid or next((entry["vhid"] for entry in entries.values()), None)
-    written = {text for texts in {tuple(entry["addresses"]) for entry in entries.values()} for text in texts}
-    return Running(vhid, group.status.addresses | set(map(str, read_addresses(written))), where)
+    address_lists = {tuple(entry["addresses"]) for entry in entries.values()}
+    texts = {text for address_list in address_lists for text in address_list}
+    in_entries = set(map(str, read_addresses(texts)))
+    return Running(vhid, group.status.addresses | in_entries, occupied)
+
+
+def _advert_source(world: World, group: CarpGroup, decision: Decision, reports: Mapping[str, GroupReport], node: str) -> str:
+    """The address from which the adverts of a member come, by which the master knows it; empty if it is unknown."""
+    # The member's own report comes first, because with IPv6 the source is a link-local address, which no list of interfaces has.
+    report = reports.get(node)
+    if report and report.source:
+        return report.source
+    member = decision.members.get(node)
+    return source_address(group, member.interface, world.nodes.get(node)) if member else ""
 
 
 def _wrong_target(request: HandoverRequest, master: str, decision: Decision, mode: Mode) -> str:

@@ -69,30 +69,53 @@ def rank_members(
     """
     balance = Balance() if balance is None else balance
     balance.forget(group)
-    nodes, waiting = set(nodes), set(waiting)
+    nodes = set(nodes)
+    waiting = set(waiting)
+
+    # 1. A node with a priority has the rank that follows from it. Priority 0 takes no rank, because it never becomes master.
     named = {node: 255 - priorities[node] for node in nodes | waiting if node in priorities}
     taken = {advskew for advskew in named.values() if advskew <= _LOWEST}
     # Nodes that are named and not there may come later. Then no other rank has to change, unless there are too many nodes.
-    reserved = {255 - priority for priority in priorities.values() if priority} if len(nodes) + len(priorities) <= MAX_MEMBERS else taken
-    ranks = _kept({node: before[node] for node in nodes - named.keys() if node in before}, taken, len(nodes - named.keys()))
-    order = shuffled(group, nodes - named.keys() - ranks.keys())
-    best = min((rank, node) for node, rank in (named | ranks).items()) if named or ranks else (_LOWEST + 1, "")
-    first = best[1]
-    if not taken and best[0] >= max(reserved, default=-WIDEST_STEP) + 2 * WIDEST_STEP:
-        first = balance.first_of(shuffled(group, {*order, *waiting} - named.keys())) or first
-    places = _places(len(order), reserved, set(ranks.values()), spare=not taken and first in waiting)
-    if first in order:
-        order.remove(first)
+    has_room_for_absent = len(nodes) + len(priorities) <= MAX_MEMBERS
+    reserved = {255 - priority for priority in priorities.values() if priority} if has_room_for_absent else taken
+
+    # 2. The other members keep their ranks, so that no address moves.
+    unnamed = nodes - named.keys()
+    ranks = _kept({node: before[node] for node in unnamed if node in before}, taken, len(unnamed))
+    newcomers = shuffled(group, unnamed - ranks.keys())
+
+    # 3. If a full step is free above the best member, the node that is the best of the fewest groups gets it.
+    best_rank, first = min(((rank, node) for node, rank in (named | ranks).items()), default=(_LOWEST + 1, ""))
+    top_rank = max(reserved, default=-WIDEST_STEP) + WIDEST_STEP
+    is_top_free = not taken and best_rank >= top_rank + WIDEST_STEP
+    if is_top_free:
+        candidates = shuffled(group, {*newcomers, *waiting} - named.keys())
+        first = balance.first_of(candidates) or first
+    first_is_awaited = not taken and first in waiting
+    places = _places(len(newcomers), reserved, set(ranks.values()), spare=first_is_awaited)
+    if first in newcomers:
+        newcomers.remove(first)
         ranks[first] = places.pop(0)
-    others = [node for node, _ in sorted((named | ranks).items(), key=lambda item: (item[1], item[0])) if node != first]
+
+    # 4. If the second place is free too, it is balanced, so that the groups of a node that dies spread over the others.
+    ranked = named | ranks
+    others = [node for node, _ in _best_first(ranked) if node != first]
     second = others[0] if others else ""
-    if order and places and (not others or places[0] < (named | ranks)[second]):
-        second = balance.second_of(order, first)
-        order.remove(second)
+    newcomer_is_second = newcomers and places and (not others or places[0] < ranked[second])
+    if newcomer_is_second:
+        second = balance.second_of(newcomers, first)
+        newcomers.remove(second)
         ranks[second] = places.pop(0)
     balance.note(group, first, second)
-    ranks |= {node: rank for node, rank in named.items() if node in nodes} | dict(zip(order, places, strict=False))
-    return dict(sorted(ranks.items(), key=lambda item: (item[1], item[0]))[:MAX_MEMBERS])
+
+    # 5. The other newcomers take the remaining places. A node for which none is left is no member, and nor is one that is waiting.
+    ranks |= {node: rank for node, rank in named.items() if node in nodes}
+    ranks |= dict(zip(newcomers, places, strict=False))
+    return dict(_best_first(ranks)[:MAX_MEMBERS])
+
+
+def _best_first(ranks: Mapping[str, int]) -> list[tuple[str, int]]:
+    return sorted(ranks.items(), key=lambda item: (item[1], item[0]))
 
 
 def shuffled(group: str, nodes: Iterable[str]) -> list[str]:

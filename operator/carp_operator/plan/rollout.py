@@ -60,7 +60,8 @@ def pool_obstacle(
     waiting = set(unwritten)
     for group in sorted(groups, key=lambda group: group.name):
         status = group.status.raw
-        if group.name in waiting or status.get("observedGeneration") != group.generation:
+        is_status_outdated = group.name in waiting or status.get("observedGeneration") != group.generation
+        if is_status_outdated:
             waiting.add(group.name)  # A refusal in its status is that of an earlier version.
         elif refusal := _find(status, ConditionType.STALLED):
             return stalled(PoolReason.GROUP_REFUSED, f"CarpGroup {group.name}: {refusal.get('message')}")

@@ -58,7 +58,8 @@ class Sharing:
 
 def sharing_of(address: str, group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]) -> Sharing:
     """``status``: that of the group. Only the report of its master counts, because a former one may have died with its last report."""
-    spread, master = status.get("spread") or {}, (status.get("master") or {}).get("node", "")
+    spread = status.get("spread") or {}
+    master = (status.get("master") or {}).get("node", "")
     if address not in spread.get("addresses", ()) or master not in carp_nodes or not status.get("readyCount"):
         return Sharing(SpreadReason.PENDING, f"waiting for CarpGroup {group} to have a master and ready members")
     detour = carp_nodes[master].detour
@@ -71,8 +72,11 @@ def sharing_of(address: str, group: str, status: Mapping[str, Any], carp_nodes: 
         return Sharing(SpreadReason.OTHER_NETWORK, _NO_NETWORK)
     if report is None:
         return Sharing(SpreadReason.PENDING, _NO_REPORT)
-    shares = {share.node: share for share in (*_unlisted(group, status, carp_nodes), *_listed(report))}
-    if not any(report.slots.values()):
+    # What the master reports about a node replaces what is only concluded from the status.
+    shares = {share.node: share for share in _unlisted(group, status, carp_nodes)}
+    shares |= {share.node: share for share in _listed(report)}
+    master_serves_alone = not any(report.slots.values())
+    if master_serves_alone:
         shares[master] = Share(master, 100.0)
     return _judge(tuple(shares[node] for node in sorted(shares)))
 
@@ -94,21 +98,21 @@ def _listed(report: SpreadReport) -> Iterator[Share]:
 def _unlisted(group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]) -> Iterator[Share]:
     """For each member, why it has no share if the master does not list it."""
     members = status.get("members") or ()
-    lowest = min((member.get("demotion", 0) for member in members if member.get("ready")), default=0)
+    lowest_demotion = min((member.get("demotion", 0) for member in members if member.get("ready")), default=0)
     for member in members:
         node = member["node"]
         if not member.get("ready"):
             yield Share(node, 0.0, _NOT_READY, member.get("message", ""))
         elif node in carp_nodes and _lacks_pod(carp_nodes[node], group):
             yield Share(node, 0.0, _NO_POD, _WITHOUT_POD)
-        elif member.get("fitness") and node not in status["spread"]["nodes"]:
-            yield Share(node, 0.0, _DEMOTED, Fitness.named(member["fitness"]).describe("it"))
-        elif member.get("demotion", 0) > lowest and node not in status["spread"]["nodes"]:
-            yield Share(node, 0.0, _DEMOTED, "it is cordoned, in maintenance or excluded from load balancers")
-        elif node not in status["spread"]["nodes"]:
-            yield Share(node, 0.0, SpreadReason.OTHER_NETWORK.value, _REMEDIES[SpreadReason.OTHER_NETWORK])
-        else:
+        elif node in status["spread"]["nodes"]:  # The operator allows it a share, so the rest is up to the master.
             yield Share(node, 0.0, SpreadReason.PENDING.value, _CAUSES[SpreadReason.PENDING])
+        elif member.get("fitness"):
+            yield Share(node, 0.0, _DEMOTED, Fitness.named(member["fitness"]).describe("it"))
+        elif member.get("demotion", 0) > lowest_demotion:
+            yield Share(node, 0.0, _DEMOTED, "it is cordoned, in maintenance or excluded from load balancers")
+        else:  # The status does not say why the operator has left it out, but no other reason remains.
+            yield Share(node, 0.0, SpreadReason.OTHER_NETWORK.value, _REMEDIES[SpreadReason.OTHER_NETWORK])
     if len(members) < status.get("memberCount", 0):  # A status lists only 64 members, and in a large cluster most others have no pod.
         others = carp_nodes.keys() - {member["node"] for member in members}
         yield from (Share(node, 0.0, _NO_POD, _WITHOUT_POD) for node in others if _lacks_pod(carp_nodes[node], group))
@@ -120,13 +124,15 @@ def _lacks_pod(carp_node: CarpNode, group: str) -> bool:
 
 def _judge(shares: tuple[Share, ...]) -> Sharing:
     """The sentence does not name the master, so that a handover changes no condition."""
-    left_out = {reason: nodes for reason in _REMEDIES if (nodes := [share.node for share in shares if share.reason == reason])}
+    nodes_by_fault = {fault: [share.node for share in shares if share.reason == fault] for fault in _REMEDIES}
+    left_out = {fault: nodes for fault, nodes in nodes_by_fault.items() if nodes}
     faults = [f"no share for {_some(nodes)}: {_REMEDIES[reason]}" for reason, nodes in left_out.items()]
     serving = sum(share.percent > 0 for share in shares)
     if serving > 1:
         return Sharing(SpreadReason.SPREAD, "; ".join([f"{serving} nodes serve the address", *faults, *_other_causes(shares)]), shares)
     if left_out:
-        return Sharing(SpreadReason(next(iter(left_out))), "; ".join(faults), shares)
+        most_lasting = next(iter(left_out))  # They are in the order of _REMEDIES.
+        return Sharing(SpreadReason(most_lasting), "; ".join(faults), shares)
     if any(share.reason == SpreadReason.PENDING for share in shares):
         return Sharing(SpreadReason.PENDING, _NO_REPORT, shares)
     return Sharing(SpreadReason.ONE_NODE, _ONE_NODE, shares)

@@ -72,13 +72,16 @@ def _judge(service: Service, wishes: Wishes, running: Mapping[Address, CarpGroup
         return Sharing(SpreadReason.INVALID_REQUEST, sentence)
     if service.spread == SPREAD_ON and not service.addresses:
         return Sharing(SpreadReason.PENDING, f"it has no address; the condition {ASSIGNED_CONDITION} says why")
-    found = {one: _judge_address(one, wishes, running.get(one), world) for one in service.addresses if wishes.wants(service, one)}
-    if not found:
+    wanted = [address for address in service.addresses if wishes.wants(service, address)]
+    if not wanted:
         return None
-    address = min(found, key=lambda one: found[one].reason is SpreadReason.SPREAD)
-    worst = found[address]
-    is_of_all = all(one.message == worst.message for one in found.values()) and len(found) == len(service.addresses)
-    return worst if is_of_all else Sharing(worst.reason, f"{address}: {worst.message}")
+    sharings = {address: _judge_address(address, wishes, running.get(address), world) for address in wanted}
+    not_spread = [address for address in wanted if sharings[address].reason is not SpreadReason.SPREAD]
+    deciding = (not_spread or wanted)[0]
+    worst = sharings[deciding]
+    # The message names its address only if it is not true of all addresses of the Service.
+    is_of_all = len(sharings) == len(service.addresses) and all(one.message == worst.message for one in sharings.values())
+    return worst if is_of_all else Sharing(worst.reason, f"{deciding}: {worst.message}")
 
 
 def _judge_address(address: Address, wishes: Wishes, group: CarpGroup | None, world: World) -> Sharing:
