@@ -2,7 +2,7 @@
 
 __all__ = ["Move", "command", "plan_moves"]
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 import click
@@ -56,21 +56,30 @@ def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> i
 
 def plan_moves(groups: Iterable[GroupSeen]) -> list[Move]:
     """The moves after which no node is master of two groups more than another one that could have one of them."""
-    free = {one.name: one for one in groups if one.master and one.mode is Mode.STRICT and not one.preempts}
+    # In Compatible mode a handover cannot name its successor, and a group that preempts would return to its best member.
+    movable = {one.name: one for one in groups if one.master and one.mode is Mode.STRICT and not one.preempts}
     masters = {one.name: one.master for one in groups if one.master}
     load = {member.node: 0 for one in groups for member in one.members if member.ready}
     for master in masters.values():
         load[master] = load.get(master, 0) + 1
-    while steps := [
-        (load[masters[name]] - load[node], name, node) for name, one in free.items() for node in _others(one) if node != masters[name]
-    ]:
-        difference, name, node = max(steps, key=lambda step: (step[0], step[1:]))
+    while steps := _possible_steps(movable, masters, load):
+        difference, name, node = max(steps)
         if difference < 2:
-            break
+            break  # A move would even nothing out. With a difference of one, the two nodes would only swap their loads.
         load[masters[name]] -= 1
         load[node] += 1
         masters[name] = node
-    return [Move(one, masters[name]) for name, one in sorted(free.items()) if masters[name] != one.master]
+    # A group may have been moved several times on paper, but it needs only one handover.
+    return [Move(one, masters[name]) for name, one in sorted(movable.items()) if masters[name] != one.master]
+
+
+def _possible_steps(movable: Mapping[str, GroupSeen], masters: Mapping[str, str], load: Mapping[str, int]) -> list[tuple[int, str, str]]:
+    """For each group and each other node that could have it: how many groups more its master has, its name, and that node."""
+    steps = []
+    for name, group in movable.items():
+        master = masters[name]
+        steps += [(load[master] - load[node], name, node) for node in _others(group) if node != master]
+    return steps
 
 
 def _others(group: GroupSeen) -> list[str]:

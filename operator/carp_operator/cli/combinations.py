@@ -46,21 +46,26 @@ def of_calico(daemon_set: Mapping[str, Any], groups: Sequence[GroupSeen]) -> Ite
     for version, variable in ((4, "IP"), (6, "IP6")):
         method = settings.get(f"{variable}_AUTODETECTION_METHOD", "")
         addresses = [(group, address) for group in groups for address in group.addresses if ip_address(address).version == version]
-        if settings.get(variable) == "autodetect" and any(_misleads_calico(method, group, address) for group, address in addresses):
+        detects = settings.get(variable) == "autodetect"
+        if detects and any(_misleads_calico(method, group, address) for group, address in addresses):
             yield Finding(Level.LOOK, "Calico", f"with {method}, it can take a wrong address as that of a node; {CALICO_REMEDY}")
 
 
 def _misleads_calico(method: str, group: GroupSeen, address: str) -> bool:
+    """Whether Calico could take this virtual address as a node's own with this ``method`` of detection, such as ``cidr=10.0.0.0/8``."""
     kind, _, argument = method.partition("=")
     values = [value.strip() for value in argument.split(",")]
-    is_first_on_card = ":" in address and _uses_interface_mac(group)
-    has_device = ":" in address or group.mac_address is not MacAddress.INTERFACE
+    is_ipv6 = ":" in address
+    # Calico takes the first address of an interface. On the node's own card, a virtual address comes first only with IPv6.
+    is_first_on_card = is_ipv6 and _uses_interface_mac(group)
+    may_come_first = is_ipv6 or group.mac_address is not MacAddress.INTERFACE
     try:
         if kind in ("interface", "skip-interface"):
-            searches_devices = any(re.search(value, _DEVICE) for value in values) == (kind == "interface")
-            return is_first_on_card or (has_device and searches_devices)
+            names_our_devices = any(re.search(value, _DEVICE) for value in values)
+            searches_our_devices = names_our_devices if kind == "interface" else not names_our_devices
+            return is_first_on_card or (may_come_first and searches_our_devices)
         if kind == "cidr":
-            return has_device and any(ip_address(address) in ip_network(value, strict=False) for value in values)
+            return may_come_first and any(ip_address(address) in ip_network(value, strict=False) for value in values)
         return kind == "can-reach" and ip_address(argument) == ip_address(address)
     except (ValueError, re.error):  # a host name, or a value that only Calico can judge
         return False
@@ -81,46 +86,61 @@ def of_cilium(settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequen
     """``settings``: the data of the ConfigMap cilium-config."""
     has_firewall = settings.get("enable-host-firewall") == "true"
     replaces_proxy = settings.get("kube-proxy-replacement") in ("true", "strict")
-    if any(group.mac_address is not MacAddress.INTERFACE for group in groups):
+    may_use_virtual_mac = any(group.mac_address is not MacAddress.INTERFACE for group in groups)
+    if may_use_virtual_mac:
+        # A virtual MAC has a device of its own, and Cilium's rules apply there only once it has attached to that device.
         if not _selects_our_devices(settings):
             fault = "`devices` leaves out the virtual MACs, so host policies do not protect their addresses"
             yield _cilium(f"{fault}, and its hostPorts and NodePorts do not answer there; remove `devices`, or add carp+ to it")
         elif has_firewall:
             fault = "host policies protect a virtual MAC only a moment after a takeover"
             yield _cilium(f"{fault}; `hostPorts: Closed` and `macAddress: Interface` leave no such gap", Level.NOTE)
+    if has_firewall:
+        yield from _dropped_by_host_firewall(settings, groups)
+    if replaces_proxy:
+        yield from _without_kube_proxy(settings, nodes, groups)
+
+
+def _dropped_by_host_firewall(settings: Mapping[str, str], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
+    """The packets of groups that Cilium's host firewall does not let pass."""
     unicast = [group.name for group in groups if group.peer_mode is PeerMode.UNICAST]
-    if unicast and has_firewall and settings.get("enable-extended-ip-protocols") != "true":
+    if unicast and settings.get("enable-extended-ip-protocols") != "true":
+        # CARP has the protocol number of VRRP, so a policy has to allow it by that name.
         remedy = "set enable-extended-ip-protocols, and allow VRRP and UDP port 9112"
         yield _cilium(f"an ingress host policy drops the unicast adverts of {listed(unicast)}; {remedy}")
     with_ipv6 = [group.name for group in groups if any(":" in address for address in group.addresses)]
-    if with_ipv6 and has_firewall and settings.get("enable-ipv6") == "false":
+    if with_ipv6 and settings.get("enable-ipv6") == "false":
         yield _cilium(f"its host firewall drops all IPv6 packets, also those of {listed(with_ipv6)}; set enable-ipv6, or use IPv4")
+
+
+def _without_kube_proxy(settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
+    """What stops working where Cilium replaces kube-proxy."""
     checking = [group.name for group in groups if _KUBE_PROXY_PORT in group.checked_ports]
-    if checking and replaces_proxy and not settings.get("kube-proxy-replacement-healthz-bind-address"):
+    if checking and not settings.get("kube-proxy-replacement-healthz-bind-address"):
         yield _cilium(f"it replaces kube-proxy, so the health check of {listed(checking)} on port {_KUBE_PROXY_PORT} fails; use port 9879")
     on_card = [group for group in groups if _uses_interface_mac(group)]
     with_ports = [group.name for group in on_card if not group.closes_host_ports]
-    if with_ports and replaces_proxy and not settings.get("nodeport-addresses"):
+    if with_ports and not settings.get("nodeport-addresses"):
         remedy = "if you need them, add the subnet to nodeport-addresses"
         yield _cilium(f"hostPorts and NodePorts do not answer at the addresses of {listed(with_ports)}; {remedy}", Level.NOTE)
-    if replaces_proxy:
-        yield from _wrong_sources(settings, nodes, on_card)
+    yield from _wrong_sources(settings, nodes, on_card)
 
 
 def _wrong_sources(settings: Mapping[str, str], nodes: Iterable[Node], on_card: Sequence[GroupSeen]) -> Iterator[Finding]:
     """Of the addresses of a card, Cilium prefers public ones, and then the lowest."""
     own = {node.name: [ip_address(text) for text in node.addresses] for node in nodes}
+    routes_natively = settings.get("routing-mode") == "native"
+    masquerades = settings.get("enable-bpf-masquerade") == "true"
     for group in on_card:
         of_members = [address for member in group.members for address in own.get(member.node, ())]
         for address in map(ip_address, group.addresses):
             rivals = [rival for rival in of_members if rival.version == address.version]
             is_preferred = any((address.is_private, int(address)) < (rival.is_private, int(rival)) for rival in rivals)
             is_only_public = not address.is_private and any(rival.is_private for rival in rivals)
-            routes_from_it = is_preferred and settings.get("routing-mode") == "native"
-            if routes_from_it or (is_only_public and settings.get("enable-bpf-masquerade") == "true"):
+            if (routes_natively and is_preferred) or (masquerades and is_only_public):
                 fault = f"it can use {address} of {group.name} as the source address of a node, so other connections fail when it moves"
                 yield _cilium(f"{fault}; use the virtual MAC, or an address above those of the nodes in their subnet")
-                break
+                break  # One finding for a group is enough, because the remedy is the same.
 
 
 def _selects_our_devices(settings: Mapping[str, str]) -> bool:

@@ -63,7 +63,7 @@ def detail_picture(detail: Detail, now: float) -> list[RenderableType]:
         title = f"Members, the best first ({group.ready_count} of {group.member_count} could have the addresses):"
         headers = ("  NODE", "STATE", "FOR", "PRIORITY", "DEMOTION", "INTERFACE", "WHY")
         picture += [Text(), Text(title), prose(headers, (_member(member, detail, now) for member in group.members))]
-        if len(group.members) < group.member_count:
+        if len(group.members) < group.member_count:  # A status lists only 64 members.
             picture.append(Text(f"  and {group.member_count - len(group.members)} more"))
     picture += _shares(detail.spread)
     if group.conditions:
@@ -72,14 +72,23 @@ def detail_picture(detail: Detail, now: float) -> list[RenderableType]:
             Text("Conditions:"),
             prose(("  TYPE", "IS", "FOR", "REASON"), (_condition(c, now) for c in group.conditions.values())),
         ]
-    shown = detail.events[-_SHOWN_EVENTS:]
-    if shown:
-        title = "Events:" if len(shown) == len(detail.events) else f"Events (the last {len(shown)} of {len(detail.events)}):"
-        lines = ((f"  {age(e.time, now) or '-'} ago", f"{e.reason}: {e.note}", "yellow" if e.warning else "") for e in shown)
-        picture += [Text(), Text(title), sentences(lines)]
+    picture += _events(detail.events, now)
     if (capture := capture_command(group)) is not None:
         picture += [Text(), Text("See its adverts, on a member:"), Text(f"  {capture}")]
     return picture
+
+
+def _events(events: tuple[EventSeen, ...], now: float) -> list[RenderableType]:
+    shown = events[-_SHOWN_EVENTS:]
+    if not shown:
+        return []
+    title = "Events:" if len(shown) == len(events) else f"Events (the last {len(shown)} of {len(events)}):"
+    lines = []
+    for event in shown:
+        when = age(event.time, now) or "-"
+        style = "yellow" if event.warning else ""
+        lines.append((f"  {when} ago", f"{event.reason}: {event.note}", style))
+    return [Text(), Text(title), sentences(lines)]
 
 
 _MACS = {

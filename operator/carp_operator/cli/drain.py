@@ -58,7 +58,8 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
         raise click.UsageError(
             f"this only shows what would happen: add --simulate or --wait. To drain the node use `kubectl drain {shell_word(node)}`"
         )
-    snapshot, screen = session.cluster.snapshot(), Screen()
+    snapshot = session.cluster.snapshot()
+    screen = Screen()
     verdict = judge(snapshot, session.cluster_time())
     known = {*(snapshot.nodes or ()), *snapshot.carp_nodes, *(member.node for group in verdict.groups for member in group.members)}
     if node not in known:
@@ -66,7 +67,7 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
     if wait:
         _refuse_futile_wait(snapshot, node)
         _wait(session, screen, node, timeout)
-        snapshot = session.cluster.snapshot()
+        snapshot = session.cluster.snapshot()  # The first one may be minutes old by now.
         verdict = judge(snapshot, session.cluster_time())
     left = _detour(snapshot.carp_nodes.get(node)).older_connections
     for finding in verdict.operator_findings:
@@ -82,6 +83,7 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
             screen.say(f"no open connection needs {node}")
     else:
         write_document(as_text(_document(drain) | {"olderConnections": left}, output))
+    # If the operator is silent, the statuses are old. Then the simulation cannot promise that a drain is safe.
     return FAILED if drain.lost or verdict.operator_findings else DONE
 
 
@@ -124,7 +126,7 @@ def _wait(session: Session, screen: Screen, node: str, timeout_s: float) -> None
 
 
 def _picture(drain: Drain) -> Iterator[RenderableType]:
-    yield Text(clean(_headline(drain)), style="bold red" if drain.lost else "yellow" if drain.outages else "green")
+    yield Text(clean(_headline(drain)), style=_headline_style(drain))
     if drain.moves:
         yield Text()
         yield prose(("ADDRESS", "GROUP", "CURRENT", "", "SUCCESSOR", "NOTE"), (_row(drain.node, move) for move in drain.moves))
@@ -138,6 +140,12 @@ def _picture(drain: Drain) -> Iterator[RenderableType]:
     if drain.outages:
         yield Text()
         yield sentences([(group, sentence, "yellow") for group, sentence in drain.outages])
+
+
+def _headline_style(drain: Drain) -> str:
+    if drain.lost:
+        return "bold red"
+    return "yellow" if drain.outages else "green"
 
 
 def _headline(drain: Drain) -> str:

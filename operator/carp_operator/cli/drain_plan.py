@@ -104,18 +104,27 @@ def _successor(without: set[str], group: GroupSeen, snapshot: Snapshot) -> str:
 
 
 def _moves(node: str, group: GroupSeen, snapshot: Snapshot) -> Iterable[Move]:
-    best, note = _successor({node}, group, snapshot), ""
-    taker = group.member(best)
-    if not best and group.has_pods_only_on(node):
-        note = ONLY_POD
-    elif not best:
-        said = [f"{one.node}: {group.why_unable(one)}" for one in group.members if one.node != node]
-        note = listed(said) or "it has no other member"
-    elif group.keeps_on_cordon:
-        note = _KEEPS
-    elif taker is not None and taker.demotion >= CORDON_DEMOTION:
-        note = f"when the node goes down: {best} is demoted by {taker.demotion}"
-    return [Move(address=address, group=group.name, next=best, note=note) for address in group.addresses]
+    successor = _successor({node}, group, snapshot)
+    note = _why_late(successor, group) if successor else _why_lost(node, group)
+    return [Move(address=address, group=group.name, next=successor, note=note) for address in group.addresses]
+
+
+def _why_lost(node: str, group: GroupSeen) -> str:
+    if group.has_pods_only_on(node):
+        return ONLY_POD
+    obstacles = [f"{one.node}: {group.why_unable(one)}" for one in group.members if one.node != node]
+    return listed(obstacles) or "it has no other member"
+
+
+def _why_late(successor: str, group: GroupSeen) -> str:
+    """Why the addresses would move only when the node goes down; empty if they move at the cordon."""
+    if group.keeps_on_cordon:
+        return _KEEPS
+    # A cordon only demotes the master, so it moves nothing to a member that is demoted as much.
+    member = group.member(successor)
+    if member is not None and member.demotion >= CORDON_DEMOTION:
+        return f"when the node goes down: {successor} is demoted by {member.demotion}"
+    return ""
 
 
 def _stay_note(node: str, group: GroupSeen, snapshot: Snapshot) -> str:

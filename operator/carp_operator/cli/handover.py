@@ -99,10 +99,13 @@ def _check(group: GroupSeen, to: str, *, force: bool) -> None:
     if not to:
         if not ready:
             said = listed(f"{node}: {obstacle}" for node, obstacle in obstacles.items())
-            raise OperatorError(f"{name}: no other member could take over{f': {said}' if said else ', it has none'}")
+            why = f": {said}" if said else ", it has none"
+            raise OperatorError(f"{name}: no other member could take over{why}")
         return
     target = group.member(to)
-    if target is None and len(group.members) == group.member_count:
+    # A status lists only 64 members. In a larger group, the operator has to judge a name that is not among them.
+    knows_all_members = len(group.members) == group.member_count
+    if target is None and knows_all_members:
         raise OperatorError(f"{name}: {unknown('member', to, [member.node for member in others])}")
     if target is not None and (obstacle := obstacles[target.node]):
         instead = f"; choose {' or '.join(ready)}" if ready else ", and no other member could take over either"

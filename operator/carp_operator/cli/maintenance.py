@@ -139,19 +139,23 @@ def _obstacle(group: GroupSeen, member: MemberSeen, master: Fitness) -> str:
 
 
 def _wait(cluster: Cluster, screen: Screen, node: str, before: Mapping[str, GroupSeen], patience: Patience) -> int:
-    groups, standing = dict(before), _Standing((), {}, ())
+    """Wait until all groups that can leave the node have left, and report the result. Returns the exit code. Raises OperatorError."""
+    groups = dict(before)
+    standing = _Standing((), {}, ())
     with screen.progress() as progress:
         for _ in patience:
             groups = patience.ask(cluster.groups)
             standing = _stand(node, groups.values())
-            if standing.settled:
+            if standing.settled:  # Groups that are stuck do not count, because they have nowhere to go.
                 break
             progress(f"waiting for {listed(standing.moving or standing.unaware)}")
     for name in sorted(before.keys() & groups.keys()):
         group = groups[name]
-        if before[name].master == node != group.master:
+        if before[name].master != node:
+            continue
+        if group.master != node:
             screen.say(f"{name}: {group.master or 'nobody'} has {addresses(group)} (was {node})")
-        if before[name].master == node and group.outage:
+        if group.outage:
             screen.say(f"{name}: clients get no answer: {group.outage.message}", "yellow")
     for name, why in standing.stuck.items():
         screen.say(f"{name}: {addresses(groups[name])} stays on {node}: {why}", "yellow")

@@ -2,7 +2,7 @@
 
 __all__ = ["command"]
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import click
 
@@ -47,22 +47,28 @@ def command(session: Session, services: tuple[str, ...], every: bool, timeout: f
     """The command."""
     if bool(services) == every:
         raise click.UsageError("name Services as NAMESPACE/SERVICE, or use --all")
-    cluster, screen = session.cluster, Screen()
+    cluster = session.cluster
+    screen = Screen()
     known = {one.key: one for one in cluster.services(optional=False) if one.load_balancer_class in ("", LOAD_BALANCER_CLASS)}
-    named = [_find(word, known) for word in services]
-    pools = cluster.pools() if every else []
-    chosen = named or [one for one in known.values() if _has_to_move(one, pools)]
-    left_out = [sentence for one in known.values() if every and (sentence := _why_left_out(one))]
-    for sentence in left_out:
-        screen.say(sentence)
-    if not chosen and not left_out:
-        screen.say("every Service has an address of a CarpPool")
+    chosen = _choose_all(known.values(), cluster.pools(), screen) if every else [_find(word, known) for word in services]
     for service in chosen:
         cluster.reassign(service, session.clock.time())
     if no_wait:
         return DONE
     patience = Patience(timeout, session.clock)
-    return max([_follow(session, screen, service, patience) for service in chosen], default=DONE)
+    exit_codes = [_follow(session, screen, service, patience) for service in chosen]
+    return max(exit_codes, default=DONE)  # One Service that has failed makes the command fail.
+
+
+def _choose_all(services: Collection[Service], pools: Sequence[CarpPool], screen: Screen) -> list[Service]:
+    """The Services that ``--all`` moves. Prints those that it cannot help, so that the user does not take them for done."""
+    chosen = [service for service in services if _has_to_move(service, pools)]
+    left_out = [sentence for sentence in map(_why_left_out, services) if sentence]
+    for sentence in left_out:
+        screen.say(sentence)
+    if not chosen and not left_out:
+        screen.say("every Service has an address of a CarpPool")
+    return chosen
 
 
 def _find(word: str, known: Mapping[str, Service]) -> Service:

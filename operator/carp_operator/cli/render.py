@@ -133,6 +133,7 @@ def _run(
     probe_port: int,
     mac_address: str | None,
 ) -> int:
+    """Print the configuration of the node ``only``, or write those of all nodes into ``folder``, or else show an overview."""
     if folder and only:
         raise click.UsageError("-o writes the folders of all nodes, --for prints one: give one of them")
     if pods and not folder:
@@ -142,8 +143,8 @@ def _run(
     config_dir = _config_folder(config_dir)
     settings = _settings(key_files, config_dir, state_dir, metrics_address, probe_port)
     manifests = _manifests(files, mac_address)
-    known = _merged([*nodes, *_listed_nodes(node_files, manifests)])
-    rendered = render_static(manifests, known, settings)
+    all_nodes = _merged([*nodes, *_listed_nodes(node_files, manifests)])
+    rendered = render_static(manifests, all_nodes, settings)
     for note in rendered.notes:
         _note(note)
     if only is not None:
