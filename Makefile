@@ -13,7 +13,7 @@ endif
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo test test-slow test-kubernetes acceptance check lint format fuzz bench bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release site lock clean programs cluster-programs
+.PHONY: help demo test test-slow test-kubernetes acceptance check lint format fuzz bench bench-goals bench-scale bench-simulation bench-apply bench-hosts bench-detour bench-costs bench-micro bench-cluster bench-cni soak chaos cluster cluster-down cluster-shell cluster-kill cluster-boot pages pictures coverage release deb site lock clean programs cluster-programs
 
 help: ## list these commands
 	@echo "kubecarp: virtual IP addresses that survive the death of their host"
@@ -27,6 +27,9 @@ release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (roo
 	@tests/setup.sh programs buildah mmdebstrap
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m tools.release
 	@tests/setup.sh owner
+
+deb: $(VENV)/.all ## write only the Debian package for plain hosts to dist/ (needs dpkg-deb, but no root)
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m tools.release --only-deb
 
 cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; the first run also builds Kubernetes)
 	@PYTHONPATH=tests $(PY) -m lab.programs $(CLUSTER_PROGRAMS)

@@ -30,20 +30,19 @@ _BEGIN, _END = "<!-- {}: make pages -->\n", "<!-- end -->\n"
 
 _BUILT = {
     "kubernetes": """\
-There is no published image yet. Build the files in a checkout, as root on Debian or Ubuntu, and copy the image to every node.
-You do not need a registry.
+There is no published image yet, so build one in the clone. Replace `registry.example.com` by a registry from which your nodes can pull.
+If their processor is not like yours, add `--platform linux/amd64` or `linux/arm64` to the build.
 
 ```
-make release
-for node in node-1 node-2 node-3; do
-    ssh root@$node ctr -n k8s.io images import - < dist/kubecarp-VERSION-image.tar
-done
-kubectl apply -f dist/kubecarp-VERSION.yaml
+docker build -t registry.example.com/kubecarp:VERSION .
+docker push registry.example.com/kubecarp:VERSION
+kubectl create namespace kubecarp-system
+kubectl label namespace kubecarp-system pod-security.kubernetes.io/enforce=privileged
+helm install kubecarp charts/kubecarp --namespace kubecarp-system --set image.repository=registry.example.com/kubecarp --wait
 ```
 """,
     "hosts": """\
-Run `make release` in the clone, as root on Debian or Ubuntu. Copy `dist/kubecarp_VERSION_all.deb` to two or more hosts with Debian 12,
-Ubuntu 24.04 or later.
+Run `make deb` in the clone. Copy `dist/kubecarp_VERSION_all.deb` to two or more hosts with Debian 12, Ubuntu 24.04 or later.
 """,
     "files": """\
 These files are not published yet, so you build them. On Debian or Ubuntu, run this as root in a checkout of kubecarp:
@@ -64,7 +63,7 @@ _PUBLISHED = {
 ```
 kubectl create namespace kubecarp-system
 kubectl label namespace kubecarp-system pod-security.kubernetes.io/enforce=privileged
-helm install kubecarp oci://ghcr.io/OWNER/charts/kubecarp --version VERSION --namespace kubecarp-system
+helm install kubecarp oci://ghcr.io/OWNER/charts/kubecarp --version VERSION --namespace kubecarp-system --wait
 ```
 """,
     "hosts": """\

@@ -4,8 +4,9 @@ The tests of the cluster layer and `make cluster` install these files too. The s
 is built again each week with Debian's current packages.
 """
 
-__all__ = ["CHART", "NAMESPACE", "Release", "write_release"]
+__all__ = ["CHART", "NAMESPACE", "Release", "write_host_packages", "write_release"]
 
+import argparse
 import gzip
 import hashlib
 import io
@@ -108,6 +109,16 @@ def write_release(folder: Path, *, packages: bool = True) -> Release:
     return Release(folder)
 
 
+def write_host_packages(folder: Path) -> Release:
+    """Write only what a plain host installs: the Debian package, and the wheel of which it is made."""
+    if not shutil.which("dpkg-deb"):
+        raise ProgramError("the Debian package is made by dpkg-deb. Install the package dpkg, or use pip as docs/install.md shows")
+    release = Release(folder)
+    _run(sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(folder))
+    debian_package(release.wheel, release.debian_package)
+    return release
+
+
 def _write(release: Release, image: Path, manifest: str) -> None:
     shutil.copyfile(image, release.image)
     release.chart.write_bytes(_chart())
@@ -116,8 +127,7 @@ def _write(release: Release, image: Path, manifest: str) -> None:
 
 def _write_packages(release: Release, image: Path) -> None:
     release.materials.write_text(json.dumps(materials_of(image), indent=1) + "\n")
-    _run(sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(release.folder))
-    debian_package(release.wheel, release.debian_package)
+    write_host_packages(release.folder)
     kubectl_plugin(release.plugin)
     sums = [f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" for path in sorted(release.folder.iterdir())]
     (release.folder / CHECKSUMS).write_text("".join(sums))
@@ -155,8 +165,11 @@ def _run(*command: str) -> str:
 
 def main() -> int:
     """0 when the files are written."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only-deb", action="store_true", help="write only the Debian package and the wheel")
+    write = write_host_packages if parser.parse_args().only_deb else write_release
     try:
-        release = write_release(DIST)
+        release = write(DIST)
     except (ImageError, ProgramError, OSError, subprocess.SubprocessError) as error:
         say(str(error))
         return 1

@@ -59,7 +59,7 @@ def test_without_its_packages_a_command_says_what_to_install(command: str, extra
     code = f"import sys; from carp_operator.scripts import {command}; sys.exit({command}())"
     done = subprocess.run([sys.executable, "-S", "-c", code], capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT)
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1)
-    assert f"with the extra `{extra}`" in done.stderr
+    assert f"pip install '.[{extra}]'" in done.stderr
 
 
 def test_help_names_every_command_and_says_what_a_manual_says() -> None:
