@@ -134,9 +134,9 @@ class Addresses:
         """
         if not self._is_verifying and self._missing():
             self._is_verifying = True
-            self._services.netlink.run(lambda _: None, self._group.breaker.around(self._verified, self._request))
+            self._services.netlink.after_tasks(self._group.breaker.around(self._verified, self._request))
 
-    def _verified(self, request: int, _error: int) -> None:
+    def _verified(self, request: int) -> None:
         self._is_verifying = False
         device = self._device()
         if request != self._request:
@@ -189,17 +189,25 @@ class Addresses:
 
         ``was_set_up``: the kernel has just reported that. Otherwise a former sidecar left it up, and the group may need it in a moment.
         """
-        group, device = self._group, self._device()
-        if not (device and device.up and group.plan and group.plan.macvlan):
+        group = self._group
+        device = self._device()
+        if not (device and device.up):
             return
-        if group.ownership.is_using_addresses or self._waiting_set_downs or self.parking.is_waiting:
+        is_our_macvlan = group.plan and group.plan.macvlan  # Otherwise the device is the interface of the host.
+        if not is_our_macvlan:
+            return
+        has_addresses = group.ownership.is_using_addresses or self.parking.is_waiting
+        if has_addresses or self._waiting_set_downs:
             return
         is_settled = group.now() > group.engine.since + _SETTLED_S
-        if (was_set_up or is_settled) and self._set_downs.take(group.now()):
-            if was_set_up and is_settled:
-                advice = "exclude carp* from programs that manage all interfaces, such as systemd-networkd"
-                group.log(logging.WARNING, f"another program set {device.name} up: {advice}")
-            self._set_down(device.index)
+        if not (was_set_up or is_settled):
+            return
+        if not self._set_downs.take(group.now()):  # Without a limit, we would race a program that sets the device up each time.
+            return
+        if was_set_up and is_settled:  # An earlier report may be about a request of our own.
+            advice = "exclude carp* from programs that manage all interfaces, such as systemd-networkd"
+            group.log(logging.WARNING, f"another program set {device.name} up: {advice}")
+        self._set_down(device.index)
 
     def _set_down(self, device: int) -> None:
         """Hundreds of devices may wait for this, so a takeover may pass it. One that comes later sets the device up after it."""

@@ -53,10 +53,10 @@ class Device:
         """Whether the kernel has not answered yet."""
         return self._steps > 0
 
-    def _step(self, then: Callable[[Any], None]) -> Callable[[Any], None]:
+    def _step(self, then: Callable[[Any], None]) -> Callable[..., None]:
         """The device is busy until the kernel's answer is passed to the function that this returns."""
 
-        def answered(answer: object) -> None:
+        def answered(answer: object = None) -> None:
             self._steps -= 1
             self._breaker.call(then, answer)
             if not self._steps:
@@ -178,9 +178,13 @@ class Device:
         def restore(_error: int) -> None:
             self._netlink.submit(self._put_back(), self._step(partial(self._finish, done)))
 
-        self._silent, self._is_released = set(), True
+        def remove_when_made(_answer: None) -> None:
+            self._remove(restore)
+
+        self._silent = set()
+        self._is_released = True
         if self.is_busy:  # A device that is being made would be left behind.
-            self._netlink.run(lambda _: None, self._step(lambda _: self._remove(restore)))
+            self._netlink.after_tasks(self._step(remove_when_made))
         else:
             self._remove(restore)
 

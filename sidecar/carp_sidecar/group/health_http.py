@@ -98,17 +98,18 @@ class Answer:
         if not data:
             raise BadPacket("not-http", "the answer is not HTTP")
         self._unread += data
-        while True:
+        while True:  # Each round reads one status line, because the data may contain several answers.
             if self._is_skipping and not self._skip_interim_answer():
                 return None
             line, newline, _ = self._unread[:_STATUS_LINE_BYTES].partition(b"\n")
-            if not newline and len(line) < _STATUS_LINE_BYTES:
+            has_enough = bool(newline) or len(line) >= _STATUS_LINE_BYTES
+            if not has_enough:
                 return None
             status = _parse_status_line_untrusted(bytes(line))
             is_interim = 100 <= status < 200 and status != _SWITCHING_PROTOCOLS
             if not is_interim or status in self._passing:
                 return status
-            self._is_skipping = True
+            self._is_skipping = True  # The headers of the interim answer come before the next status line.
             self._interim_answers += 1
             if self._interim_answers > _MOST_INTERIM_ANSWERS:
                 raise BadPacket("not-http", f"more than {_MOST_INTERIM_ANSWERS} interim answers (1xx), and no final one")

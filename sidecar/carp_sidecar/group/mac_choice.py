@@ -57,22 +57,29 @@ class MacChoice:
         return replace(config, mac_address=MacAddress.INTERFACE if self.obstacle else MacAddress.VIRTUAL)
 
     def judge(self, config: GroupConfig, users: VhidUsers, now: float) -> str | None:
-        """What ``obstacle`` should be now."""
+        """What ``obstacle`` should be now: a phrase against the virtual MAC, empty if it may be used, or None to wait."""
         vhid = config.vhid
         if self._stranger and users.is_member(self._stranger) and not self._has_returned:
             # It was a member with a wrong key. This counts only once, because a recorded packet makes any sender look like a member.
-            self._stranger, self._has_returned = None, True
+            self._stranger = None
+            self._has_returned = True
         self._stranger = self._stranger or users.user_of_mac(vhid, now)
         if stranger := self._stranger:
             return f"{stranger.source} has advertised the number {vhid} with {stranger.protocol}; give the group another vhid"
+
+        # No stranger is known. That matters only if the test has passed, or may pass when another member appears.
         self._is_free = self._is_free or users.has_listened(vhid, now)
-        if self._is_free or self._test_result not in ("", ALONE):
+        test_may_allow_it = self._test_result in ("", ALONE)
+        if self._is_free or not test_may_allow_it:
             return self._test_result
-        if users.listens_until is None:
-            is_early = not config.ignore_carrier
+
+        # A stranger may still appear. Only a group that has not started waits for that, and only if nobody serves its address.
+        if users.listens_until is None:  # Listening begins with the carrier.
+            may_wait = not config.ignore_carrier
         else:
-            is_early = now < max(users.listens_until, self._waits_until)
-        if is_early and self.obstacle is None and not self._is_served:
+            may_wait = now < max(users.listens_until, self._waits_until)
+        has_chosen = self.obstacle is not None
+        if may_wait and not has_chosen and not self._is_served:
             return None
         return self._test_result or UNVERIFIED
 
@@ -111,12 +118,15 @@ class MacChoice:
         elif has_worked:
             self.tested("")
         elif not (link.running or config.ignore_carrier):
-            return
+            return  # The group cannot start without a carrier anyway, so this wait needs no limit.
         elif config.advert_interface is not None:
             self.tested("virtual MACs are not tested if the adverts have an interface of their own")
         elif own is None or not link.running:
-            why = f"{link.name} had no {'IPv4 address' if link.running else 'carrier'} for the test of virtual MACs when the group started"
-            self._patience = self._patience or self._loop.call_later(_ADDRESS_S, self.tested, why)
+            # What the test lacks may never come. So after a while, the group starts with the MAC of the interface.
+            lacking = "IPv4 address" if link.running else "carrier"
+            why = f"{link.name} had no {lacking} for the test of virtual MACs when the group started"
+            if not self._patience:
+                self._patience = self._loop.call_later(_ADDRESS_S, self.tested, why)
         else:
             self._began = True
             if self._patience:

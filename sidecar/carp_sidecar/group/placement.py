@@ -183,11 +183,14 @@ class Placement:
     def _furnish(self, wanted: Wanted) -> None:
         """Go as far as is possible now: the MAC, then its device, then the plan."""
         group = self._group
-        former, group.wanted = group.wanted, wanted
-        if wanted.mac_obstacle and self.given.mac_address is MacAddress.AUTO and self.mac_choice.obstacle == "":
+        former = group.wanted
+        group.wanted = wanted
+        auto_has_chosen_virtual = self.given.mac_address is MacAddress.AUTO and self.mac_choice.obstacle == ""
+        if wanted.mac_obstacle and auto_has_chosen_virtual:
             self.review_mac()  # The other MAC removes the obstacle, so the member must not hand over because of it.
             return
-        if wanted.lost_subnet and not (former and former.lost_subnet):
+        had_lost_subnet = former and former.lost_subnet
+        if wanted.lost_subnet and not had_lost_subnet:  # Another route may still lead to the clients, or the address may return.
             group.services.loop.call_later(_NETWORK_RESTART_S, group.breaker.around(self._routes.look))
         if wanted.subnets:
             group.services.store.keep_subnets(self.given.name, wanted.link.name, wanted.subnets)
@@ -196,10 +199,13 @@ class Placement:
                 group.log(logging.WARNING, sentence)
         if self._wire.interface:
             self._wire.interface.vhid_users.carrier_changed(wanted.link.running, group.now())
-        if group.config.mac_address is MacAddress.AUTO:
+
+        # We return at the first step that takes a while. That step calls ``reconcile`` again when it has ended.
+        if group.config.mac_address is MacAddress.AUTO:  # After the choice, ``group.config`` names the chosen MAC.
             self._choose_mac(wanted)
             return
-        if self._wire.interface and group.config.peers.mode is PeerMode.MULTICAST and wanted.link.index == wanted.advert_link.index:
+        multicasts_here = group.config.peers.mode is PeerMode.MULTICAST and wanted.link.index == wanted.advert_link.index
+        if self._wire.interface and multicasts_here:  # Our adverts can silence a VRRP router, so its silence proves nothing from now on.
             self._wire.interface.vhid_users.set_sending(group.config.vhid, True, group.now())
         if self._device.is_busy:  # The picture may show a device that is half made, or about to go.
             return
@@ -210,7 +216,7 @@ class Placement:
         self.waiting_for = ""
         self._plan(wanted, wanted.device.index)
         self._device.use(wanted.device, wanted.link, self.reconcile)
-        if self._wire.encode():
+        if self._wire.encode():  # The guardian has bow-outs that were made from the former frames.
             self._addresses.renew_bow_outs()
         group.engine.set_demotion(HOST, wanted.demotion, group.now(), wanted.fitness)
 
@@ -276,18 +282,23 @@ class Placement:
 
     def review_mac(self) -> None:
         """Move to the MAC that is right now."""
-        group, choice, interface = self._group, self.mac_choice, self._wire.interface
+        group = self._group
+        choice = self.mac_choice
+        interface = self._wire.interface
         if self.given.mac_address is not MacAddress.AUTO or not (interface and group.wanted):
             return
+        # An obstacle is a phrase against the virtual MAC. It is empty if there is none, and None while that is not known.
         obstacle = choice.judge(group.config, interface.vhid_users, group.now())
-        if obstacle in ("", UNVERIFIED):
+        if obstacle in ("", UNVERIFIED):  # Nothing is known against the network, but the host may have an obstacle of its own.
             obstacle = self._mac_obstacle_of_host(group.wanted) or obstacle
         if obstacle == choice.obstacle:
             return
         if obstacle and not group.wanted.link.is_tunnel:
             group.log(logging.INFO, f"answers from the MAC of the interface, because {obstacle}")
         elif choice.obstacle:
-            if (group.engine.state, group.ownership.state) not in ((State.MASTER, Possession.HELD), (State.BACKUP, Possession.FREE)):
+            situation = group.engine.state, group.ownership.state
+            is_at_rest = situation in ((State.MASTER, Possession.HELD), (State.BACKUP, Possession.FREE))
+            if not is_at_rest:
                 return  # This move is not urgent, so it waits for the end of a takeover.
             group.log(logging.INFO, "answers from the virtual MAC now")
         if obstacle == UNVERIFIED:
@@ -328,17 +339,22 @@ class Placement:
 
     def _judge_links(self) -> None:
         """Report to the election whether this member can serve and whether it receives adverts."""
-        group, engine, wanted = self._group, self._group.engine, self._group.wanted
+        group = self._group
+        engine = group.engine
+        wanted = group.wanted
         if not (wanted and group.plan and self._carriers) or engine.closed or self._waits_for_rules():
             return
         is_master = engine.state.holds_addresses
         verdict = self._carriers.judge(group.config, wanted.link, wanted.advert_link, is_master=is_master, ask=self._wire.ask_first_address)
-        engine.set_demotion(CARRIER, 0 if verdict.may_serve else None, group.now())
+        demotion = 0 if verdict.may_serve else None  # None takes the member out of the election.
+        engine.set_demotion(CARRIER, demotion, group.now())
         if verdict.is_connected and not self._has_started:
-            engine.start(group.now(), None if self._has_waited else group.services.started)
+            # A group that did not wait for its interface is new on a host that has had its network since the sidecar started.
+            up_since = None if self._has_waited else group.services.started
+            engine.start(group.now(), up_since)
         else:
             engine.link_changed(verdict.is_connected, group.now())
         self._has_started = True
-        if self._carriers.has_rival_left():
+        if self._carriers.has_rival_left():  # Clients may still have the MAC of that second master.
             self._wire.announce_all()
         group.process()

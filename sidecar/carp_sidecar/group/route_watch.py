@@ -28,24 +28,33 @@ class RouteWatch:
     def look(self) -> None:
         """The kernel reports routes only all together, and a router has a million. So call this every few seconds."""
         self._look_at_default_route()
-        group, wanted = self._group, self._group.wanted
+        group = self._group
+        wanted = group.wanted
         if wanted is None or self._is_looking:
             return
-        lost, index = wanted.lost_subnet, wanted.link.index
-        if not (lost or (wanted.needs_route and lacks_ipv4_route(wanted.link.name))):
+        lost = wanted.lost_subnet
+        index = wanted.link.index
+        # A look at the main table is cheap. Only if that leaves a doubt, the netlink thread asks for the routes of all tables.
+        is_in_doubt = lost or (wanted.needs_route and lacks_ipv4_route(wanted.link.name))
+        if not is_in_doubt:
             self._conclude(lacks_route=False)
             return
+        version = lost.version if lost else 4
         found: list[Subnet] = []
+
+        def ask(_routes: object) -> None:
+            found.extend(destinations_over(index, version))
 
         def answered(error: int) -> None:
             self._is_looking = False
-            if group.wanted and group.wanted.link.index == index:
+            is_on_same_interface = group.wanted and group.wanted.link.index == index
+            if is_on_same_interface:
+                # A lost subnet needs a route that leads there. For an interface that never had one, any route counts.
                 has_route = any(lost is None or destination.overlaps(lost) for destination in found)
-                self._conclude(lacks_route=not (has_route or error))
+                self._conclude(lacks_route=not (has_route or error))  # A request that failed proves nothing.
 
         self._is_looking = True
-        version = lost.version if lost else 4
-        group.services.netlink.run(lambda _: found.extend(destinations_over(index, version)), group.breaker.around(answered))
+        group.services.netlink.run(ask, group.breaker.around(answered))
 
     def _look_at_default_route(self) -> None:
         """The kernel drops it when an interface goes down for a moment. A route that only a master has may belong to that role."""

@@ -437,13 +437,14 @@ class GroupRunner:
                 self.wire.ask_addresses()
             case effects.SuccessorReady():
                 self.succession.ready(effect)
+            # The guardian keeps bow-outs that were signed in advance. They contain identity and demotion, so they follow both.
             case effects.IdentityChanged():
                 self._services.identity_changed(effect.epoch, twin=effect.twin)
                 self.addresses.renew_bow_outs()
             case effects.DemotionChanged():
                 self._reports.note(effect)
                 self.addresses.renew_bow_outs()
-            case _:
+            case _:  # The other effects need no action. They only tell what has happened.
                 self._reports.note(effect)
 
 

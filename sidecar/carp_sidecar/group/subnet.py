@@ -36,11 +36,13 @@ def _usual_subnet(
 ) -> Subnet | None:
     """That is the subnet of the virtual address. If the host has never had it, it is another IPv4 subnet, which leads to a router."""
     if around := [network for network in own if address in network]:
-        return max(around, key=lambda network: network.prefixlen)
+        return max(around, key=lambda network: network.prefixlen)  # The kernel routes by the longest prefix.
     if formerly_around := [network for network in remembered if address in network]:
         return formerly_around[0]
-    others = [network for network in (*own, *remembered) if network.version == address.version == 4]
-    return others[0] if others and not ran_without else None
+    if address.version != 4 or ran_without:  # A group that ran without a subnet does not depend on one that was added later.
+        return None
+    others = [network for network in (*own, *remembered) if network.version == 4]
+    return others[0] if others else None
 
 
 def lost_subnet(config: GroupConfig, own: list[Subnet], usual: Sequence[Subnet]) -> Subnet | None:

@@ -138,23 +138,22 @@ def wanted_state(config: GroupConfig, host: Host, former: Wanted | None = None) 
 
 
 def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, former: Wanted | None) -> Wanted:
+    """The group can run on ``link``. This finds what it needs there, and the obstacles and notes."""
     links = host.links
     networks = _ipv4_networks(links, link)
-    notes = [*_other_names(config, links, link, advert_link), *_broadcast_addresses(config, networks)]
-    notes += _network_addresses(config, networks)
-    notes += sorted(f"{taken} is the own address of another member, so it is left out; {_NO_HOSTS_ADDRESS}" for taken in host.taken)
-    notes += _strict_filter(config, host, link)
-    notes += _proxy_arp(config, host, link)
+    notes = [*_notes(config, host, link, advert_link, networks)]
     obstacles = [*_arp_obstacles(config, host, link)]
+
+    # A master needs a route for its answers. A subnet of the interface brings one, unless it is lost or has never been there.
     own = own_networks(config, links, link)
-    subnets = usual_subnets(config, own, host.remembered_on(link), ran_without=former is not None and not former.subnets)
+    ran_without_subnet = former is not None and not former.subnets
+    subnets = usual_subnets(config, own, host.remembered_on(link), ran_without=ran_without_subnet)
     lost = lost_subnet(config, own, subnets)
-    needs_route = lost is not None or (_has(config, 4) and not (networks or link.vrf or _may_bring_route(config)))
-    if needs_route and (host.lacks_route or (lost and host.lacks_route is None)):
-        obstacles.append(_no_route(link, lost, networks))
-    elif host.has_lost_default_route and _has(config, 4):
-        remedy = "add it again, or restart the sidecar if it is gone on purpose"
-        obstacles.append(f"this host has lost its default route, so as a master it could not answer clients behind a router: {remedy}")
+    is_bare = _has(config, 4) and not (networks or link.vrf or _may_bring_route(config))
+    needs_route = lost is not None or is_bare
+    obstacles += _route_obstacles(config, host, link, lost, networks, needs_route=needs_route)
+
+    # Linux answers ARP on every interface for every address of the host. Only the device with the addresses should.
     silent = [*address_plan.others_in_subnet(links, _neighbors(config, links), config, link.index)]
     if link.is_switch_port:
         obstacles.append(f"{link.name} is a port of Open vSwitch, which takes all its packets: name the bridge in `interface`")
@@ -163,22 +162,28 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
         silent.append(link)
         if clash := mac_clash(config, links, link):
             obstacles.append(clash)
-    routes = NO_ROUTES
+
+    routes = NO_ROUTES  # Routes name their device, so they wait until that of a virtual MAC has been made.
     device = address_plan.find_device(config, link, links, host.owner)
     if device:
         routes = address_plan.routes_of(config, device.index, link, links)
         obstacles += _ipv6_obstacles(config, host, device)
     if device and config.has_virtual_mac:
         notes += _foreign_addresses(config, links, device)
+
     virtual = {str(address) for address in config.addresses}
+    on_link = {address.address for address in links.host_addresses(link.index)}
+    families = [family for family in (4, 6) if _has(config, family)]
+    former_network = former.network if former else None
+    silencing = (f"{setting} would silence a virtual MAC" for setting, _ in _against_virtual_mac(config, host, link))
     return Wanted(
         link=link,
         advert_link=advert_link,
-        network=address_plan.subnet_of(links, link, config) or (former.network if former else None),
+        network=address_plan.subnet_of(links, link, config) or former_network,
         device=device,
         routes=routes,
         silent=tuple(silent),
-        sources=tuple(address_plan.own_source(links, advert_link.index, family, virtual) for family in (4, 6) if _has(config, family)),
+        sources=tuple(address_plan.own_source(links, advert_link.index, family, virtual) for family in families),
         needs_route=needs_route,
         is_router=_has(config, 6) and bool(host.sysctls[f"ipv6/conf/{link.name}/forwarding"]),
         demotion=_demotion(config, host, obstacles),
@@ -187,9 +192,33 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
         subnets=subnets,
         lost_subnet=lost,
         spares=_spares(config, links, link, former),
-        mac_obstacle=next((f"{setting} would silence a virtual MAC" for setting, _ in _against_virtual_mac(config, host, link)), ""),
-        copies=tuple(sorted(virtual.intersection(address.address for address in links.host_addresses(link.index)))),
+        mac_obstacle=next(silencing, ""),
+        copies=tuple(sorted(virtual & on_link)),
     )
+
+
+def _notes(config: GroupConfig, host: Host, link: Link, advert_link: Link, networks: list[IPv4Network]) -> Iterator[str]:
+    yield from _other_names(config, host.links, link, advert_link)
+    yield from _broadcast_addresses(config, networks)
+    yield from _network_addresses(config, networks)
+    yield from sorted(f"{taken} is the own address of another member, so it is left out; {_NO_HOSTS_ADDRESS}" for taken in host.taken)
+    yield from _strict_filter(config, host, link)
+    yield from _proxy_arp(config, host, link)
+
+
+def _route_obstacles(
+    config: GroupConfig, host: Host, link: Link, lost: Subnet | None, networks: list[IPv4Network], *, needs_route: bool
+) -> Iterator[str]:
+    """Until the sidecar has looked at the routes, a subnet that was lost counts as unreachable, and one that was never there does not."""
+    if host.lacks_route is None:
+        lacks_route = lost is not None
+    else:
+        lacks_route = host.lacks_route
+    if needs_route and lacks_route:
+        yield _no_route(link, lost, networks)
+    elif host.has_lost_default_route and _has(config, 4):
+        remedy = "add it again, or restart the sidecar if it is gone on purpose"
+        yield f"this host has lost its default route, so as a master it could not answer clients behind a router: {remedy}"
 
 
 def _reasons_to_wait(config: GroupConfig, host: Host, link: Link, advert_link: Link) -> Iterator[str]:
@@ -213,9 +242,12 @@ def _receives_adverts(config: GroupConfig, host: Host, advert_link: Link) -> boo
     for subnet in host.remembered_on(advert_link):
         if all(peer in subnet for peer in peers):
             on_link = {own for own in on_link if own in subnet}
+    candidates = chain(on_link, _addresses_without_link(host.links))
+    # No peer can send to 127.0.0.1, and a virtual address is here only while this member is master.
+    reachable = (own for own in candidates if not (own.is_loopback or own in config.addresses))
+    # We do not know to which of our addresses the peers send. We expect one of the same kind as theirs.
     kinds_of_peers = {(peer.version, peer.is_link_local) for peer in peers}
-    here = (own for own in chain(on_link, _addresses_without_link(host.links)) if not (own.is_loopback or own in config.addresses))
-    return any((own.version, own.is_link_local) in kinds_of_peers for own in here)
+    return any((own.version, own.is_link_local) in kinds_of_peers for own in reachable)
 
 
 def _addresses_without_link(links: Links) -> Iterator[IPv4Address | IPv6Address]:
@@ -279,14 +311,16 @@ def _own_address(config: GroupConfig, links: Links, link: Link) -> IPv4Address |
     """
     subnets = [*address_plan.own_subnets(links, link)]
     others = [subnet for subnet in subnets if subnet.ip not in config.addresses]
-    has_other = any(not other.is_link_local for other in others)
+    routable_others = [other for other in others if not other.is_link_local]
     for place, subnet in enumerate(subnets):
-        is_in_own_subnet = any(other.network == subnet.network for other in others)
+        # Each of the ``others`` finds itself here, so only an address of the group can get past this test.
+        if any(other.network == subnet.network for other in others):
+            continue
         if subnet.version == 4:
-            was_added = any(earlier in others and earlier.version == 4 and not earlier.is_link_local for earlier in subnets[:place])
+            was_added = any(earlier.version == 4 and earlier in routable_others for earlier in subnets[:place])
         else:
-            was_added = subnet in config.subnets and has_other
-        if not (is_in_own_subnet or was_added):
+            was_added = subnet in config.subnets and bool(routable_others)
+        if not was_added:
             return subnet.ip
     return None
 

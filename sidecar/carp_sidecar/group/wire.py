@@ -64,7 +64,9 @@ class Wire:
 
     def encode(self) -> bool:
         """Encode the frames again if something has changed that they contain. Returns whether it has."""
-        group, wanted, plan = self._group, self._group.wanted, self._group.plan
+        group = self._group
+        wanted = group.wanted
+        plan = group.plan
         if not (wanted and plan and self.interface and self._advert_interface):
             return False
         inputs = plan.addresses, plan.mac, wanted.advert_link.mac, wanted.sources, wanted.is_router
@@ -75,13 +77,18 @@ class Wire:
         self._templates = make_templates(group.config, plan, wanted.link, wanted.advert_link, group.services.netlink.snapshot)
         if not former or former.announcements.keys() != self._templates.announcements.keys():
             self.interface.watch(self.member, plan.addresses)
-        if former and (header := former.lost_header(self._templates)):
-            self._lost_family = header, group.now() + ROLLOUT_S
-        if former and former.sources[0] != self.source:
-            self._advert_interface.questions_changed()
-        if former and former.is_router != self._templates.is_router and self._announced:
-            self.announce_all()
+        if former:
+            self._follow_change(former, self._templates, self._advert_interface)
         return True
+
+    def _follow_change(self, former: FrameTemplates, current: FrameTemplates, advert_interface: Interface) -> None:
+        """Other hosts still know this member by its ``former`` frames."""
+        if header := former.lost_header(current):  # A BSD expects adverts in each family until its own list is changed too.
+            self._lost_family = header, self._group.now() + ROLLOUT_S
+        if former.sources[0] != self.source:  # That a host answered the former source does not show that it answers the new one.
+            advert_interface.questions_changed()
+        if former.is_router != current.is_router and self._announced:  # Neighbors have the router flag of the last announcement.
+            self.announce_all()
 
     def encode_questions(self, advert_link: Link) -> None:
         """Instead of ``encode``, for a member that cannot become master."""

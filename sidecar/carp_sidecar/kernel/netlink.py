@@ -154,6 +154,17 @@ class Netlink:
         self._tasks.append((task, done))
         self._wake()
 
+    def after_tasks(self, done: Callable[[], object]) -> None:
+        """Call ``done`` when the kernel has carried out all that it was asked for so far, and the table shows the effects."""
+
+        def nothing(_routes: IPRoute) -> None:
+            """Tasks run in order and after all urgent requests, so this one only holds a place in the queue."""
+
+        def reached(_error: int) -> None:
+            done()
+
+        self.run(nothing, reached)
+
     def close(self) -> None:
         """Carry out what waits, and end the thread. This takes at most _JOIN_TIMEOUT_S."""
         self._stopping = True
@@ -272,13 +283,17 @@ class Netlink:
 
     def _send(self, channel: "_Channel") -> None:
         now = time.monotonic()
+        # The event loop may add batches meanwhile. Those stay in the queue for the next send.
         batches = [self._urgent.popleft() for _ in range(len(self._urgent))]
         in_time = [batch for batch in batches if batch.expires is None or now <= batch.expires]
         late = [batch for batch in batches if batch.expires is not None and now > batch.expires]
+
+        # All requests leave together, and their errnos come back in the same order. Each batch takes as many as it has requests.
         errnos = iter(channel.exchange([request for batch in in_time for request in batch.requests]))
         answers = [(batch.done, [next(errnos) for _ in batch.requests]) for batch in in_time]
         answers += [(batch.done, [errno.ETIME] * len(batch.requests)) for batch in late]
-        self._pass_on(self._answers, *(partial(self._answer, done, result) for done, result in answers if done))
+        callbacks = [partial(self._answer, done, result) for done, result in answers if done]
+        self._pass_on(self._answers, *callbacks)
 
     def _carry_out(self, routes: IPRoute) -> None:
         task, done = self._tasks.popleft()
