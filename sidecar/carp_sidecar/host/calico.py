@@ -129,22 +129,27 @@ class Signpost:
             self._netlink.run(partial(macvlan.remove_marked, self._index, self._alias))
 
     def _check(self) -> None:
+        """Make, update or remove the signpost. A call takes one step, and the next call finds its result among the links."""
         self.check_after(_CHECK_S)
         if self._is_waiting or self._loop.time() < self._retry_at:
             return
         links = self._netlink.snapshot
         self._survey_if_due(links)
         self._notice_calico(links)
+
+        # The signpost is a macvlan, so it needs an interface below it. Without a ``parent``, this host should have no signpost.
         parent = _exposed_interface(links, self._groups()) if self._store.state.calico else None
-        if parent and mac_obstacle(self._store.state, Sysctls()):
+        if parent and mac_obstacle(self._store.state, Sysctls()):  # It shows all addresses as IPv6 ones, and a new device gets no IPv6.
             self._warn_without_ipv6()
             parent = None
+
         device = links.get(self._index or 0)
-        if device and device.alias == self._alias:
-            if parent:
-                self._show(device, _node_addresses(links, self._survey.places))
-            else:
-                self._run(partial(macvlan.remove_marked, device.index, self._alias))
+        if device and device.alias != self._alias:  # Another sidecar of this host may have taken the index.
+            device = None
+        if device and parent:
+            self._show(device, _node_addresses(links, self._survey.places))
+        elif device:
+            self._run(partial(macvlan.remove_marked, device.index, self._alias))
         elif parent:
             self._index = next(index for index in _INDICES if not links.get(index))
             self._run(partial(macvlan.make_signpost, self._index, parent, self._alias))

@@ -241,7 +241,9 @@ class Fence:
 
     async def _write(self, attempts: int = _ATTEMPTS) -> str:
         """Write both tables, and say what went wrong. Other programs may delay this for seconds. Until then the old tables work."""
-        groups, masters = dict(self._groups), set(self._masters)
+        # These are copies, because groups come, go and take over while this waits.
+        groups = dict(self._groups)
+        masters = set(self._masters)
         numbers = {group.number for name, group in groups.items() if name in masters}
         build = partial(self._tables.build, [*groups.values()], numbers)
         if len(groups) > _FEW_GROUPS:
@@ -254,11 +256,13 @@ class Fence:
         self._edition = _NO_GROUP | int.from_bytes(os.urandom(3))
         for name in masters - self._masters:  # the new tables do not know that these addresses were removed meanwhile
             self.release(name)
+
+        # A packet takes a lease with the new number. If that appears, these tables are in the kernel, and our packets reach them.
         sent = self._send(self._edition, OPEN)
         if await self._in_place() or await self._in_place(_ARRIVAL_S):
             return ""
         await self._exchange(self._tables.remove)  # or they would silence every master
-        if sent and attempts > 1:
+        if sent and attempts > 1:  # Another program may have removed the tables just then.
             return await self._write(attempts - 1)
         return "packets on the loopback interface do not reach nftables rules"
 

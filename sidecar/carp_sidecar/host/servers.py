@@ -64,17 +64,21 @@ class Servers:
         """
         if now >= self._looked_at + _LOOK_S:
             self._look(links, now)
-        if config.host_ports is HostPorts.OPEN and (server := self._server_obstacle(config, link, now)):
+        serves_host_ports = config.host_ports is HostPorts.OPEN  # Otherwise no server of the host gets requests at these addresses.
+        if serves_host_ports and (server := self._server_obstacle(config, link, now)):
             return f'{server}; if it does not serve these addresses, set mac_address = "Virtual"'
-        for name, address in self._without_card if answers_for_all else ():
-            if address not in config.addresses:  # A router may ask for one outside the subnet, too.
-                return f"{link.name} would stop answering ARP for {address}, which is on {name}"
+        if answers_for_all:  # A virtual MAC needs ``arp_ignore``, which would end that.
+            for name, address in self._without_card:
+                if address not in config.addresses:  # A router may ask for one outside the subnet, too.
+                    return f"{link.name} would stop answering ARP for {address}, which is on {name}"
         routed = _routed_versions(config, links, link)
+        # The way back would be over the device of the virtual MAC, but packets for the host arrive on the interface.
         if 4 in routed and _is_strict(link) and any(own_subnets(links, link, (4,))):
             return f"a strict rp_filter on {link.name} would drop packets for the host's own address from where the group has routes"
         if any(rule.interface == link.name for rule in config.rules):
             return f"one of the group's rules names {link.name}, so it would not match the device of a virtual MAC"
-        if title := self._remember(("rules", config.name, link.index), self._rules_that_miss(config, link, routed), now):
+        missing_now = self._rules_that_miss(config, link, routed)
+        if title := self._remember(("rules", config.name, link.index), missing_now, now):
             return f"{title} names {link.name} but not the device of a virtual MAC (carp*), as seen in the last ten minutes"
         return ""
 
@@ -112,14 +116,30 @@ class Servers:
     def _look(self, links: Links, now: float) -> None:
         self._looked_at = now
         self._remembered = {key: (found, at) for key, (found, at) in self._remembered.items() if now < at + _REMEMBERED_S}
+        if server := self._first_udp_server(links):  # One that has gone is not cleared, because it counts until ``_seen_at`` is old.
+            self._server = server
+            self._seen_at = now
+        self._without_card = [*_addresses_without_card(links)]
+
+    def _first_udp_server(self, links: Links) -> str:
+        """A phrase that names it; empty if there is none. We know a VPN by its device, because its port may look like that of a client."""
         servers = [f"the VPN of {link.name}" for link in links if link.kind in _VPN_KINDS and link.is_tunnel]
         ports = {port for name in ("udp", "udp6") for port in udp_ports(_read(f"/proc/net/{name}"))}
-        servers += [f"the server at UDP port {port}" for port in sorted(ports.difference(self._own_ports()))]
-        if servers:
-            self._server, self._seen_at = servers[0], now
-        devices = [link for link in links if link.name == "lo" or (link.kind == "dummy" and link.name not in _OF_KUBERNETES)]
-        found = [(link.name, IPv4Address(own.address)) for link in devices for own in links.host_addresses(link.index) if own.family == 4]
-        self._without_card = [(name, address) for name, address in found if not (address.is_loopback or address.is_link_local)]
+        foreign_ports = ports.difference(self._own_ports())
+        servers += [f"the server at UDP port {port}" for port in sorted(foreign_ports)]
+        return servers[0] if servers else ""
+
+
+def _addresses_without_card(links: Links) -> Iterator[tuple[str, IPv4Address]]:
+    """The IPv4 addresses on the loopback and on dummy devices for which another host may ask, each with the name of its device."""
+    for link in links:
+        is_dummy = link.kind == "dummy" and link.name not in _OF_KUBERNETES
+        if link.name != "lo" and not is_dummy:
+            continue
+        addresses = [IPv4Address(own.address) for own in links.host_addresses(link.index) if own.family == 4]
+        for address in addresses:
+            if not (address.is_loopback or address.is_link_local):
+                yield link.name, address
 
 
 def _routed_versions(config: GroupConfig, links: Links, link: Link) -> set[int]:

@@ -165,18 +165,32 @@ def _migrate(document: dict[str, Any], config: SidecarConfig) -> dict[str, Any]:
 
 def _decode(document: dict[str, Any]) -> State:
     """Raises ValueError, TypeError, KeyError or AttributeError for anything that ``save`` has not written."""
-    sender_id, epoch = document["sender_id"], document["epoch"]
-    if type(sender_id) is not int or type(epoch) is not int or not 0 < sender_id < 2**64 or not 0 <= epoch <= _EPOCH_LIMIT:
+    sender_id = document["sender_id"]
+    epoch = document["epoch"]
+    if not (_is_number(sender_id, 1, 2**64 - 1) and _is_number(epoch, 0, _EPOCH_LIMIT)):
         raise ValueError("identity")
-    demotions: dict[str, int | None] = dict(document["demotions"].items())
-    if not all(amount is None or (type(amount) is int and 0 < amount <= _MAX_DEMOTION) for amount in demotions.values()):
+
+    demotions: dict[str, int | None] = dict(document["demotions"].items())  # ``items`` fails for a list, which ``dict`` might accept.
+    if not all(amount is None or _is_number(amount, 1, _MAX_DEMOTION) for amount in demotions.values()):
         raise ValueError("demotions")
-    virtual_macs, old_metrics_port = document["virtual_macs"], document["old_metrics_port"]
+
+    virtual_macs = document["virtual_macs"]
+    old_metrics_port = document["old_metrics_port"]
     if type(old_metrics_port) is not bool or not all(type(interface) is str for interface in virtual_macs.values()):
         raise ValueError("defaults")
-    subnets = {group: (str(interface), *map(str, map(ip_network, kept))) for group, (interface, *kept) in document["subnets"].items()}
-    calico, parked = document.get("calico") is True, tuple(map(str, document["parked"]))
+
+    subnets: dict[str, tuple[str, ...]] = {}
+    for group, (interface, *kept) in document["subnets"].items():
+        networks = [str(ip_network(network)) for network in kept]  # A bad one fails here, and not when its group starts.
+        subnets[group] = str(interface), *networks
+    calico = document.get("calico") is True
+    parked = tuple(map(str, document["parked"]))
     return State(sender_id, epoch, demotions, virtual_macs, old_metrics_port, calico=calico, subnets=subnets, parked=parked)
+
+
+def _is_number(value: object, least: int, most: int) -> bool:
+    """``isinstance`` would take true and false for numbers."""
+    return type(value) is int and least <= value <= most
 
 
 class StateStore:

@@ -29,6 +29,7 @@ _PACKET_LIMIT = 256
 _VIRTUAL_MACS = bytes.fromhex("00005e0001")
 _ALL_ROUTERS = str(GROUP_IPV4)
 _NO_ADDRESS = ("0.0.0.0", "::")
+_VHID_AT, _ADVSKEW_AT, _ADVBASE_AT = 1, 2, 5  # bytes of the CARP header; VRRP has its number at the same place
 
 IsSigned = Callable[[bytes, str, str], bool]
 """Whether a key of our group has signed the packet that has this source and destination."""
@@ -87,19 +88,24 @@ class VhidUsers:
 
     def receive_untrusted(self, advert: ReceivedAdvert, now: float, is_signed: IsSigned | None = None) -> bool:
         """Returns whether the sender is a new user of a virtual MAC. ``is_signed`` is of our group with this number, if we have one."""
-        packet, sender = advert.payload, (advert.source, advert.mac)
         protocol = _protocol_untrusted(advert)
         if not protocol:
             return False
-        vhid, is_carp = packet[1], protocol == "CARP"
+        packet = advert.payload
+        vhid = packet[_VHID_AT]
+        is_carp = protocol == "CARP"
+        # This multicast may have silenced a keepalived with the same number, so listening that is under way begins again.
         if is_carp and advert.destination == _ALL_ROUTERS and now < self.listened_at(vhid) < math.inf:
             self._quiet_at[vhid] = now + LISTEN_S
         if is_carp and advert.source in self._members[vhid]:
             return False
+
         users = self._users[vhid]
-        if is_carp and packet[2] == packet[5] == BOW_OUT:  # Unless the group has ended, its next master advertises at once.
+        if is_carp and packet[_ADVSKEW_AT] == packet[_ADVBASE_AT] == BOW_OUT:
+            # We forget all CARP senders of the number. Unless the group has ended, its next master advertises at once.
             self._users[vhid] = {key: user for key, user in users.items() if user.protocol != protocol}
             return False
+        sender = advert.source, advert.mac
         known = users.get(sender)
         if known and now < known.seen_at + _REFRESH_S:
             return False
@@ -108,10 +114,13 @@ class VhidUsers:
             return False
 
         # A VRRP router may advertise from another MAC than the one that it answers from. Over IPv6, VRRP has other virtual MACs.
-        has_virtual_mac = advert.mac == _VIRTUAL_MACS + packet[1:2] or not (is_carp or ":" in advert.source)
+        is_vrrp_over_ipv4 = not is_carp and ":" not in advert.source
+        has_virtual_mac = is_vrrp_over_ipv4 or advert.mac == _VIRTUAL_MACS + packet[_VHID_AT : _VHID_AT + 1]
         users[sender] = VhidUser(vhid, protocol, advert.source, has_virtual_mac, now, advert.destination, packet[:_PACKET_LIMIT])
         if len(users) > _MOST_USERS:
-            del users[min(users, key=lambda key: (users[key].has_virtual_mac, users[key].seen_at))]
+            # Senders without the virtual MAC go first, so that forged packets from other MACs cannot hide a router.
+            least_important = min(users, key=lambda key: (users[key].has_virtual_mac, users[key].seen_at))
+            del users[least_important]
         return has_virtual_mac and not known
 
     def recognize(self, vhid: int, is_signed: IsSigned, now: float) -> None:
