@@ -260,6 +260,7 @@ class Daemon:
         for group, link in placed:
             if group.name in self._parked:
                 self._parked[group.name] = parked_removals(snapshot, state_dir, group, link)
+        # An address or a route is known by the request that removes it. The parked ones stay until the election has decided.
         spared = {removal for removals in self._parked.values() for removal in removals}
         result = sweep(snapshot, state_dir, placed, self._fence.knows, spared)
         for note in result.notes:
@@ -268,12 +269,16 @@ class Daemon:
         self._netlink.submit([removal for removal in self._store.routes.take_left() if removal not in spared])
         for device in result.kept:  # An earlier release may have made it with other settings.
             apply_settings(self._netlink, device)
-        self._arp_sysctls.remember(result.parents)
+        self._arp_sysctls.remember(result.parents)  # The marks of the unused devices are the only record of the host's own settings.
         for index in result.unused:
             self._netlink.run(partial(remove, index))
-        self._netlink.run(lambda _: None, lambda _: self._netlink.submit(self._arp_sysctls.put_back()))
+        self._netlink.after_tasks(self._restore_arp_settings)  # An interface keeps our settings as long as it has one of those devices.
         for index in result.up:  # Not at once, because that would delay the takeover of a group that runs again.
-            self._loop.call_later(_PLACED_S, self._netlink.run, partial(set_down, index, unless=partial(self._is_device_used, index)))
+            set_down_if_unused = partial(set_down, index, unless=partial(self._is_device_used, index))
+            self._loop.call_later(_PLACED_S, self._netlink.run, set_down_if_unused)
+
+    def _restore_arp_settings(self) -> None:
+        self._netlink.submit(self._arp_sysctls.put_back())
 
     def _is_device_used(self, index: int) -> bool:
         """The netlink thread calls this, so it looks at copies."""
@@ -496,17 +501,17 @@ class Daemon:
         return [f"{name}: cannot change while the sidecar runs; restart it for that, or put the old value back" for name in changed]
 
     async def _apply(self, config: SidecarConfig) -> None:
-        self._changes.configure(await self._loop.run_in_executor(self._reader, in_slices, self._loop, Concerns, config.groups))
-        old, self._config = self._config, config
+        """Change what differs from ``config``. There may be hundreds of groups, so this works in steps and lets adverts pass."""
+        concerns = await self._loop.run_in_executor(self._reader, in_slices, self._loop, Concerns, config.groups)
+        self._changes.configure(concerns)
+        old = self._config
+        self._config = config
         if (config.log_format, config.log_level) != (old.log_format, old.log_level):
             logs.configure(config.log_format, config.log_level)
         if config.probe_port != old.probe_port:
-            self._responders[old.probe_port].retire()
-            if former := self._responders.pop(config.probe_port, None):
-                former.close()
-            self._responders[config.probe_port] = Responder(self._loop, config.probe_port)
-            for interface in self._open_interfaces.values():
-                interface.use_responder(self._responders[config.probe_port])
+            self._move_responder(old.probe_port, config.probe_port)
+
+        # Groups leave before others start, because a new group may have the VHID of a removed one.
         wanted = {group.name: group for group in config.groups}
         await self._remove([name for name in self._runners if name not in wanted])
         in_steps = self._idle_queue.in_steps
@@ -519,21 +524,40 @@ class Daemon:
         self._store.forget_other_subnets(config)
         self._store.save()
         await self._restart(restarts)
-        tied = {runner.config.sync_group for runner in self._runners.values()} - {""}
-        growing = {group.name async for group in in_steps(running) if self._grows(group)}
-        async for group in in_steps(sorted(config.groups, key=lambda group: group.name not in growing)):
-            if group.name not in self._runners:
-                # Before its checks have a result, a new group must not take the others of its sync group away from here.
-                self._add(group, Standing.UNKNOWN if group.sync_group in tied else Standing.FAILING)
-            elif group != (before := self._runners[group.name].placement.given):
-                self._runners[group.name].reconfigure(group)
-                if group.hook != before.hook:
-                    self._repeat_hook(group.name, "reload")
-            self._runners[group.name].use_generation(config.generation)
+        await self._add_and_reconfigure(config, running)
+
         await self._idle_queue.turn()  # until the new groups have started
         for name in wanted:  # The status has the order of the configuration.
             self._runners[name] = self._runners.pop(name)
         await self._serve_pages(self._page_addresses())  # last, because closing may take a moment
+
+    def _move_responder(self, old_port: int, new_port: int) -> None:
+        """The old port answers a little longer, because other members may get the new configuration later."""
+        self._responders[old_port].retire()
+        if retired := self._responders.pop(new_port, None):  # The port was ours before, and may still be open.
+            retired.close()
+        responder = Responder(self._loop, new_port)
+        self._responders[new_port] = responder
+        for interface in self._open_interfaces.values():
+            interface.use_responder(responder)
+
+    async def _add_and_reconfigure(self, config: SidecarConfig, running: Sequence[GroupConfig]) -> None:
+        """``running``: those groups of ``config`` that ran before it."""
+        in_steps = self._idle_queue.in_steps
+        running_sync_groups = {runner.config.sync_group for runner in self._runners.values()} - {""}
+        # If an address moves to another group, that group takes it before the former one drops it. So the address stays in the kernel.
+        growing = {group.name async for group in in_steps(running) if self._grows(group)}
+        growing_first = sorted(config.groups, key=lambda group: group.name not in growing)
+        async for group in in_steps(growing_first):
+            if group.name not in self._runners:
+                # Before its checks have a result, a new group must not take the others of its sync group away from here.
+                unchecked = Standing.UNKNOWN if group.sync_group in running_sync_groups else Standing.FAILING
+                self._add(group, unchecked)
+            elif group != (before := self._runners[group.name].placement.given):
+                self._runners[group.name].reconfigure(group)
+                if group.hook != before.hook:  # The new program has not been told the state yet.
+                    self._repeat_hook(group.name, "reload")
+            self._runners[group.name].use_generation(config.generation)
 
     def _page_addresses(self) -> list[str]:
         """A host that began with the old default port serves that too, until its configuration names an address."""
@@ -551,22 +575,26 @@ class Daemon:
             self._endpoints[address].start()
 
     async def handover(self, group: str | None, to: str | None, *, force: bool = False) -> str | None:
-        if to:
+        """Begin to hand over one group, or all (None). Returns why not, a sentence. ``to``: the address or id of the successor."""
+        if to:  # Backups are silent, so a master may not know that member until it has asked.
             await asyncio.gather(*(self._sync_groups.find_member(runner, to) for runner in self._chosen(group)))
-        runners = self._chosen(group)
+        runners = self._chosen(group)  # A reload may have changed the groups meanwhile.
         masters = [runner for runner in runners if runner.engine.state is State.MASTER]
         if not masters:
             name = f"group {group} is {runners[0].engine.state.value}" if group and runners else "no group is MASTER"
             return f"{name} on {self.node}: only the master can hand over; ask there"
-        successors = [runner.succession.peer_id(to) if to else 0 for runner in masters]
-        for runner, successor_id in zip(masters, successors, strict=True):
+
+        # No group moves unless all of them know the named member. The id 0 stands for the best backup.
+        moves: list[tuple[GroupRunner, int]] = []
+        for runner in masters:
+            successor_id = runner.succession.peer_id(to) if to else 0
             if successor_id is None and runner.engine.strict is None:
                 return f"group {runner.config.name} is in Compatible mode, where no member can be named; leave --to out"
             if successor_id is None:
                 known = ", ".join(runner.succession.peer_sources()) or "none yet"
                 return f"group {runner.config.name} knows no member {to}; it knows {known}"
-        pairs = zip(masters, successors, strict=True)
-        refusals = await asyncio.gather(*(self._sync_groups.hand_over(runner, chosen or 0, force=force) for runner, chosen in pairs))
+            moves.append((runner, successor_id))
+        refusals = await asyncio.gather(*(self._sync_groups.hand_over(runner, successor_id, force=force) for runner, successor_id in moves))
         return "; ".join(filter(None, refusals)) or None
 
     async def demote(self, group: str | None, amount: int | None) -> str | None:

@@ -84,15 +84,16 @@ class HostChanges:
                 # udev applies the sysctl.d files of the distribution to each new device. In Fedora they make rp_filter strict.
                 self._services.netlink.submit([encode_device_sysctls(change.index, SYSCTLS)])
             return
-        if change.address and change.address.is_single:
+        if change.address and change.address.is_single:  # It may be a virtual address, even if another program has added it.
             self._virtual_address_changed(change.address, gone=change.kind is ChangeKind.ADDRESS_REMOVED)
-        if change.address and change.address.ours:
+        if change.address and change.address.ours:  # What sidecars add and remove is no change of the host.
             return
+
         self._show(change.index)
         concerned = self._named(self._concerns.of(change, self._links))
         if change.address:
-            self._own_addresses = None
-        elif change.link and is_ours(change.link):
+            self._own_addresses = None  # They are collected again at their next use.
+        elif change.link and is_ours(change.link):  # Each takeover sets such a device up, so its group judges whether that needs more.
             for runner in concerned:
                 runner.device_changed(change.index, self._links.get(change.index))
             return
@@ -100,6 +101,7 @@ class HostChanges:
             self._link_changed(change)
             for runner in concerned:
                 runner.health.links_changed()
+        # Hundreds of groups may share the interface. Each compares the host in a step of its own, so that adverts stay on time.
         for runner in (*self._running_on(change.index), *concerned):
             self._services.idle_queue.call(runner.host_changed)
 

@@ -60,20 +60,24 @@ def vhids_in_use(opened: Iterable[Interface], snapshot: Links, now: float) -> di
 
 def group_status(runner: GroupRunner, snapshot: Links, now: float, problems: Sequence[str] = ()) -> dict[str, Any]:
     """One entry of ``groups``. The kernel says which addresses are held. ``problems`` of the configuration are warnings of their groups."""
-    config, engine, seen = runner.config, runner.engine, runner.statistics
+    config = runner.config
+    engine = runner.engine
+    seen = runner.statistics
     in_state_s = max(0.0, now - engine.since)
     really_held = held(snapshot, runner.plan) if runner.plan else frozenset()
     suspended = _preemption_suspended(runner, now)
+    # A problem begins with its place. In a configuration from the agent, the place has the name of the group.
+    own_problems = [problem for problem in problems if problem.startswith(f"group[{config.name}]")]
     return {
         "name": config.name,
         "version": config.version,
         "vhid": config.vhid,
         "interface": runner.link.name if runner.link else config.interface,
-        "interface_state": "missing" if not runner.link else "up" if runner.link.running else "down",
+        "interface_state": _interface_state(runner.link),
         "source": runner.wire.source or None,
         "id": f"{engine.strict.sender_id:016x}" if engine.strict else None,
         "state": engine.state.value,
-        "since": iso_time(time.time() - in_state_s),
+        "since": iso_time(time.time() - in_state_s),  # The engine has only the monotonic clock.
         "since_s": round(in_state_s, 3),
         "reason": engine.reason.value,
         "priority": config.priority,
@@ -106,8 +110,14 @@ def group_status(runner: GroupRunner, snapshot: Links, now: float, problems: Seq
         "health_checks": runner.health.snapshot(),
         "fence": fence_status(config, runner.fence_problem),
         "side_effects": _side_effects(runner),
-        "warnings": [*_warnings(runner, really_held, now), *(one for one in problems if one.startswith(f"group[{config.name}]"))],
+        "warnings": [*_warnings(runner, really_held, now), *own_problems],
     }
+
+
+def _interface_state(link: Link | None) -> str:
+    if not link:
+        return "missing"
+    return "up" if link.running else "down"
 
 
 def _side_effects(runner: GroupRunner) -> list[str]:
@@ -190,19 +200,21 @@ def _recent(seen: Sighting | None, now: float) -> dict[str, str] | None:
 
 def _warnings(runner: GroupRunner, really_held: frozenset[str], now: float) -> list[str]:
     placement = runner.placement
-    warnings = [*filter(None, (placement.waiting_for, runner.ownership.warning(now), runner.addresses.routes.problem))]
-    warnings += _missing_carriers(runner)
     engine = runner.engine
+    troubles = placement.waiting_for, runner.ownership.warning(now), runner.addresses.routes.problem
+    warnings = [trouble for trouble in troubles if trouble]
+    warnings += _missing_carriers(runner)
     if engine.state is State.MASTER and len(really_held) < len(runner.config.addresses):
         missing = sorted({str(address) for address in runner.config.addresses} - really_held)
         warnings.append(f"master, but the kernel does not hold {', '.join(missing)}")
-    if placement.given.mac_address is MacAddress.AUTO and placement.mac_choice.obstacle and runner.link and not runner.link.is_tunnel:
+    auto_has_fallen_back = placement.given.mac_address is MacAddress.AUTO and placement.mac_choice.obstacle
+    if auto_has_fallen_back and runner.link and not runner.link.is_tunnel:  # A tunnel never has a virtual MAC, so that is no news.
         warnings.append(f"answers from the MAC of the interface, because {placement.mac_choice.obstacle}")
     if runner.config.advskew == 255:
         warnings.append("priority 0: this member never becomes master")
     if runner.config.fence is Fence.REQUIRED and runner.fence_problem:
         warnings.append(f"this member never becomes master: its fence is Required, and {runner.fence_problem}")
-    if runner.config.network and runner.fence_problem:
+    if runner.config.network and runner.fence_problem:  # The tables of the fence also mark those replies for the routes of ``network``.
         warnings.append(f"replies of Services take the default route of this host, because {runner.fence_problem}")
     if runner.wanted:
         warnings += runner.wanted.warnings
@@ -210,7 +222,7 @@ def _warnings(runner: GroupRunner, really_held: frozenset[str], now: float) -> l
         warnings.append("this host is recovering: its health checks pass again, but not for long enough yet")
     if mismatch := runner.mismatches.warning(now):
         warnings.append(mismatch)
-    if engine.master and not engine.strict:
+    if engine.master and not engine.strict:  # In Compatible mode, only a backup can compare its settings with those of another member.
         warnings += rank_warnings(runner.config, engine.master)
     return warnings + _copies(runner) + _unable_master(runner)
 

@@ -51,17 +51,20 @@ class SyncGroups:
             advice = "the status of that member has the details, and --force moves the group all the same"
             return f"group {runner.config.name} stays here, because {obstacle}; {advice}"
         others = [one for one in self._of(runner.config.sync_group) if one is not runner and one.engine.state is State.MASTER]
+        # The successor has another id in each group, but the same priority. So the other groups find it by that.
         rank = runner.succession.advskew_of(successor_id) if others else None
-        wanted = [
-            (runner, successor_id),
-            *((one, one.succession.peer_with(rank)) for one in others),
-        ]  # it has another id there, but the same priority
-        successors = await asyncio.gather(*(one.succession.prepare(chosen) for one, chosen in wanted))
-        for (one, _), successor in zip(wanted, successors, strict=True):
+        moves = [(runner, successor_id)]
+        moves += [(one, one.succession.peer_with(rank)) for one in others]
+
+        # No group leaves before the successors of all have prepared, or the sync group could end up on two hosts.
+        successors = await asyncio.gather(*(one.succession.prepare(chosen) for one, chosen in moves))
+        for (one, _), successor in zip(moves, successors, strict=True):
             if successor.problem:
                 return f"group {one.config.name} stays here: {successor.problem}"
-        for (one, _), successor in zip(wanted, successors, strict=True):
-            one.hand_over(successor.successor_id, force=force or bool(runner.config.prepare or one.config.prepare))
+        for (one, _), successor in zip(moves, successors, strict=True):
+            # The checks of a successor that has just prepared may not pass yet. As with ``force``, it gets time for that.
+            has_prepared = bool(runner.config.prepare or one.config.prepare)
+            one.hand_over(successor.successor_id, force=force or has_prepared)
         return ""
 
     async def close(self, runners: Collection[GroupRunner], *, for_good: bool = False) -> None:

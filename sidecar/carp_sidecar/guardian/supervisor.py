@@ -155,10 +155,12 @@ class Connection:
 def supervise() -> Connection:
     """Start the sidecar and supervise it. Returns in the sidecar only: the guardian ends here, with the sidecar's exit code."""
     signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED)
-    name, orders, pause_s = _name(), Orders(), 0.0
+    name = _name()
+    orders = Orders()
+    pause_s = 0.0
     while True:
         started = time.monotonic()
-        orders.write((), b"")
+        orders.write((), b"")  # The orders of the former sidecar have been carried out.
         ours, theirs = socket.socketpair()
         pid = os.fork()
         if not pid:
@@ -173,16 +175,25 @@ def supervise() -> Connection:
         left = _clean_up(*orders.read())
         code = sidecar.exit_code()
         if sidecar.stopping:
-            sys.exit(max(code, 0))
-        crashed = code < 0 or code == os.EX_SOFTWARE or (code > 0 and left > 0)
-        if not crashed:
+            sys.exit(max(code, 0))  # After a request to stop, an end by a signal is no failure.
+        was_killed = code < 0
+        had_internal_error = code == os.EX_SOFTWARE
+        failed_with_addresses = code > 0 and left > 0
+        if not (was_killed or had_internal_error or failed_with_addresses):
             sys.exit(code)  # whether it starts again is for systemd or the container runtime to decide
-        pause_s = FIRST_PAUSE_S if time.monotonic() - started >= LAST_PAUSE_S else min(2 * pause_s or FIRST_PAUSE_S, LAST_PAUSE_S)
-        how = f"was killed by signal {-code}" if code < 0 else f"failed with exit code {code}"
+        pause_s = _next_pause_s(pause_s, lived_s=time.monotonic() - started)
+        how = f"was killed by signal {-code}" if was_killed else f"failed with exit code {code}"
         released = f"; the addresses of {left} group(s) were released" if left else ""
         _say(f"the sidecar {how}{released}; it starts again in {pause_s:g} s")
-        if signal.sigtimedwait(_STOPS, pause_s):
+        if signal.sigtimedwait(_STOPS, pause_s):  # This is the pause, which a request to stop ends.
             sys.exit(0)
+
+
+def _next_pause_s(pause_s: float, *, lived_s: float) -> float:
+    """``pause_s``: the last one, or 0 if there was none."""
+    if not pause_s or lived_s >= LAST_PAUSE_S:
+        return FIRST_PAUSE_S
+    return min(2 * pause_s, LAST_PAUSE_S)
 
 
 def _become_sidecar(name: str) -> None:
@@ -332,6 +343,7 @@ def _bow_out(packets: socket.socket, cleanup: Cleanup) -> None:
 def _release(packets: socket.socket, netlink: socket.socket, cleanups: list[Cleanup]) -> None:
     """Remove the addresses of each group when its successor has announced them. The kernel acts within ``send``."""
     began = time.monotonic()
+    # A group without bow-outs has a successor that serves already, so it waits for nothing.
     due = {one: began + SUCCESSOR_LIMIT_S if one.bow_outs else began for one in cleanups}
     awaited = {one: {*one.addresses} for one in cleanups}
     while due:
@@ -343,17 +355,30 @@ def _release(packets: socket.socket, netlink: socket.socket, cleanups: list[Clea
                 del due[one]
             continue
         packets.settimeout(min(due.values()) - now)
-        with contextlib.suppress(OSError):  # it is time, or the interface of the frame, such as that of a pod, is gone
-            frame, (interface, _, kind, *_) = packets.recvfrom(128)
-            if kind != socket.PACKET_OUTGOING:
-                index, address = socket.if_nametoindex(interface), _announced(frame)
-                for one, moment in due.items():
-                    if one.interface == index and address in awaited[one]:
-                        awaited[one].discard(address)
-                        if not awaited[one]:
-                            due[one] = min(moment, now + (LINGER_S if one.handover else LINGER_UNFENCED_S))
-    for one in cleanups:
+        announcement = _next_announcement(packets)
+        if announcement is None:
+            continue
+        index, address = announcement
+        for one, moment in due.items():
+            if one.interface != index or address not in awaited[one]:
+                continue
+            awaited[one].discard(address)
+            if not awaited[one]:  # Clients may still send packets here, so the addresses stay a moment longer.
+                linger_s = LINGER_S if one.handover else LINGER_UNFENCED_S
+                due[one] = min(moment, now + linger_s)
+    for one in cleanups:  # These requests are slow, so they wait until no group has addresses any more.
         _request(netlink, one.rest)
+
+
+def _next_announcement(packets: socket.socket) -> tuple[int, bytes] | None:
+    """The index of an interface, and the address that another host has announced there. None: no such frame has come."""
+    try:
+        frame, (interface, _, kind, *_) = packets.recvfrom(128)
+        if kind == socket.PACKET_OUTGOING:
+            return None
+        return socket.if_nametoindex(interface), _announced(frame)
+    except OSError:  # The time is up, or the interface of the frame, such as that of a pod, is gone.
+        return None
 
 
 def _request(netlink: socket.socket, requests: bytes) -> None:

@@ -69,6 +69,8 @@ _SOLICITATION = 135
 _ADVERTISEMENT = 136
 _SOURCE_LINK_ADDRESS = 1
 _TARGET_LINK_ADDRESS = 2
+_NA_TARGET_AT, _NA_OPTIONS_AT = 8, 24  # bytes (RFC 4861, 4.4)
+_OPTION_UNIT = 8  # bytes; an option with a MAC has one unit (RFC 4861, 4.6)
 _NA_ROUTER = 0x80
 _NA_OVERRIDE = 0x20
 
@@ -297,24 +299,27 @@ def _decode_ipv6_untrusted(packet: bytes, source_mac: bytes) -> ReceivedAdvert |
 
 
 def _decode_neighbor_advert_untrusted(body: bytes, hop_limit: int, ends: bytes, source_mac: bytes) -> NeighborAdvert:
-    if len(body) < 24:
+    """``ends``: source and destination of the IPv6 header, which the checksum covers."""
+    if len(body) < _NA_OPTIONS_AT:
         raise BadPacket("truncated", f"neighbor advertisement of {len(body)} bytes")
     if body[0] != _ADVERTISEMENT or body[1] != 0:
         raise BadPacket("unexpected-frame", f"ICMPv6 type {body[0]} code {body[1]}")
     if hop_limit != HOP_LIMIT:
         raise BadPacket("bad-neighbor-advert", f"hop limit {hop_limit}")
-    if checksum(ends + struct.pack("!I3xB", len(body), _ICMPV6) + body) != 0:
+    pseudo_header = ends + struct.pack("!I3xB", len(body), _ICMPV6)
+    if checksum(pseudo_header + body) != 0:
         raise BadPacket("bad-neighbor-advert", "checksum")
-    mac = source_mac
-    place = 24
-    while place < len(body):
-        length = body[place + 1] * 8 if place + 1 < len(body) else 0
-        if length == 0 or place + length > len(body):
+
+    mac = source_mac  # An answer to a unicast solicitation may lack the option with the MAC.
+    place = _NA_OPTIONS_AT
+    while place < len(body):  # An option has a byte for its type, a byte for its length, and its value.
+        length = body[place + 1] * _OPTION_UNIT if place + 1 < len(body) else 0
+        if length == 0 or place + length > len(body):  # With the length 0, this loop would never end.
             raise BadPacket("bad-neighbor-advert", "option length")
-        if body[place] == _TARGET_LINK_ADDRESS and length == 8:
-            mac = body[place + 2 : place + 8]
+        if body[place] == _TARGET_LINK_ADDRESS and length == _OPTION_UNIT:
+            mac = body[place + 2 : place + _OPTION_UNIT]
         place += length
-    return NeighborAdvert(inet_ntop(AF_INET6, body[8:24]), mac_from_bytes(mac))
+    return NeighborAdvert(inet_ntop(AF_INET6, body[_NA_TARGET_AT:_NA_OPTIONS_AT]), mac_from_bytes(mac))
 
 
 def _decode_arp_untrusted(packet: bytes, destination_mac: bytes) -> ArpReply | ArpRequest:

@@ -43,7 +43,8 @@ def describe_change(change: Mapping[str, Any]) -> str:
         case "serving":
             return f"the kernel has the addresses after {change['took_s'] * 1000:.1f} ms, and this member announces them"
         case "master" | "prepare" as event:
-            return f"{'follows' if event == 'master' else 'prepares to take over from'} the master {change['source']}"
+            verb = "follows" if event == "master" else "prepares to take over from"
+            return f"{verb} the master {change['source']}"
         case "split-brain":
             outcome = "this member stays master" if change["won"] else "this member steps down"
             return f"{change['source']} is master too; {outcome}"
@@ -54,15 +55,21 @@ def describe_change(change: Mapping[str, Any]) -> str:
         case "health":
             return f"health check {change['check']} {'passes' if change['passing'] else 'fails'}: {change['message']}"
         case "demotion":
-            return "out of the election" if change["excluded"] else f"demoted by {change['total']}" if change["total"] else "not demoted"
+            return _describe_demotion(change)
         case "config":
             return _describe_config(change)
         case "link":
             return f"interface is {change['state']}"
         case "interfaces":
             return f"this host has {_describe_interfaces(change['interfaces']) or 'no interface with a subnet'}"
-        case other:
+        case other:  # ``watch`` may be of an older version than the sidecar, which knows more events.
             return str(other)
+
+
+def _describe_demotion(change: Mapping[str, Any]) -> str:
+    if change["excluded"]:
+        return "out of the election"
+    return f"demoted by {change['total']}" if change["total"] else "not demoted"
 
 
 def _describe_interfaces(interfaces: Sequence[Mapping[str, Any]]) -> str:

@@ -90,9 +90,9 @@ async def run_program(
     After ``timeout_s``, or when cancelled, the whole process group is killed. Output is read until the program itself ends, so what it
     leaves in the background must redirect its own output. ``on_start`` gets its process id.
     """
-    timed_out = False
-    former = _undead.pop(command := tuple(argv), None)
-    if former and former.returncode is None:
+    command = tuple(argv)
+    former = _undead.pop(command, None)
+    if former and former.returncode is None:  # Each further run would hang at the same place, and they would pile up.
         _undead[command] = former
         return Outcome(None, "", "not started again, because it was killed and has not ended; something that it uses hangs")
     try:
@@ -112,10 +112,12 @@ async def run_program(
                 start_new_session=True,
             )
         finally:
-            os.close(tail.write_end)
+            os.close(tail.write_end)  # The program has its own copy.
     except (OSError, ValueError) as error:
         tail.close()
         return _not_started(argv, error)
+
+    timed_out = False
     try:
         on_start(process.pid)
         async with asyncio.timeout(timeout_s):
@@ -123,7 +125,7 @@ async def run_program(
     except TimeoutError:
         timed_out = True
     finally:
-        if process.returncode is None:
+        if process.returncode is None:  # The time is up, or this task was cancelled.
             _kill_group(process.pid)
             if not await _ends(process):
                 _undead[command] = process
