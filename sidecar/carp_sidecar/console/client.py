@@ -110,14 +110,20 @@ def status(arguments: Namespace) -> int:
     elif arguments.group and arguments.output == "table":
         _print(*views.group_detail(document, document["groups"][0]))
     else:
-        _print_formatted(*views.status_table(document, wide=arguments.output == "wide", paint=views.paint_status if _colour() else None))
-        if others := views.vhids_of_others(document):
-            _print("", *others)
-        if problems := document["config"]["problems"]:
-            _print("", "Not everything in the configuration file runs:", *(f"  {problem}" for problem in problems))
-        if notices := document["config"].get("notices"):
-            _print("", "The configuration file works, but you should change this:", *(f"  {notice}" for notice in notices))
+        _print_overview(document, wide=arguments.output == "wide")
     return 0
+
+
+def _print_overview(document: dict[str, Any], *, wide: bool) -> None:
+    """The table of the groups, and below it what concerns the whole host."""
+    paint = views.paint_status if _colour() else None
+    _print_formatted(*views.status_table(document, wide=wide, paint=paint))
+    if others := views.vhids_of_others(document):
+        _print("", *others)
+    if problems := document["config"]["problems"]:
+        _print("", "Not everything in the configuration file runs:", *(f"  {problem}" for problem in problems))
+    if notices := document["config"].get("notices"):
+        _print("", "The configuration file works, but you should change this:", *(f"  {notice}" for notice in notices))
 
 
 def act(arguments: Namespace) -> int:
@@ -165,20 +171,27 @@ def handover(arguments: Namespace) -> int:
     with Client(arguments.socket) as client:
         before = _groups(client, arguments.group)
         masters = [name for name, group in before.items() if group["state"] == "MASTER"]
-        result_of(client.ask(_PREPARED_S, **fields))
-        deadline = time.monotonic() + _HANDOVER_S
-        while True:
-            after = _groups(client, arguments.group)
-            waiting = [name for name in masters if name in after and not _settled(before[name], after[name])]
-            if not waiting or time.monotonic() > deadline:
-                break
-            time.sleep(_POLL_S)
+        result_of(client.ask(_PREPARED_S, **fields))  # The answer says only that the handover has begun.
+        after = _wait_until_settled(client, arguments.group, before, masters)
         if any(before[name].get("mode") == "Compatible" for name in masters):
+            # A BSD takes over at once, whatever its rank is. We report the master that remains after a better member has corrected that.
             time.sleep(_CORRECTION_S)
             after = _groups(client, arguments.group)
-    kept = [name for name in masters if name in after and after[name]["state"] in {"MASTER", "HANDOVER"}]
-    _print(*(f"{name}: {_successor(after[name])}" for name in masters if name in after))
-    return 1 if kept else 0
+    outcomes = {name: after[name] for name in masters if name in after}  # A reload may have removed a group meanwhile.
+    has_kept_one = any(group["state"] in {"MASTER", "HANDOVER"} for group in outcomes.values())
+    _print(*(f"{name}: {_successor(group)}" for name, group in outcomes.items()))
+    return 1 if has_kept_one else 0
+
+
+def _wait_until_settled(client: Client, group: str, before: dict[str, dict[str, Any]], masters: list[str]) -> dict[str, dict[str, Any]]:
+    """The groups when the handovers of all ``masters`` are over, or when the time is up."""
+    deadline = time.monotonic() + _HANDOVER_S
+    while True:
+        after = _groups(client, group)
+        waiting = [name for name in masters if name in after and not _settled(before[name], after[name])]
+        if not waiting or time.monotonic() > deadline:
+            return after
+        time.sleep(_POLL_S)
 
 
 def _groups(client: Client, group: str) -> dict[str, dict[str, Any]]:

@@ -113,16 +113,18 @@ def _notes(group: _Group) -> list[str]:
     if group["masters_seen"] > 1:
         notes.append(f"{group['masters_seen']} masters (split brain)")
     if seen := group.get("wrong_key"):
+        # The signature of a Compatible advert covers the addresses too, so a receiver cannot tell which of the two differs.
         other = "another key" if group["mode"] == "Strict" else "another key or other addresses"
         notes.append(f"{seen['host']} sends adverts with {other}")
     if seen := group.get("other_owner"):
         notes.append(f"{seen['host']} has an address of the group, too, without sending adverts")
     demotion = group["demotion"]
     names = ", ".join(reason["name"] for reason in demotion["reasons"])
+    reasons = f" ({names})" if names else ""
     if demotion["excluded"]:
-        notes.append(f"out of the election ({names})" if names else "out of the election")
+        notes.append(f"out of the election{reasons}")
     elif demotion["total"]:
-        notes.append(f"demoted by {demotion['total']} ({names})" if names else f"demoted by {demotion['total']}")
+        notes.append(f"demoted by {demotion['total']}{reasons}")
     if why := group.get("preemption_suspended"):
         notes.append(f"preemption is suspended because {why}")
     return notes + list(group["warnings"])

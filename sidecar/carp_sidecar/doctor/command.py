@@ -26,7 +26,7 @@ class CannotTest(CarpError):
 def doctor(arguments: Namespace) -> int:
     """Print the problems of the network. Returns the exit code, which is 1 if there are any. Raises CannotTest."""
     interface, source = _place(arguments.address)
-    announced = "" if _is_here(arguments.address) else arguments.address
+    announced = "" if _is_here(arguments.address) else arguments.address  # An address that is in use here must keep its MAC.
     if arguments.output == "table":
         sys.stdout.write(f"testing {interface}; run the same command on the other hosts now\n")
         sys.stdout.flush()
@@ -36,16 +36,20 @@ def doctor(arguments: Namespace) -> int:
         raise CannotTest("this test sends Ethernet frames, so run it as root") from None
     except OSError as error:
         raise CannotTest(f"{interface} cannot be tested: {error.strerror}") from error
-    if len(reports) == 1:
+    own, *others = reports
+    if not others:
         problems = [f"No other host answered on {interface} within {arguments.wait:g} s. Run this command on all of them at the same time."]
     else:
         problems = diagnose(reports, arguments.address, arguments.vhid)
     names = sorted(clean(report.name) for report in reports)
-    in_use = reports[0].vhids_in_use
+    in_use = own.vhids_in_use
     if arguments.output == "json":
         sys.stdout.write(json.dumps({"members": names, "problems": problems, "vhids_in_use": in_use}, indent=2) + "\n")
     else:
-        sys.stdout.write("".join(f"- {clean(problem)}\n" for problem in problems) or f"{', '.join(names)}: no problem was found\n")
+        if problems:  # They contain text from other hosts, which must not control the terminal.
+            sys.stdout.write("".join(f"- {clean(problem)}\n" for problem in problems))
+        else:
+            sys.stdout.write(f"{', '.join(names)}: no problem was found\n")
         if in_use:
             sys.stdout.write(f"VHIDs in use on {interface}: {vhid_list(in_use)}\n")
     return _PROBLEMS if problems else 0

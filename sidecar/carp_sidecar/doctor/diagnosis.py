@@ -6,7 +6,7 @@ A problem is one sentence about what happens and one about what to change. docs/
 __all__ = ["VIRTUAL_MACS", "Kind", "Report", "diagnose"]
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from ipaddress import IPv4Address
@@ -138,50 +138,63 @@ def _other_users(reports: Sequence[Report], vhid: int) -> set[str]:
 def diagnose(reports: Sequence[Report], address: str = "", vhid: int = 0) -> list[str]:
     """Every problem. ``address`` and ``vhid`` are those that the group will have."""
     members = {report.mac: report for report in reports}
-    twice = {name for name, count in Counter(report.name for report in reports).items() if count > 1}
-    names = {one.mac: f"{one.name} ({one.source})" if one.name in twice else one.name for one in reports}
-
-    def listed(macs: set[str]) -> str:
-        *first, last = sorted(names[mac] for mac in macs)
-        return f"{', '.join(first)} and {last}" if first else last
-
-    problems = []
-    for kind, sentence in _SENTENCES.items():
-        lost = _lost(kind, members)
-        if kind is Kind.MULTICAST:
-            lost -= _lost(Kind.UNICAST, members)
-        if lost:
-            senders, receivers = (listed({pair[place] for pair in lost}) for place in range(2))
-            more = ", ".join(f"{names[mac]} has {one.mtu}" for mac, one in members.items()) if kind is Kind.LARGE else address
-            problems.append(sentence(senders, receivers, more))
+    names = _names(reports)
+    problems = [*_lost_frames(members, names, address)]
     for mac, report in members.items():
         if abs(report.clock_s) > _CLOCK_S:
             problems.append(f"The clock of {names[mac]} is {abs(report.clock_s):.0f} s off, which makes logs hard to compare. Set up NTP.")
-    # A group that runs already answers with a virtual MAC, or with that of a member.
+    # A group that runs already answers with a virtual MAC, or with that of a member that has the address.
     owners = {one.owner for one in reports if one.owner and not one.owner.startswith(VIRTUAL_MACS)}
     if strangers := owners - members.keys():
         problems.append(f"The host with the MAC {min(strangers)} has {address}. Choose another address.")
     if programs := {mac for mac in owners & members.keys() if not members[mac].has_address}:
         other = "Another program, such as MetalLB, answers"
-        problems.append(f"{other} for {address} on {listed(programs)}. Choose another address, or stop that program first.")
+        problems.append(f"{other} for {address} on {_listed(programs, names)}. Choose another address, or stop that program first.")
     if users := _other_users(reports, vhid):
         problems.append(f"{' and '.join(sorted(users))} already uses VHID {vhid} on this network. Choose another one.")
     if blocked := {one.mac for one in reports if one.spanning_tree}:
         problems.append(
-            f"The switch runs spanning tree at the port of {listed(blocked)}. Make it an edge port (portfast), or the host is cut off for "
-            "30 s after it boots."
+            f"The switch runs spanning tree at the port of {_listed(blocked, names)}. Make it an edge port (portfast), or the host is cut "
+            "off for 30 s after it boots."
         )
     return problems
 
 
+def _names(reports: Sequence[Report]) -> dict[str, str]:
+    """By MAC, how a sentence names each member. Hosts with the same name get their address too."""
+    counts = Counter(report.name for report in reports)
+    return {one.mac: f"{one.name} ({one.source})" if counts[one.name] > 1 else one.name for one in reports}
+
+
+def _listed(macs: set[str], names: Mapping[str, str]) -> str:
+    *first, last = sorted(names[mac] for mac in macs)
+    return f"{', '.join(first)} and {last}" if first else last
+
+
+def _lost_frames(members: Mapping[str, Report], names: Mapping[str, str], address: str) -> Iterator[str]:
+    """A problem for each kind of frame that did not arrive everywhere."""
+    mtus = ", ".join(f"{names[mac]} has {one.mtu}" for mac, one in members.items())
+    for kind, sentence in _SENTENCES.items():
+        lost = _lost(kind, members)
+        if kind is Kind.MULTICAST:  # Where unicast is lost too, a firewall drops protocol 112, and the advice on multicast would not help.
+            lost -= _lost(Kind.UNICAST, members)
+        if lost:
+            senders = _listed({sender for sender, _ in lost}, names)
+            receivers = _listed({receiver for _, receiver in lost}, names)
+            yield sentence(senders, receivers, mtus if kind is Kind.LARGE else address)
+
+
 def _lost(kind: Kind, members: Mapping[str, Report]) -> set[tuple[str, str]]:
     """Sender and receiver of what did not arrive. If even HELLO is lost, the other kinds say nothing."""
-    pairs = {(sender, receiver) for sender in members for receiver in members if sender != receiver}
+    expected = {(sender, receiver) for sender in members for receiver in members if sender != receiver}
     if kind is not Kind.HELLO:
-        pairs -= _lost(Kind.HELLO, members)
-    if kind is Kind.TO_VIRTUAL_MAC:  # sent only to those whose frames from a virtual MAC arrived
-        heard = {sender for sender, _ in pairs - _lost(Kind.FROM_VIRTUAL_MAC, members)}
-        return {(mac, mac) for mac in heard if not members[mac].received.get(kind)}
-    if kind is Kind.ANNOUNCEMENT:
-        pairs = {pair for pair in pairs if members[pair[0]].announces}
-    return {(sender, receiver) for sender, receiver in pairs if sender not in members[receiver].received.get(kind, ())}
+        expected -= _lost(Kind.HELLO, members)
+    if kind is Kind.TO_VIRTUAL_MAC:
+        # These frames are answers, so only a member whose frames from a virtual MAC have arrived can expect one. An answer of any member
+        # is enough. So there is no sender to blame, and the receiver stands for both.
+        arrived = expected - _lost(Kind.FROM_VIRTUAL_MAC, members)
+        answered = {sender for sender, _ in arrived}
+        return {(mac, mac) for mac in answered if not members[mac].received.get(kind)}
+    if kind is Kind.ANNOUNCEMENT:  # A member sends none if a host has the address already.
+        expected = {(sender, receiver) for sender, receiver in expected if members[sender].announces}
+    return {(sender, receiver) for sender, receiver in expected if sender not in members[receiver].received.get(kind, ())}

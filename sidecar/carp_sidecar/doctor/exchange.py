@@ -46,6 +46,12 @@ _MOST_MEMBERS, _MOST_USERS = 48, 4
 _UDP_PROTOCOL, _IP_HEADER, _UDP_HEADER = 17, 20, struct.Struct("!HHHH")
 _ETHERNET = 14
 _SPANNING_TREE = b"\x42\x42\x03"
+_IPV4, _ARP_REPLY = b"\x08\x00", b"\x00\x02"
+# Where the fields are in a frame:
+_ETHERTYPE = slice(12, 14)
+_IP_SOURCE = slice(26, 30)
+_VHID = _ETHERNET + _IP_HEADER + 1
+_ARP_OPERATION, _ARP_SENDER_MAC, _ARP_SENDER = slice(20, 22), slice(22, 28), slice(28, 32)
 _SIOCGIFMTU = 0x8921  # linux/sockios.h
 _ETH_P_ALL, _SOL_PACKET, _PACKET_ADD_MEMBERSHIP, _PACKET_MR_UNICAST = 0x0003, 263, 1, 1  # linux/if_packet.h
 
@@ -139,24 +145,29 @@ class _Exchange:
             self._receive_untrusted(frame)
 
     def _receive_untrusted(self, frame: bytes) -> None:
-        place = frame.find(_MARK)
+        place = frame.find(_MARK)  # Each kind of test frame has other headers before its message.
         if place < 0:
             self._note_others(frame)
             return
         try:
             message, _ = json.JSONDecoder().raw_decode(frame[place:].decode(errors="replace"))
-            kind, mac = Kind(message["kind"]), mac_from_bytes(mac_to_bytes(message["mac"])[:6])
+            kind = Kind(message["kind"])
+            mac = mac_from_bytes(mac_to_bytes(message["mac"])[:6])
             report = Report.of_json_untrusted(message, time.time()) if kind is Kind.HELLO else None
         except (AttributeError, KeyError, OverflowError, RecursionError, TypeError, ValueError):
             return
-        if mac == self._own.mac or (mac not in self.reports and len(self.reports) >= _MOST_MEMBERS):
+        is_new = mac not in self.reports
+        if mac == self._own.mac or (is_new and len(self.reports) >= _MOST_MEMBERS):
             return
         if report:
-            self.appeared_s = self.appeared_s if mac in self.reports else time.monotonic()
+            if is_new:  # The test goes on for its whole time after the last member has appeared.
+                self.appeared_s = time.monotonic()
             self.reports[mac] = report
         if kind is Kind.FROM_VIRTUAL_MAC:
             self._datagram(self._own.mac, _VIRTUAL_MAC, "255.255.255.255", self._text(Kind.TO_VIRTUAL_MAC, to=mac))
-        if kind is not Kind.TO_VIRTUAL_MAC or message.get("to") == self._own.mac:
+        # All members use the same virtual MAC, so an answer names the member that it is for.
+        is_for_another = kind is Kind.TO_VIRTUAL_MAC and message.get("to") != self._own.mac
+        if not is_for_another:
             self._own.received.setdefault(kind, set()).add(mac)
 
     def _note_others(self, frame: bytes) -> None:
@@ -167,12 +178,14 @@ class _Exchange:
                 self.vhid_users.receive_untrusted(advert, time.monotonic())
         if frame[_ETHERNET : _ETHERNET + 3] == _SPANNING_TREE:
             own.spanning_tree = True
-        elif frame[12:14] == b"\x08\x00" and len(frame) > _ETHERNET + _IP_HEADER + 1:
-            if frame[_ETHERNET + _IP_HEADER + 1] == self._vhid and len(own.vhid_users) < _MOST_USERS:
-                own.vhid_users.add(socket.inet_ntoa(frame[26:30]))
-        elif self._address and frame[20:22] == b"\x00\x02" and frame[28:32] == socket.inet_aton(self._address):
-            known = own.owner in ("", *self.reports) or own.owner.startswith(VIRTUAL_MACS)
-            own.owner = mac_from_bytes(frame[22:28]) if known else own.owner  # a host that should not have it counts most
+        elif frame[_ETHERTYPE] == _IPV4 and len(frame) > _VHID:  # Besides our own port, the socket's filter passes only CARP and VRRP.
+            if frame[_VHID] == self._vhid and len(own.vhid_users) < _MOST_USERS:
+                own.vhid_users.add(socket.inet_ntoa(frame[_IP_SOURCE]))
+        elif self._address and frame[_ARP_OPERATION] == _ARP_REPLY and frame[_ARP_SENDER] == socket.inet_aton(self._address):
+            # A member or a virtual MAC may be the group itself. Any other host should not have the address, so it stays on record.
+            knows_no_stranger = own.owner in ("", *self.reports) or own.owner.startswith(VIRTUAL_MACS)
+            if knows_no_stranger:
+                own.owner = mac_from_bytes(frame[_ARP_SENDER_MAC])
 
     def _text(self, kind: Kind, **fields: Any) -> bytes:
         return json.dumps({"kubecarp-doctor": 1, "kind": kind, "mac": self._own.mac, **fields}, separators=(",", ":")).encode()

@@ -157,15 +157,18 @@ class Host:
         if isinstance(effect, (AddressesHeld, Announce)):
             self.announced_at = now
         elif isinstance(effect, (AddAddresses, RemoveAddresses)):
-            self.holds = self.holds and isinstance(effect, AddAddresses)  # the fence silences what the kernel has not removed yet
+            if isinstance(effect, RemoveAddresses):  # The fence silences at once what the kernel has not removed yet.
+                self.holds = False
             if self.kernel is Kernel.PROMPT:
                 self.kernel_answers(effect, ownership, now)
             elif self.kernel is not Kernel.SILENT:
                 self.pending.append(effect)
         elif isinstance(effect, StateChanged) and effect.new is State.MASTER and effect.reason is not Reason.NO_SUCCESSOR:
+            # The time for the next advert begins with a takeover. A master that found no successor has never let the addresses go.
             self.spoke_at = now
         elif isinstance(effect, IdentityChanged):
-            self.identity = Identity(self.dice.getrandbits(64) if effect.twin else self.identity.sender_id, effect.epoch)
+            sender_id = self.dice.getrandbits(64) if effect.twin else self.identity.sender_id  # A twin has the same id as this host.
+            self.identity = Identity(sender_id, effect.epoch)
         else:
             self.pending.append(effect)
 
