@@ -19,17 +19,21 @@ def read_firewall(file: str, text: str, host: Host) -> None:
     _read_settings(root, host)
     interfaces = {interface.tag: interface for interface in root.all_in("interfaces")}
     for name, interface in interfaces.items():
-        texts = (f"{interface.text_of(f'ipaddr{version}')}/{interface.text_of(f'subnet{version}')}" for version in ("", "v6"))
-        host.add_own_addresses(name, interface.line, texts)
+        ipv4 = f"{interface.text_of('ipaddr')}/{interface.text_of('subnet')}"
+        ipv6 = f"{interface.text_of('ipaddrv6')}/{interface.text_of('subnetv6')}"
+        host.add_own_addresses(name, interface.line, (ipv4, ipv6))
 
-    vips = [vip for vip in (root.children if root.tag == "virtualip" else root.all_in("virtualip")) if vip.tag == "vip" and vip.children]
+    entries = root.children if root.tag == "virtualip" else root.all_in("virtualip")
+    vips = [vip for vip in entries if vip.tag == "vip" and vip.children]
+    # All VHIDs are read first, because an IP alias may come before its parent in the file.
     parents: dict[str, Vhid] = {}
     for vip in vips:
         if vip.text_of("mode") == "carp":
             vhid = _read_carp(vip, interfaces.get(vip.text_of("interface")), host)
             # An IP alias of pfSense names its parent as its interface. The spellings are those of 2.3, 2.1 and 2.0.
             number = vip.text_of("vhid")
-            parents |= dict.fromkeys((f"_vip{vip.text_of('uniqid')}", f"{vhid.interface}_vip{number}", f"vip{number}"), vhid)
+            spellings = f"_vip{vip.text_of('uniqid')}", f"{vhid.interface}_vip{number}", f"vip{number}"
+            parents |= dict.fromkeys(spellings, vhid)
     for vip in vips:
         if vip.text_of("mode") != "carp":
             _read_other(vip, parents, host)

@@ -21,6 +21,8 @@ _NOT_SHARED = {
     "delete": "The line removes an address. Remove the line, and the one that adds the address",
 }
 """With these, kubecarp cannot be a member."""
+_PLAIN_CARP = (("carpver", "2"), ("balancing", "none"))
+"""With these values, it can."""
 _NOT_TRANSLATED = {
     "lladdr": 'The virtual MAC of kubecarp is always 00:00:5e:00:01:VHID. If you use another one, write mac_address = "Interface"',
     "rdomain": "If the interface is in a VRF on Linux, name it in `interface`",
@@ -69,16 +71,24 @@ class Call:
         """The address with its prefix length. FreeBSD expands a range such as 10.0.0.1-5/24."""
         address, _, length = self.address.partition("/")
         length = self.options.get("netmask") or self.options.get("prefixlen") or length
-        if re.fullmatch(r"0x[0-9a-fA-F]{8}", length):
+        if re.fullmatch(r"0x[0-9a-fA-F]{8}", length):  # Python reads a netmask only with dots.
             length = str(IPv4Address(int(length, 16)))
+        if not address:
+            return []
         suffix = f"/{length}" if length else ""
         span = _RANGE.fullmatch(address)
         is_ipv6 = ":" in address
         if not span or not (is_ipv6 or (span["low"] + span["high"]).isdigit()):
-            return [address + suffix] if address else []
-        low, high = (int(span[end], 16 if is_ipv6 else 10) for end in ("low", "high"))
-        numbers = range(low, high + 1)[: MAX_ADDRESSES + 1]  # One more than a group may have, so that it is refused.
-        return [f"{span['head']}{number:{'x' if is_ipv6 else 'd'}}{span['tail'] or ''}{suffix}" for number in numbers] or [address]
+            return [address + suffix]
+
+        base = 16 if is_ipv6 else 10
+        numbers = range(int(span["low"], base), int(span["high"], base) + 1)
+        if not numbers:  # The range runs backwards. As it is no address, the caller refuses it.
+            return [address]
+        numbers = numbers[: MAX_ADDRESSES + 1]  # One more than a group may have, so that it is refused.
+        digits = "x" if is_ipv6 else "d"
+        tail = span["tail"] or ""
+        return [f"{span['head']}{number:{digits}}{tail}{suffix}" for number in numbers]
 
     def addresses(self) -> list[Address]:
         """Those that are valid."""
@@ -98,13 +108,19 @@ def parse(words: list[str]) -> Call:
             call.options["delete"] = ""
         elif not call.address and _ADDRESS.fullmatch(word):
             call.address = word
+        # In OpenBSD's hostname.if, the netmask and the broadcast address follow the address without keywords.
         elif call.address and not call.has_bare_mask and _NETMASK.fullmatch(word):
-            call.options["netmask"], call.has_bare_mask = word, True
-        elif call.address and "broadcast" not in call.options and ":" not in word and "/" not in word and read_address(word):
+            call.options["netmask"] = word
+            call.has_bare_mask = True
+        elif call.address and "broadcast" not in call.options and _is_bare_ipv4_address(word):
             call.options["broadcast"] = word
         elif not re.fullmatch(r"-[a-z_0-9]+", word):  # These turn a feature of the interface off.
             call.strange.append(word)
     return call
+
+
+def _is_bare_ipv4_address(word: str) -> bool:
+    return ":" not in word and "/" not in word and read_address(word) is not None
 
 
 def apply(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
@@ -118,9 +134,10 @@ def apply(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
             vhid.interface = value
         elif keyword in ("peer", "peer6", "carppeer"):
             host.set_peer(vhid, line, value)
-        elif keyword in ("mcast", "mcast6"):
-            vhid.peers.pop(4 if keyword == "mcast" else 6, None)
-        elif keyword in _NOT_SHARED and (keyword, value) not in (("carpver", "2"), ("balancing", "none")):
+        elif keyword in ("mcast", "mcast6"):  # The adverts of this IP version return from unicast to multicast.
+            version = 4 if keyword == "mcast" else 6
+            vhid.peers.pop(version, None)
+        elif keyword in _NOT_SHARED and (keyword, value) not in _PLAIN_CARP:
             host.leave_out(vhid, line, keyword, _NOT_SHARED[keyword])
         elif keyword in _NOT_TRANSLATED:
             host.leave(line, keyword, _NOT_TRANSLATED[keyword])

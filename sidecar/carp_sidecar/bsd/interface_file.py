@@ -24,9 +24,10 @@ def read_interface_file(file: str, text: str, host: Host) -> None:
 
 def read_calls(interface: str, lines: Iterable[tuple[Line, str]], system: System | None, host: Host) -> None:
     """All lines of one interface. Without a ``system``, their words decide."""
-    calls, commands = [], []
+    calls = []
+    commands = []
     for line, text in lines:
-        if text.lstrip().startswith("!"):
+        if text.lstrip().startswith("!"):  # The BSD passes such a line to the shell, and not to ifconfig.
             commands.append(line)
         elif words := shell.split(line, text):
             calls.append((line, ifconfig.parse(words)))
@@ -34,12 +35,15 @@ def read_calls(interface: str, lines: Iterable[tuple[Line, str]], system: System
                 host.leave_pfsync(line)
     if not calls:
         return
-    if not interface.startswith("carp") and not any(call.is_carp for _, call in calls):
+    # A copy of the file may have any name, so its words count too.
+    is_carp = interface.startswith("carp") or any(call.is_carp for _, call in calls)
+    if not is_carp:
         for line, call in calls:
             host.add_own_addresses(interface, line, call.address_texts())
         return
-    first = calls[0][0]
-    vhid = host.vhid((first, interface), first, system or _guess_system(calls, host))
+    first_line, _ = calls[0]
+    key = first_line, interface  # The name alone could be empty for several files.
+    vhid = host.vhid(key, first_line, system or _guess_system(calls, host))
     for line, call in calls:
         ifconfig.apply(call, line, vhid, host)
     for line in commands:

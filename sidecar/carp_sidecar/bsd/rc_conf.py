@@ -43,14 +43,15 @@ def read_rc_conf(variables: Mapping[str, Variable], host: Host) -> None:
     interfaces: dict[str, list[_Setting]] = {}
     for text, variable in variables.items():
         name = _NAME.fullmatch(text)
-        if name and name["suffix"] not in ("name", "descr"):
+        if name and name["suffix"] not in ("name", "descr"):  # The values of these two are no arguments of ifconfig.
             interfaces.setdefault(name["interface"], []).append(_Setting(name, variable))
         elif text == "pfsync_enable" and variable.value.upper() == "YES":
             host.leave_pfsync(variable.line)
     for interface, settings in interfaces.items():
         variable = settings[0].variable
         if "carpdev" in variable.value.split() and not variable.is_conditional:  # NetBSD has the lines of ifconfig.carpN here.
-            lines = variable.value.split("\n" if "\n" in variable.value else ";")
+            separator = "\n" if "\n" in variable.value else ";"
+            lines = variable.value.split(separator)
             read_calls(interface, ((variable.line, text) for text in lines), System.NETBSD, host)
         else:
             _read_interface(interface, sorted(settings, key=lambda setting: setting.order), host)
@@ -81,24 +82,30 @@ def _read_interface(interface: str, settings: list[_Setting], host: Host) -> Non
 def _calls(settings: list[_Setting], host: Host) -> Iterator[tuple[_Setting, list[str]]]:
     """The arguments of each call of ifconfig for one interface."""
     aliases: list[tuple[_Setting, str]] = []
-    empty = None
+    first_empty = None  # FreeBSD reads the numbered aliases only up to the first one that is empty.
     for setting in settings:
-        line, value = setting.variable.line, " ".join(setting.variable.value.split())
+        line = setting.variable.line
+        value = " ".join(setting.variable.value.split())
         if not setting.is_alias:
             yield setting, [word for word in shell.split(line, value) if word.upper() not in _PSEUDO_ARGUMENTS]
         elif setting.name["number"] and not value:
-            empty = empty or setting
-        elif empty and "vhid" in value:
-            host.leave(line, setting.name[0], f"FreeBSD stops at the empty {empty.name[0]}, so this alias is left out")
-        elif not empty:
+            first_empty = first_empty or setting
+        elif not first_empty:
             aliases += ((setting, text) for text in _split_aliases(setting, value, host))
+        elif "vhid" in value:
+            host.leave(line, setting.name[0], f"FreeBSD stops at the empty {first_empty.name[0]}, so this alias is left out")
+    yield from _alias_calls(aliases, host)
 
-    # network.subr passes all aliases through eval, except the last one of each IP version. There, quotes and $ are plain characters.
-    last = {text.startswith("inet6"): index for index, (_, text) in enumerate(aliases)}
+
+def _alias_calls(aliases: list[tuple[_Setting, str]], host: Host) -> Iterator[tuple[_Setting, list[str]]]:
+    """``network.subr`` passes all aliases through eval, except the last one of each IP version. There, quotes and $ are plain text."""
+    last_of_version = {6 if text.startswith("inet6") else 4: index for index, (_, text) in enumerate(aliases)}
     for index, (setting, text) in enumerate(aliases):
+        plain = text.split()
         evaluated = shell.split(setting.variable.line, text)
-        words = text.split() if index in last.values() else evaluated
-        if "vhid" in words and _password(text.split()) != _password(evaluated) and UNKNOWN not in _password(words):
+        words = plain if index in last_of_version.values() else evaluated
+        # If the two readings give different passwords, the kernel may have another one than the user meant.
+        if "vhid" in words and _password(plain) != _password(evaluated) and UNKNOWN not in _password(words):
             why = "FreeBSD removes quotes and backslashes in some aliases only. Compare the password with `ifconfig -k` on that host"
             host.leave(setting.variable.line, "pass", why)
         yield setting, words

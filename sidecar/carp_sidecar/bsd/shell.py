@@ -51,27 +51,36 @@ def read_script(file: str, text: str, variables: dict[str, Variable], replaced: 
 
     Its assignments go into ``variables``, which may have those of other files. ``replaced`` gets the old and the new one of a name.
     """
-    expander, depth = _Expander(variables), 0
+    expander = _Expander(variables)
+    depth = 0  # of conditions and loops. We do not run them, so we cannot know whether an assignment in one takes place.
     for line, words, follows_test in _statements(file, text):
-        assigned = []
+        before_command = []  # Keywords and assignments count only until the first other word.
         for word in words:
             if word in _PREFIXES:
                 depth = max(0, depth + _DEPTH_STEPS.get(word, 0))
             elif assignment := _ASSIGNMENT.fullmatch(word):
-                former = f"${{{assignment[1]}}}" if assignment[2] else ""
-                value = "".join(piece for piece, _ in expander.pieces(former + assignment[3], line))
+                name, appends, written = assignment.groups()
+                if appends:  # NAME+=TEXT means NAME=${NAME}TEXT.
+                    written = f"${{{name}}}{written}"
+                value = "".join(piece for piece, _ in expander.pieces(written, line))
                 variable = Variable(line, value, is_conditional=depth > 0 or follows_test)
-                if old := variables.get(assignment[1]):
+                if old := variables.get(name):
                     replaced(old, variable)
-                variables[assignment[1]] = variable
+                variables[name] = variable
             else:
                 break
-            assigned.append(word)
-        if arguments := [field for word in words[len(assigned) :] for field in expander.fields(word, line)]:
-            # `read` and `for` give their variables values that only a shell could know, so a former value must not count.
-            set_here = arguments[1:] if arguments[0] == "read" else arguments[:1] if "for" in assigned else []
-            variables.update(dict.fromkeys(set_here, Variable(line, UNKNOWN)))
+            before_command.append(word)
+        arguments = [field for word in words[len(before_command) :] for field in expander.fields(word, line)]
+        if arguments:
+            variables.update(dict.fromkeys(_set_by_shell(before_command, arguments), Variable(line, UNKNOWN)))
             yield Command(line, arguments)
+
+
+def _set_by_shell(keywords: list[str], arguments: list[str]) -> list[str]:
+    """``read`` and ``for`` give their variables values that only a shell could know, so a former value must not count."""
+    if arguments[0] == "read":
+        return arguments[1:]
+    return arguments[:1] if "for" in keywords else []
 
 
 def split(line: Line, text: str) -> list[str]:
@@ -88,30 +97,36 @@ def split(line: Line, text: str) -> list[str]:
 def _statements(file: str, text: str) -> Iterator[tuple[Line, list[str], bool]]:
     """The first line and the unexpanded words of each simple command, and whether it runs only after ``&&`` or ``||``."""
     words: list[str] = []
-    position, number, first = 0, 1, 1
-    follows_test, is_redirected, here = False, False, ""
+    position = 0
+    line_number = first_line = 1
+    follows_test = False
+    is_redirected = False  # The word after < or > names a file, and is no argument.
+    here_end = ""  # After <<WORD, a here-document begins with the next line, and ends at that word.
     text += "\n"
     while token := _TOKEN.match(text, position):
         end = token.end()
         if token["open_quote"]:
-            raise Unreadable(f"{file}:{number}", "has a quote that is never closed; close it, here or in a line above")
+            raise Unreadable(f"{file}:{line_number}", "has a quote that is never closed; close it, here or in a line above")
         if token["word"] and not is_redirected:
-            first = first if words else number
+            if not words:
+                first_line = line_number
             words.append(token["word"])
         elif token["end"]:
             if words:
-                yield Line(file, first, ""), words, follows_test
-            follows_test = token["end"] in ("&&", "||") or (follows_test and not words)
+                yield Line(file, first_line, ""), words, follows_test
+            still_follows_test = follows_test and not words  # A line break or a parenthesis may come between && and its command.
+            follows_test = token["end"] in ("&&", "||") or still_follows_test
             words = []
-        if here and token["end"] == "\n":  # The lines of a here-document are data, and may have single quotes.
-            last = re.compile(rf"^\t*+{here}$", re.MULTILINE).search(text, end)
-            end, here = last.end() if last else len(text), ""
-        here = token["here"] or here
+        if here_end and token["end"] == "\n":  # The lines of a here-document are data, and may have single quotes.
+            last = re.compile(rf"^\t*+{here_end}$", re.MULTILINE).search(text, end)
+            end = last.end() if last else len(text)
+            here_end = ""
+        here_end = token["here"] or here_end
         is_redirected = bool(token["redirection"] or (is_redirected and token["blank"]))
-        number += text.count("\n", position, end)
+        line_number += text.count("\n", position, end)
         position = end
     if words:
-        yield Line(file, first, ""), words, follows_test
+        yield Line(file, first_line, ""), words, follows_test
 
 
 class _Expander:
@@ -145,11 +160,12 @@ class _Expander:
     def _replace(self, part: str, line: Line) -> str:
         """What an escape or an expansion stands for."""
         if part[0] == "\\":
-            return part[1].replace("\n", "")
+            return part[1].replace("\n", "")  # Before a line break, a backslash only continues the line.
         use = _USE.fullmatch(part)
-        if not use:
+        if not use:  # It is a command, an argument of the script, or a form of ${...} that we do not compute.
             return UNKNOWN
         variable = self._variables.get(use["name"])
+        # ${NAME-TEXT} gives TEXT if NAME is not set. With a colon, it does so for an empty value too. With = for -, it also sets NAME.
         if use["operator"] and (variable is None or (not variable.value and ":" in use["operator"])):
             variable = Variable(line, use["default"].replace('"', ""))
             if "=" in use["operator"]:

@@ -93,8 +93,9 @@ def _is_in_own_subnet(address: Address, vhid: Vhid, host: Host) -> bool:
 
 def _check(vhid: Vhid, addresses: list[Address], owners: dict[object, Vhid], host: Host) -> None:
     """Leave the VHID out if kubecarp would refuse its group. ``owners`` has the addresses and VHIDs of the groups before it."""
+    # A claim is something that only one group can have, with its name for the report.
     claims: dict[object, str] = {address.ip: str(address.ip) for address in addresses}
-    if vhid.interface:
+    if vhid.interface:  # Groups on different interfaces may have the same VHID.
         claims[vhid.interface, vhid.numbers.get("vhid")] = "The VHID of this interface"
     taken = next((claim for claim in claims if claim in owners), None)
     if "vhid" not in vhid.numbers:
@@ -109,7 +110,7 @@ def _check(vhid: Vhid, addresses: list[Address], owners: dict[object, Vhid], hos
         why = f"{claims[taken]} is in {owners[taken].line.place} too, but only one group can have it. Change one on all members"
         host.leave_out(vhid, vhid.line, "vhid", why)
     else:
-        owners |= dict.fromkeys(claims, vhid)
+        owners |= dict.fromkeys(claims, vhid)  # Only now, because a VHID that is left out must not keep a later one out.
 
 
 def _report_network(vhid: Vhid, addresses: list[Address], host: Host) -> None:
@@ -166,14 +167,21 @@ def _join_sync_groups(members: list[Member], host: Host) -> None:
 
     The groups of a sync group need one advskew. So if two hosts share the load, each half becomes a sync group of its own.
     """
-    together = [one for one in members if one.source.system is System.OPENBSD or (one.preempts and one.source.system is not System.UCARP)]
+    together = [member for member in members if _moves_with_others(member)]
     sizes = Counter(member.advskew for member in together)
     for member in together:
-        if sizes[member.advskew] > 1:
+        if sizes[member.advskew] > 1:  # A sync group gets the name of its first member.
             member.sync_group = next(other.name for other in together if other.advskew == member.advskew)
         if member.advskew != together[0].advskew:
             why = (
                 f"That host demotes this VHID together with {together[0].name}, but a sync_group needs one advskew. "
                 "To move it when another interface fails, add a health check with `link`"
             )
-            host.leave(member.source.lines.get("advskew", member.source.line), "advskew", why)
+            line = member.source.lines.get("advskew", member.source.line)
+            host.leave(line, "advskew", why)
+
+
+def _moves_with_others(member: Member) -> bool:
+    if member.source.system is System.UCARP:  # Each VHID is a process of its own.
+        return False
+    return member.source.system is System.OPENBSD or member.preempts

@@ -19,6 +19,8 @@ _WITH_VALUE = {
     "k": "advskew", "u": "upscript", "d": "downscript", "r": "deadratio", "f": "facility", "x": "xparam",
 }  # fmt: skip
 _FLAGS = {"P": "preempt", "n": "neutral", "D": "debug", "z": "shutdown", "B": "daemonize", "S": "ignoreifstate", "M": "nomcast"}
+_LONG_NAMES = (*_WITH_VALUE.values(), *_FLAGS.values())
+_SHORT = re.compile(rf"-(?P<flags>[{''.join(_FLAGS)}]*)(?:(?P<option>[{''.join(_WITH_VALUE)}])(?P<value>.*))?", re.DOTALL)
 _STRANGE = "ucarp"
 """The keyword for words that are no options."""
 _PACKAGED_SCRIPT = re.compile(r"/usr/(share|libexec)/ucarp/vip-(up|down)(\.sh)?|/usr/local/sbin/ucarp-(up|down)")
@@ -85,22 +87,28 @@ def read_debian(file: str, text: str, host: Host) -> None:
         for line, keyword, _ in entries:
             if keyword in ("source", "source-directory"):
                 host.leave(line, keyword, "The other files are not read. If they have settings of ucarp, give them too")
-        if ":ucarp" in interface:
+        if ":ucarp" in interface:  # The master brings this stanza up. It can be judged only when all virtual addresses are known.
             of_master += entries
             continue
         options: _Options = {}
         for line, keyword, value in entries:
             if keyword.startswith("ucarp-"):
-                name = _DEBIAN_NAMES.get(keyword.removeprefix("ucarp-"), keyword.removeprefix("ucarp-"))
-                is_off = name in _FLAGS.values() and re.match(r"no|off|false|0|$", value)
-                if not is_off:
-                    options[name if name in (*_WITH_VALUE.values(), *_FLAGS.values()) else _STRANGE] = line, value
-            elif keyword in _DEBIAN_COMMANDS:
+                options |= _debian_option(line, keyword.removeprefix("ucarp-"), value)
+            elif keyword in _DEBIAN_COMMANDS:  # Such a command may start ucarp itself.
                 read_command(Command(line, shell.split(line, value)), host)
         if options:
-            line = min(line for line, _ in options.values())
-            _add(line, options | {"interface": (line, interface)}, host)
+            first_line = min(line for line, _ in options.values())
+            _add(first_line, options | {"interface": (first_line, interface)}, host)
     _report_master_stanzas(of_master, host)
+
+
+def _debian_option(line: Line, debian_name: str, value: str) -> _Options:
+    """The option for a line ``ucarp-NAME VALUE``. There is none for a flag that the value turns off."""
+    name = _DEBIAN_NAMES.get(debian_name, debian_name)
+    if name not in _LONG_NAMES:
+        return {_STRANGE: (line, value)}
+    is_off = name in _FLAGS.values() and re.match(r"no|off|false|0|$", value)
+    return {} if is_off else {name: (line, value)}
 
 
 def _report_master_stanzas(entries: list[tuple[Line, str, str]], host: Host) -> None:
@@ -141,16 +149,26 @@ def _parse(line: Line, words: Iterable[str]) -> _Options:
     for word in rest:
         if word.startswith("--"):
             start, has_value, value = word[2:].partition("=")
-            names = [name for name in (*_WITH_VALUE.values(), *_FLAGS.values()) if name.startswith(start)]
-            name = names[0] if len(names) == 1 or start in names else _STRANGE
-            options[name] = line, next(rest, "") if name in _WITH_VALUE.values() and not has_value else value
-        elif short := re.fullmatch(rf"-([{''.join(_FLAGS)}]*)(?:([{''.join(_WITH_VALUE)}])(.*))?", word, re.DOTALL):
-            options |= {_FLAGS[letter]: (line, "") for letter in short[1]}
-            if short[2]:
-                options[_WITH_VALUE[short[2]]] = line, short[3] or next(rest, "")
+            name = _long_name(start)
+            if name in _WITH_VALUE.values() and not has_value:
+                value = next(rest, "")
+            options[name] = line, value
+        elif short := _SHORT.fullmatch(word):  # In -Pzv1, flags come first, and an option takes the rest or the next word as its value.
+            options |= {_FLAGS[letter]: (line, "") for letter in short["flags"]}
+            if short["option"]:
+                value = short["value"] or next(rest, "")
+                options[_WITH_VALUE[short["option"]]] = line, value
         else:
             options[_STRANGE] = line, ""
     return options
+
+
+def _long_name(start: str) -> str:
+    """The only option that begins like this. A whole name always counts, because ``pass`` is also the beginning of ``passfile``."""
+    if start in _LONG_NAMES:
+        return start
+    names = [name for name in _LONG_NAMES if name.startswith(start)]
+    return names[0] if len(names) == 1 else _STRANGE
 
 
 def _add(first: Line, options: _Options, host: Host) -> None:
@@ -168,19 +186,23 @@ def _apply(name: str, line: Line, value: str, vhid: Vhid, host: Host) -> None:
     if name in ("vhid", "advskew", "advbase"):
         number = _decimal(value)
         host.set_number(vhid, line, name, number)
-        if value.isdigit() and number.lstrip("0") != value.lstrip("0"):
+        differs_from_decimal = value.isdigit() and number.lstrip("0") != value.lstrip("0")
+        if differs_from_decimal:
             host.leave(line, name, f"ucarp reads a number with a leading zero as octal, so it is {number}. Compare that with its adverts")
     elif name == "addr":
         host.add_address(vhid, line, value)
     elif name == "pass":
         host.set_password(vhid, line, value)
     elif name == "passfile":
-        host.set_password(vhid, line, UNKNOWN)
+        host.set_password(vhid, line, UNKNOWN)  # The file is on that host, so the import does not read it.
         vhid.password_file = value if value.startswith("/") and value.isprintable() else ""
     elif name == "mcastip" and value != "224.0.0.18":
         host.leave_out(vhid, line, name, "kubecarp sends multicast only to 224.0.0.18")
-    elif name in _NOT_TRANSLATED and (name, value) != ("deadratio", "3") and not _PACKAGED_SCRIPT.fullmatch(value):
-        host.leave(line, name, _NOT_TRANSLATED[name])
+    elif name in _NOT_TRANSLATED:
+        # kubecarp waits for three intervals too, and it adds and removes the address, as the scripts of the packages do.
+        is_same_in_kubecarp = (name, value) == ("deadratio", "3") or _PACKAGED_SCRIPT.fullmatch(value)
+        if not is_same_in_kubecarp:
+            host.leave(line, name, _NOT_TRANSLATED[name])
 
 
 def _decimal(text: str) -> str:

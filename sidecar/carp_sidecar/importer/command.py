@@ -9,8 +9,8 @@ from carp_common.user_files import MB, BadFile, read_text
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.bsd.command import import_bsd
 from carp_sidecar.bsd.formats import recognize
-from carp_sidecar.keepalived.command import NO_INSTANCE, import_text
-from carp_sidecar.keepalived.expansion import MAX_CHARACTERS, NotKeepalived
+from carp_sidecar.keepalived.command import NO_INSTANCE, NoInstance, import_text
+from carp_sidecar.keepalived.expansion import MAX_CHARACTERS
 
 _MAX_BYTES = 32 * MB
 """A backup of a firewall has several MB if it includes the data of its graphs."""
@@ -22,12 +22,16 @@ _OTHER_FORMATS = "It is no file of a BSD, OPNsense, pfSense or ucarp either; `ca
 
 def import_files(arguments: Namespace) -> int:
     """Write the new configuration, and list what it leaves out. Returns 1 if there is anything, else 0. Raises ConfigError."""
-    texts = {file: read_text(file, _MAX_BYTES) for file in dict.fromkeys([arguments.file, *arguments.more_files])}
-    keepalived = [file for file, text in texts.items() if not _FIREWALL.search(text) and _KEEPALIVED.search(text)]
-    if keepalived and len(texts) > 1:
-        raise BadFile(keepalived[0], "is a file of keepalived; give only its main file, which includes the others")
-    if len(texts) == 1 and (keepalived or not recognize(texts[arguments.file])):
-        return _import_keepalived(texts[arguments.file], arguments, is_certain=bool(keepalived))
+    files = dict.fromkeys([arguments.file, *arguments.more_files])  # Each is read once, because it may be a pipe.
+    texts = {file: read_text(file, _MAX_BYTES) for file in files}
+    of_keepalived = [file for file, text in texts.items() if not _FIREWALL.search(text) and _KEEPALIVED.search(text)]
+    if of_keepalived and len(texts) > 1:
+        raise BadFile(of_keepalived[0], "is a file of keepalived; give only its main file, which includes the others")
+    first_text = texts[arguments.file]
+    if of_keepalived:
+        return _import_keepalived(first_text, arguments, is_certain=True)
+    if len(texts) == 1 and not recognize(first_text):  # keepalived's definitions can hide every keyword.
+        return _import_keepalived(first_text, arguments, is_certain=False)
     if arguments.config_id:
         raise ConfigError([Problem("--config-id", "is only for files of keepalived; leave it out")])
     return import_bsd(texts, arguments)
@@ -45,7 +49,7 @@ def _import_keepalived(text: str, arguments: Namespace, *, is_certain: bool) -> 
         raise ConfigError([Problem(option, "is not for files of keepalived, because VRRP is no CARP; leave it out") for option in options])
     try:
         return import_text(text, arguments)
-    except NotKeepalived as error:
-        if is_certain or error.problems[0].message != NO_INSTANCE:
+    except NoInstance as error:
+        if is_certain:
             raise
         raise BadFile(arguments.file, f"{NO_INSTANCE}. {_OTHER_FORMATS}") from error

@@ -31,18 +31,34 @@ def _section(group: Group) -> list[str]:
 def _value(value: Any) -> str:
     match value:
         case dict():
-            return f"{{ {', '.join(f'{key} = {_value(one)}' for key, one in value.items())} }}"
+            entries = ", ".join(f"{key} = {_value(one)}" for key, one in value.items())
+            return f"{{ {entries} }}"
         case list():
-            items = [_value(one) for one in value]
-            short = f"[{', '.join(items)}]"
-            if "\n" in short or (len(short) <= _WIDTH and not any(isinstance(one, dict) for one in value)):
-                return short
-            return f"[\n{''.join(f'  {item},{chr(10)}' for item in items)}]"
-        case str() if not value.replace("\n", "").isprintable():
-            return "".join(char if char.isprintable() else f"\\U{ord(char):08x}" for char in json.dumps(value, ensure_ascii=False))
-        case str() if "\n" in value and "'''" not in value and not value.endswith("'"):
-            return f"'''\n{value}'''"
-        case str() if ('"' in value or "\\" in value) and "'" not in value and "\n" not in value:
-            return f"'{value}'"
+            return _list(value)
+        case str():
+            return _text(value)
         case _:
-            return json.dumps(value, ensure_ascii=False)  # a text without control characters is written as in JSON
+            return json.dumps(value, ensure_ascii=False)  # TOML writes numbers, true and false as JSON does.
+
+
+def _list(values: list[Any]) -> str:
+    """A long list and a list of tables get a line for each item. One with a text of several lines has line breaks already."""
+    items = [_value(one) for one in values]
+    joined = f"[{', '.join(items)}]"
+    has_tables = any(isinstance(one, dict) for one in values)
+    if "\n" in joined or (len(joined) <= _WIDTH and not has_tables):
+        return joined
+    lines = "".join(f"  {item},\n" for item in items)
+    return f"[\n{lines}]"
+
+
+def _text(text: str) -> str:
+    """The kind of string that a person reads best. Single quotes need no escapes, but they allow none either."""
+    as_in_json = json.dumps(text, ensure_ascii=False)
+    if not text.replace("\n", "").isprintable():  # JSON escapes only some of the invisible characters.
+        return "".join(char if char.isprintable() else f"\\U{ord(char):08x}" for char in as_in_json)
+    if "\n" in text:
+        fits_in_single_quotes = "'''" not in text and not text.endswith("'")
+        return f"'''\n{text}'''" if fits_in_single_quotes else as_in_json  # TOML drops the first line break.
+    needs_escapes = '"' in text or "\\" in text
+    return f"'{text}'" if needs_escapes and "'" not in text else as_in_json

@@ -26,7 +26,7 @@ class Check:
 def read_script(block: list[Statement], report: Report) -> Check | None:
     """None if it names no program that kubecarp can run; the report says why."""
     action: dict[str, Any] = {}
-    settings = {"period": "1s", "timeout": "", "success_threshold": 1, "failure_threshold": 1}
+    settings = {"period": "1s", "timeout": "", "success_threshold": 1, "failure_threshold": 1}  # These are keepalived's defaults.
     weight: list[str] = []
     for statement in block:
         try:
@@ -41,14 +41,15 @@ def read_script(block: list[Statement], report: Report) -> Check | None:
                     name = "success_threshold" if statement.keyword == "rise" else "failure_threshold"
                     settings[name] = values.integer(statement.value, 1, _MOST)
                 case "weight":
-                    weight = statement.words
+                    weight = statement.words  # It is read later, because an instance that tracks the script may replace it.
                 case "user":
                     scripts.check_user(statement.value)
                 case _:
                     report.unknown(statement)
         except ValueError as error:
             report.leave(statement.line, statement.keyword, str(error))
-    settings["timeout"] = settings["timeout"] or settings["period"]
+    if not settings["timeout"]:  # Then keepalived gives the script a whole interval.
+        settings["timeout"] = settings["period"]
     return Check(action | _differing(settings), weight) if action else None
 
 
@@ -63,11 +64,14 @@ def read_process(block: list[Statement], report: Report) -> Check | None:
                 case "process" if len(statement.words) == 2:
                     action = scripts.process_runs(statement.value)
                 case "quorum" if statement.value == "1":
-                    pass
+                    pass  # The check passes with one process anyway.
                 case "delay" | "fork_delay" | "terminate_delay":
-                    results = max(1, round(values.number(statement.value, 0, _MOST)))  # one each second
-                    settings |= {"success_threshold": results} if statement.keyword != "terminate_delay" else {}
-                    settings |= {"failure_threshold": results} if statement.keyword != "fork_delay" else {}
+                    # keepalived waits so many seconds after the process has started or ended. Our check has one result each second.
+                    results = max(1, round(values.number(statement.value, 0, _MOST)))
+                    if statement.keyword in ("delay", "fork_delay"):
+                        settings["success_threshold"] = results
+                    if statement.keyword in ("delay", "terminate_delay"):
+                        settings["failure_threshold"] = results
                 case "weight":
                     weight = weight or statement.words
                 case _:

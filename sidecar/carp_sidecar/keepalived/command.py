@@ -1,6 +1,6 @@
 """``carp-sidecar import``: reads a configuration of keepalived, and writes one for kubecarp."""
 
-__all__ = ["NO_INSTANCE", "convert", "import_keepalived", "import_text"]
+__all__ = ["NO_INSTANCE", "NoInstance", "convert", "import_keepalived", "import_text"]
 
 import glob
 import os
@@ -30,31 +30,41 @@ _HEAD = f"""\
 """
 
 
+class NoInstance(NotKeepalived):
+    """Nothing is wrong with the text, but it has no ``vrrp_instance``. It may be the file of another program."""
+
+    def __init__(self, file: str) -> None:
+        super().__init__(file, NO_INSTANCE)
+
+
 def convert(file: str, text: str, *, host: str, read_files: ReadFiles) -> tuple[str, Report]:
     """The new configuration, and what it leaves out. No IO. Raises NotKeepalived."""
     report = Report()
     unread: list[tuple[Line, str]] = []
     lines = list(expand(file, text, host=host, read_files=read_files, unread=unread))  # This checks all limits before the slower steps.
     if not any("vrrp_instance" in line.text for line in lines):
-        if unread:
-            line, why = unread[0]
-            raise NotKeepalived(line.place, why)
-        raise NotKeepalived(file, NO_INSTANCE)
+        raise _why_no_instance(file, unread)  # The instances may be in a folder that could not be read.
     for line, why in unread:
         report.leave(line, "include", why)
     statements, unmatched = parse(lines)
-    odd = [(line, why) for line in lines if not line.text.isascii() for _, why in odd_characters(line.text)]
+    not_ascii = [line for line in lines if not line.text.isascii()]
+    odd = [(line, why) for line in not_ascii for _, why in odd_characters(line.text)]
     for line, why in odd:
         report.leave(line, "statement", why)
     for line in unmatched:
         report.leave(line, "brace", "It has no partner, so keepalived may read this file in another way")
     groups = translate(statements, report)
-    if odd and not groups:
-        line, why = odd[0]
-        raise NotKeepalived(line.place, why)
     if not groups:
-        raise NotKeepalived(file, NO_INSTANCE)
+        raise _why_no_instance(file, odd)  # An invisible character may have made another word of the keyword.
     return _HEAD.format(file=printable(file)) + write_groups(groups), report
+
+
+def _why_no_instance(file: str, causes: list[tuple[Line, str]]) -> NotKeepalived:
+    """The first of the possible ``causes`` helps the user more than the bare fact."""
+    if not causes:
+        return NoInstance(file)
+    line, why = causes[0]
+    return NotKeepalived(line.place, why)
 
 
 def import_keepalived(arguments: Namespace) -> int:

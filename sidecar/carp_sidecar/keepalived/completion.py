@@ -21,15 +21,17 @@ def complete(instance: Instance) -> None:
 
 
 def _complete_preemption(instance: Instance) -> None:
+    """``state MASTER`` cancels ``nopreempt`` and ``preempt_delay``. So this first finds out whether keepalived accepts that state."""
     is_owner = instance.priority == OWNER
-    if instance.is_strict or "state" not in instance.lines:
+    if instance.is_strict or "state" not in instance.lines:  # Then the rule of VRRP applies: only the owner starts as master.
         instance.starts_as_master = is_owner
     elif instance.has_ah and instance.version == 2 and not is_owner:
         instance.starts_as_master = False
+
     if not instance.preempts and (instance.starts_as_master or is_owner):
         instance.preempts = True
         instance.leave("nopreempt", "keepalived ignores it with state MASTER or priority 255, so the group preempts. You may disable that")
-    if not instance.preempts:
+    if not instance.preempts:  # A delay means nothing then, so the user loses nothing and gets no report.
         instance.preemption_delay_s = 0
     if instance.preemption_delay_s and (instance.starts_as_master or instance.is_strict):
         instance.preemption_delay_s = 0

@@ -87,26 +87,34 @@ class _Expansion:
             if line.text:
                 yield self._checked(line)
             return
+
+        # Each call takes one step. Its result passes through here again, because it may contain further conditions, uses or includes.
         text = self._condition(line)
-        if found := _DEFINITION.fullmatch(text):
-            first = found[2].rstrip("\\").rstrip()
-            self._definitions[found[1]] = [first] if first or not text.endswith("\\") else []
+        if definition := _DEFINITION.fullmatch(text):
+            self._define(definition[1], definition[2])
         elif text.startswith("~"):
             for rest in self._repeat(line.with_text(text)):
                 self._replace(line, rest)
                 yield from self._line(line.with_text(rest), depth + 1)
-        elif (short := self._substituted(line, text)) != text:
-            yield from self._line(line.with_text(_without_comment(short)), depth + 1)
-        elif (found := _USE.search(text)) and (value := self._value(found)) is not None:
+        elif (substituted := self._substituted(line, text)) != text:
+            yield from self._line(line.with_text(_without_comment(substituted)), depth + 1)
+        elif (use := _USE.search(text)) and (value := self._value(use)) is not None:
+            # Definitions of one line are replaced by now, so this one has several lines, or none. The text after it becomes a line, too.
             first, *others = value or [""]
-            for part in (text[: found.start()] + first, *others, text[found.end() :]):
+            for part in (text[: use.start()] + first, *others, text[use.end() :]):
                 self._spend(line, "lines")
                 self._spend(line, "characters", len(part))
                 yield from self._line(line.with_text(_without_comment(part)), depth + 1)
-        elif found := _INCLUDE.fullmatch(text):
-            yield from self._include(line, found[1].strip('"'), depth)
+        elif include := _INCLUDE.fullmatch(text):
+            yield from self._include(line, include[1].strip('"'), depth)
         elif text:
             yield self._checked(line.with_text(text))
+
+    def _define(self, name: str, value: str) -> None:
+        """``$NAME=VALUE``. After a backslash at its end, ``file`` adds the following lines."""
+        first = value.rstrip("\\").rstrip()
+        begins_on_next_line = not first and value.endswith("\\")
+        self._definitions[name] = [] if begins_on_next_line else [first]
 
     def _checked(self, line: Line) -> Line:
         """A line that needs no more expansion."""

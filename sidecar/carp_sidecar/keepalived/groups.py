@@ -59,23 +59,21 @@ class Maker:
         if not instance.has_addresses:
             why = "There is none, and a group needs one. If a script moves an address at a cloud provider, write this address"
             instance.report.leave(instance.line, "virtual_ipaddress", why)
-        parts = list(self._parts(instance)) or [_Part(instance.interface, [])]
+        parts = list(self._parts(instance)) or [_Part(instance.interface, [])]  # The user can add the address to an empty group.
+        first = parts[0]
         for route in instance.routes:
-            part = next((part for part in parts if part.carries(route)), parts[0])
-            part.routes.append(replace(route, interface=None) if route.interface == part.interface else route)
+            part = next((part for part in parts if part.carries(route)), first)
+            is_on_own_interface = route.interface == part.interface  # That is the default for a route of a group.
+            part.routes.append(replace(route, interface=None) if is_on_own_interface else route)
         sync_group = self._sync_groups.get(instance.sync_group, "")
-        if not sync_group and len(parts) > 1:
+        if not sync_group and len(parts) > 1:  # keepalived moves all addresses of an instance together.
             sync_group = _different(_name(instance.name), self._sync_names)
         for part in parts:
-            group = self._group(instance, part, is_first=part is parts[0])
-            group.document |= _filled(
-                sync_group=sync_group,
-                routes=[str(route) for route in part.routes],
-            )
-            if part is parts[0]:
-                group.document |= _filled(
-                    rules=instance.rules, health_checks=_with_different_names(instance.health_checks), hook=_hook(instance)
-                )
+            group = self._group(instance, part, is_first=part is first)
+            group.document |= _filled(sync_group=sync_group, routes=[str(route) for route in part.routes])
+            if part is first:
+                checks = _with_different_names(instance.health_checks)
+                group.document |= _filled(rules=instance.rules, health_checks=checks, hook=_hook(instance))
             yield group
 
     def _parts(self, instance: Instance) -> Iterator[_Part]:

@@ -40,6 +40,7 @@ _COMM_LENGTH = 15
 def command(statement: Statement, report: Report) -> list[str]:
     """Program and arguments in ``script "..."`` or ``notify "..." USER``. keepalived starts them without a shell. Raises ValueError."""
     try:
+        # The whole command is one word of the statement, so it is split a second time.
         text, *rest = statement.shell_words()[1:] or [""]
         words = shlex.split(text)
     except ValueError:
@@ -56,8 +57,10 @@ def command(statement: Statement, report: Report) -> list[str]:
         leave("The words after the command name a user, but the sidecar runs scripts as root. Arguments belong inside the quotes")
     if "\\" in statement.text:
         leave("Versions of keepalived differ in what a backslash means. Check the command in the new file")
-    if _SHELL.search(_QUOTED.sub("", text)) and not _TCP.fullmatch(text):
+    has_shell_syntax = _SHELL.search(_QUOTED.sub("", text))
+    if has_shell_syntax and not _TCP.fullmatch(text):  # A test of /dev/tcp becomes a check with tcp_socket, which needs no shell.
         leave("keepalived 2 starts no shell, so characters such as | and > are arguments. If you need a shell, write /bin/sh -c '...'")
+    # ``action`` replaces the usual tests with signal 0, so only a signal that remains in the check is a problem.
     runs = action(words) if statement.keyword == "script" else words
     if _SIGNAL.search(str(runs)):
         leave("Under systemd, the sidecar cannot signal the processes of other users. Use pgrep or systemctl")

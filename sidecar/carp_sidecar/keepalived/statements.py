@@ -49,27 +49,31 @@ class Statement:
 def parse(lines: Iterable[Line]) -> tuple[list[Statement], list[Line]]:
     """The statements at the top, and the lines whose braces have no partner. A brace may be on a line of its own."""
     root = Statement(Line("", 0, ""))
-    open_blocks, unmatched = [root], []
+    open_blocks = [root]
+    unmatched = []
     for line in lines:
-        statement, start = None, 0
+        statement = None  # A statement ends with its line, or at a brace.
+        start = 0
         for word in _WORD.finditer(line.text):
-            if word["brace"] == "{":
+            if word["brace"] == "{":  # The block belongs to the statement before it, which may be on an earlier line.
                 siblings = open_blocks[-1].block
-                if not siblings:
+                if not siblings:  # There is none. A placeholder takes the block, so that its closing brace closes no other.
                     unmatched.append(line)
                     siblings.append(Statement(line, ["{"]))
                 open_blocks.append(siblings[-1])
-            elif word["brace"]:
+                statement = None
+            elif word["brace"] == "}":
                 if len(open_blocks) > 1:
                     open_blocks.pop()
                 else:
                     unmatched.append(line)
+                statement = None
             else:
                 if statement is None:
-                    statement, start = Statement(line), word.start()
+                    statement = Statement(line)
+                    start = word.start()
                     open_blocks[-1].block.append(statement)
                 statement.words.append(word["plain"] or word["quoted"] or "")
                 statement.text = line.text[start : word.end()]
-                continue
-            statement = None
-    return root.block, unmatched + [statement.line for statement in open_blocks[1:]]
+    never_closed = [statement.line for statement in open_blocks[1:]]
+    return root.block, unmatched + never_closed

@@ -14,6 +14,7 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
     """Set the health checks, and the priority that the instance has while they pass. ``shared``: the tracks of its sync group."""
     tracks = [track for track in instance.tracks.values() if _counts(instance, track, allows_weights=allows_weights)]
     tracks = _merged(instance, tracks, shared)
+    # A positive weight counts while its check passes, and a negative one while it fails. So a failure always costs its absolute value.
     total = instance.priority + sum(max(0, track.weight) for track in tracks)
     if instance.priority != OWNER:
         instance.priority = min(total, OWNER - 1)
@@ -21,11 +22,14 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
         why = f"With its weights it is {total}, which keepalived cuts to {instance.priority}. Give each host another priority"
         instance.leave("priority", why)
     for track in tracks:
-        if track.weight and (why := _difference(instance, total - abs(track.weight), is_shared=track in shared)):
+        cost = abs(track.weight)
+        is_shared = track in shared
+        if cost and (why := _difference(instance, total - cost, is_shared=is_shared)):
             instance.report.leave(track.line, track.keyword, why)
         # The groups of a sync group share their demotions, so one of them runs the checks of all.
-        if track not in shared or instance.is_first_member:
-            instance.health_checks.append(track.check | {"demotion": abs(track.weight) or "Exclude"})
+        if not is_shared or instance.is_first_member:
+            demotion = cost or "Exclude"  # Without a weight, the instance fails together with the check.
+            instance.health_checks.append(track.check | {"demotion": demotion})
 
 
 def _counts(instance: Instance, track: Track, *, allows_weights: bool) -> bool:

@@ -33,6 +33,7 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
     sync_groups: list[_SyncGroup] = []
     instances: dict[str, Instance] = {}
     names = {statement.value for statement in statements if statement.keyword == "vrrp_instance"}
+    # Whether a statement needs a report can depend on later ones, so the report learns these two facts first.
     report.balances_load = any(statement.keyword == "virtual_server" for statement in statements)
     report.sends_mail = any(entry.keyword == "notification_email" and entry.block for statement in statements for entry in statement.block)
     global_entries = [entry for statement in statements if statement.keyword == "global_defs" for entry in statement.block]
@@ -44,9 +45,11 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
             if check := read(statement.block, report):
                 checks[keyword, statement.value] = check
         elif statement.keyword == "vrrp_sync_group":
-            sync_groups.append(_read_sync_group(statement, Instance(statement.value, statement.line, report, checks), names))
+            shared = Instance(statement.value, statement.line, report, checks)
+            sync_groups.append(_read_sync_group(statement, shared, names))
         elif statement.keyword == "vrrp_instance":
-            instance = instances[statement.value] = Instance(statement.value, statement.line, report, checks)
+            instance = Instance(statement.value, statement.line, report, checks)
+            instances[statement.value] = instance
             instance.read([*defaults, *statement.block])
             complete(instance)
         elif statement.keyword != "global_defs":
@@ -56,6 +59,7 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
             report.ignore(f"vrrp_script {name}")
     _report_firewall(global_entries, list(instances.values()), report)
 
+    # A sync group changes what the tracks of its members mean, and may come after them in the file. So tracks are applied only now.
     alone = dict(instances)
     for sync_group in sync_groups:
         _join(sync_group, alone)
@@ -63,7 +67,8 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
         apply_tracks(instance, [], allows_weights=True)
         _add_commands(instance, instance, "INSTANCE", instance.priority)
     maker = Maker(list(instances.values()))
-    return _without_single([group for instance in instances.values() for group in maker.groups(instance)])
+    groups = [group for instance in instances.values() for group in maker.groups(instance)]
+    return _without_single(groups)
 
 
 def _without_repeated(statements: Sequence[Statement], report: Report) -> Iterator[Statement]:
@@ -141,7 +146,7 @@ def _join(sync_group: _SyncGroup, alone: dict[str, Instance]) -> None:
     for member in members:
         member.sync_group = shared.name or first.name
         apply_tracks(member, tracks, allows_weights=sync_group.allows_weights)
-        _add_commands(member, member, "INSTANCE", member.priority)
+        _add_commands(member, member, "INSTANCE", member.priority)  # Its scripts get its own priority, not the common one below.
         if member.priority != first.priority:
             why = f"is {first.priority} now, as in {first.name}, because instances of a vrrp_sync_group have to prefer one host"
             member.leave("priority", why)
@@ -155,22 +160,31 @@ def _add_commands(instance: Instance, source: Instance, kind: str, priority: int
     """Let the hook of ``instance`` run the scripts of ``source``. keepalived starts ``notify`` after the scripts for single states."""
     for keyword, words in source.notifies.items():
         if keyword != "notify":
-            instance.commands.setdefault(keyword.removeprefix("notify_").upper(), []).append(words)
+            event = keyword.removeprefix("notify_").upper()
+            instance.commands.setdefault(event, []).append(words)
     if "notify" in source.notifies:
         for state in scripts.STATES:
-            instance.commands.setdefault(state, []).append([*source.notifies["notify"], kind, source.name, state, str(priority)])
+            arguments = [kind, source.name, state, str(priority)]  # keepalived appends these four.
+            instance.commands.setdefault(state, []).append([*source.notifies["notify"], *arguments])
+    _report_other_calls(instance, source, priority)
 
+
+def _report_other_calls(instance: Instance, source: Instance, priority: int) -> None:
+    """Where the hook calls the scripts of ``source`` in another way than keepalived does."""
     demotions = {check["demotion"] for check in instance.health_checks}
     has_other_links = any(address.interface != instance.interface for address in instance.addresses.values())
-    if "Exclude" in demotions or instance.sync_group or has_other_links:
+    fails_with_others = "Exclude" in demotions or instance.sync_group or has_other_links
+    if fails_with_others:
         why = (
             "If a check or another interface fails, keepalived reports FAULT, but the hook reports BACKUP. Let the scripts treat both alike"
         )
         if "notify" in source.notifies:
             source.leave("notify", why)
-        if source.notifies.get("notify_fault") != source.notifies.get("notify_backup"):
-            source.leave("notify_fault" if "notify_fault" in source.notifies else "notify_backup", why)
-    if "notify" in source.notifies and source is instance and demotions - {"Exclude"}:
+        if source.notifies.get("notify_fault") != source.notifies.get("notify_backup"):  # With the same command, nobody would notice.
+            keyword = "notify_fault" if "notify_fault" in source.notifies else "notify_backup"
+            source.leave(keyword, why)
+    has_weights = bool(demotions - {"Exclude"})  # These change the priority in keepalived. That of a sync group is always 0.
+    if "notify" in source.notifies and source is instance and has_weights:
         source.leave("notify", f"Its last argument is always {priority}, also while a check fails. Check whether the script uses it")
 
 

@@ -62,9 +62,10 @@ def read_address(words: Sequence[str], default_interface: str) -> Address:
         value = ip_interface(words[0])
     except ValueError:
         raise ValueError(f"{words[0]!r} is not an address") from None
-    if not _ADDRESS.fullmatch(words[0]):
+    if not _ADDRESS.fullmatch(words[0]):  # Python accepts more than keepalived does.
         raise ValueError(f"keepalived reads neither a netmask nor a zone in {words[0]!r}. Write the length of the prefix, such as /24")
-    options, rest = {}, list(words[1:])
+    options = {}
+    rest = list(words[1:])
     while rest:
         word = rest.pop(0)
         if word in _OPTIONS and rest:
@@ -73,7 +74,7 @@ def read_address(words: Sequence[str], default_interface: str) -> Address:
             options[word] = ""
         else:
             raise ValueError(f"{value.ip}: {word!r} has no counterpart")
-    if options.pop("noprefixroute", None) is not None:
+    if options.pop("noprefixroute", None) is not None:  # An address of a group brings a route only if it has a prefix length.
         value = ip_interface(value.ip)
     device = interface(options.pop("dev")) if "dev" in options else default_interface
     if value.ip.is_multicast or value.ip.is_unspecified or value.ip.is_loopback:
@@ -94,19 +95,22 @@ def read_peer(text: str) -> str:
 
 def read_route(words: Sequence[str]) -> Route:
     """``src A to B gw C``, and everything that ``ip route`` knows."""
-    rest, device = list(words), []
-    if "dev" in rest:  # An interface may have a name such as gw or nat.
+    rest = list(words)
+    device = []
+    if "dev" in rest:  # An interface may have a name such as gw or nat, so it is set aside until the keywords are translated.
         at = rest.index("dev")
-        device, rest = rest[at : at + 2], rest[:at] + rest[at + 2 :]
-    if "inet6" in rest and "default" in rest:
+        device = rest[at : at + 2]
+        del rest[at : at + 2]
+    if "inet6" in rest and "default" in rest:  # The word inet6 is dropped below, so the destination has to show the IP version.
         rest[rest.index("default")] = "::/0"
     rest = [_OTHER_WORDS.get(word, word) for word in rest if word not in _ROUTE_FLAGS]
     if strange := next((word for word in rest if word in _ROUTE_KINDS), ""):
         raise ValueError(f"A group has no {strange} routes. Add this one in a hook")
     if "or" in rest or "nexthop" in rest:
         raise ValueError("A route of a group has one gateway. Keep the best one")
-    start = 2 if rest[:1] == ["src"] else 0
-    return parse_route(" ".join(rest[start:] + rest[:start] + device))
+    if rest[:1] == ["src"]:  # keepalived allows the source first, but a route of a group begins with its destination.
+        rest = rest[2:] + rest[:2]
+    return parse_route(" ".join(rest + device))
 
 
 def read_rule(words: Sequence[str]) -> Rule:
