@@ -93,35 +93,45 @@ def plan_addresses(group: GroupConfig, parent: Link, snapshot: Links, mark: Devi
     mac = group.virtual_mac_address if group.has_virtual_mac else parent.mac
     found = find_device(group, parent, snapshot, mark.owner)
     device = found.index if found else None
+    # Requests name their device by its index. So a plan has none until the macvlan has been made.
     add: tuple[bytes, ...] = ()
     keep: tuple[bytes, ...] = ()
     drop: tuple[bytes, ...] = ()
     routes = NO_ROUTES
     fenced: FencedGroup | None = None
     if device is not None:
-        lease_ms = round(timing_of(group).lease_s() * 1000) if group.may_be_fenced else 0
-        number = parent.index << 8 | group.vhid
-        fenced = FencedGroup(number, name, tuple(ip.packed for ip in group.addresses), lease_ms, group.host_ports is HostPorts.CLOSED)
-        fenced = fenced._replace(reply_mark=reply_table(group, parent))
+        fenced = _fenced_group(group, parent, name)
         add = tuple(encode_address_add(device, ip) for ip in group.addresses)
         keep = tuple(encode_address_add(device, ip, FENCED_LIFETIME_S) for ip in group.addresses)
         routes = routes_of(group, device, parent, snapshot)
         drop = (*routes.drop, *(encode_address_del(device, ip) for ip in group.addresses))
-    macvlan = device if group.has_virtual_mac else None
+    up: tuple[bytes, ...] = ()
+    down: tuple[bytes, ...] = ()
+    if device is not None and group.has_virtual_mac:  # Only a macvlan is ours to set up and down.
+        up = (encode_link_up(device),)
+        down = (encode_link_down(device),)
     return AddressPlan(
         parent=parent.index,
         device=device,
         device_name=name,
         mac=mac,
         addresses=tuple(map(str, group.addresses)),
-        take=(() if macvlan is None else (encode_link_up(macvlan),)) + add,
+        take=up + add,
         renew=add,
         keep=keep,
         routes=routes,
         drop=drop,
-        down=() if macvlan is None else (encode_link_down(macvlan),),
+        down=down,
         fenced=fenced,
     )
+
+
+def _fenced_group(group: GroupConfig, parent: Link, device: str) -> FencedGroup:
+    number = parent.index << 8 | group.vhid  # A VHID is unique only on its interface.
+    addresses = tuple(ip.packed for ip in group.addresses)
+    lease_ms = round(timing_of(group).lease_s() * 1000) if group.may_be_fenced else 0
+    is_closed = group.host_ports is HostPorts.CLOSED
+    return FencedGroup(number, device, addresses, lease_ms, is_closed, reply_mark=reply_table(group, parent))
 
 
 def routes_of(group: GroupConfig, device: int, parent: Link, snapshot: Links) -> RoutePlan:
@@ -219,7 +229,7 @@ def sweep(
     parents: dict[int, ArpSettings] = {}
     for link in snapshot:
         mark = DeviceAlias.read(link.alias) if link.kind == "macvlan" else None
-        if mark is None or mark.owner != own:
+        if mark is None or mark.owner != own:  # Another sidecar of this host may be running.
             continue
         removals = [_delete(item) for item in snapshot.addresses(link.index) if item.ours]
         addresses += removals
@@ -230,22 +240,39 @@ def sweep(
                 parents[below] = mark.before
             continue
         kept.append(link)
-        if link.up and not any(removal in parked for removal in removals):
+        has_parked = any(removal in parked for removal in removals)  # These answer only while their device is up.
+        if link.up and not has_parked:
             up.append(link.index)
             notes.append(f"{link.name}: set down, because an earlier run of the sidecar left it up")
-    expected = {(parent.index, str(ip)) for group, parent in pairs for ip in group.addresses}
+    for link, item in _left_on_interfaces(snapshot, pairs, was_fenced, parked):
+        addresses.append(_delete(item))
+        notes.append(f"{item.address}: removed from {link.name}, because an earlier run of the sidecar left it behind")
+    addresses += _route_removals(snapshot, pairs)
+    not_parked = tuple(removal for removal in addresses if removal not in parked)
+    return Sweep(not_parked, tuple(unused), tuple(up), tuple(notes), parents, tuple(kept))
+
+
+def _left_on_interfaces(
+    snapshot: Links, wanted: Iterable[tuple[GroupConfig, Link]], was_fenced: Callable[[str], bool], parked: Collection[bytes]
+) -> Iterator[tuple[Link, Address]]:
+    """The addresses of an earlier run that are on no device of a virtual MAC. Others there may belong to another sidecar."""
+    expected = {(parent.index, str(ip)) for group, parent in wanted for ip in group.addresses}
     for link in snapshot:
         if is_ours(link):
             continue
         for item in snapshot.addresses(link.index):
-            if item.ours and _delete(item) not in parked and ((link.index, item.address) in expected or was_fenced(item.address)):
-                addresses.append(_delete(item))
-                notes.append(f"{item.address}: removed from {link.name}, because an earlier run of the sidecar left it behind")
-    for group, parent in pairs:  # they may be on either device, because the sidecar may have chosen the MAC
-        macvlan = snapshot.named(device_name(group.vhid, parent.index))
-        for device in (parent, macvlan):
-            addresses += routes_of(group, device.index, parent, snapshot).drop if device else ()
-    return Sweep(tuple(one for one in addresses if one not in parked), tuple(unused), tuple(up), tuple(notes), parents, tuple(kept))
+            if not item.ours or _delete(item) in parked:
+                continue
+            if (link.index, item.address) in expected or was_fenced(item.address):
+                yield link, item
+
+
+def _route_removals(snapshot: Links, wanted: Iterable[tuple[GroupConfig, Link]]) -> Iterator[bytes]:
+    """The routes of a group may be on either device, because the sidecar may have chosen the MAC."""
+    for group, parent in wanted:
+        yield from routes_of(group, parent.index, parent, snapshot).drop
+        if macvlan := snapshot.named(device_name(group.vhid, parent.index)):
+            yield from routes_of(group, macvlan.index, parent, snapshot).drop
 
 
 def parked_removals(snapshot: Links, state_dir: str, group: GroupConfig, parent: Link) -> tuple[bytes, ...]:
@@ -348,20 +375,29 @@ def has_moved(
     ``spares``: the indices of interfaces that had the subnet beside ``link``, as Wi-Fi does beside a cable. It has not moved to those.
     """
     if group.interface is not None:
-        named = snapshot.named(group.interface)
+        named = snapshot.named(group.interface)  # If no interface has the name, ours was renamed, and the group stays on it.
         return named is not None and _above_ports(snapshot, named).index != link.index
     if subnet_of(snapshot, link, group):
+        if link.running:
+            return False
         # An interface may keep its address without a carrier. The group leaves it only for the one that a start would choose.
-        first = link if link.running else choose_interface(snapshot, group)
-        return isinstance(first, Link) and first.index != link.index and first.running and subnet_of(snapshot, first, group) is not None
+        first = choose_interface(snapshot, group)
+        if isinstance(first, Missing) or first.index == link.index:
+            return False
+        return first.running and subnet_of(snapshot, first, group) is not None
     if group.interface_pattern and not re.search(group.interface_pattern, link.name):
         allowed = _matching(snapshot, group.interface_pattern)
         if allowed and link not in allowed:  # for example a bridge that the matching card has left
             return True
+
+    # ``link`` has no subnet for the group, perhaps only until its next DHCP lease. It has moved only if that subnet is elsewhere now.
     found = choose_interface(snapshot, group)
-    there = subnet_of(snapshot, found, group) if isinstance(found, Link) else None
-    is_spare = isinstance(found, Link) and found.index in spares and not link.is_switch_port
-    return there is not None and network in (None, there) and not is_spare
+    if isinstance(found, Missing):
+        return False
+    there = subnet_of(snapshot, found, group)
+    is_same_subnet = there is not None and network in (None, there)
+    is_spare = found.index in spares and not link.is_switch_port  # A port of Open vSwitch cannot serve, so any other is better.
+    return is_same_subnet and not is_spare
 
 
 def _is_ethernet(link: Link) -> bool:
@@ -396,10 +432,15 @@ def others_in_subnet(snapshot: Links, links: Iterable[Link], group: GroupConfig,
     every address of the host.
     """
     addresses = [ip for ip in group.addresses if ip.version == 4]
+    if not addresses:  # With IPv6, an interface answers only for its own addresses.
+        return
     for link in links:
+        if link.index == holder:
+            continue
         subnets = [*own_subnets(snapshot, link, (4,))]
-        is_bare_card = not (subnets or link.kind) and link.mac != _LOOPBACK_MAC
-        if link.index != holder and addresses and (is_bare_card or any(ip in subnet.network for subnet in subnets for ip in addresses)):
+        is_card = not link.kind and link.mac != _LOOPBACK_MAC
+        is_bare_card = is_card and not subnets
+        if is_bare_card or any(ip in subnet.network for subnet in subnets for ip in addresses):
             yield link
 
 

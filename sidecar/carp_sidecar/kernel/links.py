@@ -237,6 +237,8 @@ class Links:
         held[key] = address
         if known is None and address.family == 6 and not address.ours:
             self._addresses[address.index] = {key: address} | held  # It lists a new IPv6 address before the older ones.
+
+        # The host's own addresses and their subnets are kept apart too, because there may be thousands of ours.
         if known is not None:
             self._forget_subnet(known)
         if address.ours:
@@ -244,7 +246,7 @@ class Links:
         else:
             self._host_addresses.setdefault(address.index, {})[key] = address
             self._note_subnet(address)
-        if known is not None and known.flags == address.flags:
+        if known is not None and known.flags == address.flags:  # The kernel also reports a new lifetime, which changes nothing for us.
             return None
         return Change(ChangeKind.ADDRESS_ADDED, address.index, self._links.get(address.index), address)
 
@@ -272,15 +274,17 @@ class Links:
 
     def replace(self, links: Iterable[Link], addresses: Iterable[Address]) -> list[Change]:
         """Replace everything by a complete list. Returns what has changed."""
-        links, addresses = list(links), list(addresses)
+        links = list(links)
+        addresses = list(addresses)
         found = {link.index for link in links}
         held = {(item.index, item.address, item.prefix) for item in addresses}
-        lost = [item for known in self._addresses.values() for item in known.values()]
-        changes = [self.drop_address(item) for item in lost if (item.index, item.address, item.prefix) not in held]
+        known = [item for of_link in self._addresses.values() for item in of_link.values()]
+        # Addresses go before their links, because ``drop_link`` would remove them without a change for each.
+        changes = [self.drop_address(item) for item in known if (item.index, item.address, item.prefix) not in held]
         changes += [self.drop_link(index) for index in list(self._links) if index not in found]
         changes += [self.put_link(link) for link in links]
         changes += [self.put_address(item) for item in addresses]
-        self._addresses.clear()  # The list has the kernel's order.
+        self._addresses.clear()  # ``put_address`` only imitates the kernel's order, but the list has it.
         for item in addresses:
             self._addresses.setdefault(item.index, {})[item.address, item.prefix] = item
         return [change for change in changes if change is not None]

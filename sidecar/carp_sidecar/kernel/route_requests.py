@@ -79,22 +79,28 @@ def plan_routes(group: GroupConfig, device: int, parent: Link, snapshot: Links, 
     names: list[str] = []
     missing = ""
     for route in (*_subnet_routes(group, own), *group.routes, *_reply_routes(group, parent)):
-        is_here = route.interface in (None, parent.name)
-        link = None if is_here else snapshot.named(str(route.interface))
-        if is_here or link:
-            index = link.index if link else parent.index if _is_behind_parent(route, own) else device
-            pairs.append(_encode_route(route, index, is_here or route.on_link))
-            names.append(f"route {route}")
+        if route.interface in (None, parent.name):
+            index = parent.index if _is_behind_parent(route, own) else device
+            on_link = True  # A macvlan has no subnet in which the kernel could find the gateway.
+        elif link := snapshot.named(str(route.interface)):
+            index = link.index
+            on_link = route.on_link
         else:
             missing = missing or f"the route {route} is missing, because there is no interface {route.interface}"
+            continue
+        pairs.append(_encode_route(route, index, on_link))
+        names.append(f"route {route}")
     for rule in group.rules:
         pairs.append(_encode_rule(rule, rule.version))
         names.append(f"rule {rule}")
     for version, rule in _reply_rules(group, parent):
+        # A reply takes a route of the main table, unless that is the default route. Only then it gets to the table of the group.
         main_first = replace(rule, table=MAIN_TABLE, priority=RULE_PRIORITY - 1)
         pairs += [_encode_rule(main_first, version, without_default=True), _encode_rule(rule, version)]
         names += [f"rule {main_first}", f"rule {rule}"]
-    return RoutePlan(tuple(add for add, _ in pairs), tuple(drop for _, drop in reversed(pairs)), tuple(names), missing)
+    additions = tuple(add for add, _ in pairs)
+    removals = tuple(drop for _, drop in reversed(pairs))
+    return RoutePlan(additions, removals, tuple(names), missing)
 
 
 def reply_table(group: GroupConfig, parent: Link) -> int:
@@ -141,19 +147,22 @@ def _encode_route(route: Route, index: int, on_link: bool) -> tuple[bytes, bytes
 
     A macvlan has none if the host has its own address on the interface below.
     """
-    metric = route.metric or (_BEST_METRIC if route.to.version == 6 else 0)
-    fields = {"dst_len": route.to.prefixlen, "proto": PROTOCOL_CARP, "type": _UNICAST, "flags": _ON_LINK if route.via and on_link else 0}
-    attributes = {
+    version = route.to.version
+    default_metric = _BEST_METRIC if version == 6 else None
+    flags = _ON_LINK if route.via and on_link else 0
+    fields = {"dst_len": route.to.prefixlen, "proto": PROTOCOL_CARP, "type": _UNICAST, "flags": flags}
+    attributes = {  # One with the value None is left out.
         "RTA_DST": str(route.to.network_address) if route.to.prefixlen else None,
         "RTA_GATEWAY": str(route.via) if route.via else None,
         "RTA_PREFSRC": str(route.source) if route.source else None,
-        "RTA_PRIORITY": metric or None,
+        "RTA_PRIORITY": route.metric or default_metric,
         "RTA_OIF": index,
     }
-    scope = {"scope": _UNIVERSE if route.via or route.to.version == 6 else _LINK}
+    scope = _UNIVERSE if route.via or version == 6 else _LINK  # ``ip route add`` chooses the same.
     # With neither NLM_F_EXCL nor NLM_F_REPLACE, the new route comes before those that exist.
-    add = _encode(rtmsg(), RTM_NEWROUTE, NLM_F_CREATE, route.to.version, route.table, fields | scope, attributes)
-    return add, _encode(rtmsg(), RTM_DELROUTE, 0, route.to.version, route.table, fields | {"scope": _ANY_SCOPE}, attributes)
+    add = _encode(rtmsg(), RTM_NEWROUTE, NLM_F_CREATE, version, route.table, fields | {"scope": scope}, attributes)
+    drop = _encode(rtmsg(), RTM_DELROUTE, 0, version, route.table, fields | {"scope": _ANY_SCOPE}, attributes)
+    return add, drop
 
 
 @lru_cache(_CACHED)

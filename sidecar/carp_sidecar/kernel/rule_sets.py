@@ -148,15 +148,23 @@ def _rule_set(kernel: Netfilter, table: nft.Table, tests: set[tuple[int, bytes |
 def _keys(kernel: Netfilter, table: nft.Table, lookup: _Lookup, size: int) -> Iterator[bytes]:
     """The interfaces in a set. It stores "eth*" as a range that begins at "eth", so in a set with ranges each name is a beginning."""
     try:
-        lists = [dict(attributes(answer)).get(nft.SET_ELEM_LIST_ELEMENTS, b"") for answer in kernel.dump(table.list_elements(lookup.name))]
+        answers = kernel.dump(table.list_elements(lookup.name))
+        lists = [dict(attributes(answer)).get(nft.SET_ELEM_LIST_ELEMENTS, b"") for answer in answers]
     except FileNotFoundError:  # Another program has just removed the set, so the next look reads everything again.
         return
     elements = [dict(attributes(item)) for items in lists for _, item in attributes(items)]
-    starts = [element for element in elements if not int.from_bytes(element.get(nft.SET_ELEM_FLAGS, b"")) & _INTERVAL_END]
+    # The end of a range is an element of its own, or, if the key has several parts, a second key in the element of its start.
+    starts = [element for element in elements if not _is_end_of_range(element)]
     has_ranges = len(starts) < len(elements) or any(nft.SET_ELEM_KEY_END in element for element in starts)
     for element in starts:
-        key = _value(element.get(nft.SET_ELEM_KEY, b""))[lookup.offset : lookup.offset + size]
-        yield key.rstrip(b"\0") if has_ranges else key
+        whole_key = _value(element.get(nft.SET_ELEM_KEY, b""))
+        interface = whole_key[lookup.offset : lookup.offset + size]
+        yield interface.rstrip(b"\0") if has_ranges else interface  # Without its final zero byte, a ``Pattern`` is a beginning.
+
+
+def _is_end_of_range(element: dict[int, bytes]) -> bool:
+    flags = int.from_bytes(element.get(nft.SET_ELEM_FLAGS, b""))
+    return bool(flags & _INTERVAL_END)
 
 
 def _value(data: bytes) -> bytes:
