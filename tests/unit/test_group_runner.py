@@ -7,6 +7,7 @@ import socket
 import struct
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from ipaddress import ip_address
 from types import SimpleNamespace
 from typing import Any, cast
@@ -26,7 +27,7 @@ from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias
-from carp_sidecar.kernel.netlink import Task
+from carp_sidecar.kernel.netlink import Netlink, Task
 from carp_sidecar.kernel.requests import FENCED_LIFETIME_S, LIFETIME_S
 from carp_sidecar.packets.frames import gratuitous_arp_reply
 from carp_sidecar.runtime.logs import RejectedPackets
@@ -71,6 +72,7 @@ class Host:
         self.errno = 0
         self.tasks: list[tuple[Task, Callable[[int], None] | None]] = []
         taken = SimpleNamespace(submit=self.submit, run=lambda task, done=None: self.tasks.append((task, done)), snapshot=self.snapshot)
+        taken.after_tasks = partial(Netlink.after_tasks, taken)
         fence = SimpleNamespace(
             problem="",
             guard=lambda *_: None,
