@@ -2,9 +2,11 @@
 
 import json
 import signal
+import threading
 
 import pytest
 
+from carp_agent.sidecar import Follower
 from lab.clients import who_answers
 from lab.namespace import wait_until
 from lab.pod import FedSidecar, document
@@ -87,6 +89,19 @@ def test_with_a_backup_that_can_serve_nothing_is_parked(lab):
     first.stop()
     second.wait_state("MASTER")
     assert traces(lab["a"]) == []
+
+
+def test_the_agent_learns_that_the_addresses_are_parked(lab):
+    (first,) = start(lab, "a")
+    statuses = []
+    following = threading.Thread(target=Follower(str(first.socket_path), statuses.append, print).once, daemon=True)
+    following.start()
+    wait_until(lambda: statuses, 10, "the agent has a status")
+    report(first, "replaced")
+    first.stop()
+    following.join(10)
+    parked = [status["groups"][0]["parked"] for status in statuses if status]
+    assert (parked[0], parked[-1]) == (False, True)
 
 
 def test_parked_addresses_expire(lab):
