@@ -206,20 +206,23 @@ class CarpNode:
 def read_node(body: Mapping[str, Any]) -> Node:
     """The Node in an object of the API server; raises BadObject. An address may be any text there, so one that is none is left out."""
     try:
-        metadata, spec, status = body["metadata"], body.get("spec") or {}, body.get("status") or {}
+        metadata = body["metadata"]
+        spec = body.get("spec") or {}
+        status = body.get("status") or {}
         ready = [condition.get("status") == "True" for condition in status.get("conditions") or () if condition.get("type") == "Ready"]
         addresses = [entry["address"] for entry in status.get("addresses") or () if entry.get("type") == "InternalIP"]
         labels = metadata.get("labels") or {}
+        annotations = metadata.get("annotations") or {}
         return Node(
             name=metadata["name"],
             uid=metadata.get("uid", ""),
             labels={key: value for key, value in labels.items() if not key.startswith(ADDRESS_LABEL_PREFIX)},
             address_labels={key: value for key, value in labels.items() if key.startswith(ADDRESS_LABEL_PREFIX)},
-            ready=all(ready) and bool(ready),
+            ready=bool(ready) and all(ready),  # A Node without the condition has not reported yet.
             cordoned=bool(spec.get("unschedulable")),
-            maintenance=(metadata.get("annotations") or {}).get(MAINTENANCE_ANNOTATION, "").lower() in {"true", "on", "yes"},
+            maintenance=annotations.get(MAINTENANCE_ANNOTATION, "").lower() in {"true", "on", "yes"},
             addresses=tuple(str(address.ip) for address in _read_interfaces(addresses)),
-            detected=read_detected(metadata.get("annotations") or {}, [str(address) for address in addresses]),
+            detected=read_detected(annotations, [str(address) for address in addresses]),
         )
     except _BAD as error:
         raise BadObject(f"a Node cannot be read: {type(error).__name__}: {error}") from error
@@ -228,7 +231,9 @@ def read_node(body: Mapping[str, Any]) -> Node:
 def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> CarpNode:
     """The CarpNode in an object of the API server; raises BadObject. What is as ``before`` is not read again."""
     try:
-        metadata, spec, status = body["metadata"], body.get("spec") or {}, body.get("status") or {}
+        metadata = body["metadata"]
+        spec = body.get("spec") or {}
+        status = body.get("status") or {}
         keys = spec.get("keys") or {}
         owners = metadata.get("ownerReferences") or [{}]
         return CarpNode(
@@ -242,6 +247,7 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
             links_down=frozenset(entry["name"] for entry in status.get("interfaces") or () if entry.get("state") == "Down"),
             has_first_agent=status.get("agent") == _FIRST_AGENT,
             reported=bool(status),
+            # The rest is read apart, so that a report that cannot be read does not make the spec unreadable too.
             **_read_status(status, before.groups if before else {}),
         )
     except _BAD as error:
@@ -265,6 +271,7 @@ def _read_status(status: Mapping[str, Any], known: Mapping[str, GroupReport]) ->
         }
     except _BAD as error:
         sentence = f"this version of the operator cannot read what the agent reports: {type(error).__name__}: {error}"
+        # Nothing says that its sidecar has stopped, so the node goes on counting as one that works.
         return {"problems": (sentence,), "sidecar_running": True}
 
 
@@ -320,9 +327,12 @@ def _read_interface(entry: Mapping[str, Any]) -> Interface:
 
 
 def _read_report(entry: Mapping[str, Any], before: GroupReport | None) -> GroupReport:
+    # A CarpNode arrives whole, although usually only one of its reports has changed.
     if before is not None and entry == before.raw:
         return before
-    demotion, master, handover = (entry.get(key) or {} for key in ("demotion", "master", "handover"))
+    demotion = entry.get("demotion") or {}
+    master = entry.get("master") or {}
+    handover = entry.get("handover") or {}
     checks = entry.get("healthChecks") or ()
     return GroupReport(
         name=entry["name"],

@@ -72,7 +72,8 @@ def _label(finding: Finding) -> str:
 
 def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     """An address that no group has counts as a group with the defaults."""
-    groups, nodes = list(cluster.groups().values()), cluster.nodes()
+    groups = list(cluster.groups().values())
+    nodes = cluster.nodes()
     if address and not any(address in group.addresses for group in groups):
         groups.append(GroupSeen(name=address, addresses=(address,)))
     if nodes is None:
@@ -88,7 +89,7 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     ]
     for program, path, name, check in checks:
         bodies = cluster.foreign_objects(path, name)
-        if bodies is None:
+        if bodies is None:  # Without a note, the user would take a check that was forbidden for one that has passed.
             yield Finding(Level.NOTE, program, f"not checked, because you may not list {path.rpartition('/')[2]} in all namespaces")
         for body in bodies or ():
             yield from check(body)
@@ -117,24 +118,23 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int:
-    screen, pods = Screen(), session.cluster.agent_pods()
+    """Run the test on these nodes, or on all if none is named, and print what it has found. Returns the exit code."""
+    screen = Screen()
+    pods = session.cluster.agent_pods()
     if unknown := sorted(set(nodes) - pods.keys()):
         raise OperatorError(f"no kubecarp pod runs on {listed(unknown)}; the nodes are {listed(sorted(pods))}")
     dead = {name for name, node in (session.cluster.nodes() or {}).items() if not node.ready}
     chosen = {node: pod for node, pod in pods.items() if node not in dead and (not nodes or node in nodes)}
     if len(chosen) < 2:
         raise OperatorError("the test needs kubecarp pods on two nodes that are ready")
-    if left_out := sorted(dead & (set(nodes) or pods.keys())):
+    asked_for = set(nodes) or pods.keys()
+    if left_out := sorted(dead & asked_for):
         screen.say(f"without {listed(left_out)}, because Kubernetes says that the node is not ready")
+    # The nodes test the network with each other, so all have to run at the same time.
     with screen.progress() as progress, ThreadPoolExecutor(len(chosen)) as threads:
         progress(f"testing {len(chosen)} nodes")
         results = dict(zip(chosen, threads.map(lambda pod: _run(session, pod, address), chosen.values()), strict=True))
-    found = dict[str, list[str]]()
-    for node, result in sorted(results.items()):
-        for problem in result["problems"]:
-            found.setdefault(problem, []).append(node)
-        if 1 < len(result["members"]) < len(chosen):
-            found.setdefault(f"Only {listed(result['members'])} can reach each other.", []).append(node)
+    found = _nodes_by_problem(results)
     in_use = {user["vhid"]: user for result in results.values() for user in result.get("vhids_in_use", ())}
     if in_use:
         screen.say("VHIDs in use: " + ", ".join(f"{vhid} ({user['protocol']}, {user['source']})" for vhid, user in sorted(in_use.items())))
@@ -143,6 +143,19 @@ def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int
         return DONE
     screen.show(sentences((f"{listed(nodes)}:", problem, "") for problem, nodes in found.items()))
     return FAILED
+
+
+def _nodes_by_problem(results: dict[str, dict[str, Any]]) -> dict[str, list[str]]:
+    """Several nodes may report the same sentence, which is then shown once. ``results``: by node."""
+    found: dict[str, list[str]] = {}
+    for node, result in sorted(results.items()):
+        for problem in result["problems"]:
+            found.setdefault(problem, []).append(node)
+        # A node does not know how many take part, so it cannot notice that it has found only some of the others.
+        found_only_some = 1 < len(result["members"]) < len(results)
+        if found_only_some:
+            found.setdefault(f"Only {listed(result['members'])} can reach each other.", []).append(node)
+    return found
 
 
 def _run(session: Session, pod: str, address: str) -> dict[str, Any]:

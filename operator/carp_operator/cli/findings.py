@@ -87,18 +87,24 @@ class Verdict:
     @property
     def headline(self) -> str:
         """One line that says whether to go on sleeping."""
-        groups, wrong = len(self.groups), len(self.wrong_groups)
+        groups = len(self.groups)
         if not groups:
             return ", ".join(["no CarpGroups", *self._about_services()])
-        nodes = sum(worst(findings) > Level.NOTE for findings in self.node_findings.values())
-        parts = [f"{wrong if groups > 1 else 'it'} need{'s' if wrong == 1 else ''} attention"] if wrong else []
-        parts += [f"{count(nodes, 'node')} in trouble"] if nodes else []
+        parts = []
+        if wrong := len(self.wrong_groups):
+            subject = str(wrong) if groups > 1 else "it"
+            verb = "needs" if wrong == 1 else "need"
+            parts.append(f"{subject} {verb} attention")
+        nodes_in_trouble = sum(worst(findings) > Level.NOTE for findings in self.node_findings.values())
+        parts += [f"{count(nodes_in_trouble, 'node')} in trouble"] if nodes_in_trouble else []
         parts += [f"{count(len(self.pool_findings), 'pool')} in trouble"] if self.pool_findings else []
         parts += self._about_services()
         parts += ["the operator is silent"] if self.operator_findings else []
+        # This is only a note, so no count above has it. But the line must not say that all is well.
         if any(finding.word == _RESETS_IN_HANDOVER for findings in self.node_findings.values() for finding in findings):
             parts.append("a handover would reset open connections")
-        return f"{count(groups, 'group')}, {', '.join(parts) if parts else 'all is well'}"
+        summary = ", ".join(parts) or "all is well"
+        return f"{count(groups, 'group')}, {summary}"
 
     def _about_services(self) -> list[str]:
         wrong = {name for name, findings in self.service_findings.items() if worst(findings) > Level.NOTE}
@@ -123,20 +129,26 @@ def worst(findings: Iterable[Finding]) -> Level:
 
 def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
     """Everything that is to be said; with ``names``, only of these groups and their nodes. ``now``: seconds since 1970."""
-    wanted, silent = set(names), snapshot.silent_hosts()
+    wanted = set(names)
+    silent = snapshot.silent_hosts()
     found: dict[str, tuple[Finding, ...]] = {}
     groups = []
+    # A detour that is off still reports silent hosts, but it resets no connection.
     resets = any(node.detour.avoided and not node.detour.reason for node in snapshot.carp_nodes.values())
     for seen in snapshot.groups:
         if wanted and seen.name not in wanted:
             continue
         group = _without_dead(seen, snapshot.nodes or {}, silent, resets=resets)
         late = _late(group, snapshot, now)
-        groups.append(replace(group, master=late[0], since=late[1], successor="") if late else group)
         found[group.name] = tuple(_of_group(group, late, now))
+        if late:
+            # The nodes know better than the status. Its successor is that of the former master, so none is shown.
+            master, since = late
+            group = replace(group, master=master, since=since, successor="")
+        groups.append(group)
     groups.sort(key=lambda group: (-worst(found[group.name]), group.name))
-    judged = _nodes_of(groups, snapshot) if wanted else snapshot.nodes or {}
-    nodes = {name: tuple(_of_node(node, snapshot.carp_nodes.get(name), wanted)) for name, node in sorted(judged.items())}
+    judged_nodes = _nodes_of(groups, snapshot) if wanted else snapshot.nodes or {}
+    nodes = {name: tuple(_of_node(node, snapshot.carp_nodes.get(name), wanted)) for name, node in sorted(judged_nodes.items())}
     for name, finding in _of_detours(snapshot, silent, now):
         if name in nodes:
             nodes[name] += (finding,)
@@ -187,11 +199,14 @@ def _of_group(group: GroupSeen, late: tuple[str, str] | None, now: float) -> Ite
     if group.observed_generation < group.generation:
         yield Finding(Level.LOOK, "NotSeen", "the operator has not looked at its newest version yet; does it run?")
     findings = [*_of_conditions(group)]
-    if avoided := [member.node for member in group.members if member.reason == _AVOIDED]:
-        verb = "do" if avoided[1:] else "does"
+    avoided = [member.node for member in group.members if member.reason == _AVOIDED]
+    if avoided:
+        verb = "do" if len(avoided) > 1 else "does"
         sentence = f"{listed(avoided)} {verb} not answer pings; the status and the conditions of the group do not show that yet"
         findings.append(Finding(Level.LOOK if group.ready_count else Level.DOWN, _AVOIDED, sentence))
-    if group.master and group.members and not group.ready_count and not findings:
+    # If all nodes die, the operator may die with them. Then the status still names a master, and no condition complains.
+    has_only_dead_members = group.members and not group.ready_count
+    if group.master and has_only_dead_members and not findings:
         sentence = f"Kubernetes calls none of its nodes ready, so its addresses are probably offline; {group.master} had them last"
         findings.append(Finding(Level.DOWN, Reason.NO_READY_NODE, sentence))
     yield from sorted(findings, key=lambda finding: -finding.level)
@@ -199,24 +214,29 @@ def _of_group(group: GroupSeen, late: tuple[str, str] | None, now: float) -> Ite
 
 def _of_conditions(group: GroupSeen) -> Iterable[Finding]:
     """What the conditions say, without saying anything twice."""
-    said = {kind: group.conditions.get(kind) for kind in ConditionType}
-    accepted, programmed, ready = said[ConditionType.ACCEPTED], said[ConditionType.PROGRAMMED], said[ConditionType.READY]
-    refused = accepted is not None and accepted.status == "False"
-    runs = programmed is None or not (programmed.status == "False" and programmed.reason == Reason.NOT_ACCEPTED and not group.members)
-    if accepted is not None and refused:
-        yield Finding(Level.LOOK if runs else Level.DOWN, accepted.reason, accepted.message)
-    split = said[ConditionType.SPLIT_BRAIN]
+    accepted = group.conditions.get(ConditionType.ACCEPTED)
+    programmed = group.conditions.get(ConditionType.PROGRAMMED)
+    ready = group.conditions.get(ConditionType.READY)
+    split = group.conditions.get(ConditionType.SPLIT_BRAIN)
+    degraded = group.conditions.get(ConditionType.DEGRADED)
+    is_refused = accepted is not None and accepted.status == "False"
+    newest_is_held_back = programmed is not None and programmed.status == "False" and programmed.reason == Reason.NOT_ACCEPTED
+    runs_nowhere = newest_is_held_back and not group.members
+    if accepted is not None and is_refused:
+        # Clients notice a refusal only if no earlier version runs on.
+        yield Finding(Level.DOWN if runs_nowhere else Level.LOOK, accepted.reason, accepted.message)
+    # A split brain already explains why the group is not ready, and so does a refusal that lets nothing run.
     if split is not None and split.status == "True":
         yield Finding(Level.DOWN, "SplitBrain", split.message)
-    elif ready is not None and ready.status != "True" and not (refused and not runs):
+    elif ready is not None and ready.status != "True" and not (is_refused and runs_nowhere):
         yield Finding(Level.DOWN if ready.status == "False" else Level.LOOK, ready.reason, ready.message)
+    # Ready has said already that there is no master.
     if group.outage and group.outage.reason != Reason.NO_MASTER:
         yield Finding(Level.DOWN, group.outage.reason, group.outage.message)
     if programmed is not None and programmed.status == "False" and programmed.reason in {Reason.REFUSED, Reason.NOT_STORED}:
         yield Finding(Level.LOOK, programmed.reason, programmed.message)
     elif programmed is not None and programmed.reason in {Reason.PENDING, Reason.KEY_ROTATION}:
         yield Finding(Level.NOTE, programmed.reason, programmed.message)
-    degraded = said[ConditionType.DEGRADED]
     if degraded is not None and degraded.status == "True":
         yield Finding(Level.LOOK, degraded.reason, degraded.message)
 
@@ -275,6 +295,7 @@ def _of_node(node: Node, carp_node: CarpNode | None, groups: Iterable[str]) -> I
             if _concerns(problem, groups):
                 yield Finding(Level.LOOK, "Problem", problem)
     elif carp_node is not None and carp_node.spec_groups:
+        # A node may be without an agent on purpose, so that is a fault only if groups should run there.
         yield Finding(Level.LOOK, "NotReporting", f"no agent has reported, but {count(len(carp_node.spec_groups), 'group')} should run")
     if node.maintenance:
         yield Finding(Level.NOTE, "Maintenance", "it takes no addresses while another member can")
@@ -283,12 +304,17 @@ def _of_node(node: Node, carp_node: CarpNode | None, groups: Iterable[str]) -> I
 
 
 def _of_detours(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> Iterable[tuple[str, Finding]]:
-    """Each with its node. Faults of the detour itself are only notes, because no address depends on it."""
+    """Each with its node."""
+    yield from _of_avoided_hosts(snapshot, silent, now)
+    yield from _of_detour_faults(snapshot)
+
+
+def _of_avoided_hosts(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> Iterable[tuple[str, Finding]]:
     nodes = snapshot.nodes or {}
     for name, (since, first, has_rules) in find_avoided(nodes, snapshot.carp_nodes).items():
         is_returning = name not in silent and snapshot.carp_nodes[first].detour.host_states[name] == "Returning"
         if is_returning and not has_rules:
-            continue
+            continue  # It is back, and the detour has no rules that would still avoid it.
         sentence = f"it stopped answering {first} {age(since, now)} ago"
         if is_returning:
             sentence = "it answers again, but new connections still avoid its pods until Kubernetes has dropped the former ones"
@@ -298,7 +324,12 @@ def _of_detours(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> It
         yield name, Finding(Level.NOTE if is_returning else Level.LOOK, _AVOIDED, sentence)
         if name in silent and (mark := snapshot.mark_of(name, since)):
             yield name, Finding(Level.NOTE, mark.reason, mark.note)
-    ready = {name for name, node in nodes.items() if node.ready}
+
+
+def _of_detour_faults(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
+    """They are only notes, because no address depends on the detour."""
+    nodes = snapshot.nodes or {}
+    ready = {name for name, node in nodes.items() if node.ready}  # The reports of the others may be old.
     off: dict[str, list[str]] = {}
     for name in sorted(ready & snapshot.carp_nodes.keys()):
         detour = snapshot.carp_nodes[name].detour

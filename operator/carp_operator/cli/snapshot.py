@@ -229,22 +229,29 @@ def see_group(body: Mapping[str, Any]) -> GroupSeen:
 
 
 def _see_group(body: Mapping[str, Any]) -> GroupSeen:
-    metadata, spec, status = (body.get(key) or {} for key in ("metadata", "spec", "status"))
-    spec, _ = spec_of_today(spec, metadata)
+    metadata = body.get("metadata") or {}
+    status = body.get("status") or {}
+    spec, _ = spec_of_today(body.get("spec") or {}, metadata)
     # The plugin may be newer than the operator, whose first release wrote only the old names.
     status = {"advertisementInterval": status.get("interval"), "successor": status.get("next"), **status}
-    authentication, master = spec.get("authentication") or {}, status.get("master") or {}
+    authentication = spec.get("authentication") or {}
+    master = status.get("master") or {}
     members = tuple(_see_member(entry) for entry in status.get("members") or ())
     mode = _word(authentication, "mode", Mode.STRICT)
+    checks = spec.get("healthChecks") or ()
+    # The status comes first, because it has what runs. The spec stands in until the operator has written one.
+    addresses = status.get("addresses") or spec.get("addresses") or ()
+    vhid = status.get("vhid", spec.get("vhid"))
+    default_interval = format_duration_s(DEFAULT_INTERVAL_S[mode])
+    interval = _text(status, "advertisementInterval") or _text(spec, "advertisementInterval", default_interval)
     return GroupSeen(
         name=metadata["name"],
         created=_text(metadata, "creationTimestamp"),
         generation=int(metadata.get("generation") or 0),
         observed_generation=int(status.get("observedGeneration") or 0),
-        addresses=tuple(map(without_prefix, status.get("addresses") or spec.get("addresses") or ())),
-        vhid=status.get("vhid", spec.get("vhid")),
-        interval=_text(status, "advertisementInterval")
-        or _text(spec, "advertisementInterval", format_duration_s(DEFAULT_INTERVAL_S[mode])),
+        addresses=tuple(map(without_prefix, addresses)),
+        vhid=vhid,
+        interval=interval,
         mode=mode,
         dialect=_word(authentication, "dialect", Dialect.COMMON),
         mac_address=_word(spec, "macAddress", MacAddress.AUTO),
@@ -252,8 +259,8 @@ def _see_group(body: Mapping[str, Any]) -> GroupSeen:
         preempts=bool((spec.get("preemption") or {}).get("enabled")),
         keeps_on_cordon=spec.get("onCordon") == "Keep",
         secret=_text(authentication.get("secretRef") or {}, "name"),
-        health_checks=tuple(str(check["name"]) for check in spec.get("healthChecks") or ()),
-        checked_ports=tuple(check["httpGet"].get("port", 0) for check in spec.get("healthChecks") or () if check.get("httpGet")),
+        health_checks=tuple(str(check["name"]) for check in checks),
+        checked_ports=tuple(check["httpGet"].get("port", 0) for check in checks if check.get("httpGet")),
         closes_host_ports=spec.get("hostPorts") == "Closed",
         pool=_text(metadata.get("labels") or {}, POOL_LABEL),
         master=_text(master, "node"),

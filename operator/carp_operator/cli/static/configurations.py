@@ -111,11 +111,14 @@ def _node(node: StaticNode) -> Node:
 
 
 def _carp_node(node: StaticNode, groups: Iterable[CarpGroup], subnets: _Subnets) -> CarpNode:
-    wanted = sorted({group.interface for group in groups if group.interface}) or ["any"]
+    """The CarpNode that an agent would report there, so that the planner of the operator can be used."""
+    named_by_groups = sorted({group.interface for group in groups if group.interface}) or ["any"]
     # The list of nodes cannot name an interface without an address, so each node is taken to have those that need none.
     interfaces: dict[str, list[str]] = {group.interface: [] for group in groups if group.interface and group.config.network}
     for one in node.addresses:
-        for name in [one.interface] if one.interface else wanted:
+        # An address without the name of its interface may be on any, so it counts on each that a group names.
+        names = [one.interface] if one.interface else named_by_groups
+        for name in names:
             interfaces.setdefault(name, []).append(_with_prefix(one, subnets))
     reported = [{"name": name, "state": "Up", "addresses": addresses} for name, addresses in sorted(interfaces.items())]
     return read_carp_node({"metadata": {"name": node.name}, "status": {"sidecar": {"running": True}, "interfaces": reported}})

@@ -86,15 +86,19 @@ def _of_object(document: Document, virtual: Collection[str]) -> StaticNode:
     if not _NAME.fullmatch(node.name.lower().replace("_", "-")):  # It becomes the name of a folder.
         raise OperatorError(f"{document.path}: {node.name!r} cannot be the name of a node; use letters, digits, - and .")
     own = [address for address in node.addresses if address not in virtual]
-    families = {":" in address for address in own}
-    held = tuple(address for address in node.addresses if address in virtual and (":" in address) in families)
+    # A cloud controller lists a virtual address among those of its master. But if the node has no other address of that family,
+    # it is the node's own, and stays one, so that the planner refuses the group.
+    own_families = {":" in address for address in own}
+    held = tuple(address for address in node.addresses if address in virtual and (":" in address) in own_families)
     addresses = tuple(NodeAddress(ip_interface(address), prefixed=False) for address in node.addresses if address not in held)
     return StaticNode(name=node.name, addresses=addresses, labels=node.labels, virtual=held)
 
 
 def _of_short(document: Document) -> StaticNode:
-    name, addresses, labels = (document.body.get(key) for key in ("name", "addresses", "labels"))
-    if isinstance(name, bool):
+    """A node in the short form, which has only name, addresses and labels."""
+    name = document.body.get("name")
+    addresses = document.body.get("addresses")
+    if isinstance(name, bool):  # such as "no" or "on"
         raise OperatorError(f"{document.path}: YAML reads the name of a node as {name}; write it in quotes")
     texts = [addresses] if isinstance(addresses, str) else addresses
     if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
@@ -103,12 +107,11 @@ def _of_short(document: Document) -> StaticNode:
         node = parse_node(f"{name}={','.join(texts)}")
     except ValueError as error:
         raise OperatorError(f"{document.path}: {error}") from error
-    own: Any = labels or {}
-    if not isinstance(own, Mapping):
+    written: Any = document.body.get("labels") or {}
+    if not isinstance(written, Mapping):
         raise OperatorError(f"{document.path}: labels of {name} must be a table of texts")
-    return StaticNode(
-        name=node.name, addresses=node.addresses, labels={**node.labels, **{str(key): _label(value) for key, value in own.items()}}
-    )
+    labels = {str(key): _label(value) for key, value in written.items()}
+    return StaticNode(name=node.name, addresses=node.addresses, labels={**node.labels, **labels})
 
 
 def _label(value: object) -> str:

@@ -54,8 +54,12 @@ def _shape(schema: Schema, value: Any, place: str) -> list[Problem]:
 
 
 def _rules(schema: Schema, value: Any, place: str) -> Iterator[Problem]:
-    if not _shape(schema, value, place):
-        for message in (rule["message"] for rule in schema.get("x-kubernetes-validations") or ()):
+    """The CEL rules that ``value`` breaks, at every depth."""
+    has_right_shape = not _shape(schema, value, place)
+    if has_right_shape:  # A rule relies on the types of the fields.
+        for rule in schema.get("x-kubernetes-validations") or ():
+            # RULES has each rule in Python, by its message. It lacks those about changes, which need the object as it was before.
+            message = rule["message"]
             if message in RULES and not RULES[message](value):
                 yield Problem(place, message)
     if isinstance(value, dict):
@@ -94,9 +98,13 @@ def _bounds(schema: Schema, value: Any) -> Iterator[str]:
         yield f"is {value!r}, which does not have the form {schema['pattern']}"
     least = schema.get("minLength", schema.get("minItems", 0))
     most = schema.get("maxLength", schema.get("maxItems", schema.get("maxProperties")))
-    if isinstance(value, str | list | dict) and (len(value) < least or (most is not None and len(value) > most)):
+    if not isinstance(value, str | list | dict):
+        return
+    is_too_long = most is not None and len(value) > most
+    if len(value) < least or is_too_long:
         unit = "characters" if isinstance(value, str) else "entries"
-        yield f"has {len(value)} {unit}; give {f'{least} to {most}' if most is not None else f'at least {least}'}"
+        allowed = f"at least {least}" if most is None else f"{least} to {most}"
+        yield f"has {len(value)} {unit}; give {allowed}"
 
 
 def _fields(schema: Schema, value: dict[Any, Any], place: str) -> list[Problem]:
