@@ -299,4 +299,5 @@ def test_an_avoided_host_gets_one_event_however_many_nodes_avoid_it(cluster):
 def test_every_reason_of_an_event_is_told_somewhere_here() -> None:
     here = Path(__file__).read_text()
     of_services = {EventReason.ADDRESS_NOT_ASSIGNED, EventReason.ADDRESS_SERVED, EventReason.UNSERVED}  # tests/api/test_services.py
-    assert {reason for reason in EventReason if f'"{reason}"' not in here} == of_services
+    of_marks = {EventReason.PODS_MARKED}  # tests/chart/test_mark_pods.py
+    assert {reason for reason in EventReason if f'"{reason}"' not in here} == of_services | of_marks

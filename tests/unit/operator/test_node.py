@@ -135,6 +135,7 @@ def test_a_carp_node_is_read() -> None:
             master_is_local=True,
             authentication_failed=True,
             conflicting_mac="02:00:00:00:00:01",
+            checks={"web": False, "db": True, "new": None},
             failing_checks={"web": "refused"},
             unfenced="no nftables",
             warnings=("look",),
