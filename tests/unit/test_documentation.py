@@ -97,3 +97,23 @@ def test_every_manifest_fits_its_schema() -> None:
         (version,) = definitions[body["kind"]]["spec"]["versions"]
         schema = version["schema"]["openAPIV3Schema"]["properties"]["spec"]
         assert not check(schema, with_defaults(schema, body["spec"])), body
+
+
+def test_the_files_that_contributing_names_exist_and_have_what_it_says() -> None:
+    """A short path belongs to the package that its row has named before, or to carp_sidecar."""
+    sources = [
+        path.as_posix() for folder in ("operator", "sidecar") for path in (ROOT / folder).rglob("*") if "__pycache__" not in path.parts
+    ]
+    text = (ROOT / "CONTRIBUTING.md").read_text()
+    rows = text.partition("## Which file do I open?")[2].partition("## Add a setting")[0].splitlines()
+    named = 0
+    for row in rows:
+        package = "carp_sidecar"
+        for path, function in re.findall(r"`([\w/]+(?:\.py|/))`(?:: `(\w+)`)?", row):
+            if path.startswith("carp_"):
+                package, _, path = path.partition("/")  # noqa: PLW2901
+            found = [source for source in sources if f"/{package}/" in source and source.endswith(f"/{path.rstrip('/')}")]
+            assert found, f"{package} has no {path}"
+            assert not function or any(f"def {function}(" in Path(source).read_text() for source in found), f"{path} has no {function}"
+            named += 1
+    assert named > 50
