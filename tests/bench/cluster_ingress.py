@@ -3,6 +3,7 @@
 import contextlib
 import os
 import time
+from collections import defaultdict
 from functools import partial
 
 from bench.cluster_table import Row, Table, another
@@ -22,11 +23,14 @@ _MARK_PODS = {"detour": {"markPods": True}}
 _CLUSTER_IPS = {"detour": {"clusterIPs": True}}
 
 
-def _failures(requests, since):
-    """A node remembers for two minutes to which pod it has sent a SYN. A client that draws that source port again gets the same pod."""
+def _failures(requests, neighbors, since):
+    """A node remembers for two minutes to which pod it has sent a SYN. A client that draws that source port again gets the same pod.
+
+    ``neighbors`` are the requests of all ways to the same address and port.
+    """
     failed = [request for request in requests if not request.node]
     late = [request for request in failed if request.began > since + SOON_S]
-    early_ports = {request.source_port for request in failed if request not in late}
+    early_ports = {request.source_port for request in neighbors if not request.node and request.began <= since + SOON_S}
     counts = {"failed": len(failed), "of": len(requests)}
     if failed:
         counts["last began after s"] = round(failed[-1].began - since, 1)
@@ -44,7 +48,10 @@ def _watch(cluster, ways, fault):
         time.sleep(1)
         began, counts = fault(end)
         time.sleep(max(end - time.monotonic(), 0))
-    return {name: _failures(client.made, began) for name, client in clients.items()} | counts
+    by_destination = defaultdict(list)
+    for name, way in ways.items():
+        by_destination[way.address, way.port] += clients[name].made
+    return {name: _failures(clients[name].made, by_destination[way.address, way.port], began) for name, way in ways.items()} | counts
 
 
 def _time_to_drop(cluster, node, since, end):
