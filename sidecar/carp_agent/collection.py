@@ -89,6 +89,14 @@ class Collection(ListWatch, Generic[Summary]):
         return f"{self._path}?{urlencode(query | {'labelSelector': self._labels})}"
 
     @_as_bad_answer()
+    def _can_resume_untrusted(self) -> bool:
+        """After a restore of etcd, our version may lie in the future. The API server accepts a watch from there, and sends nothing."""
+        page = json.loads(self._connection.request("GET", self._url({"limit": 1})))
+        current = page["metadata"]["resourceVersion"]
+        are_numbers = current.isdecimal() and self._version.isdecimal()
+        return not are_numbers or int(current) >= int(self._version)
+
+    @_as_bad_answer()
     def _list_untrusted(self) -> None:
         summaries: dict[str, Summary] = {}
         following = ""

@@ -36,6 +36,8 @@ class ListWatch(ABC):
         began = time.monotonic()
         failure = None
         try:
+            if self._version and not self._can_resume_untrusted():
+                self._version = ""
             if not self._version:
                 self._list_untrusted()
             began = time.monotonic()
@@ -64,6 +66,10 @@ class ListWatch(ABC):
     def _open_watch(self, url: str) -> Iterator[bytes]:
         """The lines of a watch. Raises ApiError."""
         return self._connection.stream(url, silence_s=_SILENCE_S)
+
+    def _can_resume_untrusted(self) -> bool:
+        """Whether a watch from ``_version`` would still report every change. Raises ApiError and BadAnswer."""
+        return True
 
     @abstractmethod
     def _list_untrusted(self) -> None:

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import threading
+from unittest.mock import Mock
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -184,3 +185,16 @@ def test_a_view_that_cannot_be_replaced_is_removed_and_written_later(api, tmp_pa
     wait_until(lambda: not (tmp_path / VIEW_FILE).exists(), 10, "the old view is gone")
     obstacle.rmdir()
     wait_for(tmp_path, "192.0.2.2")
+
+
+@pytest.mark.parametrize("version, listed", [("99", "restored"), ("100", "later"), ("101", "later")])
+def test_a_watch_is_not_resumed_from_a_version_that_a_restore_has_taken_back(version, listed):
+    def page(name, version):
+        return json.dumps({"items": [{"metadata": {"name": name}}], "metadata": {"resourceVersion": version}})
+
+    connection = Mock(**{"request.return_value": page("later", "100"), "stream.return_value": []})
+    objects = collection.Collection(connection, "/api/v1/nodes", "", lambda _: True, lambda: None)
+    objects.once()
+    connection.request.return_value = page("restored", version)
+    objects.once()
+    assert objects.summaries() == {f"/{listed}": True}

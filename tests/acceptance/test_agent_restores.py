@@ -1,0 +1,51 @@
+"""The agent's view of Services after etcd has been restored to an older revision."""
+
+import contextlib
+
+import pytest
+
+from carp_agent import collection
+from carp_agent.collection import Collection
+from carp_agent.kubeapi import Connection, Contact, Server
+from lab.control_plane import LOCAL_SERVER, ControlPlane
+from lab.namespace import become_root
+
+pytestmark = [pytest.mark.needs("netns", "kubernetes"), pytest.mark.slow]
+
+
+def service(name):
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "default"}, "spec": {"ports": [{"port": 80}]}}
+
+
+def test_the_view_follows_a_restore_of_etcd_whether_the_agent_has_noticed_the_outage_or_not(monkeypatch):
+    """An agent whose connection is silent during the whole restore finds a working API server afterwards."""
+    become_root()
+    monkeypatch.setattr(collection, "WATCH_S", 2)
+    with contextlib.closing(ControlPlane()) as plane, contextlib.ExitStack() as stack:
+        plane.kubectl("create", "serviceaccount", "agent", "--namespace=default")
+        plane.kubectl("create", "clusterrolebinding", "agent", "--clusterrole=cluster-admin", "--serviceaccount=default:agent")
+        folder = plane.credentials(plane.directory / "agent", "agent", "default")
+        server = Server(LOCAL_SERVER, token_file=str(folder / "token"), ca_file=str(folder / "ca.crt"))
+        views = {}
+        for name in ("noticed", "unaware"):
+            connection = stack.enter_context(contextlib.closing(Connection(server, Contact(None), "test/1")))
+            views[name] = Collection(connection, "/api/v1/services", "", lambda _: True, lambda: None)
+        plane.api.create(service("restored"))
+        plane.save_etcd()
+        plane.kubectl("delete", "service", "restored", "--namespace=default")
+        for number in range(100):
+            plane.api.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"c{number}", "namespace": "default"}})
+        plane.api.create(service("later"))
+        for view in views.values():
+            plane.namespace.call(view.once)
+            assert "default/later" in view.summaries()
+
+        plane.stop_api()
+        plane.namespace.call(views["noticed"].once)
+        plane.namespace.call(views["noticed"].once)
+        plane.start_api()
+        plane.restore_etcd()
+        for view in list(views.values()) * 4:
+            plane.namespace.call(view.once)
+        names = {name: sorted(view.summaries().keys() - {"default/kubernetes"}) for name, view in views.items()}
+        assert names == {"noticed": ["default/restored"], "unaware": ["default/restored"]}
