@@ -45,17 +45,17 @@ helm install kubecarp charts/kubecarp --namespace kubecarp-system --set image.re
 Run `make deb` in the clone. Copy `dist/kubecarp_VERSION_all.deb` to two or more hosts with Debian 12, Ubuntu 24.04 or later.
 """,
     "files": """\
-These files are not published yet, so you build them. On Debian or Ubuntu, run this as root in a checkout of kubecarp:
-
-```
-make release
-```
-
-The first run installs what it needs and takes a few minutes, longer if Helm is not installed and has to be built. It writes these
-files to `dist/`:
+These files are not published yet. `make deb` builds only the Debian package, and needs no root. `make release`, as root on Debian or Ubuntu, writes all of them to `dist/`.
+Its first run installs what it needs and takes a few minutes, longer if it has to build Helm.
 """,
     "image": """\
-Every node needs the image, and so does every node that joins later.
+Build the image in a checkout, and push it to a registry from which your nodes can pull. If their processor is not like yours, as with a Mac, add
+`--platform linux/amd64` or `linux/arm64` to the build.
+
+```
+docker build -t registry.example.com/kubecarp:VERSION .
+docker push registry.example.com/kubecarp:VERSION
+```
 """,
 }
 _PUBLISHED = {
@@ -75,8 +75,7 @@ Download the files from [the release](https://github.com/OWNER/kubecarp/releases
 on Debian or Ubuntu, run `make release` as root in a checkout of kubecarp.
 """,
     "image": """\
-The nodes pull the image from `ghcr.io/OWNER/kubecarp`, so you can skip this step. If they have no access to the internet, copy the
-image to every node, and also to every node that joins later.
+The nodes pull the image from `ghcr.io/OWNER/kubecarp`, so you can skip this step and the `--set` of the next one.
 """,
 }
 

@@ -9,7 +9,7 @@ nameOverride: ""
 fullnameOverride: ""
 # -- Labels on every object, the pods too
 commonLabels: {}
-# -- `node` keeps the object names (`kubecarp-node`) and default ports (9120 to 9122) of the first release. Default: as installed, else `agent`. Set it
+# -- `node` keeps the object names (`kubecarp-node`) and default ports (9120 to 9122) of release 0.1a. Default: as installed, else `agent`. Set it
 # where Helm cannot see the cluster, as with `helm template` and Argo CD. A change restarts all sidecars at once
 layout: ""
 
@@ -27,16 +27,14 @@ image:
 imagePullSecrets: []
 
 apiServer:
-  # -- Address of the API server for operator and agents, without the Service network: for a cluster whose Service network comes up later than the
-  # addresses of kubecarp, or depends on them. The API server's certificate must name it
+  # -- Address of the API server, if the Service network comes up after kubecarp. The server's certificate must name it
   host: ""
   # -- Port of the API server; counts only together with `host`
   port: 6443
 
 operator:
-  # -- One works and the others wait. A failover needs none; the second is there because the status of groups is theirs: with one, `kubectl get carp`
-  # names a dead master for as long as its node was the operator's too and the cluster has not evicted it (5 minutes). With `hostNetwork` each needs a
-  # node of its own
+  # -- One replica works and the others wait. A failover needs none, but a second one keeps the status current when the node of the first dies.
+  # With `hostNetwork`, each needs a node of its own
   replicas: 2
   # -- VHIDs that the operator may give to groups that name none; it skips those that routers and other clusters advertise by multicast
   vhidRange: 1-255
@@ -55,8 +53,7 @@ operator:
   priorityClassName: system-cluster-critical
   # -- Nodes on which the operator may run
   nodeSelector: {kubernetes.io/os: linux}
-  # -- Taints that the operator ignores. With the first, it runs on while the only worker is drained. The others replace it 30 s after its node has
-  # failed, where Kubernetes would wait for 5 minutes
+  # -- Taints that the operator ignores. It survives the drain of the only worker, and leaves a failed node after 30 s instead of 5 minutes
   tolerations:
     - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
     - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
@@ -81,9 +78,9 @@ operator:
 
 # The pod on each node, with agent and sidecar
 agent:
-  # -- Seconds a stopping node has to hand its addresses over. It needs less than one, and 18 when everything hangs that can hang
+  # -- Seconds a stopping node has to hand its addresses over. It usually needs less than one, and at most 18 if every step times out
   #terminationGracePeriodSeconds: 30
-  # -- How an upgrade walks over the nodes. One at a time: every group keeps as many members as possible
+  # -- How an upgrade replaces the pods
   #updateStrategy:
     #type: RollingUpdate
     #rollingUpdate: {maxUnavailable: 1}
@@ -91,7 +88,7 @@ agent:
   #priorityClassName: system-node-critical
   # -- Nodes that can be members of groups. A group narrows them further with its own nodeSelector
   #nodeSelector: {kubernetes.io/os: linux}
-  # -- Taints that the agent pods ignore: all of them, so that control planes can hold addresses and a tainted node keeps its own
+  # -- Taints that the agent pods ignore. A tainted node keeps its addresses
   #tolerations: [{operator: Exists}]
   # -- Affinity of the agent pods
   #affinity: {}
@@ -99,7 +96,7 @@ agent:
   #podAnnotations: {}
   # -- Labels on the agent pods
   #podLabels: {}
-  # -- Folder of the host for configuration and state; it outlives pods and reboots, so that addresses work before the API server does
+  # -- Folder of the host for configuration and state, so that addresses work before the API server does
   #hostPath: /var/lib/kubecarp
   # -- Where metrics of agent and sidecar are served: `127.0.0.1`, `0.0.0.0` or `::`. Default: 127.0.0.1, and 0.0.0.0 when a monitor below is on
   #metricsHost: ""
@@ -129,14 +126,12 @@ sidecar:
   #metricsPort: 10112
   # -- UDP port of the host at which other members ask whether this sidecar lives; the same on every member of a group
   #probePort: 9112
-  # -- System calls that sidecar and detour may make. `{type: Localhost, localhostProfile: kubecarp/sidecar.json}` for a profile made for it, which has to be on
-  # the nodes first: docs/security.md
+  # -- System calls that sidecar and detour may make. A stricter profile: docs/security.md
   #seccompProfile: {type: RuntimeDefault}
   # -- Requests only. A CPU limit would stop a master in the middle of its interval: never set one
   #resources:
     #requests: {cpu: 25m, memory: 48Mi}
-  # -- Run the `exec` health checks of CarpGroups. They run as root with NET_ADMIN in the node's network, so users who may edit CarpGroups could then run
-  # programs on every node
+  # -- Run the `exec` health checks of CarpGroups. Users who may edit CarpGroups can then run programs as root on every node
   #allowExecChecks: false
   # -- Further arguments of the sidecar
   extraArgs: []
@@ -177,7 +172,7 @@ rbac:
   create: true
   # -- Add CarpGroups to the cluster's own roles: `view` may read them, `edit` and `admin` may change them
   aggregate: true
-  # -- With the layout `node`, let agents read Secrets while pods of the first release may run. With `helm template`, switch it off after the rollout
+  # -- With the layout `node`, let agents read Secrets while pods of release 0.1a may run. With `helm template`, switch it off after the rollout
   #oldAgents: true
 
 admissionPolicy:
@@ -185,7 +180,7 @@ admissionPolicy:
   enabled: true
 
 networkPolicy:
-  # -- Limit the operator's traffic to the API server and its metrics. Node pods live in the node's network, where policies do not reach
+  # -- Limit the operator's traffic to the API server and its metrics
   enabled: false
   # -- Ports of the API server as the operator's pod sees it, behind and before the Service
   apiServerPorts: [443, 6443]

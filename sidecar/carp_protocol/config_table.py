@@ -162,7 +162,7 @@ GROUP = Table(
     Setting("demotion", Number(0, 254), "A standing demotion, such as for maintenance.", Reach.CARP_NODE),
     Setting("fence", Choice(config.Fence),
             "How a master that hangs is cut off. Auto: a lease in nftables that ends before the next master takes over, where the node's "
-            "kernel has nftables and the interval is at least 50ms; else the lifetime of the addresses, 2 to 3 seconds. "
+            "kernel has nftables and the interval is at least 50ms; else the lifetime of the addresses, 2 to 2.5 s. "
             "Lifetime: that alone. Required: nodes that cannot have the lease do not become master.",
             Reach.CARP_POOL, filled_in=True, dispensable=True),
     Setting("host_ports", Choice(config.HostPorts),

@@ -14,7 +14,7 @@ from lab.sidecar import CALM, VIP4, Sidecar, group, start_cluster, stays, wait_m
 pytestmark = pytest.mark.needs("netns")
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "routers"
-INTRANET, INTERNET = "172.27.27.13", "51.68.252.230"
+INTRANET, INTERNET = "172.27.27.13", "203.0.113.230"
 
 
 def host_dies(lab: Lab, victim: Sidecar) -> None:
@@ -158,9 +158,9 @@ def routers(lab: Lab) -> tuple[Host, Host]:
     first, second = lab.host("router-002"), lab.host("router-003")
     for host, number in ((first, 2), (second, 3)):
         lab.plug_in(host, intranet, "vmx0", f"172.27.27.{number}/27")
-        lab.plug_in(host, internet, "vmx1", f"51.68.252.{224 + number}/29")
+        lab.plug_in(host, internet, "vmx1", f"203.0.113.{224 + number}/29")
     lab.plug_in(lab.client, intranet, "vmx0", "172.27.27.20/27")
-    lab.plug_in(lab.client, internet, "vmx1", "51.68.252.229/29")
+    lab.plug_in(lab.client, internet, "vmx1", "203.0.113.229/29")
     return first, second
 
 

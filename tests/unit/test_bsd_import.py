@@ -107,7 +107,7 @@ def test_without_preemption_freebsd_moves_each_vhid_alone():
 def test_the_routers_of_the_examples(router, skews, tmp_path):
     rc_conf = (
         f'ifconfig_vmx0_alias0="inet vhid 1 advskew {skews[0]} pass hunter2 alias 172.27.27.13/27"\n'
-        f'ifconfig_vmx1_alias0="inet vhid 2 advskew {skews[1]} pass hunter2 alias 51.68.252.230/32"\n'
+        f'ifconfig_vmx1_alias0="inet vhid 2 advskew {skews[1]} pass hunter2 alias 203.0.113.230/32"\n'
     )
     groups, left = imported(rc_conf, more={"sysctl.conf": files.SYSCTL_CONF})
     example = tmp_path / "sidecar.toml"

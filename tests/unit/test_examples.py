@@ -99,7 +99,7 @@ def test_routers_agree_on_everything_else(tmp_path: Path) -> None:
     assert [shared(group) for group in first.groups] == [shared(group) for group in second.groups]
     assert [(group.vhid, group.interface, str(group.addresses[0])) for group in first.groups] == [
         (1, "vmx0", "172.27.27.13"),
-        (2, "vmx1", "51.68.252.230"),
+        (2, "vmx1", "203.0.113.230"),
     ]
 
 

@@ -75,7 +75,7 @@ def _settings() -> dict[str, Schema]:
     """The fields from the table of settings, with the rules and fields that only Kubernetes has."""
     fields = fields_of(GROUP, Reach.CARP_GROUP)
     fields["addresses"] |= {"items": _ADDRESS, RULES: [_ADDRESSES_DIFFER], "x-kubernetes-list-type": "atomic"}
-    fields["vhid"]["description"] += " Left out: the lowest free one. It never changes."
+    fields["vhid"]["description"] += " Left out: the operator chooses a free one. It never changes."
     fields["healthChecks"] |= {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}
     fields["requiredChecks"]["maximum"] = fields["healthChecks"]["maxItems"]
     _complete_network(fields["network"]["properties"])

@@ -1,4 +1,4 @@
-"""``kubectl carp balance``: spreads the groups over the nodes, by one handover after the other."""
+"""``kubectl carp balance``: shares the groups evenly among the nodes, by one handover after the other."""
 
 __all__ = ["Move", "command", "plan_moves"]
 
@@ -15,7 +15,7 @@ from .snapshot import GroupSeen
 from .terminal import Screen, rows
 from .views import addresses
 
-_HELP = """Spreads the groups over the nodes. After nodes have restarted one after the other, a few of them have most of the groups,
+_HELP = """Balances the groups among nodes. After nodes have restarted one after the other, a few of them have most of the groups,
 because a group stays where it is when a node comes back.
 
 Groups move by handovers, without loss, until no node is master of two groups more than another one. Groups with `preemption` stay,
@@ -36,7 +36,7 @@ class Move:
     to: str
 
 
-@click.command("balance", help=_HELP, short_help="spread the groups over the nodes, without loss")
+@click.command("balance", help=_HELP, short_help="share the groups evenly among the nodes, without loss")
 @click.option("--dry-run", is_flag=True, help="only show what would move")
 @wait_options(TIMEOUT_S)
 @for_cluster()
@@ -46,7 +46,7 @@ def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> i
     screen = Screen()
     moves = plan_moves(session.cluster.groups().values())
     if not moves:
-        screen.say("the groups are spread evenly, or cannot move")
+        screen.say("the groups are balanced, or cannot move")
     elif dry_run:
         screen.show(rows(("GROUP", "ADDRESSES", "FROM", "TO"), ((m.group.name, addresses(m.group), m.group.master, m.to) for m in moves)))
     else:

@@ -68,7 +68,7 @@ examples:
   kubectl carp timeline intranet              what happened in its last failover
   kubectl carp handover intranet --to node-b  move its addresses now, without loss
   kubectl carp maintenance node-a on          before work on a node
-  kubectl carp balance                        spread the groups over the nodes
+  kubectl carp balance                        share the groups evenly among the nodes
   kubectl carp drain --simulate node-a        what would move where
   kubectl carp doctor 192.0.2.10              does the network allow this address?
   kubectl carp render -f carpgroup.yaml --node cp-1=10.0.0.11/24 --node cp-2=10.0.0.12/24 -o static

@@ -46,7 +46,7 @@ would run.
 The defaults of --state-dir, --metrics-address and --probe-port keep out of the way of the chart's agent pods, which may run on the same
 nodes later. Their VHIDs do not: give static groups a vhid of their own, and keep it out of the chart's `operator.vhidRange`.
 
-If the files on your nodes have `virtual_mac`, an early version rendered them. To keep their port and their MAC, add `--metrics-address
+If the files on your nodes have `virtual_mac`, release 0.1a rendered them. To keep their port and their MAC, add `--metrics-address
 127.0.0.1:9123 --mac-address Virtual`.
 
 \b

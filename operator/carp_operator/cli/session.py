@@ -86,7 +86,7 @@ def for_cluster(*, hidden: bool = True) -> Callable[[_C], _C]:
             callback=_keep,
         )(command)
         for names, metavar, text in (
-            (("--operator-namespace", "namespace"), "NAME", f"where the operator and its lease are (default: {_DEFAULT_NAMESPACE})"),
+            (("--operator-namespace", "namespace"), "NAME", f"where the operator and its Lease are (default: {_DEFAULT_NAMESPACE})"),
             (("--context",), "NAME", "the context of the kubeconfig"),
             (("--kubeconfig",), "FILE", "the kubeconfig (default: $KUBECONFIG, then ~/.kube/config)"),
         ):

@@ -255,7 +255,7 @@ def _why_not_stored(altered: Mapping[str, Altered]) -> str:
     if without := sorted(node for node, entry in altered.items() if not entry.stored):
         return (
             f"the API server did not store the group for {_nodes(without)}, and the log of the operator says why; if the CarpNode is "
-            "full, spread the groups with nodeSelector, and otherwise apply the CustomResourceDefinitions of this release"
+            "full, divide the groups with nodeSelector, and otherwise apply the CustomResourceDefinitions of this release"
         )
     fields = sorted({field for entry in altered.values() for field in entry.fields})
     return (

@@ -223,12 +223,12 @@ def test_balance_moves_groups_until_no_node_has_two_more_than_another() -> None:
     api.changed = obey
     code, out, err = run(api, "balance", clock=clock)
     assert (code, len(out.splitlines()), err) == (0, 4, "")
-    assert run(api, "balance") == (0, "the groups are spread evenly, or cannot move\n", "")
+    assert run(api, "balance") == (0, "the groups are balanced, or cannot move\n", "")
 
 
 def test_balance_sends_no_group_to_a_member_that_is_demoted() -> None:
     groups = [group(f"g{number}", *members("node-a", node_b={"demotion": 254}, node_c={"ready": False})) for number in range(4)]
-    assert run(FakeApi(*groups), "balance", "--dry-run")[1] == "the groups are spread evenly, or cannot move\n"
+    assert run(FakeApi(*groups), "balance", "--dry-run")[1] == "the groups are balanced, or cannot move\n"
 
 
 # ---- reassign -------------------------------------------------------------------------------------------------

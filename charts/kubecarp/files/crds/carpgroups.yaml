@@ -118,8 +118,8 @@ spec:
                 format: int32
                 minimum: 1
                 maximum: 255
-                description: 'The virtual host ID, unique on the network, also among VRRP routers. Left out: the lowest free
-                  one. It never changes.'
+                description: 'The virtual host ID, unique on the network, also among VRRP routers. Left out: the operator
+                  chooses a free one. It never changes.'
               addresses:
                 type: array
                 maxItems: 32
@@ -522,7 +522,7 @@ spec:
                 maxLength: 8
                 description: 'How a master that hangs is cut off. Auto: a lease in nftables that ends before the next master
                   takes over, where the node''s kernel has nftables and the interval is at least 50ms; else the lifetime of
-                  the addresses, 2 to 3 seconds. Lifetime: that alone. Required: nodes that cannot have the lease do not become
+                  the addresses, 2 to 2.5 s. Lifetime: that alone. Required: nodes that cannot have the lease do not become
                   master.'
                 enum:
                 - Auto

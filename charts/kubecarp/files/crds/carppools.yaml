@@ -280,8 +280,8 @@ spec:
                     maxLength: 8
                     description: 'How a master that hangs is cut off. Auto: a lease in nftables that ends before the next
                       master takes over, where the node''s kernel has nftables and the interval is at least 50ms; else the
-                      lifetime of the addresses, 2 to 3 seconds. Lifetime: that alone. Required: nodes that cannot have the
-                      lease do not become master.'
+                      lifetime of the addresses, 2 to 2.5 s. Lifetime: that alone. Required: nodes that cannot have the lease
+                      do not become master.'
                     enum:
                     - Auto
                     - Lifetime
