@@ -27,7 +27,7 @@ def reference() -> str:
     lines = [
         "# Reference of the API",
         "",
-        "Group `kubecarp.io`, version `v1alpha1`. Made from the definitions (`make pages`); `kubectl explain carp.spec` says the same.",
+        "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the [old names](../CHANGELOG.md#old-names).",
         "Selectors and conditions have the usual fields of Kubernetes. CarpNode is internal, and `kubectl explain carpnode` describes it.",
     ]
     for crd in CRDS:
@@ -73,22 +73,24 @@ def _comment(enum: type, name: str) -> str:
 
 def _fields(schema: Schema, path: str) -> Iterator[tuple[str, str, str]]:
     for name, field in schema.get("properties", {}).items():
+        if field["description"].startswith("Old spelling"):
+            continue
         here = f"{path}.{name}" if path else name
         text = _text(field, required=name in schema.get("required", ()))
         if here == "group":
             shared = ", ".join(f"`{child}`" for child in field["properties"])
             text += f" As in [CarpGroup.spec](#carpgroupspec): {shared}."
-            text += "".join(f" `{child}`: {_text(own, required=False)}" for child, own in _unlike_group(field))
+            text += "".join(f" The default of `{child}` is `{json.dumps(default)}`." for child, default in _other_defaults(field))
         yield here, _kind(field), text
         if here not in ("group", "conditions") and not name.endswith("Selector"):
             yield from _fields(field, here)
             yield from _fields(field.get("items", {}), f"{here}[]")
 
 
-def _unlike_group(template: Schema) -> list[tuple[str, Schema]]:
-    """The fields of a pool's ``group`` that are not those of a CarpGroup, for example because they have another default."""
+def _other_defaults(template: Schema) -> list[tuple[str, Any]]:
+    """The defaults in which a pool's ``group`` differs from a CarpGroup. All else is the same."""
     spec = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
-    return [(name, field) for name, field in template["properties"].items() if field != spec["properties"].get(name)]
+    return [(name, field["default"]) for name, field in template["properties"].items() if field != spec["properties"].get(name)]
 
 
 def _kind(field: Schema) -> str:
@@ -103,7 +105,7 @@ def _kind(field: Schema) -> str:
 
 def _text(field: Schema, *, required: bool) -> str:
     parts = [field["description"].replace("|", "\\|")]
-    if "enum" in field:
+    if any(value not in field["description"] for value in field.get("enum", ())):
         parts.append("One of " + ", ".join(f"`{value}`" for value in field["enum"]) + ".")
     if field.get("minimum") is not None and field["maximum"] < 2**31:
         parts.append(f"{field['minimum']} to {field['maximum']}.")

@@ -45,12 +45,13 @@ helm install kubecarp charts/kubecarp --namespace kubecarp-system --set image.re
 Run `make deb` in the clone. Copy `dist/kubecarp_VERSION_all.deb` to two or more hosts with Debian 12, Ubuntu 24.04 or later.
 """,
     "files": """\
-These files are not published yet. `make deb` builds only the Debian package, and needs no root. `make release`, as root on Debian or Ubuntu, writes all of them to `dist/`.
+These files are not published yet. `make deb` builds only the Debian package, and needs no root.
+`make release`, as root on Debian or Ubuntu, writes all of them to `dist/`.
 Its first run installs what it needs and takes a few minutes, longer if it has to build Helm.
 """,
     "image": """\
-Build the image in a checkout, and push it to a registry from which your nodes can pull. If their processor is not like yours, as with a Mac, add
-`--platform linux/amd64` or `linux/arm64` to the build.
+Build the image in a checkout, and push it to a registry from which your nodes can pull.
+If their processor is not like yours, as with a Mac, add `--platform linux/amd64` or `linux/arm64` to the build.
 
 ```
 docker build -t registry.example.com/kubecarp:VERSION .

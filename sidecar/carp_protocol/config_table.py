@@ -122,15 +122,12 @@ GROUP = Table(
             Reach.FILE, part_of="advskew", left_out="255"),
     Setting("advskew", Number(0, 255), "Instead of the priority, the same on CARP's scale (255 - priority).", Reach.CARP_NODE),
     Setting("advertisement_interval", Duration(),
-            "Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to 254s. A dead host is detected within "
-            "about three of them, mostly sooner.",
+            "Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to 254s.",
             Reach.CARP_POOL, left_out="200ms, or 1s in Compatible mode"),
     Setting("authentication", AUTHENTICATION, "How adverts are signed.", left_out="required", filled_in=True),
     Setting("mac_address", Choice(config.MacAddress),
-            "Which MAC the addresses answer from. Virtual: 00:00:5e:00:01:VHID, so that clients' ARP caches stay right when the master "
-            "changes. Interface: the interface's own, with gratuitous ARP, for hypervisors and switches that refuse a second MAC. Auto: "
-            "each node tests whether the network carries a virtual MAC, and uses that of its interface if not. Then the status of the "
-            "member says why.",
+            "Which MAC the addresses answer from. Virtual: 00:00:5e:00:01:VHID, so ARP caches stay right in a failover. "
+            "Interface: the interface's own, for networks that refuse a second MAC. Auto: the virtual one where it works.",
             Reach.CARP_POOL, old=Old("virtualMAC", Flag(), lambda on: "Virtual" if on else "Interface", key="virtual_mac")),
     Setting("preemption", _PREEMPTION,
             "Whether a better member takes the addresses from a worse master. Off, a node that comes back leaves them where they are. "
@@ -144,8 +141,8 @@ GROUP = Table(
             "How many health checks have to pass. As long as that many do, the others do not demote the member.",
             left_out="all", dispensable=True),
     Setting("sync_group", _NAME,
-            "Groups with the same name here stay on one host. If it cannot serve one of them, such as the inner or the outer address of "
-            "a gateway, it gives way in all. Their nodes have the priorities of the oldest of these groups."),
+            "Groups with the same name here stay on one host. If it cannot serve one of them, it gives way in all. "
+            "They have the priorities of the oldest one."),
     Setting("network", NETWORK,
             "How replies reach clients, for a VLAN in which the nodes have no address or no default route. Only replies from the "
             "addresses of the group take these ways, and only where they would take the node's default route.",
@@ -161,9 +158,9 @@ GROUP = Table(
             old=Old("suspicion", Flag(), lambda on: "Probe" if on else "DeadTime", key="suspicion")),
     Setting("demotion", Number(0, 254), "A standing demotion, such as for maintenance.", Reach.CARP_NODE),
     Setting("fence", Choice(config.Fence),
-            "How a master that hangs is cut off. Auto: a lease in nftables that ends before the next master takes over, where the node's "
-            "kernel has nftables and the interval is at least 50ms; else the lifetime of the addresses, 2 to 2.5 s. "
-            "Lifetime: that alone. Required: nodes that cannot have the lease do not become master.",
+            "How a master that hangs is cut off. Auto: by nftables, before the next master takes over, if the kernel has it and "
+            "the interval is at least 50ms. Otherwise, and with Lifetime, its addresses expire within 3 s. "
+            "Required: nodes without nftables do not become master.",
             Reach.CARP_POOL, filled_in=True, dispensable=True),
     Setting("host_ports", Choice(config.HostPorts),
             "Whether programs that listen on all addresses of the host, such as sshd, can be reached at the virtual ones. With Closed, "

@@ -120,7 +120,7 @@ spec:
                       type: string
                       maxLength: 32
                       description: 'Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to
-                        254s. A dead host is detected within about three of them, mostly sooner.'
+                        254s.'
                       pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     authentication:
                       type: object
@@ -164,10 +164,9 @@ spec:
                     macAddress:
                       type: string
                       maxLength: 9
-                      description: 'Which MAC the addresses answer from. Virtual: 00:00:5e:00:01:VHID, so that clients'' ARP
-                        caches stay right when the master changes. Interface: the interface''s own, with gratuitous ARP, for
-                        hypervisors and switches that refuse a second MAC. Auto: each node tests whether the network carries
-                        a virtual MAC, and uses that of its interface if not. Then the status of the member says why.'
+                      description: 'Which MAC the addresses answer from. Virtual: 00:00:5e:00:01:VHID, so ARP caches stay
+                        right in a failover. Interface: the interface''s own, for networks that refuse a second MAC. Auto:
+                        the virtual one where it works.'
                     virtualMAC:
                       type: boolean
                       description: Old spelling, which still works. Use macAddress instead.
@@ -375,9 +374,8 @@ spec:
                     syncGroup:
                       type: string
                       maxLength: 63
-                      description: Groups with the same name here stay on one host. If it cannot serve one of them, such as
-                        the inner or the outer address of a gateway, it gives way in all. Their nodes have the priorities
-                        of the oldest of these groups.
+                      description: Groups with the same name here stay on one host. If it cannot serve one of them, it gives
+                        way in all. They have the priorities of the oldest one.
                     network:
                       type: object
                       description: How replies reach clients, for a VLAN in which the nodes have no address or no default
@@ -419,10 +417,9 @@ spec:
                     fence:
                       type: string
                       maxLength: 8
-                      description: 'How a master that hangs is cut off. Auto: a lease in nftables that ends before the next
-                        master takes over, where the node''s kernel has nftables and the interval is at least 50ms; else the
-                        lifetime of the addresses, 2 to 2.5 s. Lifetime: that alone. Required: nodes that cannot have the
-                        lease do not become master.'
+                      description: 'How a master that hangs is cut off. Auto: by nftables, before the next master takes over,
+                        if the kernel has it and the interval is at least 50ms. Otherwise, and with Lifetime, its addresses
+                        expire within 3 s. Required: nodes without nftables do not become master.'
                     hostPorts:
                       type: string
                       maxLength: 6

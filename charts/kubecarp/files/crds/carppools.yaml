@@ -189,17 +189,14 @@ spec:
                     type: string
                     maxLength: 16
                     description: 'Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to 254s.
-                      A dead host is detected within about three of them, mostly sooner. Default: 200ms, or 1s in Compatible
-                      mode.'
+                      Default: 200ms, or 1s in Compatible mode.'
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                   macAddress:
                     type: string
                     maxLength: 9
-                    description: 'Which MAC the addresses answer from. Virtual: 00:00:5e:00:01:VHID, so that clients'' ARP
-                      caches stay right when the master changes. Interface: the interface''s own, with gratuitous ARP, for
-                      hypervisors and switches that refuse a second MAC. Auto: each node tests whether the network carries
-                      a virtual MAC, and uses that of its interface if not. Then the status of the member says why. Default:
-                      Auto.'
+                    description: 'Which MAC the addresses answer from. Virtual: 00:00:5e:00:01:VHID, so ARP caches stay right
+                      in a failover. Interface: the interface''s own, for networks that refuse a second MAC. Auto: the virtual
+                      one where it works. Default: Auto.'
                     enum:
                     - Auto
                     - Virtual
@@ -278,10 +275,9 @@ spec:
                   fence:
                     type: string
                     maxLength: 8
-                    description: 'How a master that hangs is cut off. Auto: a lease in nftables that ends before the next
-                      master takes over, where the node''s kernel has nftables and the interval is at least 50ms; else the
-                      lifetime of the addresses, 2 to 2.5 s. Lifetime: that alone. Required: nodes that cannot have the lease
-                      do not become master.'
+                    description: 'How a master that hangs is cut off. Auto: by nftables, before the next master takes over,
+                      if the kernel has it and the interval is at least 50ms. Otherwise, and with Lifetime, its addresses
+                      expire within 3 s. Required: nodes without nftables do not become master.'
                     enum:
                     - Auto
                     - Lifetime
