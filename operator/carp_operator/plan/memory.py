@@ -53,10 +53,8 @@ class GroupMemory:
     """What Events have said already."""
     refusals: Mapping[str, str] | None = None
     """Why nodes refused the handover that was asked for, by node."""
-    asked_id: str = ""
-    """The id of that handover."""
-    asked_at: float = 0.0
-    """When it was asked for, by the clock of the operator."""
+    asked: tuple[str, float] = ("", 0.0)
+    """The id of that handover, and when it was asked for, by the clock of the operator."""
     asked_master: str = ""
     """The node to which that handover was passed on."""
     patience: Patience = field(default_factory=Patience)

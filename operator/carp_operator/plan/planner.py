@@ -270,13 +270,14 @@ class Planner:
             known.refusals = {}
             return None
         is_first_plan = known.refusals is None
-        if known.asked_id != request.id:
+        asked_id, asked_at = known.asked
+        if asked_id != request.id:
             # Clocks may differ, but a new request that comes while the operator runs is from now.
             saw_it_arrive = request.was_new and not is_first_plan
-            known.asked_id = request.id
-            known.asked_at = draft.now if saw_it_arrive else request.at
+            asked_at = draft.now if saw_it_arrive else request.at
+            known.asked = request.id, asked_at
             known.asked_master = ""
-        left_s = HANDOVER_LIFE_S - abs(draft.now - known.asked_at)  # A request from the future is as void as an old one.
+        left_s = HANDOVER_LIFE_S - abs(draft.now - asked_at)  # A request from the future is as void as an old one.
         receipts = {node: report for node, report in reports.items() if report.handover_id == request.id}
         # The successor may report before the old master does. If it got the request too, it would hand the addresses back.
         master_has_changed = known.asked_master not in ("", master)

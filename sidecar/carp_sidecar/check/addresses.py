@@ -41,6 +41,7 @@ def doubtful_addresses(groups: Sequence[GroupConfig], links: Links) -> Iterator[
         for address in group.addresses:
             if address in interfaces:
                 yield Problem(place, f"this host has {address} already, on {interfaces[address]}; if it is its own, choose a free one")
+        # The first address chooses the interface, and any other one needs a route, so each of them is worth a note.
         outside = [address for address in group.addresses if not any(address in subnet for subnet in subnets)]
         if strays := [address for address in outside if not _brings_its_subnet(group, address)]:
             names = ", ".join(map(str, strays))
