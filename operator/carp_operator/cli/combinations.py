@@ -58,6 +58,7 @@ def _misleads_calico(method: str, group: GroupSeen, address: str) -> bool:
     is_ipv6 = ":" in address
     # Calico takes the first address of an interface. On the node's own card, a virtual address comes first only with IPv6.
     is_first_on_card = is_ipv6 and _uses_interface_mac(group)
+    # The device of a virtual MAC has no address of the node, so there it comes first with IPv4 too.
     may_come_first = is_ipv6 or group.mac_address is not MacAddress.INTERFACE
     try:
         if kind in ("interface", "skip-interface"):
@@ -66,6 +67,7 @@ def _misleads_calico(method: str, group: GroupSeen, address: str) -> bool:
             return is_first_on_card or (may_come_first and searches_our_devices)
         if kind == "cidr":
             return may_come_first and any(ip_address(address) in ip_network(value, strict=False) for value in values)
+        # The other methods are safe: the sidecar protects first-found, and kubernetes-internal-ip takes the address from the Node.
         return kind == "can-reach" and ip_address(argument) == ip_address(address)
     except (ValueError, re.error):  # a host name, or a value that only Calico can judge
         return False
@@ -75,6 +77,7 @@ def of_host_endpoints(endpoints: Iterable[Mapping[str, Any]], groups: Sequence[G
     """A HostEndpoint of Calico covers one interface or all. Packets to a virtual MAC arrive on an interface of their own."""
     specs = [endpoint.get("spec") or {} for endpoint in endpoints]
     partly_covered = {spec.get("node") for spec in specs if spec.get("interfaceName") != "*"}
+    # Auto counts too, because a member may choose the virtual MAC.
     with_device = [group for group in groups if group.mac_address is not MacAddress.INTERFACE]
     nodes = sorted({member.node for group in with_device for member in group.members if member.node in partly_covered})
     if nodes:
@@ -116,9 +119,11 @@ def _dropped_by_host_firewall(settings: Mapping[str, str], groups: Sequence[Grou
 def _without_kube_proxy(settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
     """What stops working where Cilium replaces kube-proxy."""
     checking = [group.name for group in groups if _KUBE_PROXY_PORT in group.checked_ports]
+    # Cilium answers in the place of kube-proxy's health server only if this setting gives it an address for that.
     if checking and not settings.get("kube-proxy-replacement-healthz-bind-address"):
         yield _cilium(f"it replaces kube-proxy, so the health check of {listed(checking)} on port {_KUBE_PROXY_PORT} fails; use port 9879")
     on_card = [group for group in groups if _uses_interface_mac(group)]
+    # A group that closes its hostPorts does not want them to answer, so it loses nothing.
     with_ports = [group.name for group in on_card if not group.closes_host_ports]
     if with_ports and not settings.get("nodeport-addresses"):
         remedy = "if you need them, add the subnet to nodeport-addresses"
@@ -135,8 +140,10 @@ def _wrong_sources(settings: Mapping[str, str], nodes: Iterable[Node], on_card: 
         of_members = [address for member in group.members for address in own.get(member.node, ())]
         for address in map(ip_address, group.addresses):
             rivals = [rival for rival in of_members if rival.version == address.version]
+            # False sorts before True, so the smaller pair is the address that Cilium prefers.
             is_preferred = any((address.is_private, int(address)) < (rival.is_private, int(rival)) for rival in rivals)
             is_only_public = not address.is_private and any(rival.is_private for rival in rivals)
+            # With native routing, Cilium sends from the address that it prefers. BPF masquerading only puts public before private.
             if (routes_natively and is_preferred) or (masquerades and is_only_public):
                 fault = f"it can use {address} of {group.name} as the source address of a node, so other connections fail when it moves"
                 yield _cilium(f"{fault}; use the virtual MAC, or an address above those of the nodes in their subnet")

@@ -100,16 +100,21 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
 
 
 def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
-    """Where clients reach pods on a way that the detour does not cover. What the user may not read is no reason."""
+    """Suggests marks where requests reach pods past the detour. It suggests nothing on the basis of what the user may not read."""
     operator = cluster.operator()
+    # The leader notes on its Lease whether it marks pods. While no replica holds the Lease, we cannot know whether marks are on.
     if operator is None or not operator.holder or operator.marks_pods:
         return
     detours = cluster.detours().values()
+    # Pods are marked only when other nodes find their host silent, so marks cannot help a single node.
     if len(detours) < 2:
         return
     unprotected = []
+    # An ingress controller connects to pods directly, and the detour redirects only connections to Services.
     if cluster.foreign_objects(paths.ingress_classes()) or cluster.foreign_objects(paths.gateway_classes()):
         unprotected.append("your ingress controller")
+    # ``reason`` says why a detour is off, as with IPVS or without kube-proxy. If it is ``probing`` all the same, it still finds
+    # dead hosts, so marks would work where its own rules do not.
     if any(detour.probing and detour.reason for detour in detours):
         unprotected.append("the proxy of your Services")
     if unprotected:
@@ -123,6 +128,7 @@ def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int
     pods = session.cluster.agent_pods()
     if unknown := sorted(set(nodes) - pods.keys()):
         raise OperatorError(f"no kubecarp pod runs on {listed(unknown)}; the nodes are {listed(sorted(pods))}")
+    # A pod on a dead node is still listed, but it cannot run the test. For a user who may not list nodes, all count as alive.
     dead = {name for name, node in (session.cluster.nodes() or {}).items() if not node.ready}
     chosen = {node: pod for node, pod in pods.items() if node not in dead and (not nodes or node in nodes)}
     if len(chosen) < 2:
@@ -135,6 +141,7 @@ def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int
         progress(f"testing {len(chosen)} nodes")
         results = dict(zip(chosen, threads.map(lambda pod: _run(session, pod, address), chosen.values()), strict=True))
     found = _nodes_by_problem(results)
+    # Several nodes receive the adverts of the same router or group, so each VHID is shown once.
     in_use = {user["vhid"]: user for result in results.values() for user in result.get("vhids_in_use", ())}
     if in_use:
         screen.say("VHIDs in use: " + ", ".join(f"{vhid} ({user['protocol']}, {user['source']})" for vhid, user in sorted(in_use.items())))

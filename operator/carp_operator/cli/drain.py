@@ -61,6 +61,7 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
     snapshot = session.cluster.snapshot()
     screen = Screen()
     verdict = judge(snapshot, session.cluster_time())
+    # A user may not be allowed to list Nodes, so the names in CarpNodes and groups count too.
     known = {*(snapshot.nodes or ()), *snapshot.carp_nodes, *(member.node for group in verdict.groups for member in group.members)}
     if node not in known:
         raise OperatorError(unknown("node", node, sorted(known)))
@@ -70,6 +71,7 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
         snapshot = session.cluster.snapshot()  # The first one may be minutes old by now.
         verdict = judge(snapshot, session.cluster_time())
     left = _detour(snapshot.carp_nodes.get(node)).older_connections
+    # Notes go to stderr, so that a program can still read the JSON or YAML on stdout.
     for finding in verdict.operator_findings:
         click.echo(f"note: {clean(finding.sentence)}", err=True)
     for warning in session.cluster.handover_warnings():

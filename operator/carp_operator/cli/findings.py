@@ -193,6 +193,7 @@ def _as_found(member: MemberSeen, nodes: Mapping[str, Node], silent: Mapping[str
 def _of_group(group: GroupSeen, late: tuple[str, str] | None, now: float) -> Iterable[Finding]:
     if late:
         yield Finding(Level.LOOK, "OperatorLate", _late_sentence(group, late, now))
+    # A group runs nowhere before the operator has looked at it, and it has no status that could be judged.
     if not group.looked_at:
         yield Finding(Level.DOWN, "NotSeen", "the operator has not looked at it yet; does it run?")
         return
@@ -284,6 +285,7 @@ def _concerns(problem: str, groups: Iterable[str]) -> bool:
 
 
 def _of_node(node: Node, carp_node: CarpNode | None, groups: Iterable[str]) -> Iterable[Finding]:
+    # Only a node with an agent can have addresses, so the troubles of the others are not ours.
     if carp_node is not None and carp_node.reported:
         if not node.ready:
             yield Finding(Level.LOOK, "NotReady", "Kubernetes says that the node is not ready")
@@ -311,6 +313,7 @@ def _of_detours(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> It
 
 def _of_avoided_hosts(snapshot: Snapshot, silent: Mapping[str, str], now: float) -> Iterable[tuple[str, Finding]]:
     nodes = snapshot.nodes or {}
+    # ``first`` is the node that missed the host first. Without ``has_rules``, as without kube-proxy, its detour only reports.
     for name, (since, first, has_rules) in find_avoided(nodes, snapshot.carp_nodes).items():
         is_returning = name not in silent and snapshot.carp_nodes[first].detour.host_states[name] == "Returning"
         if is_returning and not has_rules:
@@ -333,6 +336,7 @@ def _of_detour_faults(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
     off: dict[str, list[str]] = {}
     for name in sorted(ready & snapshot.carp_nodes.keys()):
         detour = snapshot.carp_nodes[name].detour
+        # ``reason`` says why the detour is off. It protects the connections of Services, so without one nobody misses it.
         if detour.reason and snapshot.services:
             off.setdefault(detour.reason, []).append(name)
         for problem in detour.problems:
@@ -340,6 +344,7 @@ def _of_detour_faults(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
                 yield name, Finding(Level.NOTE, "DetourProblem", problem)
         for warning in detour.handover_warnings:
             yield name, Finding(Level.NOTE, _RESETS_IN_HANDOVER, warning)
+        # These hosts answer no ping, but are not avoided. If Kubernetes calls one ready, the pings are probably filtered.
         if unknown := sorted(ready.intersection(detour.unknown)):
             yield name, Finding(Level.NOTE, "NoPing", f"its pings to {listed(unknown)} get no answer; allow them between the nodes")
     for reason, (name, *others) in off.items():  # usually all nodes

@@ -113,9 +113,10 @@ def main(argv: Sequence[str] | None = None, session: Session | None = None) -> i
     session = session or Session()
     try:
         code = carp.main(argv, prog_name=PROGRAM, complete_var=COMPLETE_VARIABLE, standalone_mode=False, obj=session)
-        sys.stdout.flush()
+        sys.stdout.flush()  # A closed pipe has to fail here, where we catch it, and not at exit.
         return code if isinstance(code, int) else 0
     except click.ClickException as error:
+        # The message may quote what the user typed, so its control characters are escaped before they reach the terminal.
         shown = io.StringIO()
         error.show(shown)
         sys.stderr.write("\n".join(map(printable, shown.getvalue().split("\n"))))

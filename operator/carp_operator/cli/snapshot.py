@@ -178,6 +178,7 @@ class Snapshot:
             ready = {member.node for group in self.groups for member in group.members if member.ready}
         else:
             ready = {name for name, node in self.nodes.items() if node.ready}
+        # The report of a node that is not ready may be old.
         reports = {name: one.detour.host_states for name, one in self.carp_nodes.items() if name in ready}
         # A node that dies leaves its last report behind, so the report of a silent node does not count.
         suspects = _silent(reports.values())
@@ -231,7 +232,7 @@ def see_group(body: Mapping[str, Any]) -> GroupSeen:
 def _see_group(body: Mapping[str, Any]) -> GroupSeen:
     metadata = body.get("metadata") or {}
     status = body.get("status") or {}
-    spec, _ = spec_of_today(body.get("spec") or {}, metadata)
+    spec, _ = spec_of_today(body.get("spec") or {}, metadata)  # The condition Accepted already names the old spellings.
     # The plugin may be newer than the operator, whose first release wrote only the old names.
     status = {"advertisementInterval": status.get("interval"), "successor": status.get("next"), **status}
     authentication = spec.get("authentication") or {}

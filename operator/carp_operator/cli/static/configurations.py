@@ -112,6 +112,7 @@ def _node(node: StaticNode) -> Node:
 
 def _carp_node(node: StaticNode, groups: Iterable[CarpGroup], subnets: _Subnets) -> CarpNode:
     """The CarpNode that an agent would report there, so that the planner of the operator can be used."""
+    # A group that names no interface finds it by its subnet, so a made-up name will do.
     named_by_groups = sorted({group.interface for group in groups if group.interface}) or ["any"]
     # The list of nodes cannot name an interface without an address, so each node is taken to have those that need none.
     interfaces: dict[str, list[str]] = {group.interface: [] for group in groups if group.interface and group.config.network}

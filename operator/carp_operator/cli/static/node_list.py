@@ -90,6 +90,7 @@ def _of_object(document: Document, virtual: Collection[str]) -> StaticNode:
     # it is the node's own, and stays one, so that the planner refuses the group.
     own_families = {":" in address for address in own}
     held = tuple(address for address in node.addresses if address in virtual and (":" in address) in own_families)
+    # A Node lists its addresses without a prefix length.
     addresses = tuple(NodeAddress(ip_interface(address), prefixed=False) for address in node.addresses if address not in held)
     return StaticNode(name=node.name, addresses=addresses, labels=node.labels, virtual=held)
 

@@ -92,6 +92,7 @@ def _bounds(schema: Schema, value: Any) -> Iterator[str]:
     """What the plain bounds say."""
     if "enum" in schema and value not in schema["enum"]:
         yield f"is {value!r}; give one of {', '.join(map(str, schema['enum']))}"
+    # Our schemas never have a minimum without a maximum.
     if "minimum" in schema and not schema["minimum"] <= value <= schema["maximum"]:
         yield f"is {value}; give a whole number from {schema['minimum']} to {schema['maximum']}"
     if "pattern" in schema and not re.search(schema["pattern"], value):
