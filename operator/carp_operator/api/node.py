@@ -235,7 +235,7 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
         spec = body.get("spec") or {}
         status = body.get("status") or {}
         keys = spec.get("keys") or {}
-        owners = metadata.get("ownerReferences") or [{}]
+        owners = metadata.get("ownerReferences") or [{}]  # The operator writes one owner, which is the Node.
         return CarpNode(
             name=metadata["name"],
             generation=int(metadata.get("generation", 0)),

@@ -64,7 +64,7 @@ def read_endpoints(body: Mapping[str, Any]) -> Iterator[Endpoint]:
     """Those of an EndpointSlice that are ready."""
     metadata = body["metadata"]
     service = (metadata.get("labels") or {}).get("kubernetes.io/service-name")
-    if not service:
+    if not service:  # A slice without this label belongs to no Service, so no client of one depends on it.
         return
     ready = [entry for entry in body.get("endpoints") or () if _is_ready(entry.get("conditions") or {})]
     for port in body.get("ports") or [{}]:  # A headless Service needs no port.

@@ -139,6 +139,7 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
     is_local = spec.get("externalTrafficPolicy") == "Local"
     try:
         requests = _split(_first(annotations, _ADDRESSES))
+        # This field is deprecated, but still a request. A Service that comes from kube-vip has the same address in an annotation too.
         if (old := spec.get("loadBalancerIP")) and old not in requests:
             requests.append(old)
         cilium_requests = [] if requests else _split(_first(annotations, _CILIUM_ADDRESSES))

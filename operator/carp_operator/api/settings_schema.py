@@ -64,4 +64,5 @@ def _schema(kind: Kind, description: str, reach: Reach) -> Schema:
             schema = record(description, fields_of(kind, reach), required=required)
     if not is_strict:
         return schema
+    # An empty pattern or a minimum of 0 demands nothing, so it is left out.
     return schema | {name: demand for name, demand in demands.items() if demand}
