@@ -111,16 +111,19 @@ class _Marker:
         if time.monotonic() - began_s > _HUNG_S:
             await asyncio.sleep(_CATCH_UP_S)
         jury = self._watch.jury()
+        # While we were reading, the host may have come back, or the reports of the nodes may have stopped arriving.
         if jury is None or not self._still_holds(verdict.host):
             return
         choice = choose_pods(pods, endpoints, jury.living_hosts())
         settled = self._silences.settled_pods(verdict)
+        # A pod is marked once in a silence, whichever replica did it. If it is ready again later, its kubelet is alive.
         settled.update(pod.uid for pod in pods if pod.is_marked)
         due = [pod for pod in choice.to_mark if pod.uid not in settled]
         random.shuffle(due)  # Replicas share the work if they begin with different pods.
         outcomes = await asyncio.gather(*(self._mark(verdict.host, pod, settled) for pod in due), return_exceptions=True)
         if all(pod.uid in settled for pod in due):
             self._silences.close(verdict)
+        # Only a replica that has marked a pod writes the Event. Errors are raised afterwards, so that one pod cannot hide the others.
         if True in outcomes:
             await self._report(verdict, len(choice.needed))
         for outcome in outcomes:
