@@ -134,7 +134,7 @@ def stand_ins(world: World, group: CarpGroup, held: Mapping[str, Mapping[str, An
 
     The former selector is unknown, so they have to match the present one, and be on the network where the group runs.
     """
-    if not held or group.unreadable:
+    if not held or group.unreadable:  # Nothing runs that a node could join, or no selector says which nodes may.
         return set()
     if group.follows_pods:  # It has all nodes already, each with a check of its own.
         return set()
@@ -142,10 +142,12 @@ def stand_ins(world: World, group: CarpGroup, held: Mapping[str, Mapping[str, An
     healthy_members = list(health.values()).count(_Health.HEALTHY)
     if healthy_members >= _MASTER_AND_BACKUP:
         return set()
+    # One entry stands for all. We take that of the first node by name, so that every plan takes the same.
     place = place_of_entry(held[min(held)])
     networks = networks_of(place, [carrier(place, world.carp_nodes[node].interfaces) for node in held])
     for node in working_nodes(world) - held.keys():
         interface = carrier(place, world.carp_nodes[node].interfaces)
+        # A node with priority 0 never becomes master, so it could not stand in.
         is_allowed = group.node_selector.matches(world.nodes[node].labels) and group.priorities.get(node) != 0
         if interface and is_allowed and networks & networks_of(place, [interface]):
             health[node] = _health(world, group, node)

@@ -57,7 +57,9 @@ def decide(
     known = _known_ranks(stored, held, before)
     priorities = group.priorities
     if leader:
+        # The advskew of a node with a priority is 255 minus that priority, so this gives each node the rank that it has there.
         priorities = {node: 255 - member.advskew for node, member in leader.members.items()}
+    # A node with a priority gets a place even if the group limits its members. Not so with priority 0, which never becomes master.
     named = [node for node, priority in priorities.items() if priority]
     chosen = choose_members(world, group, membership.nodes, [*known, *named], balance or Balance())
     ranks = rank_members(group.name, chosen, priorities, before=known, waiting=membership.waiting, balance=balance)
@@ -69,6 +71,7 @@ def decide(
     ring = world.rings.get(group.name, last_ring)
     # A rotation takes its next step only when all members run the present ring. So the entries are made with that one first.
     entries = entries_for(group, vhid, members, ring, world.nodes, held) if ring else {}
+    # This is the key of the user's Secret, or None if we make the key. A Refusal would have kept the group from being accepted.
     source = source_key(group, world.secrets)
     changed_ring = next_ring(
         group,

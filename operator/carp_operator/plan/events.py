@@ -115,9 +115,10 @@ def _master_event(group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str
     if not node:
         if before is None:
             return None
-        if outside:
+        if outside:  # This is the address of a master that is not a node, so the group has not lost its master.
             note = f"{outside}, a member that is no node of the cluster, has {now['summary']['addresses']}, after {before.node}"
             return _event(group, EventReason.MASTER_ELECTED, "Elect", note, before.node, when=before.since)
+        # The kernel of a parked master still serves the addresses while its sidecar is replaced, so clients have lost nothing.
         if before.node in reports and reports[before.node].parked:
             return None
         note = f"{before.node} is not master any more, and no other member is"
@@ -130,7 +131,7 @@ def _master_event(group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str
         return None
     since = master.get("since", "")
     why = reports[node].reason if node in reports else ""
-    planned = why in _PLANNED and before is not None
+    planned = why in _PLANNED and before is not None  # The Event of a handover needs a former master.
     reason = EventReason.HANDOVER if planned else EventReason.MASTER_ELECTED
     because = {**_UNPLANNED, **_PLANNED}.get(why, why)  # A reason that this version does not know is shown as it is.
     after = f", after {before.node}" if before else ""

@@ -108,6 +108,7 @@ def find_masters(
 def _decide_by_roll_call(claims: Claims, nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], now: float) -> Masters:
     """Several nodes have claimed to be master for too long. Ask them, and judge by the answers so far."""
     newest = claims.masters[0]
+    # A roll call is written into the CarpNode, and the operator writes none whose Node is gone.
     reachable = [name for name in claims.masters if name in carp_nodes and name in nodes]
     claims = _call(claims, {name: carp_nodes[name] for name in reachable}, now)
     # A call is raised again in every plan until the CarpNode shows it, because writing may fail.

@@ -98,6 +98,7 @@ class Planner:
 
         # 1. Which nodes can run each group, and on which networks?
         claiming = self._update_claims(world, changes)
+        # A former address or network is free only when no CarpNode holds it any more, so that can change only when one was written.
         may_release = memory.releasing() if changes.written else set()
         running_changed = self._update_running(world, (changes.statuses | may_release) - claiming)
 
@@ -109,8 +110,9 @@ class Planner:
         reported = memory.need_status(world, changes)
         may_go_on = {name for name in reported if memory.may_take_next_step(world, world.groups[name])}
         undecided = claiming | allocated | may_go_on | memory.ranked_by_others(world, changes.written)
+        # Some groups take further nodes when members fail, so a report can change who is a member.
         undecided |= {name for name in reported if memory.groups[name].depends_on_health}
-        undecided |= memory.in_sync_with(undecided)
+        undecided |= memory.in_sync_with(undecided)  # The groups of a sync group have the same ranks.
         for name in memory.in_order(undecided):
             self._decide(world, name, draft)
 
@@ -125,6 +127,7 @@ class Planner:
         # 5. Which CarpNodes differ from all this?
         for name in undecided:
             self._mark_nodes(world, name, draft)
+        # The CarpNodes that the last plan wrote are compared again, because writing may have failed.
         writes = self._writes(world, changes.written | changes.nodes | memory.written, draft)
         memory.written = {write.name for write in writes}
         return Plan(
@@ -273,6 +276,7 @@ class Planner:
         asked_id, asked_at = known.asked
         if asked_id != request.id:
             # Clocks may differ, but a new request that comes while the operator runs is from now.
+            # ``was_new`` is False if the time was old already when it was written, as in a manifest that is applied again.
             saw_it_arrive = request.was_new and not is_first_plan
             asked_at = draft.now if saw_it_arrive else request.at
             known.asked = request.id, asked_at
@@ -309,6 +313,7 @@ class Planner:
         """
         writes = []
         concerned = whole | draft.touched.keys() | draft.calls.keys()
+        # A CarpNode that we cannot read is not written, so that what runs there goes on.
         writable = world.nodes.keys() - world.unreadable_nodes
         for node in concerned & writable:
             current = world.carp_nodes.get(node)
@@ -320,6 +325,7 @@ class Planner:
             # An old CustomResourceDefinition drops new fields. Such an entry differs however often it is written.
             altered = world.altered_entries.get(node, {})
             differing = [name for name in differing if name not in altered or not altered[name].explains(wanted.get(name), held.get(name))]
+            # The number of a roll call never goes down, or the node would seem not to have been asked.
             call = max(draft.calls.get(node, 0), current.roll_call if current else 0)
             is_same = current and not differing and current.owner_uid == owner and current.roll_call == call
             # The keys come last, because comparing them takes a look at every entry of the node.

@@ -87,6 +87,7 @@ def rank_members(
     # 3. If a full step is free above the best member, the node that is the best of the fewest groups gets it.
     best_rank, first = min(((rank, node) for node, rank in (named | ranks).items()), default=(_LOWEST + 1, ""))
     top_rank = max(reserved, default=-WIDEST_STEP) + WIDEST_STEP
+    # If a priority has taken a rank, the user has chosen the best node, so nothing is balanced or kept free.
     is_top_free = not taken and best_rank >= top_rank + WIDEST_STEP
     if is_top_free:
         candidates = shuffled(group, {*newcomers, *waiting} - named.keys())

@@ -53,6 +53,7 @@ def pool_obstacle(
     pool: CarpPool, ready: Condition, groups: Iterable[CarpGroup], unwritten: Iterable[str], trial: Trial
 ) -> Condition | None:
     """A pool runs when the ``groups`` that are made from it do. ``unwritten``: those of them that still have to be created or changed."""
+    # A refusal ends without a user if nodes have only not reported yet or do not work. Then a deployment tool should wait, not fail.
     if ready.reason is PoolReason.GROUP_REFUSED and not trial.waits_for_nodes(pool.group):
         return stalled(ready.reason, ready.message)
     if not ready.status:

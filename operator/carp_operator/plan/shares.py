@@ -68,6 +68,8 @@ def sharing_of(address: str, group: str, status: Mapping[str, Any], carp_nodes: 
     report = detour.spread.get(address)
     if problem := _problem(detour, report):
         return Sharing(SpreadReason.DETOUR_PROBLEM, problem)
+    # The operator lists the best ready members whose InternalIP is on the group's interface. It lists none if the group has a
+    # ``network`` of its own, or if the master's InternalIP is elsewhere. There are ready members, so only the network can be the cause.
     if not spread.get("nodes"):
         return Sharing(SpreadReason.OTHER_NETWORK, _NO_NETWORK)
     if report is None:
@@ -107,7 +109,7 @@ def _unlisted(group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, Ca
             yield Share(node, 0.0, _NO_POD, _WITHOUT_POD)
         elif node in status["spread"]["nodes"]:  # The operator allows it a share, so the rest is up to the master.
             yield Share(node, 0.0, SpreadReason.PENDING.value, _CAUSES[SpreadReason.PENDING])
-        elif member.get("fitness"):
+        elif member.get("fitness"):  # The status has this field only for a member that is not fully fit.
             yield Share(node, 0.0, _DEMOTED, Fitness.named(member["fitness"]).describe("it"))
         elif member.get("demotion", 0) > lowest_demotion:
             yield Share(node, 0.0, _DEMOTED, "it is cordoned, in maintenance or excluded from load balancers")

@@ -68,6 +68,7 @@ def _judge(service: Service, wishes: Wishes, running: Mapping[Address, CarpGroup
     if not service.condition:  # It is not ours, or the answer about its address comes first.
         return None
     if service.spread not in ("", SPREAD_ON, SPREAD_OFF):
+        # An annotation may be much longer than the message of a condition.
         sentence = f"the annotation {SPREAD_ANNOTATION} is {service.spread[:64]!r}; write {SPREAD_ON} or {SPREAD_OFF}"
         return Sharing(SpreadReason.INVALID_REQUEST, sentence)
     if service.spread == SPREAD_ON and not service.addresses:

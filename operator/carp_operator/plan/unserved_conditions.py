@@ -48,7 +48,7 @@ def plan_unserved(world: World, written: Container[str], running: Mapping[Addres
     outages = {group.name: read_outages(group.status.raw) for group in world.groups.values()}
     writes = []
     for service in world.services.values():
-        if service.key in written:
+        if service.key in written:  # A second write in this round would name an old resourceVersion.
             continue
         before = world.unserved.get(service.key, {})
         ours = service.addresses if service.condition else ()  # Without our condition, another program has written them.
