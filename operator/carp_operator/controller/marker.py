@@ -114,7 +114,7 @@ class _Marker:
         # While we were reading, the host may have come back, or the reports of the nodes may have stopped arriving.
         if jury is None or not self._still_holds(verdict.host):
             return
-        choice = choose_pods(pods, endpoints, jury.living_hosts())
+        choice = choose_pods(pods, endpoints, self._silences.living_hosts(jury, time.monotonic()))
         settled = self._silences.settled_pods(verdict)
         # A pod is marked once in a silence, whichever replica did it. If it is ready again later, its kubelet is alive.
         settled.update(pod.uid for pod in pods if pod.is_marked)

@@ -7,6 +7,7 @@ know what its predecessor did with them.
 
 __all__ = ["Jury", "Silences", "Verdict", "Vote", "votes_of"]
 
+import math
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
@@ -17,6 +18,8 @@ _WAIT_S = 1.0
 """Rollouts, disruption budgets and database operators react to readiness, so a short stall must not reach them."""
 _OLD_S = 60.0
 """By then Kubernetes has judged the host itself. Only this limit compares the clocks of two hosts, so it is generous."""
+_RECOVERY_S = 15.0
+"""A living kubelet sets its marked pods to ready again within ten seconds."""
 
 
 class Vote(NamedTuple):
@@ -43,7 +46,13 @@ class Jury(NamedTuple):
         return {host: votes for host, votes in against.items() if self.is_majority(host, votes)}
 
     def living_hosts(self) -> set[str]:
-        return set(self.ready) - self.silent_hosts().keys()
+        """The ready hosts that most other nodes use. One that answers again and is still avoided may have lost its pods in a boot."""
+        against: dict[str, set[Vote]] = {}
+        for voter in self._voters():
+            for vote in self.votes[voter]:
+                against.setdefault(vote.host, set()).add(vote)
+        avoided = {host for host, votes in against.items() if self.is_majority(host, votes)}
+        return set(self.ready) - avoided
 
     def is_majority(self, host: str, votes: Collection[Vote]) -> bool:
         return 2 * len(votes) > len(self._voters() - {host})
@@ -79,6 +88,8 @@ class Silences:
         self._spent: set[Vote] = set()
         self._due_s: dict[str, float] = {}
         self._settled: dict[Verdict, set[str]] = {}
+        self._recovered_s: dict[str, float] = {}
+        """For each host with a verdict, when its pods can be ready again."""
 
     def judge(self, jury: Jury | None, now_s: float, unix_s: float) -> dict[str, Verdict]:
         """The verdicts that hold now, by host. Each is repeated until it is closed.
@@ -88,12 +99,25 @@ class Silences:
         accused = {}
         if jury is not None:
             present = _all_votes(jury)
-            self._spent = self._spent & present if self._has_begun else present
+            if not self._has_begun:
+                self._spent = present
             self._has_begun = True
-            self._settled = {verdict: pods for verdict, pods in self._settled.items() if verdict.votes & present}
+            self._forget(present, unix_s)
+            self._follow_recoveries(jury, now_s)
             accused = self._accused(jury, unix_s)
         self._due_s = {host: self._due_s.get(host, now_s + _WAIT_S) for host in accused}
-        return {host: Verdict(host, votes) for host, votes in accused.items() if self._due_s[host] <= now_s}
+        verdicts = {host: Verdict(host, votes) for host, votes in accused.items() if self._due_s[host] <= now_s}
+        self._recovered_s |= dict.fromkeys(verdicts, math.inf)
+        return verdicts
+
+    def living_hosts(self, jury: Jury, now_s: float) -> set[str]:
+        """The hosts whose pods can stand in for marked ones.
+
+        EndpointSlices follow a mark late, and not at all while no controller manager leads. So they may still list the pods of a host
+        that we have just marked, and a second false alarm would take the last pods of a Service.
+        """
+        recovering = {host for host, recovered_s in self._recovered_s.items() if recovered_s > now_s}
+        return jury.living_hosts() - recovering
 
     def wait_s(self, now_s: float) -> float | None:
         """Until time alone brings the next verdict; None if it will not."""
@@ -109,6 +133,24 @@ class Silences:
     def close(self, verdict: Verdict) -> None:
         """Its pods are marked."""
         self._spent |= verdict.votes
+
+    def _forget(self, present: set[Vote], unix_s: float) -> None:
+        """A vote that is missing comes back if only the agent of its node has restarted, so we remember it while it could count."""
+
+        def matters(vote: Vote) -> bool:
+            return vote in present or _is_recent(vote, unix_s)
+
+        self._spent = set(filter(matters, self._spent))
+        self._settled = {verdict: pods for verdict, pods in self._settled.items() if any(map(matters, verdict.votes))}
+
+    def _follow_recoveries(self, jury: Jury, now_s: float) -> None:
+        """The time of a recovery begins when the silence ends."""
+        silent = jury.silent_hosts()
+        for host, recovered_s in list(self._recovered_s.items()):
+            if recovered_s <= now_s:
+                del self._recovered_s[host]
+            elif host not in silent:
+                self._recovered_s[host] = min(recovered_s, now_s + _RECOVERY_S)
 
     def _accused(self, jury: Jury, unix_s: float) -> dict[str, frozenset[Vote]]:
         silent = jury.silent_hosts()

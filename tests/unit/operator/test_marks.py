@@ -1,13 +1,14 @@
 """When the pods of a silent host are marked, and which."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
 from carp_operator.api.group import format_time
 from carp_operator.api.node import read_carp_node
 from carp_operator.api.pod import read_endpoints, read_pod
-from carp_operator.controller.marker import marking
+from carp_operator.controller import marker
 from carp_operator.metrics import Metrics
 from carp_operator.plan.marks import choose_pods
 from carp_operator.plan.silences import Jury, Silences, votes_of
@@ -37,6 +38,9 @@ class Cluster:
 
     def judge(self):
         return self.silences.judge(Jury(self.ready, self.votes), self.now_s, EPOCH_S + self.now_s)
+
+    def living(self):
+        return "".join(sorted(self.silences.living_hosts(Jury(self.ready, self.votes), self.now_s)))
 
     def marked_after(self, seconds):
         self.judge()
@@ -122,6 +126,36 @@ def test_each_silence_is_marked_once():
     assert cluster.marked_after(1) == "e"
 
 
+def test_a_silence_is_not_marked_again_if_its_reports_were_missing_for_a_moment():
+    """The first report of an agent that has restarted lacks the detour."""
+    cluster = Cluster("ab")
+    cluster.report("a", "b")
+    assert cluster.marked_after(1) == "b"
+    del cluster.votes["a"]
+    assert cluster.marked_after(1) == ""
+    cluster.report("a", "b", since_s=0)
+    assert cluster.marked_after(1) == ""
+
+
+def test_a_host_counts_as_living_only_when_its_kubelet_has_had_time_to_undo_the_marks():
+    cluster = Cluster("abcd")
+    cluster.report("abd", "c")
+    assert cluster.marked_after(1) == "c"
+    cluster.marked_after(30)
+    cluster.report("abd")
+    cluster.marked_after(10)
+    assert cluster.living() == "abd"
+    cluster.marked_after(10)
+    assert cluster.living() == "abcd"
+
+
+def test_a_host_that_most_nodes_still_avoid_after_its_boot_does_not_count_as_living():
+    cluster = Cluster("abcd")
+    cluster.report("ab", "c", "Returning")
+    cluster.report("c", "d", "Returning")
+    assert cluster.living() == "abd"
+
+
 def test_a_new_replica_leaves_the_silence_that_it_finds():
     cluster = Cluster("abc")
     cluster.report("ab", "c")
@@ -142,6 +176,10 @@ def test_settled_pods_are_remembered_until_the_silence_ends():
     cluster.report("ab", "d")
     settled().add("web")
     cluster.report("c", "d")
+    assert settled() == {"web"}
+    cluster.report("abc")
+    cluster.judge()
+    cluster.report("ab", "d", since_s=0)
     assert settled() == {"web"}
     cluster.report("abc", "d")
     assert settled() == set()
@@ -200,9 +238,47 @@ def test_pods_that_are_not_ready_that_opt_out_or_that_are_ours_are_left(here):
     assert choose_pods([here], endpoints(HERE, THERE), {"living"}) == ([], [])
 
 
+class LaggingApi:
+    """The hosts c and d have one pod each of a Service. Its EndpointSlice never changes, as while no controller manager leads."""
+
+    def __init__(self):
+        self.marked = []
+        self.events = []
+
+    async def pages(self, _path, fields=""):
+        if fields:
+            host = fields.removeprefix("spec.nodeName=")
+            metadata = {"namespace": "default", "name": host, "uid": host, "resourceVersion": "1"}
+            yield {"items": [{"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}]}
+        else:
+            metadata = {"namespace": "default", "labels": {"kubernetes.io/service-name": "web"}}
+            yield {"items": [{"metadata": metadata, "addressType": "IPv4", "endpoints": [entry("c", "c"), entry("d", "d")]}]}
+
+    async def merge_strategic(self, _path, body):
+        self.marked.append(body["metadata"]["uid"])
+
+    async def create(self, _path, body):
+        self.events.append(body)
+
+
+async def test_two_false_alarms_in_a_row_leave_a_service_its_last_pod(monkeypatch):
+    cluster = Cluster("abcd")
+    api = LaggingApi()
+    monkeypatch.setattr(marker, "time", SimpleNamespace(monotonic=lambda: cluster.now_s, time=lambda: EPOCH_S + cluster.now_s))
+    replica = marker._Marker(api, Metrics())
+    replica._silences = cluster.silences
+    replica._watch = SimpleNamespace(jury=lambda: Jury(cluster.ready, cluster.votes), uid_of=str)
+    for host in "cd":
+        cluster.report("ab", host)
+        cluster.judge()
+        cluster.now_s += 1
+        await replica._attempt(cluster.judge()[host])
+    assert api.marked == ["c"]
+
+
 def test_without_the_option_nothing_runs():
     async def tasks():
-        async with marking(None, Metrics(), enabled=False):
+        async with marker.marking(None, Metrics(), enabled=False):
             return len(asyncio.all_tasks())
 
     assert asyncio.run(tasks()) == 1
