@@ -56,6 +56,7 @@ def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> i
 
 def plan_moves(groups: Iterable[GroupSeen]) -> list[Move]:
     """The moves after which no node is master of two groups more than another one that could have one of them."""
+    groups = list(groups)  # An iterator would be empty after the first of three passes.
     # In Compatible mode a handover cannot name its successor, and a group that preempts would return to its best member.
     movable = {one.name: one for one in groups if one.master and one.mode is Mode.STRICT and not one.preempts}
     masters = {one.name: one.master for one in groups if one.master}

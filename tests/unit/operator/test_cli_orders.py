@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 
 from carp_operator.api.group import format_time, read_group
+from carp_operator.cli.balance import plan_moves
+from carp_operator.cli.snapshot import see_group
 from unit.operator.fake_cluster import (
     NODES,
     NOW,
@@ -224,6 +226,11 @@ def test_balance_moves_groups_until_no_node_has_two_more_than_another() -> None:
     code, out, err = run(api, "balance", clock=clock)
     assert (code, len(out.splitlines()), err) == (0, 4, "")
     assert run(api, "balance") == (0, "the groups are balanced, or cannot move\n", "")
+
+
+def test_moves_can_be_planned_from_an_iterator() -> None:
+    groups = (see_group(group(f"g{number}", *members("node-a"))) for number in range(3))
+    assert len(plan_moves(groups)) == 2
 
 
 def test_balance_sends_no_group_to_a_member_that_is_demoted() -> None:
