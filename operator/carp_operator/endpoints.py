@@ -10,6 +10,7 @@ import os
 import socket
 import threading
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 
 from prometheus_client import CONTENT_TYPE_LATEST
 
@@ -65,12 +66,14 @@ async def serve(address: str, metrics: Callable[[], bytes], trouble: Callable[[]
 
 def _listen(address: str, page: Callable[[str, str], Page]) -> list[WebServer]:
     """One server for each address of the host, because a name may have one of each IP version. Raises OSError and ValueError."""
-    host, port = parse_host_port(address)
+    host, port = parse_host_port(address if ":" in address else f":{address}")  # A port alone means every address.
+    # Kubelet asks at the address of the pod like any other client, so a ration would let those get the operator restarted.
+    listen = partial(WebServer, port=port, page=page, rationed=False)
     if not host:
-        return [WebServer(host, port, page)]
+        return [listen(host)]
     hosts = {str(found[0]) for *_, found in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
     with contextlib.ExitStack() as on_failure:
-        servers = [on_failure.enter_context(contextlib.closing(WebServer(one, port, page, dual_stack=False))) for one in hosts]
+        servers = [on_failure.enter_context(contextlib.closing(listen(one, dual_stack=False))) for one in hosts]
         on_failure.pop_all()
     return servers
 

@@ -141,7 +141,9 @@ class Endpoints:
     def run(self) -> None:
         """Serve without end. If the address is not available, try again."""
         never = threading.Event()
-        server = listen_when_possible(self._host, self._port, self._page, retry_s=_BIND_RETRY_S, stop=never, complain=self._log.warning)
+        server = listen_when_possible(
+            self._host, self._port, self._page, retry_s=_BIND_RETRY_S, stop=never, complain=self._log.warning, rationed=False
+        )
         assert server is not None
         self.bound = server.bound
         server.run(None)

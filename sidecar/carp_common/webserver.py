@@ -20,7 +20,7 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any
 
 _CLIENTS = 8
-"""Requests that one socket serves at the same time, and in ``_TURN_S``. A scraper and two probes need three."""
+"""Requests that one socket serves at the same time, and in ``_TURN_S`` if it is rationed. A scraper and two probes need three."""
 _TURN_S = 1.0
 """Seconds after which a client that does not read its answer has to make room for one that waits."""
 _WAITING = 64
@@ -54,13 +54,14 @@ _Pages = Callable[[str, str], Page]
 class WebServer:
     """Serves ``page(path, accept)`` for GET, HEAD and OPTIONS. Raises OSError if it cannot bind.
 
-    An empty ``host`` means every address. With ``dual_stack``, "::" includes those of IPv4.
+    An empty ``host`` means every address. With ``dual_stack``, "::" includes those of IPv4. ``rationed`` limits the requests in a
+    second, which protects the elections of a process. But it also lets a busy client hold up all others at its socket.
     """
 
-    def __init__(self, host: str, port: int, page: _Pages, *, dual_stack: bool = True) -> None:
+    def __init__(self, host: str, port: int, page: _Pages, *, dual_stack: bool = True, rationed: bool = True) -> None:
         if not host:
             host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"
-        self._servers = [_Server(listening, page) for listening in _listen(host, port, dual_stack=dual_stack)]
+        self._servers = [_Server(listening, page, rationed=rationed) for listening in _listen(host, port, dual_stack=dual_stack)]
 
     @property
     def bound(self) -> tuple[str, int]:
@@ -96,13 +97,13 @@ class WebServer:
 
 
 def listen_when_possible(
-    host: str, port: int, page: _Pages, *, retry_s: float, stop: threading.Event, complain: Callable[[str], None]
+    host: str, port: int, page: _Pages, *, retry_s: float, stop: threading.Event, complain: Callable[[str], None], rationed: bool = True
 ) -> WebServer | None:
     """Try until it works, because the address may belong to an interface that comes later. None if ``stop`` is set before that."""
     complained = False
     while not stop.is_set():
         try:
-            return WebServer(host, port, page)
+            return WebServer(host, port, page, rationed=rationed)
         except OSError as error:
             if not complained:
                 complain(f"cannot listen on {host}:{port} for metrics: {error.strerror or error}; trying again")
@@ -160,7 +161,7 @@ class _Handler(BaseHTTPRequestHandler):
 class _Server:
     """One listening socket. Its clients are first silent, then ready, then served. Each of these tables has the oldest client first."""
 
-    def __init__(self, listening: socket.socket, page: _Pages) -> None:
+    def __init__(self, listening: socket.socket, page: _Pages, *, rationed: bool) -> None:
         listening.setblocking(False)
         self.socket = listening
         self.bound: tuple[str, int] = listening.getsockname()[:2]
@@ -171,6 +172,7 @@ class _Server:
         self._lock = threading.Lock()
         """For ``_served``, from which each thread removes its client."""
         self._starts = deque([-_TURN_S] * _CLIENTS, _CLIENTS)
+        self._rationed = rationed
         self._page = page
 
     def step(self, readable: set[int]) -> None:
@@ -183,7 +185,7 @@ class _Server:
                 self._read_untrusted(connection)
         if self.socket.fileno() in readable:
             self._accept(now)
-        while self.ready and now - self._starts[0] >= _TURN_S and self._take_place(self.ready[0][0], now):
+        while self.ready and self._may_start(now) and self._take_place(self.ready[0][0], now):
             self._starts.append(now)
             connection, request = self.ready.popleft()
             try:
@@ -194,6 +196,9 @@ class _Server:
     def close(self) -> None:
         for connection in (self.socket, *self.silent, *dict(self.ready)):
             connection.close()
+
+    def _may_start(self, now: float) -> bool:
+        return not self._rationed or now - self._starts[0] >= _TURN_S
 
     def _accept(self, now: float) -> None:
         for _ in range(_CLIENTS):

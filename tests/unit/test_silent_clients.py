@@ -80,3 +80,18 @@ async def test_the_operator_answers_both_ip_versions_at_the_address_of_the_chart
             assert await get(("127.0.0.1", port), "/readyz") == (503, "standby\n")
             assert await get(("::1", port), "/metrics") == (200, "figures")
             assert (await get(("::1", port), "/"))[0] == 404
+
+
+async def test_the_operator_accepts_a_port_alone():
+    with reserved_port() as port:
+        async with operator_endpoints.serve(str(port), bytes, str, str):
+            assert await get(("127.0.0.1", port), "/healthz") == (200, "ok\n")
+
+
+@pytest.mark.parametrize("server", [operator, agent])
+async def test_only_the_sidecar_rations_its_answers(monkeypatch, server):
+    """Kubelet would wait behind all other clients. The turn never ends here, so a ration would hold up the ninth request."""
+    monkeypatch.setattr(webserver, "_TURN_S", 600)
+    async with server() as address:
+        for _ in range(webserver._CLIENTS + 1):
+            assert await get(address, "/healthz") == (200, "ok\n")
