@@ -55,6 +55,48 @@ def test_what_the_unit_keeps_from_the_sidecar_is_an_obstacle(settings, files, sa
     assert said in str(problem)
 
 
+ONLY_PERMISSIONS = Sandbox((), (), obeys_permissions=True)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
+@pytest.mark.parametrize("foreign", [".", "lock"])
+def test_a_state_folder_in_which_the_service_cannot_open_its_lock_is_an_obstacle(tmp_path, foreign):
+    config = SidecarConfig(state_dir=str(tmp_path))
+    assert list(start_obstacles(config, [], ONLY_PERMISSIONS)) == []
+    (tmp_path / foreign).touch()
+    (tmp_path / foreign).chmod(0o755)
+    os.chown(tmp_path / foreign, 1000, 1000)
+    (problem,) = start_obstacles(config, [], ONLY_PERMISSIONS)
+    assert f"{tmp_path / foreign} belongs to user 1000" in problem.message
+
+
+@pytest.mark.parametrize(
+    "settings, said",
+    [
+        ({"state_dir": "/etc/passwd"}, "/etc/passwd is not a folder"),
+        ({"control_socket": "/etc/passwd/carp.sock"}, "/etc/passwd is not a folder"),
+        ({"control_socket": "/run"}, "/run exists and is not a socket"),
+        ({"control_socket": ""}, "/ exists and is not a socket"),
+    ],
+)
+def test_a_file_of_the_wrong_kind_is_an_obstacle(settings, said):
+    (problem,) = start_obstacles(SidecarConfig(**settings), [], Sandbox((), (), obeys_permissions=False))
+    assert said in problem.message
+
+
+def test_a_relative_path_begins_in_the_folder_of_the_service(monkeypatch):
+    monkeypatch.chdir("/usr")
+    config = SidecarConfig(state_dir="srv/no-carp", control_socket="srv/no-carp/control.sock")
+    assert list(start_obstacles(config, [], read_sandbox({"ProtectSystem": "full", "User": "carp"}))) == []
+    in_usr = read_sandbox({"ProtectSystem": "full", "WorkingDirectory": "/usr"})
+    assert [problem.place for problem in start_obstacles(config, [], in_usr)] == ["state_dir", "control_socket"]
+
+
+@pytest.mark.parametrize("setting", ["Group", "SupplementaryGroups"])
+def test_a_group_from_a_drop_in_may_open_the_files_of_others(setting):
+    assert not read_sandbox({setting: "admins"}).obeys_permissions
+
+
 def test_a_link_into_a_hidden_folder_is_an_obstacle(tmp_path):
     (tmp_path / "key").symlink_to("/home/admin/key")
     (problem,) = start_obstacles(SidecarConfig(), [str(tmp_path / "key")], Sandbox(HOMES, (), obeys_permissions=False))

@@ -2,6 +2,7 @@
 
 __all__ = ["installed_sandbox", "program_obstacles", "start_obstacles"]
 
+import contextlib
 import os
 import shutil
 import stat
@@ -38,15 +39,13 @@ def start_obstacles(config: SidecarConfig, files: Iterable[str], sandbox: Sandbo
         if sentence := _why_unusable(file, os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER):
             yield Problem(file, f"the service cannot read it, because {sentence}")
     # systemd makes the default folders, and gives them to root.
-    if config.state_dir != DEFAULT_STATE_DIR:
-        # A folder that is there has to be opened only. The sidecar also runs if it cannot write its state.
-        access = os.R_OK if os.path.isdir(config.state_dir) else os.W_OK  # noqa: PTH112 - Path.is_dir raises in a closed folder
-        if sentence := _why_no_folder(config.state_dir, access, sandbox):
-            yield Problem("state_dir", f"the service cannot use {config.state_dir}, because {sentence}; remove the setting")
+    state_dir = Path(sandbox.working_folder, config.state_dir)
+    if state_dir != Path(DEFAULT_STATE_DIR) and (sentence := _why_no_state(state_dir, sandbox)):
+        yield Problem("state_dir", f"the service cannot use {config.state_dir}, because {sentence}; remove the setting")
     if len(os.fsencode(config.control_socket)) > SOCKET_PATH_BYTES:
         yield Problem("control_socket", f"is longer than the {SOCKET_PATH_BYTES} bytes that Linux allows; choose a shorter path")
-    socket_folder = Path(config.control_socket).parent
-    if socket_folder != Path(DEFAULT_CONTROL_SOCKET).parent and (sentence := _why_no_folder(str(socket_folder), os.W_OK, sandbox)):
+    control_socket = Path(sandbox.working_folder, config.control_socket)
+    if control_socket.parent != Path(DEFAULT_CONTROL_SOCKET).parent and (sentence := _why_no_socket(control_socket, sandbox)):
         yield Problem("control_socket", f"the service cannot make {config.control_socket}, because {sentence}; remove the setting")
 
 
@@ -86,17 +85,46 @@ def _why_unusable(file: str, access: int, sandbox: Sandbox, *, better_place: str
     return ""
 
 
-def _why_no_folder(folder: str, access: int, sandbox: Sandbox) -> str:
+def _why_no_state(folder: Path, sandbox: Sandbox) -> str:
+    """The sidecar has to open its lock for writing. Only on a read-only disk does it run without that, and without writing its state."""
+    lock = folder / "lock"
+    has_lock = os.path.exists(lock)  # noqa: PTH110 - Path.exists raises in a closed folder
+    stays_as_it_is = has_lock or (os.path.isdir(folder) and _read_only_around(folder, sandbox))  # noqa: PTH112 - as above
+    if sentence := _why_no_folder(folder, os.R_OK if stays_as_it_is else os.W_OK, sandbox):
+        return sentence
+    return _why_closed(lock, os.R_OK | os.W_OK, sandbox) if has_lock and not folder_around(str(lock), sandbox.hidden) else ""
+
+
+def _why_no_socket(path: Path, sandbox: Sandbox) -> str:
+    """The sidecar replaces only a socket."""
+    with contextlib.suppress(OSError):  # It is missing, or this user may not look.
+        if not stat.S_ISSOCK(path.lstat().st_mode) and not folder_around(str(path), sandbox.hidden):
+            return f"{path} exists and is not a socket"
+    return _why_no_folder(path.parent, os.W_OK, sandbox)
+
+
+def _why_no_folder(folder: Path, access: int, sandbox: Sandbox) -> str:
     """Why the service cannot use a folder, or make it if it is missing; empty if it can."""
     target = Path(os.path.realpath(folder))
     # A private /tmp is no obstacle here, because the service can make its folder in there.
     if hidden := folder_around(str(target), sandbox.hidden):
         return f"the systemd unit hides {hidden}" if hidden in HOMES else ""
-    read_only = folder_around(str(target), sandbox.read_only)
-    if access == os.W_OK and read_only and not target.is_relative_to(_CONFIGURATION_FOLDER):
+    if access == os.W_OK and (read_only := _read_only_around(target, sandbox)):
         return f"the systemd unit makes {read_only} read-only"
     nearest = next(place for place in (target, *target.parents) if os.path.exists(place))  # noqa: PTH110 - as above
-    if sandbox.obeys_permissions and (closed := _first_closed(nearest, access | os.X_OK)):
+    if not nearest.is_dir():
+        return f"{nearest} is not a folder"
+    return _why_closed(nearest, access | os.X_OK, sandbox)
+
+
+def _read_only_around(path: Path, sandbox: Sandbox) -> str:
+    """The folder that the unit makes read-only and that has the path in it; empty if there is none."""
+    target = Path(os.path.realpath(path))
+    return "" if target.is_relative_to(_CONFIGURATION_FOLDER) else folder_around(str(target), sandbox.read_only)
+
+
+def _why_closed(path: Path, access: int, sandbox: Sandbox) -> str:
+    if sandbox.obeys_permissions and (closed := _first_closed(path, access)):
         return f"{closed} belongs to user {closed.stat().st_uid} and is closed to root under the systemd unit"
     return ""
 

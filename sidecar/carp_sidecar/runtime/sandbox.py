@@ -22,6 +22,8 @@ class Sandbox:
     read_only: tuple[str, ...]
     obeys_permissions: bool
     """The service runs as root, but without the right to use the files of other users."""
+    working_folder: str = "/"
+    """Where relative paths begin."""
 
 
 SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
@@ -39,7 +41,14 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
     is_protected = properties.get("ProtectSystem") == "full" and not properties.get("ReadWritePaths")
     is_root = properties.get("User", "") in ("", "root")
     may_read_everything = "cap_dac_" in properties.get("CapabilityBoundingSet", "")
-    return Sandbox(tuple(hidden), SYSTEM if is_protected else (), obeys_permissions=is_root and not may_read_everything)
+    has_other_groups = properties.get("Group", "") not in ("", "root") or bool(properties.get("SupplementaryGroups"))
+    working_folder = properties.get("WorkingDirectory", "").removeprefix("!")  # The mark says that it may be missing.
+    return Sandbox(
+        tuple(hidden),
+        SYSTEM if is_protected else (),
+        obeys_permissions=is_root and not may_read_everything and not has_other_groups,
+        working_folder=working_folder if working_folder.startswith("/") else "/",
+    )
 
 
 def folder_around(path: str, folders: Iterable[str]) -> str:
