@@ -30,6 +30,7 @@ class CompatibleDigest:
     ) -> None:
         # The BSDs hash each address once, in ascending order and without a scope such as %eth0.
         without_scope = {IPv6Address(int(a)) if isinstance(a, IPv6Address) else a for a in addresses}
+        # They search for the next address between all zeros and all ones, so they never find these two.
         hashed = without_scope - set(_NEVER_HASHED)
         ipv4 = sorted(address for address in hashed if isinstance(address, IPv4Address))
         ipv6 = sorted(address for address in hashed if isinstance(address, IPv6Address))

@@ -81,6 +81,8 @@ def _read_entry(table: object, index: int, problems: Problems, load_key: LoadKey
     name = table.get("name") if isinstance(table, Mapping) else None
     place = f"group[{name if is_name(name) else index}]"
     group = read_group(Fields(table, place, problems), load_key)
+    # ``read_group`` fills in stand-ins for what it cannot read, such as a test of TCP port 1, and these must not run.
+    # The checks are one dispensable setting, so the group does without all of them.
     has_unreadable_check = any(problem.place.startswith(f"{place}.health_checks") for problem in problems.found)
     checks = () if has_unreadable_check else group.health_checks
     if not allow_exec:

@@ -189,7 +189,7 @@ def own_rank(config: GroupConfig, demotion: int, sender_id: int, fitness: Fitnes
 
 def gives_way(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> bool:
     """Whether a master of rank ``mine`` becomes BACKUP when it receives an advert of rank ``theirs`` (CARP.md 3.3, row MASTER)."""
-    if theirs.is_bow_out:
+    if theirs.is_bow_out:  # The sender is leaving, so no master would remain.
         return False
     if is_fitter(mine.fitness, theirs.fitness):
         return False

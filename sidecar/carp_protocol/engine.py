@@ -139,6 +139,7 @@ class Engine:
             return
         self._step_down_if_stalled(now)
         try:
+            # Named peers may be behind a router, so the TTL of their adverts proves nothing.
             is_multicast = not self.config.peers.addresses
             if is_multicast and origin.ttl != _MULTICAST_TTL:
                 raise BadPacket("ttl", str(origin.ttl))

@@ -70,7 +70,7 @@ def _search_settings(config: GroupConfig, header: Header, host: str, *, is_accep
             yield f"{host} has the same password, but the address {extra} instead of {ours[0]}: correct one, or use another VHID"
         else:
             yield ""
-    if is_accepted:
+    if is_accepted:  # The advert fits a former list of addresses, so its password is right.
         yield f"{host} still has a former list of addresses: change it there within ten minutes"
         return
     yield f"{host} probably has another password, because ours does not fit with one nearby address more or less either"

@@ -71,6 +71,8 @@ def parse_route(text: str) -> Route:
     first, *words = text.split() or [""]
     on_link = "onlink" in words
     paired_words = [word for word in words if word != "onlink"]  # Only this word has no value after it.
+    # ``ip route`` and keepalived allow proto and scope, but the sidecar sets both itself. The protocol 112 marks a route as ours, and the
+    # scope follows from the IP version and ``via``.
     values = _pairs(paired_words, ("via", "dev", "src", "metric", "table", "proto", "scope"), "ip route")
     via = ip_address(values["via"]) if "via" in values else None
     source = ip_address(values["src"]) if "src" in values else None
