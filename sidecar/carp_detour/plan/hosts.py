@@ -292,6 +292,7 @@ class Hosts:
         returning = [watched for watched in hosts if watched.state is HostState.RETURNING]
         booted = frozenset(watched.host.name for watched in returning if watched.silence.has_booted)
         states = {watched.host.name: watched.state for watched in hosts}
+        # ``step`` keeps the silences up to date. The answers stay empty here, because the prober adds those of ``plan/calls`` to a copy.
         findings = Findings(states, is_isolated, silences=self.findings.silences, booted=booted)
         if findings != self.findings:
             self.findings = findings
