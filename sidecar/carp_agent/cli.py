@@ -185,6 +185,7 @@ def _options(arguments: argparse.Namespace) -> Options:
         raise UsageError("--detour-always-probe has no effect alone; give --detour-folder too")
     if arguments.daemon_set and not all(map(_NAME.fullmatch, arguments.daemon_set.partition("/")[::2])):
         raise UsageError(f"{arguments.daemon_set!r} does not name a DaemonSet; give --daemon-set as NAMESPACE/NAME")
+    # The settings go into the configuration of the sidecar, which needs no entry for its default socket.
     own_socket = arguments.control_socket if arguments.control_socket != DEFAULT_CONTROL_SOCKET else ""
     settings = Settings(
         arguments.node,

@@ -57,7 +57,7 @@ class Handovers:
                 continue
             self._remember(name, id_)
             asked_at = read_time(handover.get("requestedAt"))
-            if asked_at is None:
+            if asked_at is None:  # It could be of any age.
                 continue
             # A request stays in the CarpNode. If it reaches us late, as after an outage, nobody expects the address to move any more.
             age_s = now - asked_at

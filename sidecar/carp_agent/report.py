@@ -127,6 +127,7 @@ def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInp
     transitions = int(group["transitions"])
     # Without a transition we keep the time that we have reported, because every difference costs a write to the API server.
     stays = before.get("state") == state and before.get("transitions") == transitions and "since" in before
+    # The numbers in this function are limits of the schema of CarpNode too, like the constants above.
     entry: Entry = {
         "name": name,
         "vhid": group["vhid"],

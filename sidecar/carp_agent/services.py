@@ -82,6 +82,7 @@ def read_service_untrusted(body: Any) -> Service:
     spec = body["spec"]
     internal_local = spec.get("internalTrafficPolicy") == "Local"
     external_local = spec.get("externalTrafficPolicy") == "Local"
+    # A headless Service has the word "None" instead of an address.
     cluster_ips = [ip_address(text) for text in spec.get("clusterIPs") or () if text != "None"]
     if not cluster_ips:
         return Service((), (), False)  # kube-proxy ignores it, even if it has external addresses
