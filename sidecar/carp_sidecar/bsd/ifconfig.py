@@ -78,6 +78,7 @@ class Call:
         suffix = f"/{length}" if length else ""
         span = _RANGE.fullmatch(address)
         is_ipv6 = ":" in address
+        # The pattern also matches hexadecimal digits, which make no range in an IPv4 address.
         if not span or not (is_ipv6 or (span["low"] + span["high"]).isdigit()):
             return [address + suffix]
 
@@ -104,7 +105,7 @@ def parse(words: list[str]) -> Call:
             call.options[word] = next(rest, "")
         elif word in _FLAGS:
             call.options[word] = ""
-        elif word == "-alias":
+        elif word == "-alias":  # For ifconfig, this is another word for delete.
             call.options["delete"] = ""
         elif not call.address and _ADDRESS.fullmatch(word):
             call.address = word

@@ -31,12 +31,13 @@ def read_calls(interface: str, lines: Iterable[tuple[Line, str]], system: System
             commands.append(line)
         elif words := shell.split(line, text):
             calls.append((line, ifconfig.parse(words)))
-            if "syncdev" in words:
+            if "syncdev" in words:  # This option sets up pfsync, which copies the states of the firewall to the other members.
                 host.leave_pfsync(line)
     if not calls:
         return
     # A copy of the file may have any name, so its words count too.
     is_carp = interface.startswith("carp") or any(call.is_carp for _, call in calls)
+    # Only carp interfaces become groups. Any other one just shows the host's own addresses, so its commands are no loss to report.
     if not is_carp:
         for line, call in calls:
             host.add_own_addresses(interface, line, call.address_texts())

@@ -48,6 +48,7 @@ def read_rc_conf(variables: Mapping[str, Variable], host: Host) -> None:
         elif text == "pfsync_enable" and variable.value.upper() == "YES":
             host.leave_pfsync(variable.line)
     for interface, settings in interfaces.items():
+        # A value that is set under a condition goes to ``_read_interface``, because only that function reports the condition.
         variable = settings[0].variable
         if "carpdev" in variable.value.split() and not variable.is_conditional:  # NetBSD has the lines of ifconfig.carpN here.
             separator = "\n" if "\n" in variable.value else ";"

@@ -195,6 +195,7 @@ def _apply(name: str, line: Line, value: str, vhid: Vhid, host: Host) -> None:
         host.set_password(vhid, line, value)
     elif name == "passfile":
         host.set_password(vhid, line, UNKNOWN)  # The file is on that host, so the import does not read it.
+        # The new configuration names this path as its key file. Without a usable one, the report asks the user for the password.
         vhid.password_file = value if value.startswith("/") and value.isprintable() else ""
     elif name == "mcastip" and value != "224.0.0.18":
         host.leave_out(vhid, line, name, "kubecarp sends multicast only to 224.0.0.18")

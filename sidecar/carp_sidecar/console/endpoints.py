@@ -184,5 +184,6 @@ def _describe_master(group: dict[str, Any], problem: str) -> tuple[int, bytes]:
         problem = problem or f"the kernel does not have {missing}"
     if state == "MASTER" and problem:
         return 503, f"{state}, but {problem}\n".encode()
+    # During a handover, the status still names this host as the master.
     known = f": the master is {master['source']}" if master and master["source"] and state != "HANDOVER" else ""
     return 200 if state == "MASTER" else 503, f"{state}{known}\n".encode()

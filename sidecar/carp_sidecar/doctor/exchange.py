@@ -181,6 +181,7 @@ class _Exchange:
         elif frame[_ETHERTYPE] == _IPV4 and len(frame) > _VHID:  # Besides our own port, the socket's filter passes only CARP and VRRP.
             if frame[_VHID] == self._vhid and len(own.vhid_users) < _MOST_USERS:
                 own.vhid_users.add(socket.inet_ntoa(frame[_IP_SOURCE]))
+        # The filter also passes ARP and adverts over IPv6. Those adverts have 112 where ARP has its operation, so they never match.
         elif self._address and frame[_ARP_OPERATION] == _ARP_REPLY and frame[_ARP_SENDER] == socket.inet_aton(self._address):
             # A member or a virtual MAC may be the group itself. Any other host should not have the address, so it stays on record.
             knows_no_stranger = own.owner in ("", *self.reports) or own.owner.startswith(VIRTUAL_MACS)

@@ -197,7 +197,7 @@ class Addresses:
         if not is_our_macvlan:
             return
         has_addresses = group.ownership.is_using_addresses or self.parking.is_waiting
-        if has_addresses or self._waiting_set_downs:
+        if has_addresses or self._waiting_set_downs:  # One request in the queue of the netlink thread is enough.
             return
         is_settled = group.now() > group.engine.since + _SETTLED_S
         if not (was_set_up or is_settled):

@@ -107,7 +107,7 @@ class Answer:
                 return None
             status = _parse_status_line_untrusted(bytes(line))
             is_interim = 100 <= status < 200 and status != _SWITCHING_PROTOCOLS
-            if not is_interim or status in self._passing:
+            if not is_interim or status in self._passing:  # A check may list an interim status among those that pass.
                 return status
             self._is_skipping = True  # The headers of the interim answer come before the next status line.
             self._interim_answers += 1

@@ -105,13 +105,12 @@ class MacChoice:
     def test(self, config: GroupConfig, interface: Interface, link: Link, links: Links, *, has_worked: bool) -> None:
         """Call this again whenever the interface has changed, because the test needs a carrier and an IPv4 address.
 
-        ``has_worked``: an earlier run has used the virtual MAC, and after a power cut no member is there to test with. There is no test
-        either if the adverts have an interface of their own, because the other one should get no questions to members.
+        ``has_worked``: an earlier run has used the virtual MAC, and after a power cut no member is there to test with.
         """
         if self._began or self._test_result is not None:
             return
         own = own_source(links, link.index, 4, {str(address) for address in config.addresses})
-        if link.is_tunnel:
+        if link.is_tunnel:  # It carries IP packets without an Ethernet header, so it has no MAC at all.
             self.tested("it is a tunnel")
         elif link.kind in _SHARE_A_CARD:
             self.tested(f"{link.name} is of the kind {link.kind}, which receives no frames for another MAC")
@@ -120,6 +119,7 @@ class MacChoice:
         elif not (link.running or config.ignore_carrier):
             return  # The group cannot start without a carrier anyway, so this wait needs no limit.
         elif config.advert_interface is not None:
+            # The test looks for members by broadcast on ``link``. But this setting is there to keep their traffic out of that network.
             self.tested("virtual MACs are not tested if the adverts have an interface of their own")
         elif own is None or not link.running:
             # What the test lacks may never come. So after a while, the group starts with the MAC of the interface.

@@ -293,7 +293,7 @@ class Placement:
             obstacle = self._mac_obstacle_of_host(group.wanted) or obstacle
         if obstacle == choice.obstacle:
             return
-        if obstacle and not group.wanted.link.is_tunnel:
+        if obstacle and not group.wanted.link.is_tunnel:  # A tunnel never has a virtual MAC, so that is no news.
             group.log(logging.INFO, f"answers from the MAC of the interface, because {obstacle}")
         elif choice.obstacle:
             situation = group.engine.state, group.ownership.state
@@ -301,7 +301,7 @@ class Placement:
             if not is_at_rest:
                 return  # This move is not urgent, so it waits for the end of a takeover.
             group.log(logging.INFO, "answers from the virtual MAC now")
-        if obstacle == UNVERIFIED:
+        if obstacle == UNVERIFIED:  # The master may still change its MAC, which this member has to know before it preempts.
             group.engine.restraint.patient_until = group.now() + _MASTER_MOVES_S
         choice.obstacle = obstacle
         self.reconcile()

@@ -39,7 +39,7 @@ class RouteWatch:
         if not is_in_doubt:
             self._conclude(lacks_route=False)
             return
-        version = lost.version if lost else 4
+        version = lost.version if lost else 4  # Without a lost subnet, ``needs_route`` is only about IPv4.
         found: list[Subnet] = []
 
         def ask(_routes: object) -> None:

@@ -419,7 +419,7 @@ class GroupRunner:
             case effects.AddressesHeld():
                 began = self._now()
                 self.wire.announce_new()
-                if effect.took_s is not None:
+                if effect.took_s is not None:  # Only a takeover has a duration.
                     self._reports.serving(effect.took_s, self._now() - began)
             case effects.LeaveToSuccessor():
                 self.addresses.leave_to_successor()

@@ -149,6 +149,7 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
     ran_without_subnet = former is not None and not former.subnets
     subnets = usual_subnets(config, own, host.remembered_on(link), ran_without=ran_without_subnet)
     lost = lost_subnet(config, own, subnets)
+    # The routes of a VRF are not in the main table, so that table cannot show that they are missing.
     is_bare = _has(config, 4) and not (networks or link.vrf or _may_bring_route(config))
     needs_route = lost is not None or is_bare
     obstacles += _route_obstacles(config, host, link, lost, networks, needs_route=needs_route)

@@ -183,7 +183,7 @@ def _decode(document: dict[str, Any]) -> State:
     for group, (interface, *kept) in document["subnets"].items():
         networks = [str(ip_network(network)) for network in kept]  # A bad one fails here, and not when its group starts.
         subnets[group] = str(interface), *networks
-    calico = document.get("calico") is True
+    calico = document.get("calico") is True  # Older formats lack it, and ``_migrate`` does not add it.
     parked = tuple(map(str, document["parked"]))
     return State(sender_id, epoch, demotions, virtual_macs, old_metrics_port, calico=calico, subnets=subnets, parked=parked)
 

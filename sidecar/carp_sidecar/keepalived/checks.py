@@ -73,7 +73,7 @@ def read_process(block: list[Statement], report: Report) -> Check | None:
                     if statement.keyword in ("delay", "terminate_delay"):
                         settings["failure_threshold"] = results
                 case "weight":
-                    weight = weight or statement.words
+                    weight = weight or statement.words  # keepalived ignores a second weight of a process.
                 case _:
                     report.leave(statement.line, statement.keyword, "Write a health check with exec and pgrep that counts the processes")
         except ValueError as error:

@@ -26,6 +26,7 @@ def _complete_preemption(instance: Instance) -> None:
     if instance.is_strict or "state" not in instance.lines:  # Then the rule of VRRP applies: only the owner starts as master.
         instance.starts_as_master = is_owner
     elif instance.has_ah and instance.version == 2 and not is_owner:
+        # keepalived does not accept ``state MASTER`` together with AH, which only version 2 of VRRP has.
         instance.starts_as_master = False
 
     if not instance.preempts and (instance.starts_as_master or is_owner):

@@ -103,6 +103,7 @@ def read_route(words: Sequence[str]) -> Route:
         del rest[at : at + 2]
     if "inet6" in rest and "default" in rest:  # The word inet6 is dropped below, so the destination has to show the IP version.
         rest[rest.index("default")] = "::/0"
+    # A route of a group has none of these flags. The caller acts on no_track, and reports append.
     rest = [_OTHER_WORDS.get(word, word) for word in rest if word not in _ROUTE_FLAGS]
     if strange := next((word for word in rest if word in _ROUTE_KINDS), ""):
         raise ValueError(f"A group has no {strange} routes. Add this one in a hook")

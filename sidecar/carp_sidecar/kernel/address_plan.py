@@ -438,7 +438,7 @@ def others_in_subnet(snapshot: Links, links: Iterable[Link], group: GroupConfig,
         if link.index == holder:
             continue
         subnets = [*own_subnets(snapshot, link, (4,))]
-        is_card = not link.kind and link.mac != _LOOPBACK_MAC
+        is_card = not link.kind and link.mac != _LOOPBACK_MAC  # Only hardware and the loopback interface have no kind.
         is_bare_card = is_card and not subnets
         if is_bare_card or any(ip in subnet.network for subnet in subnets for ip in addresses):
             yield link

@@ -304,7 +304,7 @@ def _decode_neighbor_advert_untrusted(body: bytes, hop_limit: int, ends: bytes, 
         raise BadPacket("truncated", f"neighbor advertisement of {len(body)} bytes")
     if body[0] != _ADVERTISEMENT or body[1] != 0:
         raise BadPacket("unexpected-frame", f"ICMPv6 type {body[0]} code {body[1]}")
-    if hop_limit != HOP_LIMIT:
+    if hop_limit != HOP_LIMIT:  # With less, it has passed a router, so it is not from this segment (RFC 4861, 7.1.2).
         raise BadPacket("bad-neighbor-advert", f"hop limit {hop_limit}")
     pseudo_header = ends + struct.pack("!I3xB", len(body), _ICMPV6)
     if checksum(pseudo_header + body) != 0:
