@@ -209,6 +209,17 @@ def test_marks_come_and_go_with_their_rights_and_with_nodes_that_probe(helm, val
     assert any("pods/status" in str(role["rules"]) for role in objects if role["kind"] == "ClusterRole") is marks
 
 
+def test_policies_state_what_the_api_server_would_fill_in(helm):
+    """``matchConstraints`` is stored as a whole, so Argo CD would report a policy without its defaults as OutOfSync for ever."""
+    policies = [one for one in helm.render(ALL_ON) if one["kind"] == "ValidatingAdmissionPolicy"]
+    assert policies
+    for policy in policies:
+        constraints = policy["spec"]["matchConstraints"]
+        rules = constraints.pop("resourceRules")
+        assert constraints == {"matchPolicy": "Equivalent", "namespaceSelector": {}, "objectSelector": {}}
+        assert {rule.get("scope") for rule in rules} == {"*"}
+
+
 @pytest.mark.parametrize("values, seconds", [({}, 3), ({"resetAfter": "1m30s"}, 90), ({"resetAfter": "1500ms"}, 1.5)])
 def test_the_detour_understands_the_time_until_a_reset(helm, values, seconds, tmp_path):
     arguments = containers(helm.render({"detour": values}))["detour"]["args"]

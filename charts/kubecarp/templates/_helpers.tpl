@@ -153,3 +153,10 @@ runAsUser: 65532
 {{- end -}}
 {{- end -}}
 {{- end -}}
+
+{{/* The API server would add these to an admission policy, as it would the scope of a rule. Argo CD would then report a difference for ever. */}}
+{{- define "kubecarp.matchDefaults" -}}
+matchPolicy: Equivalent
+namespaceSelector: {}
+objectSelector: {}
+{{- end }}

@@ -14,6 +14,7 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "kubecarp.matchDefaults" . | nindent 4 }}
     resourceRules:
       - apiGroups: [kubecarp.io]
         apiVersions:
@@ -24,6 +25,7 @@ spec:
           {{- end }}
         operations: [CREATE, UPDATE, DELETE]
         resources: [carpnodes, carpnodes/status]
+        scope: "*"
   matchConditions:
     - name: agent
       expression: request.userInfo.username == "system:serviceaccount:{{ .Release.Namespace }}:{{ include "kubecarp.agentServiceAccount" . }}"

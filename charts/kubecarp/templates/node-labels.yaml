@@ -50,11 +50,13 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    {{- include "kubecarp.matchDefaults" . | nindent 4 }}
     resourceRules:
       - apiGroups: [""]
         apiVersions: [v1]
         operations: [UPDATE]
         resources: [nodes]
+        scope: "*"
   matchConditions:
     - name: operator
       expression: request.userInfo.username == "system:serviceaccount:{{ .Release.Namespace }}:{{ include "kubecarp.operatorServiceAccount" . }}"

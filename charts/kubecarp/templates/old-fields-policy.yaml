@@ -12,11 +12,13 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- include "kubecarp.matchDefaults" . | nindent 4 }}
     resourceRules:
       - apiGroups: [kubecarp.io]
         apiVersions: [v1alpha1]
         operations: [CREATE, UPDATE]
         resources: [carpgroups]
+        scope: "*"
   validations:
     {{- range $old, $new := dict "virtualMAC" "macAddress" "suspicion" "detection" }}
     - expression: "!has(object.spec.{{ $old }})"
