@@ -173,7 +173,7 @@ def test_replicas_mark_once_for_each_silence_and_need_no_leader(installation, re
     time.sleep(LONGER_THAN_A_VERDICT_S)
     assert (writes("ok"), writes("error")) == (len(web), 0)
     assert notes() == [
-        "20 of the pods of c are set to not ready, because most nodes find it silent; 1 stays ready, because a Service has no other pod"
+        "20 of the pods of c are set to not ready, because most nodes find it silent; 1 stays ready, because some clients have no other pod"
     ]
 
     # The kubelet lives after all. Neither the replica that has marked nor a new one contradicts it.

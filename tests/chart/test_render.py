@@ -209,6 +209,12 @@ def test_marks_come_and_go_with_their_rights_and_with_nodes_that_probe(helm, val
     assert any("pods/status" in str(role["rules"]) for role in objects if role["kind"] == "ClusterRole") is marks
 
 
+def test_marks_may_read_the_traffic_policies_without_the_load_balancer(helm):
+    objects = helm.render({"detour": {"markPods": True}, "loadBalancer": {"enabled": False}})
+    (role,) = [one for one in objects if one["kind"] == "ClusterRole" and "pods/status" in str(one["rules"])]
+    assert any("services" in rule["resources"] and rule["verbs"] == ["list"] for rule in role["rules"])
+
+
 def test_policies_state_what_the_api_server_would_fill_in(helm):
     """``matchConstraints`` is stored as a whole, so Argo CD would report a policy without its defaults as OutOfSync for ever."""
     policies = [one for one in helm.render(ALL_ON) if one["kind"] == "ValidatingAdmissionPolicy"]

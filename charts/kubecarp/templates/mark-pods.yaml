@@ -2,7 +2,7 @@
 {{- $name := include "kubecarp.clusterName" (dict "root" . "component" "mark-pods") }}
 {{- $labels := include "kubecarp.labels" (dict "root" . "component" "operator") }}
 {{- if and .Values.found.marksPods .Values.rbac.create }}
-# After a verdict, the operator reads the pods of the silent host, and whether their Services have others.
+# After a verdict, the operator reads the pods of the silent host, and whether their Services can use others.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -11,7 +11,7 @@ metadata:
     {{- $labels | nindent 4 }}
 rules:
   - apiGroups: [""]
-    resources: [pods]
+    resources: [pods, services]
     verbs: [list]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]

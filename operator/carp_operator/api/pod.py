@@ -1,8 +1,8 @@
 """Pods and their entries in EndpointSlices as typed values: what the operator needs to mark the pods of a silent host."""
 
-__all__ = ["MARK_REASON", "Endpoint", "Pod", "ServicePort", "read_endpoints", "read_pod"]
+__all__ = ["MARK_REASON", "Endpoint", "Pod", "ServicePort", "read_endpoints", "read_local_services", "read_pod"]
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -71,6 +71,14 @@ def read_endpoints(body: Mapping[str, Any]) -> Iterator[Endpoint]:
         service_port = ServicePort(metadata["namespace"], service, body["addressType"], port.get("name") or "")
         for entry in ready:
             yield Endpoint(service_port, (entry.get("targetRef") or {}).get("uid", ""), entry.get("nodeName") or "")
+
+
+def read_local_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
+    """The namespace and the name of each Service for which a node sends some clients only to its own pods."""
+    for body in bodies:
+        spec = body.get("spec") or {}
+        if "Local" in (spec.get("internalTrafficPolicy"), spec.get("externalTrafficPolicy")):
+            yield body["metadata"]["namespace"], body["metadata"]["name"]
 
 
 def _is_ready(conditions: Mapping[str, bool]) -> bool:

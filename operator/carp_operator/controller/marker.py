@@ -3,7 +3,7 @@
 Every replica does this without the Lease, because the leader may be on that host. Each write names the version of the pod that was
 read, so it fails if another replica was faster, if the kubelet has spoken since, or if a new pod has got the name.
 
-Pods and EndpointSlices are read after a verdict and never watched, so they cost nothing while all hosts answer.
+Pods, Services and EndpointSlices are read after a verdict and never watched, so they cost nothing while all hosts answer.
 """
 
 __all__ = ["marking"]
@@ -17,7 +17,7 @@ import time
 from collections.abc import AsyncIterator
 
 from carp_operator.api.group import format_time
-from carp_operator.api.pod import MARK_REASON, Endpoint, Pod, read_endpoints, read_pod
+from carp_operator.api.pod import MARK_REASON, Endpoint, Pod, read_endpoints, read_local_services, read_pod
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.bodies import event_body
@@ -107,14 +107,14 @@ class _Marker:
 
     async def _attempt(self, verdict: Verdict) -> None:
         began_s = time.monotonic()
-        pods, endpoints = await asyncio.gather(self._pods_on(verdict.host), self._endpoints())
+        pods, endpoints, local_services = await asyncio.gather(self._pods_on(verdict.host), self._endpoints(), self._local_services())
         if time.monotonic() - began_s > _HUNG_S:
             await asyncio.sleep(_CATCH_UP_S)
         jury = self._watch.jury()
         # While we were reading, the host may have come back, or the reports of the nodes may have stopped arriving.
         if jury is None or not self._still_holds(verdict.host):
             return
-        choice = choose_pods(pods, endpoints, self._silences.living_hosts(jury, time.monotonic()))
+        choice = choose_pods(pods, endpoints, self._silences.living_hosts(jury, time.monotonic()), local_services)
         settled = self._silences.settled_pods(verdict)
         # A pod is marked once in a silence, whichever replica did it. If it is ready again later, its kubelet is alive.
         settled.update(pod.uid for pod in pods if pod.is_marked)
@@ -139,6 +139,9 @@ class _Marker:
             for body in page["items"]:
                 endpoints += read_endpoints(body)
         return endpoints
+
+    async def _local_services(self) -> set[tuple[str, str]]:
+        return {service async for page in self._api.pages(paths.services()) for service in read_local_services(page["items"])}
 
     async def _mark(self, host: str, pod: Pod, settled: set[str]) -> bool:
         """Whether this write has marked the pod."""

@@ -17,17 +17,23 @@ class Choice(NamedTuple):
 
     to_mark: list[Pod]
     needed: list[Pod]
-    """One of their Services has no other pod. A mark would help no client, and a false alarm would take the Service offline."""
+    """Some clients of one of their Services have no other pod. A mark would not help these, and a false alarm would cut them off."""
 
 
-def choose_pods(pods: Iterable[Pod], endpoints: Collection[Endpoint], living_hosts: Collection[str]) -> Choice:
-    """``pods`` are those of the silent host, and ``endpoints`` those of the whole cluster."""
+def choose_pods(
+    pods: Iterable[Pod], endpoints: Collection[Endpoint], living_hosts: Collection[str], local_services: Collection[tuple[str, str]]
+) -> Choice:
+    """``pods`` are those of the silent host, and ``endpoints`` those of the whole cluster.
+
+    ``local_services`` have a traffic policy Local, with which a node drops connections rather than use a pod on another node.
+    """
     # kubecarp's own pods stay ready, because a DaemonSet that is being upgraded would replace one that is not, out of turn.
     candidates = {pod.uid: pod for pod in pods if pod.is_ready and not pod.opts_out and not pod.is_ours}
     here = [endpoint for endpoint in endpoints if endpoint.pod_uid in candidates]
     served_elsewhere = {endpoint.port for endpoint in endpoints if _is_elsewhere(endpoint, candidates, living_hosts)}
     in_services = {endpoint.pod_uid for endpoint in here}
     needed = {endpoint.pod_uid for endpoint in here if endpoint.port not in served_elsewhere}
+    needed |= {endpoint.pod_uid for endpoint in here if (endpoint.port.namespace, endpoint.port.service) in local_services}
     return Choice(
         to_mark=[candidates[uid] for uid in sorted(in_services - needed)],
         needed=[candidates[uid] for uid in sorted(needed)],
@@ -44,6 +50,6 @@ def tell_marks(verdict: Verdict, node_uid: str, marked: int, needed: int) -> Eve
     """Replicas that mark together come to the same words, and so to one Event."""
     note = f"{marked} of the pods of {verdict.host} {'is' if marked == 1 else 'are'} set to not ready, because most nodes find it silent"
     if needed:
-        note += f"; {needed} {'stays' if needed == 1 else 'stay'} ready, because a Service has no other pod"
+        note += f"; {needed} {'stays' if needed == 1 else 'stay'} ready, because some clients have no other pod"
     reason = EventReason.PODS_MARKED
     return Event(kind="Node", group=verdict.host, uid=node_uid, reason=reason, action="Mark", note=note, when=verdict.since, warning=True)

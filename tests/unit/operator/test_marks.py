@@ -7,7 +7,7 @@ import pytest
 
 from carp_operator.api.group import format_time
 from carp_operator.api.node import read_carp_node
-from carp_operator.api.pod import read_endpoints, read_pod
+from carp_operator.api.pod import read_endpoints, read_local_services, read_pod
 from carp_operator.controller import marker
 from carp_operator.metrics import Metrics
 from carp_operator.plan.marks import choose_pods
@@ -228,28 +228,49 @@ HERE, THERE = entry("here", "silent"), entry("there", "living")
 def test_a_pod_is_marked_if_each_of_its_services_has_another(known, outcome):
     here = pod("here")
     expected = {"marked": ([here], []), "needed": ([], [here]), "left": ([], [])}
-    assert choose_pods([here], known, {"living"}) == expected[outcome]
+    assert choose_pods([here], known, {"living"}, ()) == expected[outcome]
 
 
 @pytest.mark.parametrize(
     "here", [pod("here", "False"), pod("here", **{"kubecarp.io/mark": "false"}), pod("here", **{"app.kubernetes.io/part-of": "kubecarp"})]
 )
 def test_pods_that_are_not_ready_that_opt_out_or_that_are_ours_are_left(here):
-    assert choose_pods([here], endpoints(HERE, THERE), {"living"}) == ([], [])
+    assert choose_pods([here], endpoints(HERE, THERE), {"living"}, ()) == ([], [])
+
+
+@pytest.mark.parametrize(
+    "namespace, name, spec, is_marked",
+    [
+        ("default", "web", {"internalTrafficPolicy": "Local"}, False),
+        ("default", "web", {"internalTrafficPolicy": "Cluster", "externalTrafficPolicy": "Local"}, False),
+        ("default", "web", {"internalTrafficPolicy": "Cluster", "externalTrafficPolicy": "Cluster"}, True),
+        ("default", "web", {"type": "ExternalName"}, True),
+        ("default", "other", {"internalTrafficPolicy": "Local"}, True),
+        ("other", "web", {"internalTrafficPolicy": "Local"}, True),
+    ],
+)
+def test_pods_on_other_nodes_cannot_stand_in_with_the_policy_local(namespace, name, spec, is_marked):
+    here = pod("here")
+    local = set(read_local_services([{"metadata": {"namespace": namespace, "name": name}, "spec": spec}]))
+    expected = ([here], []) if is_marked else ([], [here])
+    assert choose_pods([here], endpoints(HERE, THERE), {"living"}, local) == expected
 
 
 class LaggingApi:
     """The hosts c and d have one pod each of a Service. Its EndpointSlice never changes, as while no controller manager leads."""
 
     def __init__(self):
+        self.spec = {}
         self.marked = []
         self.events = []
 
-    async def pages(self, _path, fields=""):
+    async def pages(self, path, fields=""):
         if fields:
             host = fields.removeprefix("spec.nodeName=")
             metadata = {"namespace": "default", "name": host, "uid": host, "resourceVersion": "1"}
             yield {"items": [{"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}]}
+        elif path == "/api/v1/services":
+            yield {"items": [{"metadata": {"namespace": "default", "name": "web"}, "spec": self.spec}]}
         else:
             metadata = {"namespace": "default", "labels": {"kubernetes.io/service-name": "web"}}
             yield {"items": [{"metadata": metadata, "addressType": "IPv4", "endpoints": [entry("c", "c"), entry("d", "d")]}]}
@@ -261,9 +282,11 @@ class LaggingApi:
         self.events.append(body)
 
 
-async def test_two_false_alarms_in_a_row_leave_a_service_its_last_pod(monkeypatch):
+@pytest.mark.parametrize("policy, marked", [("Cluster", ["c"]), ("Local", [])])
+async def test_two_false_alarms_in_a_row_leave_each_client_its_last_pod(monkeypatch, policy, marked):
     cluster = Cluster("abcd")
     api = LaggingApi()
+    api.spec = {"internalTrafficPolicy": policy}
     monkeypatch.setattr(marker, "time", SimpleNamespace(monotonic=lambda: cluster.now_s, time=lambda: EPOCH_S + cluster.now_s))
     replica = marker._Marker(api, Metrics())
     replica._silences = cluster.silences
@@ -273,7 +296,7 @@ async def test_two_false_alarms_in_a_row_leave_a_service_its_last_pod(monkeypatc
         cluster.judge()
         cluster.now_s += 1
         await replica._attempt(cluster.judge()[host])
-    assert api.marked == ["c"]
+    assert api.marked == marked
 
 
 def test_without_the_option_nothing_runs():
