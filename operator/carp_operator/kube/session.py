@@ -6,7 +6,15 @@ import socket
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 
-from aiohttp import AddrInfoType, ClientHandlerType, ClientRequest, ClientResponse, ClientSession, TCPConnector
+from aiohttp import (
+    AddrInfoType,
+    ClientConnectorCertificateError,
+    ClientHandlerType,
+    ClientRequest,
+    ClientResponse,
+    ClientSession,
+    TCPConnector,
+)
 from yarl import URL
 
 from .api import SOCKET_OPTIONS, Api, Json, trusting
@@ -24,8 +32,12 @@ def open_session(
     """
     configuration = api.configuration
     tls = trusting(configuration)
-    if configuration.ssl_ca_cert or configuration.ca_cert_data:
-        tls.load_verify_locations(configuration.ssl_ca_cert, cadata=configuration.ca_cert_data)
+
+    def read_ca() -> None:
+        if configuration.ssl_ca_cert or configuration.ca_cert_data:
+            tls.load_verify_locations(configuration.ssl_ca_cert, cadata=configuration.ca_cert_data)
+
+    read_ca()
     if configuration.cert_file:
         tls.load_cert_chain(configuration.cert_file, configuration.key_file)
 
@@ -34,7 +46,11 @@ def open_session(
         if credentials := configuration.get_api_key_with_prefix("BearerToken", alias="authorization"):
             request.headers["Authorization"] = credentials
         request.server_hostname = configuration.tls_server_name or None
-        response = await handler(request)
+        try:
+            response = await handler(request)
+        except ClientConnectorCertificateError:
+            read_ca()  # The cluster may have a new CA, which the kubelet has written to the file. The next request then succeeds.
+            raise
         await answered(request.url, response.status)
         if received and response.status == HTTPStatus.OK and "watch" not in request.url.query:
             received(request.url, await response.json())  # aiohttp keeps the body, so the caller can still read it.

@@ -89,3 +89,20 @@ async def test_lists_and_watches_expect_the_name_that_the_kubeconfig_gives(tmp_p
         async with open_session(api, AsyncMock()) as session, session.get(url) as response:
             assert response.ok
         api._client.client.rest_client.pool_manager.clear()
+
+
+async def test_a_session_follows_a_rotation_of_the_ca(tmp_path: Path) -> None:
+    """The session that marks pods lasts as long as the process, and the kubelet replaces the file meanwhile."""
+    (tmp_path / "former").mkdir()
+    ca_file = Authority(tmp_path / "former").certificate
+    new = Authority(tmp_path)
+    with TlsServer(serve, (new.certificate, *new.issue("server", "server", hosts=["127.0.0.1"]))) as rotated:
+        api = Api(str(kubeconfig(tmp_path / "config", rotated.url, ca_file, {"token": "x"})))
+        api.configuration.ssl_ca_cert = str(ca_file)
+        async with open_session(api, AsyncMock()) as session:
+            ca_file.write_bytes(rotated.ca.read_bytes())
+            with pytest.raises(ClientConnectorCertificateError):
+                await session.get(rotated.url)
+            async with session.get(rotated.url) as response:
+                assert response.ok
+        rotated.errors.clear()
