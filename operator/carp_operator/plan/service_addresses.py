@@ -201,6 +201,7 @@ class _Steps:
         It moves only on request, or after its own text was edited. Otherwise an upgrade, or a change of another Service, could change
         its address. After an edit it joins only an older Service, because clients have known the address of that one for longer.
         """
+        # ``wants_to_share`` means that the text is in our annotation. Those of other programs only permit sharing.
         if not service.wants_to_share or not (service.reassigned or self._records.has_new_share(service)):
             return
         neighbors = self._register.holders(self._register.given(service)[version])
@@ -225,6 +226,7 @@ class _Steps:
                 refused[version] = choice
             else:
                 found.append(choice)
+        # Without PreferDualStack, a Service gets an address of each of its versions or none. So nothing was given in the loop.
         if refused and service.needs_all:
             return next(iter(refused.values()))
         for address in found:

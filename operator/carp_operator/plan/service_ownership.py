@@ -22,6 +22,7 @@ def own_groups(world: World, needed: Iterable[CarpGroup]) -> dict[str, CarpGroup
 
     # A group with the operator's labels from another writer is from a backup if a Service depends on it, and otherwise a copy.
     doubtful = [group for group in world.groups.values() if group.made and not group.is_ours]
+    # Of two with the same address, the one that runs is the original, or else the older one.
     for group in sorted(doubtful, key=lambda group: (not group.status.addresses, group.created)):
         only_here = set(group.addresses) - listed
         if any(only_here & {*service.addresses, *read_addresses(service.requests)} for service in world.services.values()):
@@ -34,6 +35,7 @@ def own_groups(world: World, needed: Iterable[CarpGroup]) -> dict[str, CarpGroup
         # A user has deleted it. It is made again while nodes still run it, or while no other group has all its addresses.
         if world.entries(group) or not listed.issuperset(group.addresses):
             name = group.name
+            # Its name is taken by a group that is not ours, or by the deleted one until its finalizers are gone.
             if name in world.groups or name in world.terminating:
                 name = new_name(group.made.pool, {*world.groups, *world.terminating, *own})
             own[name] = replace(group, name=name)
@@ -51,6 +53,7 @@ def own_addresses(world: World, groups: Mapping[str, CarpGroup], in_use: Contain
                 own[address] = group.made.pool
 
     # If the group is gone, the Service still shows which addresses the operator gave, and which another program wrote.
+    # Under ``outside``, a pool lists the Services that keep an address which it does not have any more.
     former_pools = {key: pool.name for pool in world.pools.values() for key in pool.status.get("outside") or ()}
     for service in world.services.values():
         for address in service.addresses:

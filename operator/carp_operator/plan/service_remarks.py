@@ -68,6 +68,7 @@ def _how_to_join(register: Register, service: Service, address: Address) -> str:
 def _ignored_requests(register: Register, service: Service, addresses: Sequence[Address]) -> Iterator[str]:
     """The addresses and pools that the Service names, and at which it gets no traffic."""
     move_or_remove = f"{run_reassign(service)} to move there, or remove the annotation"
+    # Releases up to 0.2.0 ignored these annotations of Cilium and MetalLB, so they move no Service that has an address already.
     for address in read_addresses(service.cilium_requests):
         if address not in addresses:
             yield f"an annotation of Cilium asks for {address}; {move_or_remove}"
@@ -79,6 +80,7 @@ def _ignored_requests(register: Register, service: Service, addresses: Sequence[
         elif not all(address in pool for address in addresses):
             yield f"{asks}; {move_or_remove}"
     for address in service.external_ips:
+        # An address that is in use, or in no pool, may be served by a host, a group or a router. So we report only a free one of a pool.
         is_unused = address not in register.reserved and address not in register.users
         if is_unused and register.pools.owner(address):
             yield f"no node serves {address} of its externalIPs; ask for it in {ADDRESSES_ANNOTATION}, or remove it"

@@ -52,6 +52,7 @@ def status_write(
     before = service.condition
     if condition.items() <= before.items() and shown == service.addresses and last_text == service.last_text:
         return None
+    # In Kubernetes, this time changes only with the status of a condition, and not with its reason or message.
     since = before.get("lastTransitionTime") if before.get("status") == condition["status"] else None
     return ServiceWrite(service=service, addresses=shown, condition=condition | {"lastTransitionTime": since or time}, last_text=last_text)
 

@@ -42,6 +42,7 @@ class Trial:
     def _objection_to(self, address: Address, settings: Mapping[str, Any], text: str) -> str:
         """``text``: the settings as JSON."""
         # An address that makes a group invalid must not speak for others, nor they for it.
+        # A route in the settings names its router after "via", so this search finds every address that might be one.
         may_be_router = "via" in text and str(address) in text
         is_odd = address.is_multicast or address.is_loopback or address.is_unspecified or may_be_router
         kind = text, address if is_odd else address.version
@@ -49,6 +50,7 @@ class Trial:
             self._models[kind] = _model(settings, address)
         model = self._models[kind]
         need = need_of_node_address(replace(model, addresses=(address,))) if model.config.network else ""
+        # Addresses that agree in these three have the same members, so we look at the nodes once for all of them.
         case = kind, self._subnets.holding(address), need
         if case not in self._objections:
             group = replace(model, addresses=(address,))

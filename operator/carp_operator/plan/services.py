@@ -126,6 +126,7 @@ class ServicePlanner:
         spread = self._spread.plan(world, unwritten, wishes, running, now)
         written |= {write.service.key for write in spread}
 
+        # Without a pool, no user can expect an address from us, so no Service gets a reminder.
         left_alone = [one for one in services if one.key not in assignments] if world.pools else []
         events = (*_warnings(writes), *self._remind(left_alone, now), *self._tell_masters(running, services, writes))
         return ServicePlan(

@@ -212,7 +212,7 @@ def _not_ready(given: StatusInput, name: str) -> tuple[str, str] | None:
         return "Excluded", f"out of the election ({', '.join(report.demoted_by)})"
     if report.state not in _READY_STATES:
         return "Starting", f"the sidecar is in state {report.state}"
-    if given.members[name].advskew == 255:
+    if given.members[name].advskew == 255:  # The advskew is 255 minus the priority.
         return "PriorityZero", "priority 0: it never becomes master"
     return None
 
@@ -282,12 +282,14 @@ def _behind(given: StatusInput) -> list[str]:
 
 def _obstacle(given: StatusInput, accepted: Condition, programmed: Condition) -> Condition | None:
     """Why the newest generation does not run. Unlike Programmed it does not wait for dead nodes, or one would block every deployment."""
+    # Deployment tools wait while a group is Reconciling, and fail if it is Stalled.
     if given.refusal and _may_pass(given, given.refusal):
         return reconciling(accepted.reason, accepted.message)
     if given.refusal:
         return stalled(accepted.reason, accepted.message)
     if given.altered:
         return reconciling(programmed.reason, programmed.message)
+    # This generation has run already, so a node that joins or fails later begins no new rollout.
     if has_rolled_out(given.group.status.raw, given.group.generation):
         return None
     entries = given.decision.entries
