@@ -62,10 +62,26 @@ class Logs(logging.Handler):
         self._written = 0
         self._progress = threading.Condition()
         self._reader_hangs = False
+        self._start_writer()
+
+    def _start_writer(self) -> None:
+        self._is_resting = False
         self._writer = threading.Thread(target=self._write, name="logs", daemon=True)
         self._writer.start()
 
+    def rest(self) -> None:
+        """Write the lines so far, and end the thread until the next line. It stays if the reader hangs."""
+        assert self.lock is not None
+        with self.lock:  # ``emit`` runs under this lock too.
+            self.flush()
+            if not self._is_resting and not self._reader_hangs:
+                self._lines.put(None)
+                self._writer.join(_FLUSH_S)
+                self._is_resting = True
+
     def emit(self, record: logging.LogRecord) -> None:
+        if self._is_resting:
+            self._start_writer()
         try:
             line = self.format(record)
         except (TypeError, ValueError) as error:

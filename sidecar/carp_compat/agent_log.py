@@ -8,12 +8,16 @@ from carp_common import logs
 
 
 class Log(logs.Log):
-    """A line is in the file when the method returns, unless the reader hangs."""
+    """A line is in the file when the method returns, unless the reader hangs. No thread stays behind, because nobody closes it."""
+
+    def __init__(self, level: str = "info", *, fd: int = 1, name: str = "carp_agent") -> None:
+        super().__init__(level, fd=fd, name=name)
+        self._handler.rest()
 
     def crash(self, what: str, error: BaseException) -> None:
         super().crash(what, error)
-        self.flush()
+        self._handler.rest()
 
     def _log(self, level: int, sentence: str, fields: dict[str, Any]) -> None:
         super()._log(level, sentence, fields)
-        self.flush()
+        self._handler.rest()

@@ -7,6 +7,7 @@ import logging
 import shutil
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -74,6 +75,17 @@ def test_the_old_demotion_of_a_weight():
 def test_the_old_entry_of_the_completion(capsys):
     assert importlib.import_module("carp_operator.cli.completion").main(["hando"]) == 0
     assert capsys.readouterr().out.startswith("handover\t")
+
+
+def test_the_old_log_writes_at_once_and_leaves_no_thread(tmp_path):
+    others = set(threading.enumerate())
+    with (tmp_path / "log").open("a") as file:
+        log = importlib.import_module("carp_agent.logs").Log(fd=file.fileno())
+        for count in (1, 2):
+            log.info("written")
+            log.debug("left out")
+            assert len((tmp_path / "log").read_text().splitlines()) == count
+    assert set(threading.enumerate()) <= others
 
 
 def test_the_programs_use_no_old_name():
