@@ -128,6 +128,15 @@ async def test_a_refusal_is_a_sentence(tmp_path: Path) -> None:
         assert await client.ask(command="handover") == {"ok": False, "error": "this host is not the master"}
 
 
+async def test_a_daemon_that_knows_no_force_can_hand_over(tmp_path: Path) -> None:
+    class OldDaemon(FakeDaemon):
+        async def handover(self, group, to):
+            return None
+
+    async with client_of(tmp_path, OldDaemon()) as client:
+        assert await client.ask(command="handover") == {"ok": True, "result": None}
+
+
 async def test_reload_with_problems(tmp_path: Path) -> None:
     daemon = FakeDaemon()
     daemon.problems = ["group[0].vhid: is 300"]

@@ -331,7 +331,8 @@ class ControlSocket:
         log_event(_log, logging.INFO, f"{request.command} was requested on the control socket", group=request.group)
         match request.command:
             case "handover":
-                if refusal := await self._daemon.handover(request.group, request.to, force=request.force):
+                options = {"force": True} if request.force else {}  # A Daemon that was written for 0.2.0 does not know the argument.
+                if refusal := await self._daemon.handover(request.group, request.to, **options):
                     log_event(_log, logging.INFO, f"it was refused: {refusal}", group=request.group)
                 return refusal
             case "demote":
