@@ -119,7 +119,9 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
         unprotected.append("the proxy of your Services")
     if unprotected:
         sentence = f"after a node has died, its pods get requests from {listed(unprotected)} for about a minute"
-        yield Finding(Level.NOTE, "markPods", f"{sentence}; set detour.markPods=true in the chart, as docs/ingress.md describes")
+        has_detour = any(detour.reported for detour in detours)
+        values = "detour.markPods=true" if has_detour else "detour.markPods=true and detour.enabled=true"
+        yield Finding(Level.NOTE, "markPods", f"{sentence}; set {values} in the chart, as docs/ingress.md describes")
 
 
 def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int:
