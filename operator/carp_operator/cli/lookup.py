@@ -2,7 +2,7 @@
 
 __all__ = ["GROUP_HELP", "find_group", "groups_for", "look_up_group", "service_named"]
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv4Address, IPv6Address
 
 from carp_operator.api.errors import OperatorError
@@ -34,7 +34,7 @@ def look_up_group(cluster: Cluster, word: str) -> GroupSeen:
     return groups[names[0]]
 
 
-def groups_for(word: str, groups: Mapping[str, GroupSeen], services: Iterable[Service], *, has_pools: bool) -> list[str]:
+def groups_for(word: str, groups: Mapping[str, GroupSeen], services: Collection[Service], *, has_pools: bool) -> list[str]:
     """The names of the groups that the word stands for, at least one. The name of a group comes first. Raises OperatorError."""
     if word in groups:
         return [word]
@@ -48,7 +48,8 @@ def groups_for(word: str, groups: Mapping[str, GroupSeen], services: Iterable[Se
         raise OperatorError(f"Service {service.key} has no address of a CarpGroup; {_why_not(service, has_pools=has_pools)}")
     if "/" in word:
         raise OperatorError(f"there is no CarpGroup {clean(word)}; no Service of type LoadBalancer that you may list has that name either")
-    raise OperatorError(unknown("CarpGroup", word, list(groups)))
+    kind = "CarpGroup or Service" if services else "CarpGroup"
+    raise OperatorError(unknown(kind, word, sorted({*groups, *(service.name for service in services)})))
 
 
 def service_named(word: str, services: Iterable[Service]) -> Service | None:

@@ -141,7 +141,8 @@ def test_describe_finds_the_group_of_an_address_or_a_service(word, name):
         ("dual", "several CarpGroups match dual; name one of lan-1 and lan-2"),
         ("new", "Service default/new has no address of a CarpGroup; CarpPool lan is full"),
         ("10.0.0.9", "no CarpGroup has the address 10.0.0.9"),
-        ("lan-22", "there is no CarpGroup lan-22; did you mean lan-2?"),
+        ("lan-22", "there is no CarpGroup or Service lan-22; did you mean lan-2?"),
+        ("wep", "there is no CarpGroup or Service wep; did you mean web?"),
         ("test/web", "there is no CarpGroup test/web; no Service of type LoadBalancer that you may list has that name either"),
     ],
 )
