@@ -174,6 +174,7 @@ class Agent:
                 self._reporter.view = value
                 self.stats.view_is_outdated = bool(value.outdated)
             case "applied", (outcome, node):
+                # The sidecar learns here that the agent will say, when the pod ends, whether another one follows.
                 # On a new node this fails until the sidecar has shared its folder, so it is tried after each configuration.
                 self._departure.announce()
                 self._applied(outcome, node, now)

@@ -313,5 +313,6 @@ def _phrase(error: Exception) -> str:
     has_own_numbers = isinstance(error, (ssl.SSLError, socket.gaierror))  # Their errno is not one of the system.
     if isinstance(error, OSError) and error.errno and not has_own_numbers:
         return os.strerror(error.errno)
-    said = str(getattr(error, "strerror", None) or getattr(error, "reason", None) or error)
+    # An SSLError has its short form in ``reason``, and a place in the source in ``strerror``. An error of the resolver has only that.
+    said = str(getattr(error, "reason", None) or getattr(error, "strerror", None) or error)
     return said[:_MAX_SAID_CHARS] or type(error).__name__

@@ -6,11 +6,13 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from carp_protocol.ownership import YIELDING_S
 from carp_protocol.timing import HANDOVER_LIMIT_S
+from carp_sidecar.guardian import supervisor
 from carp_sidecar.guardian.supervisor import LINGER_S, SUCCESSOR_LIMIT_S, Cleanup, Orders
 
 SOURCES = Path(__file__).resolve().parents[2] / "sidecar"
@@ -135,3 +137,20 @@ sys.exit(7)
 """
     done = subprocess.run([sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, timeout=TIMEOUT_S, check=False)
     assert done.returncode == 7
+
+
+def test_the_addresses_linger_from_the_announcement_of_a_slow_successor(monkeypatch):
+    clock = SimpleNamespace(now=0.0, wait_s=0.0)
+    announcements = [(2, b"address")]
+    dropped_at = {}
+
+    def next_announcement(_packets):
+        clock.now += 0.25 if announcements else clock.wait_s + 1e-9
+        return announcements.pop() if announcements else None
+
+    monkeypatch.setattr(supervisor, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(supervisor, "_next_announcement", next_announcement)
+    monkeypatch.setattr(supervisor, "_request", lambda _, requests: dropped_at.setdefault(requests, clock.now))
+    packets = SimpleNamespace(settimeout=lambda wait_s: setattr(clock, "wait_s", wait_s))
+    supervisor._release(packets, None, [Cleanup(2, 2, [("", b"bow-out")], (1, b""), [b"address"], b"drop", b"rest")])
+    assert dropped_at[b"drop"] == pytest.approx(0.25 + LINGER_S)

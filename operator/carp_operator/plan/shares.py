@@ -78,7 +78,7 @@ def sharing_of(address: str, group: str, status: Mapping[str, Any], carp_nodes: 
     shares = {share.node: share for share in _unlisted(group, status, carp_nodes)}
     shares |= {share.node: share for share in _listed(report)}
     master_serves_alone = not any(report.slots.values())
-    if master_serves_alone:
+    if master_serves_alone:  # Every packet arrives at the master, and only a slot passes it on.
         shares[master] = Share(master, 100.0)
     return _judge(tuple(shares[node] for node in sorted(shares)))
 

@@ -125,7 +125,7 @@ def _statements(file: str, text: str) -> Iterator[tuple[Line, list[str], bool]]:
         is_redirected = bool(token["redirection"] or (is_redirected and token["blank"]))
         line_number += text.count("\n", position, end)
         position = end
-    if words:
+    if words:  # A backslash at the very end has swallowed the last line break.
         yield Line(file, first_line, ""), words, follows_test
 
 

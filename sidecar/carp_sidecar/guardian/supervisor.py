@@ -359,13 +359,14 @@ def _release(packets: socket.socket, netlink: socket.socket, cleanups: list[Clea
         if announcement is None:
             continue
         index, address = announcement
+        announced_at = time.monotonic()
         for one, moment in due.items():
             if one.interface != index or address not in awaited[one]:
                 continue
             awaited[one].discard(address)
             if not awaited[one]:  # Clients may still send packets here, so the addresses stay a moment longer.
                 linger_s = LINGER_S if one.handover else LINGER_UNFENCED_S
-                due[one] = min(moment, now + linger_s)
+                due[one] = min(moment, announced_at + linger_s)
     for one in cleanups:  # These requests are slow, so they wait until no group has addresses any more.
         _request(netlink, one.rest)
 

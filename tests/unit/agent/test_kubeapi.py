@@ -11,7 +11,7 @@ import pytest
 
 from carp_agent import kubeapi
 from carp_agent.errors import ApiError, TooLong, UsageError
-from carp_agent.kubeapi import Connection, Contact, Server
+from carp_agent.kubeapi import Connection, Contact, Server, _phrase
 from carp_common.logs import Log
 from lab.pki import Authority
 from unit.agent.tls_server import DEADLINE_S, Handler, Request, TlsServer, answer, chunk, chunked, read_request, wait_for
@@ -334,3 +334,9 @@ def test_token_and_ca_as_powershell_saves_them(client):
     client.token_file.write_text(TOKEN + "\r\n", encoding="utf-16")
     client.ca_file.write_text("# caf\xe9\n" + client.ca_file.read_text(), encoding="utf-16")
     assert client.get() == 7
+
+
+def test_an_error_of_tls_is_named_without_a_place_in_the_source():
+    error = ssl.SSLError(1, "[SSL: WRONG_VERSION_NUMBER] wrong version number (_ssl.c:1006)")
+    error.reason = "WRONG_VERSION_NUMBER"
+    assert _phrase(error) == "WRONG_VERSION_NUMBER"
