@@ -221,7 +221,7 @@ async def test_a_service_gets_its_address_although_somebody_changed_it_meanwhile
             path = f"/api/v1/namespaces/default/services/{name}/status"
             await until(partial(api.written.__contains__, path))
             assert api.written[path]["status"]["loadBalancer"]["ingress"] == [{"ip": "10.77.0.200", "ipMode": "VIP"}]
-            await until(lambda: reconciler._failures == 0)  # or the next one would wait longer
+            await until(lambda: reconciler._backoff._next_s == reconciler._backoff._first_s)  # or the next one would wait longer
     finally:
         loop.cancel()
         with contextlib.suppress(asyncio.CancelledError):
