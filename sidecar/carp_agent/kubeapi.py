@@ -33,8 +33,10 @@ _MAX_BYTES = 4 * 1024 * 1024
 _MAX_FILE_BYTES = 8 * MB
 """Of a token or a CA file."""
 _READ_BYTES = 65_536
-_KEEPALIVE_IDLE_S, _KEEPALIVE_EVERY_S, _KEEPALIVE_COUNT = 15, 5, 3
-"""A server whose host died is noticed within 30 s, however long a watch is silent."""
+_KEEPALIVE_IDLE_S, _KEEPALIVE_EVERY_S = 15, 5
+"""A server whose host died is noticed within 20 s, however long a watch is silent."""
+_UNACKNOWLEDGED_MS = 2000
+"""Even the kernel of a busy server acknowledges at once. The report of a dead node must not wait for an API server that died with it."""
 _TOKEN = re.compile(r"[\x21-\x7e]+")
 _SERVER = re.compile(r"https://(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9][-A-Za-z0-9._]*)(?::(\d{1,5}))?(/[^\s?#]*)?")
 _RETRY_AFTER = re.compile(r"\d{1,4}")
@@ -222,7 +224,7 @@ class Connection:
         if content is not None:
             headers["Content-Type"] = media_type
         if self._http is not None and time.monotonic() - self._used_at < _MAX_IDLE_S:
-            with contextlib.suppress(OSError, HTTPException):  # the server closed it meanwhile
+            with contextlib.suppress(OSError, HTTPException):  # The server has closed it meanwhile, or its host has died.
                 return self._exchange(self._http, method, path, content, headers, deadline)
         self.close()
         self._http = self._connect(deadline)
@@ -245,7 +247,7 @@ class Connection:
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_IDLE_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_EVERY_S)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, _KEEPALIVE_COUNT)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNACKNOWLEDGED_MS)
         return connection
 
     def _exchange(
