@@ -108,7 +108,7 @@ agent:
   #logLevel: info
   # -- Requests and limits of the agent
   #resources:
-    #requests: {cpu: 10m, memory: 32Mi}
+    #requests: {cpu: 10m, memory: 40Mi}
   serviceAccount:
     # -- Create the ServiceAccount of the agents
     #create: true
@@ -155,7 +155,7 @@ sidecar:
   #resetAfter: 3s
   # -- Requests and limits of the detour. A CPU limit would delay its verdicts
   #resources:
-    #requests: {cpu: 10m, memory: 16Mi}
+    #requests: {cpu: 10m, memory: 20Mi}
 
 #nodeLabels:
   # -- Give the node that has an address the label `address.kubecarp.io/ADDRESS=true`. The operator gets the right to change these labels

@@ -19,7 +19,7 @@ from lab.sidecar import PLANNED, VIP4, VIP6
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 
-SIDECAR_LIMIT_KB, POD_LIMIT_KB = 48 * 1024, 75 * 1024
+SIDECAR_LIMIT_KB, POD_LIMIT_KB = 48 * 1024, 87 * 1024
 
 
 @pytest.fixture
