@@ -26,7 +26,7 @@ agent:
   resources:
     requests:
       cpu: 10m
-      memory: 32Mi
+      memory: 40Mi
   serviceAccount:
     create: true
     name: ''
@@ -51,7 +51,7 @@ detour:
   resources:
     requests:
       cpu: 10m
-      memory: 16Mi
+      memory: 20Mi
 nodeLabels:
   enabled: false
 crds:
