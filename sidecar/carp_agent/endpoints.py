@@ -57,7 +57,7 @@ def page(path: str, stats: Stats, now: float) -> tuple[int, str]:
 
 
 def _metrics(stats: Stats, now: float) -> str:
-    """Made anew for each scrape, so that a host or an address that is gone has no sample any more."""
+    """Each scrape makes them again, so that a host or an address that is gone has no sample any more."""
     families = [*_agent_metrics(stats, now), *_detour_metrics(stats.detour)]
     return generate_latest(_Collected(families)).decode()
 

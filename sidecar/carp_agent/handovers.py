@@ -59,7 +59,7 @@ class Handovers:
             asked_at = read_time(handover.get("requestedAt"))
             if asked_at is None:  # It could be of any age.
                 continue
-            # A request stays in the CarpNode. If it reaches us late, as after an outage, nobody expects the address to move any more.
+            # A request stays in the CarpNode. If it reaches us late, as after an outage, no user expects the address to move any more.
             age_s = now - asked_at
             if abs(age_s) < _FRESH_S:
                 return Request(name, id_, to, handover.get("force") is True)

@@ -19,7 +19,7 @@ _LONGEST_WAIT_S = 30.0
 _UNREACHABLE_WAIT_S = 3.0
 """Seconds between attempts while no connection is possible. They cost the API server nothing."""
 _GOOD_WATCH_S = 5.0
-"""A watch that lived for so long was a success, so the next wait is a short one again."""
+"""A watch that lived at least this long was a success, so the next wait is a short one again."""
 
 
 class ListWatch(ABC):

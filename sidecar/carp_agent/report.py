@@ -66,7 +66,7 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
         else:
             same_run = _dict(previous.get("sidecar")).get("started") == document["started"]
             if not same_run:
-                known = {}  # A new sidecar counts its transitions anew, so an equal count does not mean the same state.
+                known = {}  # A new sidecar counts its transitions from 0, so an equal count does not mean the same state.
             groups = [_group(group, known.get(group["name"], {}), given) for group in document["groups"][:_MAX_GROUPS]]
             _limit_sentences(groups)
             in_use = document.get("vhids_in_use", {})

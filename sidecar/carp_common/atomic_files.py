@@ -15,7 +15,7 @@ def replace_file(
     """Write a draft, and rename it to ``path``. Raises OSError, and then the old file stays.
 
     With ``for_group``, the group of this process may read the file, whatever the umask is. With ``durable``, a power cut leaves no partial
-    file either. ``own_draft`` names the draft in a folder to which nobody else can write.
+    file either. ``own_draft`` names the draft in a folder to which no other user can write.
     """
     if own_draft is None:
         # Another user may have put a link in the place of the draft, so we write only to a file that we have just created.

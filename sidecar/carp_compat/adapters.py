@@ -15,7 +15,7 @@ def complete_kubectl(argv: Sequence[str] | None = None) -> int:
 
 
 def demotion_of_weight(weight: Sequence[str]) -> int | str:
-    """What a failed check of keepalived costs, from the words behind its name: ``weight -20`` demotes, no weight or 0 excludes."""
+    """The demotion for the words behind the name of keepalived's check: ``weight -20`` demotes, no weight or 0 excludes."""
     from carp_sidecar.keepalived import values
 
     return abs(values.weight(weight)) or "Exclude"

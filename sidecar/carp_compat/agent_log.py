@@ -8,7 +8,7 @@ from carp_common import logs
 
 
 class Log(logs.Log):
-    """A line is in the file when the method returns, unless the reader hangs. No thread stays behind, because nobody closes it."""
+    """A line is in the file when the method returns, unless the reader hangs. No thread stays behind, because no caller closes it."""
 
     def __init__(self, level: str = "info", *, fd: int = 1, name: str = "carp_agent") -> None:
         super().__init__(level, fd=fd, name=name)

@@ -323,7 +323,7 @@ def _of_avoided_hosts(snapshot: Snapshot, silent: Mapping[str, str], now: float)
             sentence = "it answers again, but new connections still avoid its pods until Kubernetes has dropped the former ones"
         elif has_rules:
             sentence += ", so new connections avoid its pods" + (_RESET if silent.get(name) == "Dead" else "")
-        # A host that is back needs nobody: its pods get connections again within a minute.
+        # A host that is back needs no attention, because its pods get connections again within a minute.
         yield name, Finding(Level.NOTE if is_returning else Level.LOOK, _AVOIDED, sentence)
         if name in silent and (mark := snapshot.mark_of(name, since)):
             yield name, Finding(Level.NOTE, mark.reason, mark.note)
@@ -336,7 +336,7 @@ def _of_detour_faults(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
     off: dict[str, list[str]] = {}
     for name in sorted(ready & snapshot.carp_nodes.keys()):
         detour = snapshot.carp_nodes[name].detour
-        # ``reason`` says why the detour is off. It protects the connections of Services, so without one nobody misses it.
+        # ``reason`` says why the detour is off. It protects the connections of Services, so it is not needed without one.
         if detour.reason and snapshot.services:
             off.setdefault(detour.reason, []).append(name)
         for problem in detour.problems:

@@ -107,7 +107,7 @@ class _Looker:
     def look(self) -> _Look:
         """Raises OperatorError."""
         snapshot = self._session.cluster.snapshot()
-        # Each look finds the groups anew, because a Service can move to another one.
+        # Each look finds the groups again, because a Service can move to another one.
         known = {group.name: group for group in snapshot.groups}
         names = [name for word in self._groups for name in groups_for(word, known, snapshot.services, has_pools=bool(snapshot.pools))]
         now = self.time()

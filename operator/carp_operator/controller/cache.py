@@ -149,7 +149,7 @@ class Cache:
     def put_answer(self, kind: Kind, sent: Body, answer: Body) -> None:
         """An object as the API server stored it when the operator sent ``sent``.
 
-        An old CustomResourceDefinition drops the fields that it does not know. We note them, or the planner would write them for ever.
+        An old CustomResourceDefinition drops the fields that it does not know. We note them, or the planner would write them forever.
         """
         name = sent["metadata"]["name"]
         if kind is Kind.CARP_NODE:

@@ -148,7 +148,7 @@ def _update(
     changed_at = min(before.changed_at, now)
     calls = {name: (call, min(called_at, now)) for name, (call, called_at) in before.calls.items() if name in masters}
     if before.masters and not masters:
-        # After a master that has stepped down, the report of its successor is on its way. One that is gone keeps nobody waiting.
+        # After a master that has stepped down, the report of its successor is on its way. We do not wait after one that is gone.
         stepped_down = any(name in reports and reports[name].state in _STEPPED_DOWN and _alive(name, nodes) for name in before.masters)
         changed_at = now if stepped_down else _LONG_AGO
     return Claims(said=said, masters=masters, changed_at=changed_at, calls=calls, answered=before.answered.intersection(masters))

@@ -25,7 +25,7 @@ class Move:
 def find_exchanges(moves: Sequence[Move], users: Mapping[Address, Sequence[Service]]) -> list[Move]:
     """The moves that are possible together, but not one after the other. ``moves``: the oldest Service first."""
     obstacles = {move.service.key: _obstacles(move, users) for move in moves}
-    # A move with nobody in its way needs no exchange. It happens in the next step, like any other request.
+    # A move with no Service in its way needs no exchange. It happens in the next step, like any other request.
     circle = [move for move in moves if obstacles[move.service.key]]
     while True:
         # A move is part of a circle if all that are in its way leave, and if another move waits for it. Each move that fails this test

@@ -60,7 +60,7 @@ def own_addresses(world: World, groups: Mapping[str, CarpGroup], in_use: Contain
             if address not in own and address not in in_use and service.was_given(address):
                 own[address] = former_pools.get(service.key, _UNKNOWN_POOL)
 
-    for name in world.groups.keys() - groups.keys():  # What the group of a user runs with is not ours, whatever a Service shows.
+    for name in world.groups.keys() - groups.keys():  # A user's group keeps its addresses, whatever a Service shows.
         for address in read_addresses(world.groups[name].status.addresses):
             own.pop(address, None)
     return own

@@ -14,7 +14,7 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import ip_rules as ip
 
 _TRY_AGAIN_S = 30.0
-"""Somebody may install a module meanwhile. But for each trial that fails, the kernel starts modprobe."""
+"""A user may install a module meanwhile. But for each trial that fails, the kernel starts modprobe."""
 
 
 class Feature(Enum):

@@ -35,7 +35,7 @@ class HostReport:
         self._since: dict[str, str] = {}
 
     def follow(self, findings: Findings, time: str, *, has_rules: bool = True) -> dict[str, str]:
-        """What has changed, by host. Without rules this node avoids nobody, so its sentences promise nothing."""
+        """What has changed, by host. Without rules this node avoids no host, so its sentences promise nothing."""
         before = self._findings
         self._findings = findings
         avoided = findings.named(*_AVOIDED)

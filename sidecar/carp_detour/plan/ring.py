@@ -185,7 +185,7 @@ def handover_warnings(view: View, verdicts: Verdicts, ring: Ring, held: frozense
     held &= ring.services
     filtered = {source: verdicts.answers.trials(source).filtered for source in set(sources.values())}
     nodes = {node.packed: node for node in _nodes(view, verdicts, len(ring.own))}
-    # A claim is also lost while its node is silent. That passes by itself, so only a failed trial is worth a warning.
+    # A claim is also lost while its node is silent. That is temporary, so only a failed trial is worth a warning.
     unreached = {nodes[node].name for address, node in ring.lost if nodes[node].address in filtered[sources[address]]}
     if unreached:
         yield (

@@ -14,7 +14,7 @@ from carp_sidecar.kernel.links import Links
 
 
 def read_links() -> Links | None:
-    """The interfaces and addresses of this host. None if it does not tell them: ``check`` also runs on a laptop."""
+    """The interfaces and addresses of this host. None if it cannot report them, as ``check`` also runs on a laptop."""
     if sys.platform != "linux":
         return None
     from carp_sidecar.kernel.netlink import Netlink, NetlinkFailed

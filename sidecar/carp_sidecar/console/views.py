@@ -113,7 +113,7 @@ def _notes(group: _Group) -> list[str]:
     if group["masters_seen"] > 1:
         notes.append(f"{group['masters_seen']} masters (split brain)")
     if seen := group.get("wrong_key"):
-        # The signature of a Compatible advert covers the addresses too, so a receiver cannot tell which of the two differs.
+        # The signature of a Compatible advert covers the addresses too, so a receiver cannot know which of the two differs.
         other = "another key" if group["mode"] == "Strict" else "another key or other addresses"
         notes.append(f"{seen['host']} sends adverts with {other}")
     if seen := group.get("other_owner"):

@@ -555,7 +555,7 @@ class Daemon:
                 self._add(group, unchecked)
             elif group != (before := self._runners[group.name].placement.given):
                 self._runners[group.name].reconfigure(group)
-                if group.hook != before.hook:  # The new program has not been told the state yet.
+                if group.hook != before.hook:  # The new program has not received the state yet.
                     self._repeat_hook(group.name, "reload")
             self._runners[group.name].use_generation(config.generation)
 

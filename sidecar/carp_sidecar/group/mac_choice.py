@@ -73,7 +73,7 @@ class MacChoice:
         if self._is_free or not test_may_allow_it:
             return self._test_result
 
-        # A stranger may still appear. Only a group that has not started waits for that, and only if nobody serves its address.
+        # A stranger may still appear. Only a group that has not started waits for that, and only if no host serves its address.
         if users.listens_until is None:  # Listening begins with the carrier.
             may_wait = not config.ignore_carrier
         else:

@@ -444,7 +444,7 @@ class GroupRunner:
             case effects.DemotionChanged():
                 self._reports.note(effect)
                 self.addresses.renew_bow_outs()
-            case _:  # The other effects need no action. They only tell what has happened.
+            case _:  # The other effects need no action. They only report what has happened.
                 self._reports.note(effect)
 
 

@@ -180,7 +180,7 @@ def _report_other_calls(instance: Instance, source: Instance, priority: int) -> 
         )
         if "notify" in source.notifies:
             source.leave("notify", why)
-        if source.notifies.get("notify_fault") != source.notifies.get("notify_backup"):  # With the same command, nobody would notice.
+        if source.notifies.get("notify_fault") != source.notifies.get("notify_backup"):  # With the same command, no user would notice.
             keyword = "notify_fault" if "notify_fault" in source.notifies else "notify_backup"
             source.leave(keyword, why)
     has_weights = bool(demotions - {"Exclude"})  # These change the priority in keepalived. That of a sync group is always 0.

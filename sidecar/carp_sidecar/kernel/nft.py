@@ -180,7 +180,7 @@ class Tables:
         return nft.transaction([*self._removals, *made])
 
     def park(self, group: FencedGroup, interface: str) -> bytes:
-        """The transaction that lets the kernel begin a handover by itself when another host announces an address of the group.
+        """The transaction that lets the kernel begin a handover automatically when another host announces an address of the group.
 
         A kernel sends no announcements without a sidecar, so it is not misled by a switch that reflects its own frames.
         """
