@@ -65,7 +65,7 @@ LAYERS = {
     "api": Layer(1800, per_processor=1, namespaces=True, by_file=True),
     "chart": Layer(900, per_processor=1, namespaces=True, by_file=True),
     "cluster": Layer(3600),
-    "acceptance": Layer(7200, namespaces=True),
+    "acceptance": Layer(10800, per_processor=1, namespaces=True, by_file=True),
 }
 """By the name of the folder under tests/."""
 PARTS = {"quick": "not slow", "slow": "slow", "all": "slow or not slow"}

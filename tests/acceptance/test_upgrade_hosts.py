@@ -19,7 +19,8 @@ from lab.sidecar import VIP4, Sidecar, wait_single_master
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timeout(600)]
 
 TODAY = Path(__file__).resolve().parents[2]
-ROLLBACK = "09c477a"
+ROLLBACK = {"211f64c": "0f87029", "09c477a": "09c477a", "0f87029": "0f87029"}
+"""By the release that the hosts ran first: the one that they go back to."""
 FILES = {
     "docker": ["sidecar.toml"] * 3,
     "routers": ["router-002.toml", "router-003.toml", "router-003.toml"],
@@ -76,7 +77,7 @@ def connect(lab, groups):
 
 @pytest.mark.parametrize("release, example", CASES)
 def test_an_upgrade_and_a_rollback_lose_no_probe(release, example, tmp_path, record_property):
-    trees = {commit: unpack(commit, tmp_path) for commit in {release, ROLLBACK}}
+    trees = {commit: unpack(commit, tmp_path) for commit in {release, ROLLBACK[release]}}
     texts = [(trees[release] / "examples" / example / name).read_text() for name in FILES[example]]
     with Lab() as lab:
         addresses = connect(lab, tomllib.loads(texts[0])["group"])
@@ -91,7 +92,7 @@ def test_an_upgrade_and_a_rollback_lose_no_probe(release, example, tmp_path, rec
         members[0].run(trees[release])
         wait_settled(members)
         before = [member.facts() for member in members]
-        for step, tree in (("upgrade", TODAY), ("rollback", trees[ROLLBACK])):
+        for step, tree in (("upgrade", TODAY), ("rollback", trees[ROLLBACK[release]])):
             with contextlib.ExitStack() as stack:
                 probers = [stack.enter_context(Prober(lab.client, address, interface=name)) for name, address in addresses.items()]
                 for prober in probers:
