@@ -1,6 +1,6 @@
 """Conditions as the API conventions want them: the time of a transition changes only with the status."""
 
-__all__ = ["Condition", "merge_conditions", "writable"]
+__all__ = ["Condition", "find_condition", "merge_conditions", "writable"]
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -21,6 +21,11 @@ class Condition:
     """None: unknown."""
     reason: Reason | PoolReason
     message: str
+
+
+def find_condition(status: Mapping[str, Any], kind: ConditionType) -> Mapping[str, Any]:
+    """A condition of a status that was written; empty if it has none of this kind."""
+    return next((condition for condition in status.get("conditions") or () if condition.get("type") == kind), {})
 
 
 def merge_conditions(before: Iterable[Mapping[str, Any]], now: Iterable[Condition], *, generation: int, time: str) -> list[dict[str, Any]]:

@@ -16,6 +16,7 @@ __all__ = ["ANSWER_S", "SETTLE_S", "Claims", "Masters", "find_masters", "recall_
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from carp_operator.api.conditions import find_condition
 from carp_operator.api.group import GroupStatus, parse_time
 from carp_operator.api.node import CarpNode, GroupReport, Node
 from carp_operator.api.reasons import ConditionType
@@ -72,8 +73,7 @@ def recall_claims(status: GroupStatus) -> Claims:
     """What an operator before this one knew, as far as it is in the status."""
     masters = {member["node"] for member in status.raw.get("members") or () if member.get("state") == "Master"}
     masters |= {status.master.node} if status.master else set()
-    conditions = status.raw.get("conditions") or ()
-    split = any(one.get("type") == ConditionType.SPLIT_BRAIN and one.get("status") == "True" for one in conditions)
+    split = find_condition(status.raw, ConditionType.SPLIT_BRAIN).get("status") == "True"
     return Claims(masters=tuple(masters), answered=frozenset(masters if split else ()))
 
 

@@ -9,7 +9,7 @@ __all__ = ["has_rolled_out", "pool_obstacle", "reconciling", "stalled", "with_ob
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from carp_operator.api.conditions import Condition, merge_conditions
+from carp_operator.api.conditions import Condition, find_condition, merge_conditions
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType, PoolReason, Reason
@@ -31,7 +31,7 @@ def reconciling(reason: Reason | PoolReason, message: str) -> Condition:
 
 def has_rolled_out(status: Mapping[str, Any], generation: int) -> bool:
     """Whether this generation has run already. A node that joins or a Service that is added later begins no new rollout."""
-    return status.get("observedGeneration") == generation and not any(_find(status, kind) for kind in _OBSTACLES)
+    return status.get("observedGeneration") == generation and not any(find_condition(status, kind) for kind in _OBSTACLES)
 
 
 def with_obstacle(
@@ -42,7 +42,7 @@ def with_obstacle(
     if obstacle is None:
         return merge_conditions(known, conditions, generation=generation, time=time)
     merged = merge_conditions(known, [*conditions, obstacle], generation=generation, time=time)
-    ran_last = _find(before, ConditionType.READY).get("observedGeneration", 0)
+    ran_last = find_condition(before, ConditionType.READY).get("observedGeneration", 0)
     for condition in merged:
         if condition["type"] == ConditionType.READY and condition["status"] == "True":
             condition["observedGeneration"] = max(0, min(ran_last, generation - 1))
@@ -64,14 +64,10 @@ def pool_obstacle(
         is_status_outdated = group.name in waiting or status.get("observedGeneration") != group.generation
         if is_status_outdated:
             waiting.add(group.name)  # A refusal in its status is that of an earlier version.
-        elif refusal := _find(status, ConditionType.STALLED):
+        elif refusal := find_condition(status, ConditionType.STALLED):
             return stalled(PoolReason.GROUP_REFUSED, f"CarpGroup {group.name}: {refusal.get('message')}")
-        elif _find(status, ConditionType.RECONCILING) or _find(status, ConditionType.READY).get("status") != "True":
+        elif find_condition(status, ConditionType.RECONCILING) or find_condition(status, ConditionType.READY).get("status") != "True":
             waiting.add(group.name)
     if not waiting or has_rolled_out(pool.status, pool.generation):
         return None
     return reconciling(PoolReason.PENDING, f"waiting for CarpGroup {min(waiting)} to run the newest version")
-
-
-def _find(status: Mapping[str, Any], kind: ConditionType) -> Mapping[str, Any]:
-    return next((condition for condition in status.get("conditions") or () if condition.get("type") == kind), {})

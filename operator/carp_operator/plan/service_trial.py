@@ -8,6 +8,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from typing import Any
 
+from carp_operator.api.conditions import find_condition
 from carp_operator.api.errors import BadObject
 from carp_operator.api.group import CarpGroup, read_group, read_unreadable
 from carp_operator.api.reasons import ConditionType, Reason
@@ -86,7 +87,7 @@ def accepted_condition(group: CarpGroup) -> Mapping[str, Any]:
     status = group.status.raw
     if status.get("observedGeneration") != group.generation:
         return {}
-    return next((condition for condition in status.get("conditions") or () if condition["type"] == ConditionType.ACCEPTED), {})
+    return find_condition(status, ConditionType.ACCEPTED)
 
 
 def settings_of(group: CarpGroup) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from carp_operator.api.conditions import Condition
+from carp_operator.api.conditions import Condition, find_condition
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.group_schema import MAX_LISTED_MEMBERS
 from carp_operator.api.names import ENDPOINT_CHECK
@@ -429,11 +429,15 @@ def _used_as_node_address(given: StatusInput) -> Iterator[Refusal]:
 def _forbidden_checks(given: StatusInput) -> Iterator[Refusal]:
     """The exec checks that sidecars leave out. Such a sidecar runs an entry that has the check, and reports nothing about it."""
     entries = given.decision.entries
-    running = {name: entry for name, entry in entries.items() if _runs(given, name, entry) and _alive(given, name)}
+    reporting = {name: entry for name, entry in entries.items() if name in given.reports and _alive(given, name)}
+    # A node that runs an older entry may not know the check yet, so it proves nothing. But it does not end a complaint either:
+    # every change of the group, and each step of a key rotation, would call the group healthy for a moment.
+    was_forbidden = find_condition(given.group.status.raw, ConditionType.DEGRADED).get("reason") == Reason.HEALTH_CHECK_NOT_ALLOWED
+    witnesses = {name: entry for name, entry in reporting.items() if was_forbidden or _runs(given, name, entry)}
     for check in given.group.config.health_checks:
         if not isinstance(check.action, Exec):
             continue
-        ordered = [name for name, entry in running.items() if _has_check(entry, check.name)]
+        ordered = [name for name, entry in witnesses.items() if _has_check(entry, check.name)]
         nodes = [name for name in ordered if check.name not in given.reports[name].checks]
         if nodes:
             sentence = f"health check {check.name} does not run on {_nodes(sorted(nodes))}, because it runs a program"

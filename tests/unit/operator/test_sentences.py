@@ -428,6 +428,22 @@ def test_every_reason_has_its_sentence() -> None:
     assert {sentence.reason for sentence in SENTENCES.values()} == set(Reason) - elsewhere
 
 
+def test_a_forbidden_program_stays_named_while_the_nodes_follow_a_change(cluster):
+    spec(healthChecks=[{"name": "disk", "exec": {"command": ["/bin/false"]}}])(cluster)
+    before = cluster.condition("web", D)
+    assert before[1] == Reason.HEALTH_CHECK_NOT_ALLOWED
+    cluster.apply_group("web", priorities=RANKED, healthChecks=[{"name": "disk", "exec": {"command": ["/bin/true"]}}])
+    cluster.reconcile()
+    assert cluster.condition("web", "Programmed")[1] == Reason.PENDING
+    assert cluster.condition("web", D) == before
+
+
+def test_a_new_program_is_not_called_forbidden_before_the_nodes_have_it(cluster):
+    cluster.apply_group("web", priorities=RANKED, healthChecks=[{"name": "disk", "exec": {"command": ["/bin/true"]}}])
+    cluster.reconcile()
+    assert cluster.condition("web", D)[1] == Reason.HEALTHY
+
+
 def test_many_nodes_are_counted(cluster: Cluster) -> None:
     for number in range(4, 8):
         cluster.add_node(f"n{number}", f"10.77.0.{number}")
