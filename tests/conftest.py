@@ -13,7 +13,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from lab.machine import NEW as NEW_MACHINE
-from lab.programs import CONTROL_PLANE, NO_TRAEFIK, PROGRAMS, find, find_traefik
+from lab.programs import CONTROL_PLANE, NO_TRAEFIK, PROGRAMS, find, provide_traefik
 
 settings.register_profile("default", derandomize=True, database=None, deadline=None, max_examples=100, print_blob=True)
 settings.register_profile(
@@ -53,7 +53,7 @@ def missing(what: str) -> str:
     if what == "machines":
         return _no_machines()
     if what == "traefik":
-        return "" if find_traefik() else NO_TRAEFIK
+        return "" if provide_traefik() else NO_TRAEFIK
     if what == "libseccomp":
         return "" if ctypes.util.find_library("seccomp") else "the library libseccomp is not installed"
     if what != "netns":

@@ -1,7 +1,6 @@
 """The main story of a cluster, on the oldest Kubernetes that the chart accepts. Its programs are those of conda-forge."""
 
 import contextlib
-import subprocess
 import time
 
 import pytest
@@ -9,7 +8,7 @@ import yaml
 
 from lab.connections import NewConnections, OpenConnections
 from lab.namespace import wait_until
-from lab.programs import BUILD_LIMIT_S, cache_folder
+from lab.programs import from_conda_forge
 from lab.real_cluster import CHART, NAMESPACE, READY_S, RELEASE, RealCluster
 from lab.services import assigned, carp_pool
 from lab.survival import hand_over, kubectl_carp, power_off, wait_all_pods, wait_detours
@@ -23,12 +22,8 @@ OLDEST = "1.31.4"
 @pytest.fixture
 def oldest_programs(monkeypatch):
     """The lab takes these instead of those that it has built. etcd, Helm and kube-router stay the same."""
-    folder = cache_folder(f"kubernetes-{OLDEST}")
-    if not (folder / "bin/kubelet").exists():
-        packages = [f"kubernetes-{part}={OLDEST}" for part in ("server", "node", "client")]
-        command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(folder), "--channel", "conda-forge", *packages]
-        subprocess.run(command, stdin=subprocess.DEVNULL, timeout=BUILD_LIMIT_S, check=True)
-    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(folder / "bin"))
+    folder = from_conda_forge("kubernetes", OLDEST, "kubernetes-server", "kubernetes-node", "kubernetes-client")
+    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(folder))
 
 
 def test_it_is_the_oldest_that_the_chart_accepts():

@@ -38,7 +38,7 @@ from lab.cni_plugins import choose_network
 from lab.manifests import carp_group
 from lab.namespace import LabError
 from lab.pod_network import DualStack, PodNetwork
-from lab.programs import NO_TRAEFIK, build, find_traefik
+from lab.programs import NO_TRAEFIK, build, provide_traefik
 from lab.real_cluster import VIP, RealCluster
 
 RUNS = 5
@@ -176,7 +176,7 @@ def main() -> int:
     names = [name for name in available if name in (arguments.only or available)]
     if foreign := [name for name in arguments.only or () if name not in available]:
         parser.error(f"this table has no row '{foreign[0]}'. Choose from: {'; '.join(available)}")
-    if table is INGRESS and not find_traefik():
+    if table is INGRESS and not provide_traefik():
         parser.error(NO_TRAEFIK)
     usual = [name for name in CONTENDERS if table or name != WITHOUT_DETOUR]
     contenders = [CONTENDERS[name] for name in arguments.contender or usual]

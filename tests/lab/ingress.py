@@ -10,7 +10,7 @@ from typing import NamedTuple
 from lab.connections import SILENCE_S, Repeating, new_socket
 from lab.image import KUBECARP
 from lab.namespace import LabError, wait_until
-from lab.programs import find_traefik
+from lab.programs import provide_traefik
 from lab.real_cluster import READY_S, VIP
 from lab.services import SERVICE
 from lab.web_server import web_service
@@ -61,7 +61,7 @@ def _daemon_set():
         "readinessProbe": {"tcpSocket": {"port": _PORT}, "periodSeconds": 2},
         "volumeMounts": [{"name": "program", "mountPath": "/traefik", "readOnly": True}],
     }
-    volume = {"name": "program", "hostPath": {"path": str(find_traefik())}}
+    volume = {"name": "program", "hostPath": {"path": str(provide_traefik())}}
     pod = {"serviceAccountName": "traefik", "containers": [container], "volumes": [volume]}
     labels = {"app": "traefik"}
     template = {"metadata": {"labels": labels}, "spec": pod}

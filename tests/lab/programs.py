@@ -6,8 +6,8 @@ version, change it everywhere in the module's go.mod and run `go mod tidy` besid
 """
 
 __all__ = [
-    "CONTROL_PLANE", "MODULES", "NO_TRAEFIK", "ON_REQUEST", "PROGRAMS", "ProgramError", "build", "cache_folder", "find", "find_traefik",
-    "locked", "say", "source", "version",
+    "CONTROL_PLANE", "MODULES", "NO_TRAEFIK", "ON_REQUEST", "PROGRAMS", "ProgramError", "build", "cache_folder", "find",
+    "from_conda_forge", "locked", "provide_traefik", "say", "source", "version",
 ]  # fmt: skip
 
 import argparse
@@ -113,7 +113,8 @@ PROGRAMS = {
 ON_REQUEST = ("kubeadm", "metallb-controller", "metallb-speaker", "kube-vip")
 """What only the acceptance tests and measurements need. These are built when they are named."""
 CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl")
-NO_TRAEFIK = "traefik is neither in KUBEBUILDER_ASSETS nor in the PATH; install the package traefik of conda-forge"
+TRAEFIK = "3.7.1"
+NO_TRAEFIK = "traefik is neither in KUBEBUILDER_ASSETS nor in the PATH; put it there, or install micromamba, which fetches it"
 
 
 def _version_in(go_mod: str, module: str) -> str:
@@ -145,10 +146,26 @@ def find(program: str) -> Path | None:
     return next((place for place in places if os.access(place, os.X_OK)), None)
 
 
-def find_traefik() -> Path | None:
-    """The executable, if there is one. Unlike the other programs, it is never built here."""
+def from_conda_forge(name: str, version: str, *packages: str) -> Path:
+    """The folder with the programs of these packages. micromamba installs them once."""
+    folder = cache_folder(f"{name}-{version}")
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with locked(folder.with_name(f"{folder.name}.lock")):
+        if not (folder / "bin").exists():
+            command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(folder), "--channel", "conda-forge"]
+            command += [f"{package}={version}" for package in packages]
+            subprocess.run(command, stdin=subprocess.DEVNULL, timeout=BUILD_LIMIT_S, check=True)
+    return folder / "bin"
+
+
+def provide_traefik() -> Path | None:
+    """The executable of the user, or else that of conda-forge. Unlike the other programs, it is never built here."""
     found = shutil.which("traefik", path=os.environ.get("KUBEBUILDER_ASSETS", "")) or shutil.which("traefik")
-    return Path(found).resolve() if found else None
+    if found:
+        return Path(found).resolve()
+    if shutil.which("micromamba"):
+        return from_conda_forge("traefik", TRAEFIK, "traefik") / "traefik"
+    return None
 
 
 def _cache(module: Module) -> Path:
