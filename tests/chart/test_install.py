@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from chart.helm import CHART, NAMESPACE, RELEASE, Helm, HelmError
 from lab.control_plane import ControlPlane
 from lab.kube_client import ApiError, Json, KubeClient
 from lab.manifests import carp_group
+from lab.services import carp_pool
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 
@@ -110,6 +112,25 @@ def test_install_upgrade_rollback_uninstall(cluster_helm: Helm, api: KubeClient)
     assert api.get("apps/v1/Deployment", "kubecarp-operator", NAMESPACE)["spec"]["replicas"] == 2
     cluster_helm.run("uninstall", RELEASE, "--namespace", NAMESPACE)
     assert api.find(*daemonset) is None
+
+
+@pytest.mark.needs("helm4")
+def test_the_plugin_finds_an_installation_whose_image_is_missing(control_plane: ControlPlane, api: KubeClient, tmp_path: Path) -> None:
+    """No controller and no kubelet runs, so the test writes what they would."""
+    install(Helm("helm4", tmp_path, control_plane), release="vip", namespace="balancer")
+    control_plane.add_namespace("balancer")
+    daemonset = "apps/v1/DaemonSet", "vip-kubecarp-agent"
+    numbers = {"desiredNumberScheduled": 1, "currentNumberScheduled": 1}
+    template = api.patch(*daemonset, {"status": numbers}, "balancer", subresource="status")["spec"]["template"]
+    control_plane.add_pod("agent", "balancer", "a")
+    api.patch("v1/Pod", "agent", {"metadata": {"labels": template["metadata"]["labels"]}}, "balancer")
+    waiting = {"name": "sidecar", "image": "kubecarp:missing", "state": {"waiting": {"reason": "ImagePullBackOff"}}}
+    api.patch("v1/Pod", "agent", {"status": {"containerStatuses": [waiting]}}, "balancer", subresource="status")
+    api.create(carp_pool())
+    plugin = str(Path(sys.executable).with_name("kubectl-carp"))
+    said = " ".join(control_plane.namespace.run(plugin, "status", "--kubeconfig", str(control_plane._local_admin)).split())
+    assert said.startswith("no CarpGroups, pods of kubecarp do not start, 1 pool in trouble")
+    assert "vip-kubecarp-agent a cannot pull the image kubecarp:missing" in said
 
 
 def test_every_switch_can_be_turned_in_one_upgrade(cluster_helm: Helm, control_plane: ControlPlane) -> None:

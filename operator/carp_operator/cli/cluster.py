@@ -1,12 +1,13 @@
 """The cluster as ``kubectl carp`` uses it: a few reads, three annotations, a condition. Every failure is a sentence that says what to do.
 
-Needs to read CarpGroups and CarpNodes. Nodes, Events and the operator's lease are read where the user may; nothing here reads a Secret.
+Needs to read CarpGroups and CarpNodes. Nodes, Events, pods and the operator's lease are read where the user may. No Secret is read.
 """
 
-__all__ = ["Cluster", "Requests"]
+__all__ = ["DEFAULT_NAMESPACE", "Cluster", "Requests"]
 
 import re
 from collections.abc import Mapping
+from functools import cached_property
 from typing import Any, Protocol
 
 from carp_operator.api.errors import OperatorError
@@ -19,10 +20,12 @@ from carp_operator.api.service import Service, read_service
 from carp_operator.kube import paths
 
 from .snapshot import EventSeen, GroupSeen, OperatorSeen, Snapshot, read_event, read_operator, see_group
+from .stuck_pods import PART_OF_KUBECARP, Obstacle, find_obstacles, read_workload
 from .text import unknown
 
 Json = dict[str, Any]
 
+DEFAULT_NAMESPACE = "kubecarp-system"
 _FIELD_MANAGER = "kubectl-carp"
 _EVENTS_NAMESPACE = "default"
 """Where Events about cluster-scoped objects are."""
@@ -56,7 +59,16 @@ class Cluster:
 
     def __init__(self, api: Requests, namespace: str) -> None:
         self._api = api
-        self.namespace = namespace
+        self._given_namespace = namespace
+
+    @cached_property
+    def namespace(self) -> str:
+        """Where kubecarp runs. Helm installs it in any namespace, so the default gives way to that of the operator's Deployment."""
+        if self._given_namespace != DEFAULT_NAMESPACE:
+            return self._given_namespace
+        operators = self._visible(paths.deployments(), labels=f"{PART_OF_KUBECARP},app.kubernetes.io/component=operator")
+        found = {body["metadata"]["namespace"] for body in operators}
+        return str(found.pop()) if len(found) == 1 else DEFAULT_NAMESPACE
 
     @property
     def ahead_s(self) -> float:
@@ -78,6 +90,7 @@ class Cluster:
             services=tuple(self.services()),
             pools=tuple(self.pools(optional=True)),
             marks=() if is_calm else tuple(self.marks()),
+            obstacles=tuple(self.obstacles()),
         )
 
     def groups(self) -> dict[str, GroupSeen]:
@@ -171,14 +184,20 @@ class Cluster:
         """The same for the Events about the marked pods of any node."""
         return self._events(f"regarding.kind=Node,reason={EventReason.PODS_MARKED}")
 
-    def _events(self, selector: str) -> list[EventSeen]:
-        try:
-            found, _ = self._api.list(paths.events(_EVENTS_NAMESPACE), selector)
-        except OperatorError as error:
-            if _status(error) != _FORBIDDEN:
-                raise
-            return []
+    def _events(self, selector: str, namespace: str = _EVENTS_NAMESPACE) -> list[EventSeen]:
+        found = self._visible(paths.events(namespace), fields=selector)
         return sorted(map(read_event, found), key=lambda event: event.time)
+
+    def obstacles(self) -> list[Obstacle]:
+        """What keeps pods of kubecarp from starting, as far as the user may see it."""
+        folders = (paths.deployments(self.namespace), paths.daemon_sets(self.namespace))
+        workloads = [read_workload(body) for folder in folders for body in self._visible(folder, labels=PART_OF_KUBECARP)]
+        incomplete = [workload for workload in workloads if workload.ready < workload.wanted]
+        if not incomplete:  # The pods of a large cluster are megabytes, and `status --watch` asks every second.
+            return []
+        pods = self._visible(paths.pods(self.namespace), labels=PART_OF_KUBECARP)
+        refusals = [(event.about, event.note) for event in self._events("reason=FailedCreate", self.namespace)]
+        return [obstacle for workload in incomplete for obstacle in find_obstacles(workload, pods, refusals)]
 
     def operator(self) -> OperatorSeen | None:
         """None if there is no Lease, or if the user may not read it."""
@@ -192,6 +211,15 @@ class Cluster:
             if _status(error) != _NOT_FOUND:
                 raise
             raise OperatorError(f"{self._api.server} knows no CarpGroups: kubecarp is not installed there; install its chart") from error
+
+    def _visible(self, path: str, fields: str = "", labels: str = "") -> list[Json]:
+        """The list is empty for a user who may not see it."""
+        try:
+            return self._api.list(path, fields, labels)[0]
+        except OperatorError as error:
+            if _status(error) != _FORBIDDEN:
+                raise
+            return []
 
     def _named(self, folder: str, name: str) -> Json:
         if not _NAME.fullmatch(name):
@@ -222,7 +250,7 @@ class Cluster:
     def agent_pods(self) -> dict[str, str]:
         """The pod of the agent and the sidecar on each node."""
         # An installation keeps the label with which it began, and the first release called these pods "node".
-        labels = "app.kubernetes.io/part-of=kubecarp,app.kubernetes.io/component in (agent,node)"
+        labels = f"{PART_OF_KUBECARP},app.kubernetes.io/component in (agent,node)"
         found, _ = self._api.list(paths.pods(self.namespace), labels=labels)
         return {pod["spec"].get("nodeName", ""): pod["metadata"]["name"] for pod in found}
 

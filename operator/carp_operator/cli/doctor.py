@@ -6,6 +6,7 @@ import json
 import subprocess
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from ipaddress import AddressValueError, IPv4Address
 from typing import Any
 
@@ -16,13 +17,14 @@ from carp_operator.kube import paths
 
 from . import combinations
 from .cluster import Cluster
-from .findings import Finding, Level, worst
+from .findings import Finding, Level, judge_pods, worst
 from .session import DONE, FAILED, Session, for_cluster
 from .snapshot import GroupSeen
 from .terminal import Screen, sentences
 from .text import listed
 
-_HELP = """Checks whether settings of kube-proxy, Calico, Flannel or Cilium do harm together with your groups.
+_HELP = """Checks whether the pods of kubecarp start, and whether settings of kube-proxy, Calico, Flannel or Cilium do harm together with
+your groups.
 
 With an ADDRESS, it also tests the network between your nodes, before you create a group with it: multicast, IP protocol 112, the virtual
 MAC, ARP and the MTU. Choose a free address in the network of your nodes, or that of a group, which is not disturbed. Each problem
@@ -57,7 +59,7 @@ def _ipv4(_context: click.Context, _parameter: click.Parameter, value: str | Non
 @click.pass_obj
 def command(session: Session, address: str | None, nodes: tuple[str, ...]) -> int:
     """The command."""
-    findings = list(dict.fromkeys(_check_settings(session.cluster, address)))
+    findings = [*_check_pods(session.cluster), *dict.fromkeys(_check_settings(session.cluster, address))]
     if findings:
         Screen().show(sentences((_label(finding), finding.sentence, "") for finding in findings))
     elif address is None:
@@ -68,6 +70,10 @@ def command(session: Session, address: str | None, nodes: tuple[str, ...]) -> in
 
 def _label(finding: Finding) -> str:
     return f"{finding.word} (note):" if finding.level is Level.NOTE else f"{finding.word}:"
+
+
+def _check_pods(cluster: Cluster) -> list[Finding]:
+    return [replace(finding, word=name) for name, findings in judge_pods(cluster.obstacles()).items() for finding in findings]
 
 
 def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:

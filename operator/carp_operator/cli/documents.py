@@ -40,6 +40,7 @@ def status_document(verdict: Verdict, snapshot: Snapshot) -> Json:
         "nodes": [_node(node, verdict.node_findings.get(name, ())) for name, node in sorted((snapshot.nodes or {}).items())],
         "services": [{"name": name, "findings": _findings(findings)} for name, findings in verdict.service_findings.items()],
         "pools": [{"name": name, "findings": _findings(findings)} for name, findings in verdict.pool_findings.items()],
+        "pods": [{"name": name, "findings": _findings(findings)} for name, findings in verdict.pod_findings.items()],
         "operator": {"findings": _findings(verdict.operator_findings)},
         "protections": _protections(find_protections(snapshot)),
     }

@@ -3,7 +3,7 @@
 DOWN: clients notice. LOOK: it works, and you should look before the next failure. NOTE: worth knowing, nothing is wrong.
 """
 
-__all__ = ["Finding", "Level", "Verdict", "judge", "worst"]
+__all__ = ["Finding", "Level", "Verdict", "judge", "judge_pods", "worst"]
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -19,6 +19,7 @@ from carp_operator.plan.masters import find_masters
 
 from .pending_services import NO_POOL, waits_for_anybody
 from .snapshot import GroupSeen, MemberSeen, Snapshot
+from .stuck_pods import Obstacle
 from .text import age, count, listed, span
 
 _LAG_S = 10.0
@@ -67,6 +68,8 @@ class Verdict:
     """How many Services one node serves alone because of a fault. One finding may stand for several of them."""
     pool_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
     """Only of CarpPools with something wrong."""
+    pod_findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
+    """By the name of the Deployment or DaemonSet of kubecarp whose pods do not start."""
     unreported: tuple[str, ...] = ()
     """Nodes from which no agent has ever reported."""
     hidden: frozenset[str] = field(default_factory=frozenset)
@@ -88,13 +91,13 @@ class Verdict:
     def headline(self) -> str:
         """One line that says whether to go on sleeping."""
         groups = len(self.groups)
-        if not groups:
-            return ", ".join(["no CarpGroups", *self._about_services()])
         parts = []
         if wrong := len(self.wrong_groups):
             subject = str(wrong) if groups > 1 else "it"
             verb = "needs" if wrong == 1 else "need"
             parts.append(f"{subject} {verb} attention")
+        if any(worst(findings) > Level.NOTE for findings in self.pod_findings.values()):
+            parts.append("pods of kubecarp do not start")
         nodes_in_trouble = sum(worst(findings) > Level.NOTE for findings in self.node_findings.values())
         parts += [f"{count(nodes_in_trouble, 'node')} in trouble"] if nodes_in_trouble else []
         parts += [f"{count(len(self.pool_findings), 'pool')} in trouble"] if self.pool_findings else []
@@ -103,6 +106,8 @@ class Verdict:
         # This is only a note, so no count above has it. But the line must not say that all is well.
         if any(finding.word == _RESETS_IN_HANDOVER for findings in self.node_findings.values() for finding in findings):
             parts.append("a handover would reset open connections")
+        if not groups:
+            return ", ".join(["no CarpGroups", *parts])
         summary = ", ".join(parts) or "all is well"
         return f"{count(groups, 'group')}, {summary}"
 
@@ -120,6 +125,7 @@ class Verdict:
         yield from self.node_findings.values()
         yield from self.service_findings.values()
         yield from self.pool_findings.values()
+        yield from self.pod_findings.values()
         yield self.operator_findings
 
 
@@ -161,9 +167,20 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
         without_address=frozenset(one.key for one in snapshot.services if not one.addresses),
         not_spread=0 if wanted else sum(map(_is_not_spread, snapshot.services)),
         pool_findings={} if wanted else {one.name: wrong for one in snapshot.pools if (wrong := tuple(_of_pool(one)))},
+        pod_findings=judge_pods(snapshot.obstacles),
         unreported=tuple(sorted(name for name in snapshot.nodes or () if not _reports(snapshot.carp_nodes.get(name)))),
         hidden=frozenset() if snapshot.nodes is not None else frozenset({"nodes"}),
     )
+
+
+def judge_pods(obstacles: Iterable[Obstacle]) -> dict[str, tuple[Finding, ...]]:
+    """By workload. Beside ready pods it is a note, because a node or a group that suffers from it has a finding of its own."""
+    found: dict[str, tuple[Finding, ...]] = {}
+    for obstacle in obstacles:
+        name = obstacle.workload.name
+        level = Level.NOTE if obstacle.workload.ready else Level.LOOK
+        found[name] = (*found.get(name, ()), Finding(level, obstacle.word, obstacle.sentence))
+    return found
 
 
 # ---- groups ---------------------------------------------------------------------------------------------------
@@ -378,7 +395,10 @@ def _of_service(service: Service) -> Iterable[Finding]:
 
 
 def _of_pool(pool: CarpPool) -> Iterable[Finding]:
-    for condition in pool.status.get("conditions") or ():
+    conditions = pool.status.get("conditions") or ()
+    if not conditions:
+        yield Finding(Level.LOOK, "NotSeen", "the operator has not looked at it yet; does it run, and with loadBalancer.enabled=true?")
+    for condition in conditions:
         if condition["type"] == ConditionType.READY and condition["reason"] != PoolReason.SERVING:
             yield Finding(Level.LOOK, str(condition["reason"]), str(condition["message"]))
 

@@ -7,6 +7,7 @@ from ipaddress import IPv4Address, IPv6Address
 
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import read_addresses
+from carp_operator.api.names import LOAD_BALANCER_CLASS
 from carp_operator.api.service import Service
 
 from .cluster import Cluster
@@ -15,6 +16,9 @@ from .snapshot import GroupSeen
 from .text import clean, listed, unknown
 
 GROUP_HELP = "If no group has that name, GROUP may be an address, or the NAME or NAMESPACE/NAME of a Service."
+_GROUP_KINDS = ("carp", "carpgroup", "carpgroups", "carpgroup.kubecarp.io")
+_SERVICE_KINDS = ("service", "services", "svc")
+"""What kubectl takes or prints before the slash of KIND/NAME."""
 
 
 def find_group(cluster: Cluster, word: str) -> str:
@@ -38,7 +42,7 @@ def groups_for(word: str, groups: Mapping[str, GroupSeen], services: Collection[
     """The names of the groups that the word stands for, at least one. The name of a group comes first. Raises OperatorError."""
     if word in groups:
         return [word]
-    if addresses := read_addresses([word]):
+    if addresses := read_addresses([word.strip("[]")]):
         if names := _holders(groups, addresses):
             return names
         raise OperatorError(f"no CarpGroup has the address {clean(word)}")
@@ -46,28 +50,46 @@ def groups_for(word: str, groups: Mapping[str, GroupSeen], services: Collection[
         if names := _holders(groups, service.addresses):
             return names
         raise OperatorError(f"Service {service.key} has no address of a CarpGroup; {_why_not(service, has_pools=has_pools)}")
+    if (name := _without_kind(word, _GROUP_KINDS)) in groups:
+        return [name]
     if "/" in word:
         raise OperatorError(f"there is no CarpGroup {clean(word)}; no Service of type LoadBalancer that you may list has that name either")
-    kind = "CarpGroup or Service" if services else "CarpGroup"
+    kind = "CarpGroup or LoadBalancer Service" if services else "CarpGroup"
     raise OperatorError(unknown(kind, word, sorted({*groups, *(service.name for service in services)})))
 
 
 def service_named(word: str, services: Iterable[Service]) -> Service | None:
-    """The Service with this NAME or NAMESPACE/NAME. Raises OperatorError if there are several."""
-    found = {service.key: service for service in services if word in (service.name, service.key)}
+    """The Service with this NAMESPACE/NAME, NAME or service/NAME. Raises OperatorError if there are several."""
+    known = {service.key: service for service in services}
+    if word in known:
+        return known[word]
+    name = _without_kind(word, _SERVICE_KINDS)
+    found = sorted(key for key, service in known.items() if service.name == name)
     if len(found) > 1:
-        raise OperatorError(f"several Services have the name {word}; name one of {listed(sorted(found))}")
-    return next(iter(found.values()), None)
+        raise OperatorError(f"several Services have the name {name}; name one of {listed(found)}")
+    return known[found[0]] if found else None
+
+
+def _without_kind(word: str, kinds: Collection[str]) -> str:
+    kind, slash, name = word.partition("/")
+    return name if slash and kind.lower() in kinds else word
 
 
 def _why_not(service: Service, *, has_pools: bool) -> str:
     if message := service.condition.get("message"):
         return clean(str(message))
+    if service.load_balancer_class not in ("", LOAD_BALANCER_CLASS):
+        return f"its loadBalancerClass is {clean(service.load_balancer_class)}, and that of kubecarp is {LOAD_BALANCER_CLASS}"
     if not waits_for_anybody(service):
         return "it belongs to another load balancer"
     if not has_pools:
         return NO_POOL
-    return "no CarpPool has given it one. Look at `kubectl get carppool`, and at `kubectl carp status` for the operator"
+    unanswered = "the operator has not answered, and `kubectl carp status` shows whether it runs"
+    if service.load_balancer_class:
+        return unanswered
+    return (
+        f"{unanswered}. If you installed it with loadBalancer.classless=false, a Service needs the loadBalancerClass {LOAD_BALANCER_CLASS}"
+    )
 
 
 def _holders(groups: Mapping[str, GroupSeen], addresses: Iterable[IPv4Address | IPv6Address]) -> list[str]:

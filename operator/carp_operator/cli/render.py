@@ -299,6 +299,7 @@ def _next_steps(folder: Path, rendered: Rendered, name: str, config_dir: str, *,
     yield f"    install -D -m 644 {name} {config_path}"
     if pods:
         yield f"    install -D -m 600 {_POD_FILE} {_MANIFEST_FOLDER}/{_POD_FILE}      (on nodes that join a cluster, after `kubeadm join`)"
+        yield "  Talos has no shell, so put key and configuration into machine.files, and the pod into machine.pods (docs/distributions.md)"
     else:
         yield f"    carp-sidecar check {config_path}"
         yield "    systemctl enable --now carp-sidecar      (examples/systemd; a drop-in for the state directory is in examples/kubeadm)"

@@ -16,13 +16,12 @@ import click
 
 from carp_protocol.document import parse_duration_s
 
-from .cluster import Cluster
+from .cluster import DEFAULT_NAMESPACE, Cluster
 from .waiting import Clock
 
 DONE, FAILED, UNUSABLE = 0, 1, 2
 """Exit codes: done; it did not work, or is not as it should be; wrong usage or a configuration that cannot run."""
 
-_DEFAULT_NAMESPACE = "kubecarp-system"
 _C = TypeVar("_C", bound=Callable[..., Any])
 
 
@@ -32,7 +31,7 @@ class Session:
 
     kubeconfig: str | None = None
     context: str | None = None
-    namespace: str = _DEFAULT_NAMESPACE
+    namespace: str = DEFAULT_NAMESPACE
     clock: Clock = time
     connected: Cluster | None = None
     api_exit_code: int = FAILED
@@ -69,7 +68,7 @@ def _keep(context: click.Context, parameter: click.Parameter, value: str | int |
 
 def _refuse_namespace(_context: click.Context, _parameter: click.Parameter, value: str | None) -> None:
     if value is not None:
-        raise click.UsageError("CarpGroups and Nodes belong to the whole cluster, not to a namespace: leave -n out")
+        raise click.UsageError("CarpGroups and Nodes belong to the whole cluster, so leave -n out. Name a Service as NAMESPACE/NAME")
 
 
 def for_cluster(*, hidden: bool = True) -> Callable[[_C], _C]:
@@ -86,7 +85,7 @@ def for_cluster(*, hidden: bool = True) -> Callable[[_C], _C]:
             callback=_keep,
         )(command)
         for names, metavar, text in (
-            (("--operator-namespace", "namespace"), "NAME", f"where the operator and its Lease are (default: {_DEFAULT_NAMESPACE})"),
+            (("--operator-namespace", "namespace"), "NAME", f"where kubecarp runs (default: where it is found, or {DEFAULT_NAMESPACE})"),
             (("--context",), "NAME", "the context of the kubeconfig"),
             (("--kubeconfig",), "FILE", "the kubeconfig (default: $KUBECONFIG, then ~/.kube/config)"),
         ):

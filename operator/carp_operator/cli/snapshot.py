@@ -23,6 +23,8 @@ from carp_protocol.config import DEFAULT_INTERVAL_S, Dialect, MacAddress, Mode, 
 from carp_protocol.document import format_duration_s
 from carp_protocol.fitness import Fitness
 
+from .stuck_pods import Obstacle
+
 _Word = TypeVar("_Word", Mode, Dialect, PeerMode, MacAddress)
 
 
@@ -168,6 +170,8 @@ class Snapshot:
     pools: tuple[CarpPool, ...] = ()
     marks: tuple[EventSeen, ...] = ()
     """The Events about marked pods, the oldest first. They are read only while a host is avoided."""
+    obstacles: tuple[Obstacle, ...] = ()
+    """What keeps pods of kubecarp from starting."""
 
     def group(self, name: str) -> GroupSeen | None:
         return next((group for group in self.groups if group.name == name), None)

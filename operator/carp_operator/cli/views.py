@@ -29,7 +29,7 @@ def status_picture(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bo
     picture: list[RenderableType] = [Text(clean(verdict.headline), style=LEVEL_STYLES[verdict.level] or "green")]
     if verdict.groups:
         picture += [Text(), _groups(verdict, snapshot, now, wide=wide)]
-    elif not snapshot.groups:
+    elif not snapshot.groups and not snapshot.pools:
         picture += [Text(), Text(_HOW_TO_BEGIN)]
     said = [*_wrong(verdict)]
     if said:
@@ -96,8 +96,9 @@ def _down_since(group: GroupSeen) -> str:
 
 
 def _wrong(verdict: Verdict) -> Iterator[tuple[str, str, str]]:
-    for finding in verdict.operator_findings:
-        yield "operator", finding.sentence, LEVEL_STYLES[finding.level]
+    for name, findings in {**verdict.pod_findings, "operator": verdict.operator_findings}.items():
+        for finding in findings:
+            yield name, finding.sentence, LEVEL_STYLES[finding.level]
     for group in verdict.groups:
         for finding in verdict.group_findings[group.name]:
             yield group.name, finding.sentence, LEVEL_STYLES[finding.level]
@@ -168,10 +169,14 @@ def differences(before: Verdict, now: Verdict) -> list[str]:
             lines.append(f"{group.name}: {f'{group.master} has' if group.master else 'nobody has'} {addresses(group)}{after}")
         lines += _changed(group.name, before.group_findings[group.name], findings)
     lines += [f"{name}: gone" for name in sorted(old)]
-    for name in sorted(before.node_findings.keys() | now.node_findings.keys()):
-        lines += _changed(f"node {name}", before.node_findings.get(name, ()), now.node_findings.get(name, ()))
-    for name in sorted(before.service_findings.keys() | now.service_findings.keys()):
-        lines += _changed(f"Service {name}", before.service_findings.get(name, ()), now.service_findings.get(name, ()))
+    for kind, earlier, later in (
+        ("node", before.node_findings, now.node_findings),
+        ("Service", before.service_findings, now.service_findings),
+        ("pool", before.pool_findings, now.pool_findings),
+        ("pods of", before.pod_findings, now.pod_findings),
+    ):
+        for name in sorted(earlier.keys() | later.keys()):
+            lines += _changed(f"{kind} {name}", earlier.get(name, ()), later.get(name, ()))
     return lines + _changed("operator", before.operator_findings, now.operator_findings)
 
 

@@ -2,8 +2,8 @@
 
 __all__ = [
     "all_pods", "api_servers", "carp_group", "carp_groups", "carp_node", "carp_nodes", "carp_pool", "carp_pools", "config_maps",
-    "daemon_sets", "endpoint_slices", "events", "gateway_classes", "host_endpoints", "ingress_classes", "lease", "leases", "namespaces",
-    "nodes", "pods", "secret", "secrets", "service", "services",
+    "daemon_sets", "deployments", "endpoint_slices", "events", "gateway_classes", "host_endpoints", "ingress_classes", "lease", "leases",
+    "namespaces", "nodes", "pods", "secret", "secrets", "service", "services",
 ]  # fmt: skip
 
 from carp_operator.api.names import GROUP, VERSION
@@ -15,8 +15,17 @@ def config_maps() -> str:
     return "/api/v1/configmaps"
 
 
-def daemon_sets() -> str:
-    return "/apis/apps/v1/daemonsets"
+def daemon_sets(namespace: str = "") -> str:
+    return f"{_apps(namespace)}/daemonsets"
+
+
+def deployments(namespace: str = "") -> str:
+    return f"{_apps(namespace)}/deployments"
+
+
+def _apps(namespace: str) -> str:
+    """Without a namespace, the path stands for all."""
+    return f"/apis/apps/v1/namespaces/{namespace}" if namespace else "/apis/apps/v1"
 
 
 def host_endpoints() -> str:

@@ -22,7 +22,8 @@ __all__ = [
 
 import copy
 import io
-from collections.abc import Callable, Iterable, Mapping
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import redirect_stderr, redirect_stdout
 from typing import Any
 
@@ -109,10 +110,17 @@ class FakeApi:
             return [body for place, body in self.objects.items() if place == f"{path}/{fields.partition('=')[2]}"], 1
         if path == paths.services():
             return copy.deepcopy([one for one in self.objects.values() if one["kind"] == "Service"]), 1
+        if "part-of=kubecarp" in labels and "component in" not in labels:
+            return self._parts_of_kubecarp(path), 1
         if fields or labels:
             return self.request("GET", path, query={"fieldSelector": fields, "labelSelector": labels})["items"], 1
         found = [copy.deepcopy(body) for place, body in sorted(self.objects.items()) if place.rpartition("/")[0] == path]
         return found, 1
+
+    def _parts_of_kubecarp(self, path: str) -> Sequence[Json]:
+        """In one namespace, or in all if the path names none."""
+        folders = {place: place.rpartition("/")[0] for place, body in self.objects.items() if "namespace" in body["metadata"]}
+        return [self.objects[place] for place, folder in folders.items() if path in (folder, re.sub("/namespaces/[^/]+", "", folder))]
 
     def request(
         self, method: str, path: str, body: Mapping[str, Any] | None = None, *, kind: str = "json", query: Mapping[str, str] | None = None
@@ -121,7 +129,7 @@ class FakeApi:
         if method == "GET" and path == paths.pods("kubecarp-system"):
             return {"items": [{"metadata": {"name": f"agent-{node}"}, "spec": {"nodeName": node}} for node in self.logs]}
         if method == "GET" and query:
-            assert path == paths.events("default")
+            assert path.endswith("/events")
             wanted = query["fieldSelector"].rpartition("=")[2]
             events = [one for place, one in self.objects.items() if place.startswith(path)]
             events = [one for one in events if wanted in (one["regarding"]["name"], one["reason"])]
@@ -174,18 +182,21 @@ def _path(body: Json) -> str:
     name = body["metadata"]["name"]
     if body["kind"] == "Service":
         return paths.service(body["metadata"]["namespace"], name)
+    namespace = body["metadata"].get("namespace", "")
     folders = {
         "CarpGroup": paths.carp_groups(),
         "CarpNode": paths.carp_nodes(),
         "ConfigMap": paths.config_maps(),
-        "DaemonSet": paths.daemon_sets(),
+        "DaemonSet": paths.daemon_sets(namespace),
+        "Deployment": paths.deployments(namespace),
+        "Pod": paths.pods(namespace),
         "HostEndpoint": paths.host_endpoints(),
         "IngressClass": paths.ingress_classes(),
         "GatewayClass": paths.gateway_classes(),
         "Node": paths.nodes(),
         "CarpPool": paths.carp_pools(),
-        "Lease": paths.leases("kubecarp-system"),
-        "Event": paths.events("default"),
+        "Lease": paths.leases(namespace or "kubecarp-system"),
+        "Event": paths.events(namespace or "default"),
     }
     return f"{folders[body['kind']]}/{name}"
 

@@ -170,6 +170,7 @@ def test_the_static_pod_runs_from_another_folder(kitchen):
     code, out, _ = kitchen.run("-f", kitchen.write(manifest()), *NODES, *argv)
     assert code == 0
     assert "install -D -m 644 sidecar.toml /var/lib/kubelet/carp/sidecar.toml" in out
+    assert "Talos has no shell" in out
     assert "/etc/kubecarp" not in out
     spec = yaml.safe_load((kitchen.folder / "cp-1/kubecarp.yaml").read_text())["spec"]
     (group,) = tomllib.loads((kitchen.folder / "cp-1/sidecar.toml").read_text())["group"]

@@ -141,8 +141,8 @@ def test_describe_finds_the_group_of_an_address_or_a_service(word, name):
         ("dual", "several CarpGroups match dual; name one of lan-1 and lan-2"),
         ("new", "Service default/new has no address of a CarpGroup; CarpPool lan is full"),
         ("10.0.0.9", "no CarpGroup has the address 10.0.0.9"),
-        ("lan-22", "there is no CarpGroup or Service lan-22; did you mean lan-2?"),
-        ("wep", "there is no CarpGroup or Service wep; did you mean web?"),
+        ("lan-22", "there is no CarpGroup or LoadBalancer Service lan-22; did you mean lan-2?"),
+        ("wep", "there is no CarpGroup or LoadBalancer Service wep; did you mean web?"),
         ("test/web", "there is no CarpGroup test/web; no Service of type LoadBalancer that you may list has that name either"),
     ],
 )
@@ -150,12 +150,44 @@ def test_describe_says_why_it_finds_no_single_group(word, sentence):
     assert run(with_services(), "describe", word) == (1, "", f"kubectl carp: {sentence}\n")
 
 
-@pytest.mark.parametrize("word", ["test/shop", "10.0.0.6"])
+@pytest.mark.parametrize("word", ["test/shop", "10.0.0.6", "[fd00::6]", "carp/lan-2", "carpgroup.kubecarp.io/lan-2"])
 @pytest.mark.parametrize("command", [("status",), ("handover", "--no-wait"), ("timeline",), ("rotate-key", "--no-wait")], ids=str)
 def test_every_command_that_takes_a_group_takes_a_service_or_an_address(command, word):
     result = run(with_services(), *command, word)
     assert result == run(with_services(), *command, "lan-2")
     assert "lan-2" in result[1] + result[2]
+
+
+@pytest.mark.parametrize("word", ["service/mail", "svc/mail"])
+def test_a_service_may_be_named_as_for_kubectl(word):
+    assert json.loads(run(with_services(), "describe", word, "-o", "json")[1])["name"] == "lan-1"
+
+
+def test_a_namespace_that_is_called_like_a_kind_comes_first():
+    api = with_services()
+    twin = service("web", "10.0.0.6")
+    twin["metadata"]["namespace"] = "service"
+    api.put(twin)
+    assert json.loads(run(api, "describe", "service/web", "-o", "json")[1])["name"] == "lan-2"
+
+
+def test_the_refusal_of_a_namespace_says_how_to_name_a_service():
+    assert "NAMESPACE/NAME" in run(with_services(), "describe", "shop", "-n", "test")[2]
+
+
+@pytest.mark.parametrize(
+    "spec, sentence",
+    [
+        ({"loadBalancerClass": "kubecarp"}, "its loadBalancerClass is kubecarp, and that of kubecarp is kubecarp.io/carp"),
+        ({}, "with loadBalancer.classless=false, a Service needs the loadBalancerClass kubecarp.io/carp"),
+    ],
+)
+def test_a_service_that_waits_because_of_its_class_is_explained(spec, sentence):
+    pending = service("shop")
+    pending["spec"] |= spec
+    del pending["status"]
+    pool = {"kind": "CarpPool", "metadata": {"name": "lan"}, "spec": {"addresses": ["10.0.0.8"]}}
+    assert sentence in run(FakeApi(pending, pool), "describe", "shop")[2]
 
 
 def test_the_status_of_a_service_shows_all_its_groups():
