@@ -28,7 +28,7 @@ release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (roo
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m tools.release
 	@tests/setup.sh owner
 
-deb: $(VENV)/.all ## write only the Debian package for plain hosts to dist/ (needs dpkg-deb, but no root)
+deb: $(VENV)/.all ## write only the Debian package and the wheel for plain hosts to dist/ (needs dpkg-deb, but no root)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m tools.release --only-deb
 
 cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; the first run also builds Kubernetes)

@@ -218,7 +218,7 @@ def test_no_daemon_is_a_sentence(tmp_path: Path, capsys: pytest.CaptureFixture[s
     message = capsys.readouterr().err
     assert (
         message == f"carp-sidecar: {path} does not exist: no sidecar runs here, or it has just been started; "
-        "if its socket is elsewhere, use --socket\n"
+        "`systemctl status carp-sidecar` shows which, and if its socket is elsewhere, use --socket\n"
     )
 
 

@@ -57,6 +57,13 @@ def test_who_is_a_stranger(adverts, is_shown, takes_the_mac):
     assert users.in_use(62.0) == []
 
 
+@pytest.mark.parametrize("packet, may_be_a_member", [(FOREIGN, True), (VRRP, False)])
+def test_the_advice_against_a_stranger_names_the_key_if_it_may_be_a_member(packet, may_be_a_member):
+    users, choice = listening()
+    users.receive_untrusted(advert(packet), 2.0, IS_SIGNED)
+    assert ("the same key" in choice.judge(CONFIG, users, 2.0)) == may_be_a_member
+
+
 def test_a_group_that_starts_later_recognizes_its_master():
     users, choice = listening()
     users.receive_untrusted(advert(OWN), 2.0)

@@ -73,7 +73,8 @@ def result_of(answer: dict[str, Any]) -> Any:
 
 def _why_no_connection(path: str, error: OSError | ValueError) -> str:
     if isinstance(error, FileNotFoundError):
-        return f"{path} does not exist: no sidecar runs here, or it has just been started; if its socket is elsewhere, use --socket"
+        remedy = "`systemctl status carp-sidecar` shows which, and if its socket is elsewhere, use --socket"
+        return f"{path} does not exist: no sidecar runs here, or it has just been started; {remedy}"
     if isinstance(error, ConnectionRefusedError):
         return f"the sidecar of {path} is not running; wait 3 s if it was killed, or start it with `carp-sidecar run`"
     if isinstance(error, PermissionError):

@@ -117,7 +117,9 @@ def _notes(group: _Group) -> list[str]:
         other = "another key" if group["mode"] == "Strict" else "another key or other addresses"
         notes.append(f"{seen['host']} sends adverts with {other}")
     if seen := group.get("other_owner"):
-        notes.append(f"{seen['host']} has an address of the group, too, without sending adverts")
+        # A master with another key does send adverts, and it is probably this host. One is known by its MAC, the other by its address.
+        silently = "" if group.get("wrong_key") else ", without sending adverts"
+        notes.append(f"{seen['host']} has an address of the group, too{silently}")
     demotion = group["demotion"]
     names = ", ".join(reason["name"] for reason in demotion["reasons"])
     reasons = f" ({names})" if names else ""

@@ -65,7 +65,10 @@ class MacChoice:
             self._has_returned = True
         self._stranger = self._stranger or users.user_of_mac(vhid, now)
         if stranger := self._stranger:
-            return f"{stranger.source} has advertised the number {vhid} with {stranger.protocol}; give the group another vhid"
+            remedy = "give the group another vhid"
+            if stranger.protocol == "CARP":
+                remedy = f"if that host is a member, give both the same key, and otherwise {remedy}"
+            return f"{stranger.source} has advertised the number {vhid} with {stranger.protocol}; {remedy}"
 
         # No stranger is known. That matters only if the test has passed, or may pass when another member appears.
         self._is_free = self._is_free or users.has_listened(vhid, now)
