@@ -57,8 +57,9 @@ def read_agent_document(
             newest[group.name] = group
         else:
             refused[group.name] = before
-        consequence = "runs without it" if group.name in newest else _without_newest(before)
-        problems.found += [Problem(problem.place, f"{problem.message}; the group {consequence}") for problem in own.found]
+        for problem in own.found:
+            consequence = _without_setting(problem) if group.name in newest else _without_newest(before)
+            problems.add(problem.place, f"{problem.message}; the group {consequence}")
         problems.ignored += own.ignored
     if not _names_all_groups(document):
         problems.add("group", "this release cannot read which groups should run, so the groups that run now keep running")
@@ -83,7 +84,7 @@ def _read_entry(table: object, index: int, problems: Problems, load_key: LoadKey
     group = read_group(Fields(table, place, problems), load_key)
     # ``read_group`` fills in stand-ins for what it cannot read, such as a test of TCP port 1, and these must not run.
     # The checks are one dispensable setting, so the group does without all of them.
-    has_unreadable_check = any(problem.place.startswith(f"{place}.health_checks") for problem in problems.found)
+    has_unreadable_check = any(_setting_of(problem) == "health_checks" for problem in problems.found)
     checks = () if has_unreadable_check else group.health_checks
     if not allow_exec:
         forbidden_checks = [check.name for check in checks if isinstance(check.action, Exec)]
@@ -98,8 +99,17 @@ def _read_entry(table: object, index: int, problems: Problems, load_key: LoadKey
 
 def _is_dispensable(problems: Problems) -> bool:
     """Whether the group can run without everything that could not be read."""
-    fields = (problem.place.partition("].")[2] for problem in problems.found)
-    return all(re.split(r"[.[]", field)[0] in _DISPENSABLE for field in fields)
+    return all(_setting_of(problem) in _DISPENSABLE for problem in problems.found)
+
+
+def _setting_of(problem: Problem) -> str:
+    """The setting of a group in which the problem is."""
+    field = problem.place.partition("].")[2]
+    return re.split(r"[.[]", field)[0]
+
+
+def _without_setting(problem: Problem) -> str:
+    return "runs without any health check" if _setting_of(problem) == "health_checks" else "runs without it"
 
 
 def _without_newest(before: GroupConfig | None) -> str:

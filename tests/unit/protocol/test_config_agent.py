@@ -51,6 +51,15 @@ def test_after_a_rollback_a_group_starts_without_what_no_election_needs(fields: 
     assert read(entry("web", 1, **fields), running=RUNNING[:1]).refused == (() if group == RUNNING[0] else ("web",))
 
 
+def test_a_group_that_loses_all_checks_through_one_says_so() -> None:
+    checks = [{"name": "rpc", "grpc": {"port": 1}}, {"name": "web", "tcp_socket": {"port": 80}}]
+    reading = read(entry("web", 1, health_checks=checks, fence="Quantum"))
+    assert reading.config.groups[0].health_checks == ()
+    said = {problem.place: problem.message for problem in reading.problems}
+    assert said["group[web].health_checks[0]"].endswith("; the group runs without any health check")
+    assert said["group[web].fence"].endswith("; the group runs without it")
+
+
 def test_what_a_refused_group_has_is_not_given_to_another_one() -> None:
     """The operator moved an address from one group to the other; only the second entry can be read."""
     moved = [entry("mail", 2, addresses=["10.0.0.2", "10.0.0.1"]), entry("web", 1, addresses=["10.0.0.9"], mac_address="Sometimes")]
