@@ -15,12 +15,13 @@ from typing import Any, cast
 import pytest
 
 from carp_protocol import ownership
-from carp_protocol.config import Authentication, Detection, GroupConfig, HostPorts, MacAddress, Mode
+from carp_protocol.config import Authentication, Detection, GroupConfig, HostPorts, MacAddress, Mode, PeerMode, Peers
 from carp_protocol.counter import Identity
 from carp_protocol.effects import State
 from carp_protocol.engine import Engine
 from carp_protocol.messages import Origin
 from carp_protocol.strict import Peer
+from carp_sidecar.daemon.status import group_status
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.guardian.supervisor import Cleanup
 from carp_sidecar.host.host_services import HostServices
@@ -111,7 +112,7 @@ class Host:
         self.runner: GroupRunner = GroupRunner(group, Identity(1, 1), cast(HostServices, services), {})
 
     def open_interface(self, _: Link) -> SimpleNamespace:
-        sockets = SimpleNamespace(send=self.send, last_error="Permission denied")
+        sockets = SimpleNamespace(send=self.send, send_unicast=lambda packet, _: self.send(packet), last_error="Permission denied")
         prober = SimpleNamespace(ask_address=lambda _: None)
         return SimpleNamespace(
             join=lambda *_, **__: not self.refused,
@@ -563,3 +564,28 @@ async def test_a_member_that_objects_leaves_dead_sockets_too():
     host.frames.clear()
     await settle()
     assert host.frames, "it objects again"
+
+
+@pytest.mark.parametrize("interface, state", [("eth0", "up"), ("eth9", "missing")])
+async def test_an_interface_is_not_missing_because_its_group_starts_or_stops(interface, state):
+    """The agent reports each status, also those of the moments in which a pod is replaced."""
+    host = Host(config(interface=interface))
+
+    def shown():
+        return group_status(host.runner, host.snapshot, asyncio.get_running_loop().time())["interface_state"]
+
+    before = shown()
+    host.runner.start()
+    running = shown()
+    await host.runner.close()
+    assert [before, running, shown()] == [state] * 3
+
+
+async def test_a_group_on_a_tunnel_never_logs_that_it_has_the_virtual_mac(caplog):
+    caplog.set_level(logging.INFO)
+    host = Host(config(mac_address=MacAddress.AUTO, peers=Peers(mode=PeerMode.UNICAST, addresses=("10.77.0.2",))))
+    host.snapshot.put_link(replace(ETH0, mac="", kind="tun"))
+    await host.become_master()
+    host.runner.placement.mac_choice.tested("another obstacle")
+    assert "virtual MAC now" not in caplog.text
+    assert host.runner.placement.mac_choice.obstacle == "another obstacle"

@@ -63,6 +63,7 @@ def group_status(runner: GroupRunner, snapshot: Links, now: float, problems: Seq
     config = runner.config
     engine = runner.engine
     seen = runner.statistics
+    link = runner.placement.reported_link
     in_state_s = max(0.0, now - engine.since)
     really_held = held(snapshot, runner.plan) if runner.plan else frozenset()
     suspended = _preemption_suspended(runner, now)
@@ -72,8 +73,8 @@ def group_status(runner: GroupRunner, snapshot: Links, now: float, problems: Seq
         "name": config.name,
         "version": config.version,
         "vhid": config.vhid,
-        "interface": runner.link.name if runner.link else config.interface,
-        "interface_state": _interface_state(runner.link),
+        "interface": link.name if link else config.interface,
+        "interface_state": _interface_state(link),
         "source": runner.wire.source or None,
         "id": f"{engine.strict.sender_id:016x}" if engine.strict else None,
         "state": engine.state.value,

@@ -24,12 +24,14 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.wanted import Host, OwnAddress, Wanted, mac_clash, wanted_state, without
 from carp_sidecar.group.wire import Wire
 from carp_sidecar.host.calico import mac_obstacle
-from carp_sidecar.kernel.address_plan import Missing, find_device
+from carp_sidecar.kernel.address_plan import Missing, choose_interface, find_device
+from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.macvlan import owner
 from carp_sidecar.kernel.sysctls import Sysctls
 
 HOST = "host"
 """The demotion of a member whose host has an obstacle."""
+_LOOKING = "the sidecar is looking for the interface"
 _RETRY_S = 1.0
 _NETWORK_RESTART_S = 0.5
 """A restart of the network adds the address again within this time, and should move nothing."""
@@ -44,7 +46,7 @@ class Placement:
     def __init__(self, group: GroupState, wire: Wire, addresses: Addresses, objections: Objections) -> None:
         self.given = group.config
         """The settings as the user wrote them."""
-        self.waiting_for = "the sidecar is looking for the interface"
+        self.waiting_for = _LOOKING
         self.mac_choice = MacChoice(group.services.loop, group.breaker.around(self.review_mac))
         self._group, self._wire, self._addresses = group, wire, addresses
         self._objections = objections
@@ -66,6 +68,17 @@ class Placement:
         group = self._group
         lacks_carrier = group.wanted is not None and not (group.wanted.link.running or group.config.ignore_carrier)
         return group.engine.state is State.INIT and (self._has_started or self._has_waited or lacks_carrier)
+
+    @property
+    def reported_link(self) -> Link | None:
+        """The interface for the status. A group uses none before its start and after its end, but then the host does not lack it."""
+        group = self._group
+        if group.wanted:
+            return group.wanted.link
+        if self.waiting_for not in ("", _LOOKING):
+            return None
+        found = choose_interface(group.services.netlink.snapshot, self.given)
+        return None if isinstance(found, Missing) else found
 
     def configure(self, given: GroupConfig) -> None:
         """Use these settings from the next ``reconcile`` on."""
@@ -293,8 +306,9 @@ class Placement:
             obstacle = self._mac_obstacle_of_host(group.wanted) or obstacle
         if obstacle == choice.obstacle:
             return
-        if obstacle and not group.wanted.link.is_tunnel:  # A tunnel never has a virtual MAC, so that is no news.
-            group.log(logging.INFO, f"answers from the MAC of the interface, because {obstacle}")
+        if obstacle:
+            if not group.wanted.link.is_tunnel:  # A tunnel never has a virtual MAC, so that is no news.
+                group.log(logging.INFO, f"answers from the MAC of the interface, because {obstacle}")
         elif choice.obstacle:
             situation = group.engine.state, group.ownership.state
             is_at_rest = situation in ((State.MASTER, Possession.HELD), (State.BACKUP, Possession.FREE))
