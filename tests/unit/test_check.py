@@ -11,6 +11,7 @@ from carp_protocol.config import Exec, GroupConfig, HealthCheck, SidecarConfig
 from carp_sidecar.check.addresses import doubtful_addresses
 from carp_sidecar.check.service import program_obstacles, start_obstacles
 from carp_sidecar.cli import main
+from carp_sidecar.keepalived.command import convert
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.runtime.sandbox import HOMES, SHIPPED, Sandbox, read_sandbox
 
@@ -191,6 +192,16 @@ def test_import_lists_the_scripts_that_the_unit_hides(tmp_path, capsys):
     assert "script: Under systemd, the sidecar does not see /root" in said
     assert "notify_master: Under systemd, the sidecar does not see /home" in said
     assert said.count("does not see") == 2
+
+
+@pytest.mark.parametrize(
+    "script, hidden", [("/tmp/up", "/tmp"), ("/var/tmp/up", "/var/tmp"), ("//root/up", "/root"), ("/etc/../root/up", "/root")]
+)
+def test_import_lists_a_hidden_script_wherever_the_configuration_is(script, hidden):
+    text = f"vrrp_instance web {{\ninterface eth0\nvirtual_router_id 7\nvirtual_ipaddress {{\n10.77.0.100\n}}\nnotify {script}\n}}"
+    _, report = convert("/tmp/keepalived.conf", text, host="a", read_files=lambda _: iter(()))
+    ((_, _, said),) = report.left
+    assert f"does not see {hidden}." in said
 
 
 def test_the_timeline_of_a_mistyped_group_names_the_groups(tmp_path, capsys):

@@ -11,7 +11,7 @@ from typing import Any
 from carp_sidecar.keepalived import values
 from carp_sidecar.keepalived.report import Report
 from carp_sidecar.keepalived.statements import Statement
-from carp_sidecar.runtime.sandbox import HOMES, SHIPPED, TEMPORARY, folder_around
+from carp_sidecar.runtime.sandbox import SHIPPED, folder_around, paths_in
 
 STATES = ("MASTER", "BACKUP", "STOP", "FAULT")
 _EVENTS = {
@@ -31,8 +31,6 @@ _PROCESS = re.compile(r"(killall|pkill) -0 (\w[\w.-]*)")
 _PROCESS_ID = re.compile(r"(?<!\S)(?:/usr)?(?:/bin/)?kill +-0 +(`cat [\w./-]+`|\$\(cat [\w./-]+\))")
 _TCP = re.compile(r"(?:bash -c )?< ?/dev/tcp/([\w.:-]+)/([0-9]{1,5})", re.ASCII)
 _PING = re.compile(r"ping(?: -[nq]| -[cwW] ?1)* (\w[\w.:-]*)(?: -[nq]| -[cwW] ?1)*", re.ASCII)
-_PATH = re.compile(r"(?<![\w./:-])/[\w./-]+")
-"""A path from the root, also within a line for a shell. That of a URL is none."""
 _COMM_LENGTH = 15
 """The kernel knows no more of the name of a program."""
 
@@ -64,17 +62,14 @@ def command(statement: Statement, report: Report) -> list[str]:
     runs = action(words) if statement.keyword == "script" else words
     if _SIGNAL.search(str(runs)):
         leave("Under systemd, the sidecar cannot signal the processes of other users. Use pgrep or systemctl")
-    if hidden := _hidden_folder(words, statement.line.file):
+    if hidden := _hidden_folder(words):
         leave(f"Under systemd, the sidecar does not see {hidden}. Move what the command needs from there, for example to /usr/local/bin")
     return words
 
 
-def _hidden_folder(words: Sequence[str], file: str) -> str:
-    """The first folder in a command that the systemd unit hides; empty if it names none. ``file`` has the command."""
-    # A configuration that is itself in /tmp is a trial, and its scripts beside it will not stay there either.
-    hidden = HOMES if folder_around(posixpath.abspath(file), TEMPORARY) else SHIPPED.hidden
-    paths = [path for word in words for path in _PATH.findall(word)]
-    return next(filter(None, (folder_around(path, hidden) for path in paths)), "")
+def _hidden_folder(words: Sequence[str]) -> str:
+    """The first folder in a command that the systemd unit hides; empty if it names none."""
+    return next(filter(None, (folder_around(path, SHIPPED.hidden) for path in paths_in(words))), "")
 
 
 def check_user(name: str) -> None:

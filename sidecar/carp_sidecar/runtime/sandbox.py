@@ -1,7 +1,9 @@
 """What the systemd unit keeps from the sidecar and from the programs that it starts. No IO."""
 
-__all__ = ["HOMES", "SHIPPED", "SYSTEM", "TEMPORARY", "Sandbox", "folder_around", "read_sandbox"]
+__all__ = ["HOMES", "SHIPPED", "SYSTEM", "TEMPORARY", "Sandbox", "folder_around", "paths_in", "read_sandbox"]
 
+import posixpath
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import PurePosixPath
@@ -12,6 +14,8 @@ TEMPORARY = ("/tmp", "/var/tmp")  # noqa: S108 - nothing is written there
 """PrivateTmp=yes replaces these by empty folders."""
 SYSTEM = ("/usr", "/boot", "/efi", "/etc")
 """ProtectSystem=full makes these read-only."""
+_PATH = re.compile(r"(?<![\w./:-])/[\w./-]+")
+"""A path from the root, also within a line for a shell. That of a URL is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,3 +58,8 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
 def folder_around(path: str, folders: Iterable[str]) -> str:
     """The first of ``folders`` that has the path in it; empty if none has."""
     return next((folder for folder in folders if PurePosixPath(path).is_relative_to(folder)), "")
+
+
+def paths_in(words: Iterable[str]) -> list[str]:
+    """The paths from the root that the words of a command name, without ``..`` and doubled slashes."""
+    return [posixpath.normpath("/" + path.lstrip("/")) for word in words for path in _PATH.findall(word)]
