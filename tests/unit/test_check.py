@@ -2,6 +2,9 @@
 
 import json
 import os
+import socket
+import subprocess
+from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -9,11 +12,12 @@ import pytest
 
 from carp_protocol.config import Exec, GroupConfig, HealthCheck, SidecarConfig
 from carp_sidecar.check.addresses import doubtful_addresses
-from carp_sidecar.check.service import program_obstacles, start_obstacles
+from carp_sidecar.check.programs import program_obstacles
+from carp_sidecar.check.service import start_obstacles
 from carp_sidecar.cli import main
 from carp_sidecar.keepalived.command import convert
 from carp_sidecar.kernel.links import Address, Link, Links
-from carp_sidecar.runtime.sandbox import HOMES, SHIPPED, Sandbox, read_sandbox
+from carp_sidecar.runtime.sandbox import HOMES, SHIPPED, TEMPORARY, Sandbox, read_sandbox
 
 CONFIG = '[[group]]\nname = "web"\nvhid = 200\naddresses = ["198.51.100.10"]\nauthentication = { key_file = "key" }\n'
 UNIT = Path(__file__).resolve().parents[2] / "examples/systemd/carp-sidecar.service"
@@ -38,7 +42,13 @@ def test_the_shipped_sandbox_is_that_of_the_unit():
 
 def test_what_a_drop_in_allows_is_no_obstacle():
     shown = {"ProtectHome": "yes", "BindReadOnlyPaths": "/root/keys", "ProtectSystem": "no", "CapabilityBoundingSet": "cap_dac_override"}
-    assert read_sandbox(shown) == Sandbox((), (), obeys_permissions=False)
+    assert read_sandbox(shown) == Sandbox(("/home", "/run/user"), (), obeys_permissions=False)
+
+
+def test_an_exception_for_one_folder_leaves_the_others_as_they_are():
+    shown = {"ProtectHome": "yes", "PrivateTmp": "yes", "ProtectSystem": "full"}
+    sandbox = read_sandbox(shown | {"BindPaths": "/root/x:/srv/x:rbind /srv/y:/tmp/y:rbind", "ReadWritePaths": "-/etc/nginx"})
+    assert (sandbox.hidden, sandbox.read_only) == ((*HOMES, "/var/tmp"), ("/usr", "/boot", "/efi"))
 
 
 @pytest.mark.parametrize(
@@ -56,6 +66,7 @@ def test_what_the_unit_keeps_from_the_sidecar_is_an_obstacle(settings, files, sa
     assert said in str(problem)
 
 
+NO_LIMITS = Sandbox((), (), obeys_permissions=False)
 ONLY_PERMISSIONS = Sandbox((), (), obeys_permissions=True)
 
 
@@ -78,10 +89,12 @@ def test_a_state_folder_in_which_the_service_cannot_open_its_lock_is_an_obstacle
         ({"control_socket": "/etc/passwd/carp.sock"}, "/etc/passwd is not a folder"),
         ({"control_socket": "/run"}, "/run exists and is not a socket"),
         ({"control_socket": ""}, "/ exists and is not a socket"),
+        ({"control_socket": "/run/kubecarp"}, "is not a socket"),
+        ({"control_socket": "/srv/no-carp", "state_dir": "/srv/no-carp/state"}, "is not a socket"),
     ],
 )
 def test_a_file_of_the_wrong_kind_is_an_obstacle(settings, said):
-    (problem,) = start_obstacles(SidecarConfig(**settings), [], Sandbox((), (), obeys_permissions=False))
+    (problem,) = start_obstacles(SidecarConfig(**settings), [], NO_LIMITS)
     assert said in problem.message
 
 
@@ -104,6 +117,142 @@ def test_a_link_into_a_hidden_folder_is_an_obstacle(tmp_path):
     assert "hides /home" in problem.message
 
 
+@pytest.mark.parametrize("way", ["chain", "home/../key", "home/link"])
+def test_a_hidden_folder_on_the_way_is_an_obstacle(tmp_path, way):
+    (tmp_path / "home").mkdir()
+    (tmp_path / "key").touch()
+    (tmp_path / "home/link").symlink_to("../key")
+    (tmp_path / "chain").symlink_to(tmp_path / "home/link")
+    sandbox = Sandbox((str(tmp_path / "home"),), (), obeys_permissions=False)
+    assert list(start_obstacles(SidecarConfig(), [str(tmp_path / "key")], sandbox)) == []
+    (problem,) = start_obstacles(SidecarConfig(), [f"{tmp_path}/{way}"], sandbox)
+    assert f"hides {tmp_path}/home" in problem.message
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
+def test_a_link_in_a_closed_folder_is_an_obstacle(tmp_path):
+    (tmp_path / "closed").mkdir(0o700)
+    (tmp_path / "closed/key").symlink_to("/etc/passwd")
+    os.chown(tmp_path / "closed", 1000, 1000)
+    (problem,) = start_obstacles(SidecarConfig(), [str(tmp_path / "closed/key")], ONLY_PERMISSIONS)
+    assert problem.message.endswith("is closed to root under the systemd unit; move the file to /etc/kubecarp")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
+def test_no_advice_takes_a_file_away_from_the_server_that_is_checked(tmp_path):
+    (tmp_path / "postmaster.pid").touch(0o600)
+    os.chown(tmp_path / "postmaster.pid", 1000, 1000)
+    (note,) = notes_about("cat", tmp_path / "postmaster.pid", sandbox=ONLY_PERMISSIONS)
+    assert "postmaster.pid is closed to root" in note
+    assert "chown" not in note
+
+
+@pytest.mark.parametrize("target", ["gone/state", "state"])
+def test_a_state_folder_that_is_a_link_to_nothing_is_an_obstacle(tmp_path, target):
+    (tmp_path / "state").symlink_to(target)
+    (problem,) = start_obstacles(SidecarConfig(state_dir=str(tmp_path / "state")), [], NO_LIMITS)
+    assert f"{tmp_path}/state is not a folder" in problem.message
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
+def test_systemd_repairs_the_default_state_folder_only_if_the_folder_itself_is_of_another_user(tmp_path, monkeypatch):
+    monkeypatch.setattr("carp_sidecar.check.service.DEFAULT_STATE_DIR", str(tmp_path))
+    config = SidecarConfig(state_dir=str(tmp_path))
+    (tmp_path / "lock").touch(0o600)
+    os.chown(tmp_path / "lock", 1000, 1000)
+    (problem,) = start_obstacles(config, [], ONLY_PERMISSIONS)
+    assert problem.message.endswith(f"run: chown root {tmp_path}/lock")
+    os.chown(tmp_path, 1000, 1000)
+    assert list(start_obstacles(config, [], ONLY_PERMISSIONS)) == []
+
+
+@pytest.fixture
+def unit(config, monkeypatch):
+    """What systemctl shows of an installed unit that runs ``config``. A test may change it."""
+    shown = {"LoadState": "loaded", "ActiveState": "inactive", "User": "carp"}
+    shown["ExecStart"] = f"{{ path=carp-sidecar ; argv[]=carp-sidecar run --config={config} ; ignore_errors=no }}"
+    shown["ExecReload"] = "{ path=carp-sidecar ; argv[]=carp-sidecar reload ; ignore_errors=no }"
+    monkeypatch.setattr("carp_sidecar.check.unit._show", lambda: shown)
+    return shown
+
+
+def test_the_file_of_the_unit_is_known_by_any_of_its_names(config, unit, capsys):
+    config.with_name("other.toml").symlink_to(config)
+    config.write_text(f'state_dir = "/etc/passwd"\n{CONFIG}')
+    config.with_name("copy.toml").write_text(config.read_text())
+    codes = [main(["check", str(config.with_name(name))]) for name in (config.name, "other.toml", "copy.toml")]
+    assert codes == [2, 2, 0]
+
+
+def test_a_sidecar_outside_the_unit_and_a_socket_that_the_unit_does_not_know_are_notes(config, unit, capsys, monkeypatch):
+    monkeypatch.chdir(config.parent)  # The whole path may be too long for a socket.
+    config.write_text(f'control_socket = "/proc/self/cwd/s"\n{CONFIG}')
+    with socket.create_server("s", family=socket.AF_UNIX):
+        assert main(["check", str(config)]) == 0
+        said = capsys.readouterr().err
+        assert "a sidecar runs outside the unit" in said
+        assert "`systemctl reload` fails" in said
+        unit |= {"ActiveState": "active", "ExecReload": "{ argv[]=carp-sidecar reload -s /proc/self/cwd/s ; }"}
+        assert main(["check", str(config)]) == 0
+        assert "control_socket" not in capsys.readouterr().err
+
+
+def test_a_state_that_each_start_loses_is_a_note(config, unit, capsys):
+    unit |= {"PrivateTmp": "yes", "BindPaths": str(config.parent)}
+    private = next(folder for folder in TEMPORARY if not config.is_relative_to(folder))
+    config.write_text(f'state_dir = "{private}/carp"\n{CONFIG}')
+    assert main(["check", str(config)]) == 0
+    assert f"state_dir: the systemd unit empties {private}" in capsys.readouterr().err
+
+
+def notes_about(*command, sandbox=NO_LIMITS):
+    alive = HealthCheck(name="alive", action=Exec(command=tuple(map(str, command))))
+    return [note.message for note in program_obstacles(SidecarConfig(groups=(group(health_checks=(alive,)),)), sandbox)]
+
+
+@pytest.mark.parametrize(
+    "first_line, program, said",
+    [
+        ("#!/bin/sh", "{}/gone", "it does not exist"),
+        ("#!/bin/sh", "{}", "it is not a file"),
+        ("#!/bin/sh", "./alive", "cannot run /alive, because it does not exist"),
+        ("#!/bin/sh", "alive", "it is not in the PATH of the service"),
+        ("#!/bin/sh\r", "{}/alive", "line endings of Windows"),
+        ("#! /opt/gone/python3 -u", "{}/alive", "it needs /opt/gone/python3, and it does not exist"),
+        ("#!/run/user/0/python", "{}/alive", "it needs /run/user/0/python, and the systemd unit hides /run/user"),
+    ],
+)
+def test_a_program_that_runs_in_this_shell_may_not_run_in_the_service(tmp_path, monkeypatch, first_line, program, said):
+    (tmp_path / "alive").write_text(f"{first_line}\ntrue\n")
+    (tmp_path / "alive").chmod(0o755)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (note,) = notes_about(program.format(tmp_path), sandbox=replace(NO_LIMITS, hidden=("/run/user",)))
+    assert said in note
+
+
+def test_a_drop_in_may_give_the_service_another_path(tmp_path):
+    (tmp_path / "alive").touch(0o755)
+    assert notes_about("alive", sandbox=read_sandbox({"User": "carp", "Environment": f"A=b PATH=/bin:{tmp_path}"})) == []
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="the advice is for root")
+def test_the_advice_makes_a_script_executable(tmp_path):
+    (tmp_path / "alive").touch(0o644)
+    (note,) = notes_about(tmp_path / "alive", sandbox=ONLY_PERMISSIONS)
+    subprocess.run(["sh", "-c", note.partition("run: ")[2]], check=True, timeout=10)
+    assert notes_about(tmp_path / "alive", sandbox=ONLY_PERMISSIONS) == []
+
+
+def test_a_file_in_a_line_for_a_shell_counts_too(tmp_path):
+    (tmp_path / "alive").touch()
+    sandbox = replace(NO_LIMITS, hidden=(str(tmp_path), "/root"))
+    for file in (tmp_path / "alive", "/root/alive"):
+        (note,) = notes_about("sh", "-c", f"true && . {file}", sandbox=sandbox)
+        assert note.startswith(f"names {file}, but the systemd unit hides")
+    assert notes_about("sh", "-c", f"date > {tmp_path}/scratch", sandbox=sandbox) == [], "a private /tmp is good for new files"
+
+
 def test_the_defaults_and_the_programs_of_the_system_are_no_obstacle():
     config = SidecarConfig(groups=(group(hook=("sh", "-c", "true")),))
     assert [*start_obstacles(config, ["/etc/passwd"], SHIPPED), *program_obstacles(config, SHIPPED)] == []
@@ -114,7 +263,7 @@ def test_programs_in_hidden_folders_are_named():
     config = SidecarConfig(groups=(group(hook=("/root/hook.sh",), health_checks=(alive,)),))
     assert list(map(str, program_obstacles(config, SHIPPED))) == [
         "group[0].hook: the service cannot run /root/hook.sh, because the systemd unit hides /root; move the file to /usr/local/bin",
-        "group[0].health_checks[0]: names a file in /home, which the systemd unit hides; move the file",
+        "group[0].health_checks[0]: names /home/admin/alive.sh, but the systemd unit hides /home; move the file to /usr/local/bin",
     ]
 
 
@@ -142,6 +291,9 @@ def test_check_reads_the_addresses_of_this_host(config, capsys):
         (group("10.77.0.100"), None),
         (group("fe80::1"), None),
         (group("10.77.0.1"), "this host has 10.77.0.1 already, on eth0"),
+        (group("10.77.0.255"), "10.77.0.255 is the broadcast address of 10.77.0.0/24"),
+        (group(interface="eth9"), "interface eth9 does not exist yet"),
+        (group(interface="vpn0"), "vpn0 is a tunnel"),
         (group("192.0.2.10"), "the group would wait for one"),
         (group("192.0.2.10", interface="eth0"), "clients reach it only if a router leads there"),
     ],
@@ -149,6 +301,7 @@ def test_check_reads_the_addresses_of_this_host(config, capsys):
 def test_doubtful_addresses(one, said):
     links = Links()
     links.put_link(Link(index=2, name="eth0", mac="02:00:00:00:00:01", up=True, running=True, mtu=1500))
+    links.put_link(Link(index=3, name="vpn0", mac="", up=True, running=True, kind="tun"))
     links.put_address(Address(index=2, address="10.77.0.1", prefix=24, family=4))
     notes = [note.message for note in doubtful_addresses([one], links)]
     assert len(notes) == bool(said)

@@ -1,16 +1,19 @@
-"""Finds addresses that were probably not meant: one from an example, and the host's own."""
+"""Finds addresses that were probably not meant, such as one from an example or the host's own, and interfaces that cannot have them."""
 
 __all__ = ["doubtful_addresses", "read_links"]
 
 import asyncio
 import sys
-from collections.abc import Iterator, Sequence
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from collections.abc import Iterable, Iterator, Sequence
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 
 from carp_protocol.config import GroupConfig
 from carp_protocol.errors import Problem
-from carp_sidecar.kernel.address_plan import own_subnets
+from carp_sidecar.kernel.address_plan import Missing, choose_interface, own_subnets
 from carp_sidecar.kernel.links import Links
+
+_POINT_TO_POINT = 31
+"""A subnet with this prefix or a longer one has no broadcast address."""
 
 
 def read_links() -> Links | None:
@@ -37,15 +40,27 @@ def doubtful_addresses(groups: Sequence[GroupConfig], links: Links) -> Iterator[
     subnets = {own.network for link in links for own in own_subnets(links, link)}
     interfaces = {ip_address(own.address): link.name for link in links for own in links.host_addresses(link.index)}
     for index, group in enumerate(groups):
+        if (group.interface or group.interface_pattern) and isinstance(found := choose_interface(links, group), Missing):
+            yield Problem(f"group[{index}].interface", found.reason)
         place = f"group[{index}].addresses"
         for address in group.addresses:
             if address in interfaces:
                 yield Problem(place, f"this host has {address} already, on {interfaces[address]}; if it is its own, choose a free one")
+            if subnet := _subnet_with_broadcast(address, subnets):
+                yield Problem(place, f"{address} is the broadcast address of {subnet}; choose a free one")
         # The first address chooses the interface, and any other one needs a route, so each of them is worth a note.
         outside = [address for address in group.addresses if not any(address in subnet for subnet in subnets)]
         if strays := [address for address in outside if not _brings_its_subnet(group, address)]:
             names = ", ".join(map(str, strays))
             yield Problem(place, f"no interface of this host is in the subnet of {names}; {_consequence(group, strays)}")
+
+
+def _subnet_with_broadcast(address: IPv4Address | IPv6Address, subnets: Iterable[IPv4Network | IPv6Network]) -> IPv4Network | None:
+    """Only the widest subnet counts, because in there the last address of a smaller one is an ordinary address."""
+    widest = min((subnet for subnet in subnets if address in subnet), key=lambda subnet: subnet.prefixlen, default=None)
+    if isinstance(widest, IPv4Network) and widest.prefixlen < _POINT_TO_POINT and address == widest.broadcast_address:
+        return widest
+    return None
 
 
 def _brings_its_subnet(group: GroupConfig, address: IPv4Address | IPv6Address) -> bool:

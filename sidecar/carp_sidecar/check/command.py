@@ -15,7 +15,9 @@ from carp_common.output import printable
 from carp_protocol.config import SidecarConfig
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.check.addresses import doubtful_addresses, read_links
-from carp_sidecar.check.service import installed_sandbox, program_obstacles, start_obstacles
+from carp_sidecar.check.programs import program_obstacles
+from carp_sidecar.check.service import start_obstacles, unit_notes
+from carp_sidecar.check.unit import installed_unit
 from carp_sidecar.console.views import check_table, expected_side_effects
 from carp_sidecar.daemon.config_file import DEFAULT_PATH, load
 from carp_sidecar.runtime.sandbox import SHIPPED, Sandbox, folder_around
@@ -39,19 +41,33 @@ def check(path: str, *, as_json: bool) -> int:
 
 def _examine(path: str) -> SidecarConfig:
     """The configuration, with the notes about this host among its ``notices``. Raises ConfigError."""
+    unit = installed_unit()
+    file_of_unit = unit.configuration if unit else DEFAULT_PATH
+    if _is_same_file(path, file_of_unit):
+        path = file_of_unit  # The service finds the file and its keys by this name, whichever link the user has named.
+        sandbox = unit.sandbox if unit else SHIPPED
+    else:
+        unit = None
+        sandbox = _sandbox_of_a_draft(path)
     key_files: list[str] = []
     config = load(path, on_key_file=key_files.append)
-    is_file_of_unit = os.path.abspath(path) == DEFAULT_PATH  # noqa: PTH100 - a link must not be followed
-    installed = installed_sandbox() if is_file_of_unit else None
-    sandbox = installed or (SHIPPED if is_file_of_unit else _sandbox_of_a_draft(path))
     obstacles = list(start_obstacles(config, dict.fromkeys([path, *key_files]), sandbox))
     # Only the installed unit is sure to fail. Any other file may be meant for a container, or for `run` in a terminal.
-    if installed and obstacles:
+    if unit and obstacles:
         raise ConfigError(obstacles)
     notes = [*config.notices, *obstacles, *program_obstacles(config, sandbox)]
+    if unit:
+        notes += unit_notes(config, unit)
     if (links := read_links()) is not None:
         notes += doubtful_addresses(config.groups, links)
     return replace(config, notices=tuple(notes))
+
+
+def _is_same_file(one: str, other: str) -> bool:
+    try:
+        return Path(one).samefile(other)
+    except (OSError, ValueError):  # Reading the file reports why.
+        return False
 
 
 def _sandbox_of_a_draft(path: str) -> Sandbox:

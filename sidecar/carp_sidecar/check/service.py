@@ -1,88 +1,77 @@
 """Finds what works for the user who runs ``check``, but not for the service, because the systemd unit allows less."""
 
-__all__ = ["installed_sandbox", "program_obstacles", "start_obstacles"]
+__all__ = ["start_obstacles", "unit_notes"]
 
 import contextlib
 import os
-import shutil
+import socket
 import stat
-import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from carp_common.output import shell_word
-from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, Exec, GroupConfig, SidecarConfig
+from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, SidecarConfig
 from carp_protocol.errors import Problem
+from carp_sidecar.check.access import hidden_on_the_way, why_closed, why_unusable
+from carp_sidecar.check.unit import Unit
 from carp_sidecar.console.control import SOCKET_PATH_BYTES
-from carp_sidecar.runtime.sandbox import HOMES, Sandbox, folder_around, read_sandbox
+from carp_sidecar.runtime.sandbox import HOMES, TEMPORARY, Sandbox, folder_around
 
-_SHOW_UNIT = ("systemctl", "show", "carp-sidecar.service")
-_SYSTEMCTL_S = 10.0
 _CONFIGURATION_FOLDER = "/etc/kubecarp"
 """The unit's ConfigurationDirectory, which stays writable."""
-_ROOT = 0
-
-
-def installed_sandbox() -> Sandbox | None:
-    """The limits of the unit on this host, with its drop-ins. None if systemd does not know the unit."""
-    try:
-        done = subprocess.run(_SHOW_UNIT, capture_output=True, text=True, errors="replace", timeout=_SYSTEMCTL_S, check=False)
-    except (OSError, subprocess.TimeoutExpired):
-        return None
-    properties = {name: value for name, _, value in (line.partition("=") for line in done.stdout.splitlines())}
-    return read_sandbox(properties) if properties.get("LoadState") == "loaded" else None
+_RUNTIME_FOLDER = Path(DEFAULT_CONTROL_SOCKET).parent
+"""The unit's RuntimeDirectory, which systemd makes at each start."""
+_REMOVE = "remove the setting"
+_CONNECT_S = 1.0
 
 
 def start_obstacles(config: SidecarConfig, files: Iterable[str], sandbox: Sandbox) -> Iterator[Problem]:
     """What would end the service at its start. ``files``: the configuration and its keys."""
     for file in files:
-        if sentence := _why_unusable(file, os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER):
+        if sentence := why_unusable(Path(file), os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER):
             yield Problem(file, f"the service cannot read it, because {sentence}")
-    # systemd makes the default folders, and gives them to root.
     state_dir = Path(sandbox.working_folder, config.state_dir)
-    if state_dir != Path(DEFAULT_STATE_DIR) and (sentence := _why_no_state(state_dir, sandbox)):
-        yield Problem("state_dir", f"the service cannot use {config.state_dir}, because {sentence}; remove the setting")
+    if not _is_prepared_by_systemd(state_dir) and (sentence := _why_no_state(state_dir, sandbox)):
+        yield Problem("state_dir", f"the service cannot use {config.state_dir}, because {sentence}")
     if len(os.fsencode(config.control_socket)) > SOCKET_PATH_BYTES:
         yield Problem("control_socket", f"is longer than the {SOCKET_PATH_BYTES} bytes that Linux allows; choose a shorter path")
     control_socket = Path(sandbox.working_folder, config.control_socket)
-    if control_socket.parent != Path(DEFAULT_CONTROL_SOCKET).parent and (sentence := _why_no_socket(control_socket, sandbox)):
-        yield Problem("control_socket", f"the service cannot make {config.control_socket}, because {sentence}; remove the setting")
+    if control_socket.parent != _RUNTIME_FOLDER and (sentence := _why_no_socket(control_socket, state_dir, sandbox)):
+        yield Problem("control_socket", f"the service cannot make {config.control_socket}, because {sentence}")
 
 
-def program_obstacles(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
-    """Hooks and checks that the service could not run. It would start, but a check that fails keeps the addresses away."""
-    for index, group in enumerate(config.groups):
-        for setting, (program, *arguments) in _commands(group):
-            path = shutil.which(program) or program
-            sentence = _why_unusable(path, os.X_OK, sandbox, better_place="/usr/local/bin") if path.startswith("/") else ""
-            if sentence:
-                yield Problem(f"group[{index}].{setting}", f"the service cannot run {path}, because {sentence}")
-            # The script may be an argument, as in `sh /root/check.sh`.
-            elif home := next(filter(None, (folder_around(word, set(HOMES) & set(sandbox.hidden)) for word in arguments)), ""):
-                yield Problem(f"group[{index}].{setting}", f"names a file in {home}, which the systemd unit hides; move the file")
+def unit_notes(config: SidecarConfig, unit: Unit) -> Iterator[Problem]:
+    """What else the user of the installed unit has to know."""
+    state_dir = Path(unit.sandbox.working_folder, config.state_dir)
+    if (hidden := hidden_on_the_way(state_dir, unit.sandbox)) in TEMPORARY:
+        yield Problem("state_dir", f"the systemd unit empties {hidden} at each start, so the service would lose its state; {_REMOVE}")
+    control_socket = Path(unit.sandbox.working_folder, config.control_socket)
+    if control_socket != Path(DEFAULT_CONTROL_SOCKET) and unit.reloads_at_default_socket:
+        yield Problem("control_socket", f"`systemctl reload` fails, because the unit expects {DEFAULT_CONTROL_SOCKET}; {_REMOVE}")
+    # This is no problem of the file, because the user may never mean to start the unit.
+    if unit.is_stopped and _is_listening(control_socket):
+        yield Problem("control_socket", "a sidecar runs outside the unit, and the service cannot start before you stop that one")
 
 
-def _commands(group: GroupConfig) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Each command of the group, with its setting."""
-    if group.hook:
-        yield "hook", group.hook
-    if group.prepare:
-        yield "prepare", group.prepare
-    for index, check in enumerate(group.health_checks):
-        if isinstance(check.action, Exec):
-            yield f"health_checks[{index}]", check.action.command
+def _is_listening(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.settimeout(_CONNECT_S)
+        try:
+            probe.connect(str(path))
+        except OSError:
+            return False
+    return True
 
 
-def _why_unusable(file: str, access: int, sandbox: Sandbox, *, better_place: str) -> str:
-    """Why the service cannot read or run a file, and what to do; empty if it can."""
-    target = Path(os.path.realpath(file))
-    if hidden := folder_around(os.path.abspath(file), sandbox.hidden) or folder_around(str(target), sandbox.hidden):  # noqa: PTH100
-        return f"the systemd unit hides {hidden}; move the file to {better_place}"
-    if sandbox.obeys_permissions and (closed := _first_closed(target, access)):
-        owner = closed.stat().st_uid
-        remedy = "chmod u+rX" if owner == _ROOT else "chown root"
-        return f"{closed} belongs to user {owner} and is closed to root under the systemd unit; run: {remedy} {shell_word(str(closed))}"
-    return ""
+def _is_prepared_by_systemd(folder: Path) -> bool:
+    """systemd makes the default folder. It gives the files in there to root only if the folder itself belongs to another user."""
+    if folder != Path(DEFAULT_STATE_DIR):
+        return False
+    try:
+        found = folder.stat()
+    except OSError:
+        return True
+    return stat.S_ISDIR(found.st_mode) and found.st_uid != 0
 
 
 def _why_no_state(folder: Path, sandbox: Sandbox) -> str:
@@ -92,60 +81,37 @@ def _why_no_state(folder: Path, sandbox: Sandbox) -> str:
     stays_as_it_is = has_lock or (os.path.isdir(folder) and _read_only_around(folder, sandbox))  # noqa: PTH112 - as above
     if sentence := _why_no_folder(folder, os.R_OK if stays_as_it_is else os.W_OK, sandbox):
         return sentence
-    return _why_closed(lock, os.R_OK | os.W_OK, sandbox) if has_lock and not folder_around(str(lock), sandbox.hidden) else ""
+    return why_closed(lock, os.R_OK | os.W_OK, sandbox) if has_lock and not hidden_on_the_way(lock, sandbox) else ""
 
 
-def _why_no_socket(path: Path, sandbox: Sandbox) -> str:
+def _why_no_socket(path: Path, state_dir: Path, sandbox: Sandbox) -> str:
     """The sidecar replaces only a socket."""
     with contextlib.suppress(OSError):  # It is missing, or this user may not look.
         if not stat.S_ISSOCK(path.lstat().st_mode) and not folder_around(str(path), sandbox.hidden):
-            return f"{path} exists and is not a socket"
+            return f"{path} exists and is not a socket; {_REMOVE}"
+    if path == _RUNTIME_FOLDER or state_dir.is_relative_to(path):
+        return f"the start makes a folder there, which is not a socket; {_REMOVE}"
     return _why_no_folder(path.parent, os.W_OK, sandbox)
 
 
 def _why_no_folder(folder: Path, access: int, sandbox: Sandbox) -> str:
-    """Why the service cannot use a folder, or make it if it is missing; empty if it can."""
-    target = Path(os.path.realpath(folder))
+    """Why the service cannot use a folder, or make it if it is missing, and what to do; empty if it can."""
     # A private /tmp is no obstacle here, because the service can make its folder in there.
-    if hidden := folder_around(str(target), sandbox.hidden):
-        return f"the systemd unit hides {hidden}" if hidden in HOMES else ""
-    if access == os.W_OK and (read_only := _read_only_around(target, sandbox)):
-        return f"the systemd unit makes {read_only} read-only"
-    nearest = next(place for place in (target, *target.parents) if os.path.exists(place))  # noqa: PTH110 - as above
-    if not nearest.is_dir():
-        return f"{nearest} is not a folder"
-    return _why_closed(nearest, access | os.X_OK, sandbox)
+    if hidden := hidden_on_the_way(folder, sandbox):
+        return f"the systemd unit hides {hidden}; {_REMOVE}" if hidden in HOMES else ""
+    if access == os.W_OK and (read_only := _read_only_around(folder, sandbox)):
+        return f"the systemd unit makes {read_only} read-only; {_REMOVE}"
+    # A link to nothing counts as well, because no folder can be made in its place.
+    nearest = next(place for place in (folder, *folder.parents) if os.path.lexists(place))
+    if not os.path.isdir(nearest):  # noqa: PTH112 - as above
+        return f"{nearest} is not a folder; choose another path"
+    sentence = why_closed(nearest, access | os.X_OK, sandbox)
+    if sentence and nearest != folder:  # That folder has other uses, so its owner and mode should stay.
+        return f"it may not make a folder in {nearest}; run: install -d -m 700 {shell_word(str(folder))}"
+    return sentence
 
 
 def _read_only_around(path: Path, sandbox: Sandbox) -> str:
     """The folder that the unit makes read-only and that has the path in it; empty if there is none."""
     target = Path(os.path.realpath(path))
     return "" if target.is_relative_to(_CONFIGURATION_FOLDER) else folder_around(str(target), sandbox.read_only)
-
-
-def _why_closed(path: Path, access: int, sandbox: Sandbox) -> str:
-    if sandbox.obeys_permissions and (closed := _first_closed(path, access)):
-        return f"{closed} belongs to user {closed.stat().st_uid} and is closed to root under the systemd unit"
-    return ""
-
-
-def _first_closed(path: Path, access: int) -> Path | None:
-    """The folder on the way to ``path``, or ``path`` itself, whose permissions stop a root without special rights."""
-    steps = [*((folder, os.X_OK) for folder in reversed(path.parents)), (path, access)]
-    for place, needed in steps:
-        try:
-            found = place.stat()
-        except OSError:
-            return None  # It is missing, which is reported elsewhere, or this user may not look.
-        if _permissions_of_root(found) & needed != needed:
-            return place
-    return None
-
-
-def _permissions_of_root(found: os.stat_result) -> int:
-    """Three bits, as in R_OK, W_OK and X_OK."""
-    if found.st_uid == _ROOT:
-        return (found.st_mode & stat.S_IRWXU) >> 6
-    if found.st_gid == _ROOT:
-        return (found.st_mode & stat.S_IRWXG) >> 3
-    return found.st_mode & stat.S_IRWXO

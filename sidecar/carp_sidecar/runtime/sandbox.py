@@ -14,6 +14,7 @@ TEMPORARY = ("/tmp", "/var/tmp")  # noqa: S108 - nothing is written there
 """PrivateTmp=yes replaces these by empty folders."""
 SYSTEM = ("/usr", "/boot", "/efi", "/etc")
 """ProtectSystem=full makes these read-only."""
+_SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _PATH = re.compile(r"(?<![\w./:-])/[\w./-]+")
 """A path from the root, also within a line for a shell. That of a URL is none."""
 
@@ -28,6 +29,8 @@ class Sandbox:
     """The service runs as root, but without the right to use the files of other users."""
     working_folder: str = "/"
     """Where relative paths begin."""
+    search_path: str = _SYSTEMD_PATH
+    """Where the service looks for a program that is named without a folder."""
 
 
 SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
@@ -35,24 +38,32 @@ SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
 
 
 def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
-    """The limits in the output of ``systemctl show``. A limit to which the user has made exceptions is left out."""
+    """The limits in the output of ``systemctl show``. A folder in which the user has made an exception is left out."""
     hidden: list[str] = []
-    has_mounts = properties.get("BindPaths") or properties.get("BindReadOnlyPaths")
-    if properties.get("ProtectHome") == "yes" and not has_mounts:
+    if properties.get("ProtectHome") == "yes":
         hidden += HOMES
-    if properties.get("PrivateTmp") == "yes" and not has_mounts:
+    if properties.get("PrivateTmp") == "yes":
         hidden += TEMPORARY
-    is_protected = properties.get("ProtectSystem") == "full" and not properties.get("ReadWritePaths")
+    read_only = SYSTEM if properties.get("ProtectSystem") == "full" else ()
+    mounts = f"{properties.get('BindPaths', '')} {properties.get('BindReadOnlyPaths', '')}"
     is_root = properties.get("User", "") in ("", "root")
     may_read_everything = "cap_dac_" in properties.get("CapabilityBoundingSet", "")
     has_other_groups = properties.get("Group", "") not in ("", "root") or bool(properties.get("SupplementaryGroups"))
     working_folder = properties.get("WorkingDirectory", "").removeprefix("!")  # The mark says that it may be missing.
+    variables = {name: value for name, _, value in (word.partition("=") for word in properties.get("Environment", "").split())}
     return Sandbox(
-        tuple(hidden),
-        SYSTEM if is_protected else (),
+        _without_exceptions(hidden, mounts),
+        _without_exceptions(read_only, f"{properties.get('BindPaths', '')} {properties.get('ReadWritePaths', '')}"),
         obeys_permissions=is_root and not may_read_everything and not has_other_groups,
         working_folder=working_folder if working_folder.startswith("/") else "/",
+        search_path=variables.get("PATH", _SYSTEMD_PATH),
     )
+
+
+def _without_exceptions(folders: Iterable[str], setting: str) -> tuple[str, ...]:
+    """``setting`` has entries such as ``-/etc/nginx`` or ``SOURCE:TARGET:OPTIONS``, where the service sees the target."""
+    targets = [entry.split(":")[:2][-1].lstrip("-+") for entry in setting.split()]
+    return tuple(folder for folder in folders if not any(folder_around(target, [folder]) for target in targets))
 
 
 def folder_around(path: str, folders: Iterable[str]) -> str:
