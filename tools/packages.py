@@ -30,7 +30,6 @@ def debian_package(wheel: Path, target: Path) -> None:
     """Write the package. It holds the Python packages that the sidecar needs, so it depends on Debian's Python alone."""
     with tempfile.TemporaryDirectory(prefix="kubecarp-deb-") as name:
         folder = Path(name)
-        folder.chmod(0o755)  # it becomes the root folder of the archive
         _install_python_packages(folder / LIBRARY, wheel)
         for unused in ("carp_agent", "carp_detour", "carp_operator"):
             shutil.rmtree(folder / LIBRARY / unused)
@@ -45,6 +44,7 @@ def debian_package(wheel: Path, target: Path) -> None:
         size_kb = sum(path.stat().st_size for path in folder.rglob("*") if path.is_file()) // 1024
         control = (DEBIAN / "control").read_text()
         (folder / "DEBIAN" / "control").write_text(f"Version: {__version__}\nInstalled-Size: {size_kb}\n{control}")
+        _open_to_everybody(folder)
         _run("dpkg-deb", "--root-owner-group", "-Zxz", "--build", str(folder), str(target))
 
 
@@ -75,6 +75,13 @@ def _install_python_packages(folder: Path, wheel: Path) -> None:
     shutil.rmtree(folder / "bin")
     for origin in folder.glob("*.dist-info/direct_url.json"):
         origin.unlink()  # names a folder of this machine
+
+
+def _open_to_everybody(folder: Path) -> None:
+    """The modes in a package must not depend on the umask of whoever builds it."""
+    for path in (folder, *folder.rglob("*")):
+        is_executable = path.stat().st_mode & 0o100
+        path.chmod(0o755 if is_executable else 0o644)
 
 
 def _copy(source: Path, target: Path, mode: int = 0o644) -> None:
