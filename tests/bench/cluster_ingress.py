@@ -3,7 +3,7 @@
 import contextlib
 import os
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from functools import partial
 
 from bench.cluster_table import Row, Table, another
@@ -34,6 +34,7 @@ def _failures(requests, neighbors, since):
     counts = {"failed": len(failed), "of": len(requests)}
     if failed:
         counts["last began after s"] = round(failed[-1].began - since, 1)
+        counts |= Counter(request.failure for request in failed)
     if late:
         counts["late"] = len(late)
         counts["late from a reused port"] = sum(request.source_port in early_ports for request in late)
@@ -142,6 +143,8 @@ def _settle(cluster, contender, row):
     ingress.wait_ways(cluster)
     if contender.name == "kubecarp":
         survival.wait_detours(cluster, VIP)
+    for node in cluster.nodes.values():  # The unanswered SYNs of the row before would lead requests to a pod that is gone.
+        node.run("conntrack", "--delete", "--proto", "tcp", "--state", "SYN_SENT", check=False)
 
 
 _ROWS = {

@@ -1,6 +1,5 @@
 """A real Traefik on every node of a real cluster, in front of ``lab.web_server``, and clients that go through it or past it."""
 
-import contextlib
 import http.client
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -122,27 +121,34 @@ def wait_ways(cluster):
 
 
 class Request(NamedTuple):
-    """``node`` has answered. It is empty if the request has failed."""
+    """``node`` has answered. It is empty if the request has failed, and ``failure`` says how."""
 
     began: float
     source_port: int
     node: str
+    failure: str
 
 
 def request(namespace, way):
     """One request on a new connection. It fails without the status 200 within PATIENCE_S."""
-    node = ""
     with new_socket(namespace, way.address, PATIENCE_S) as connection:
         began = time.monotonic()
-        with contextlib.suppress(OSError, http.client.HTTPException):
+        step = "connect"
+        try:
             connection.connect((way.address, way.port))
+            step = "answer"
             connection.sendall(f"GET {way.path} HTTP/1.0\r\nHost: web\r\n\r\n".encode())
             with http.client.HTTPResponse(connection) as response:
                 response.begin()
                 body = response.read().decode()
-            if response.status == http.client.OK and time.monotonic() - began < PATIENCE_S:
-                node = body
-        return Request(began, connection.getsockname()[1], node)
+        except (OSError, http.client.HTTPException) as error:
+            return Request(began, connection.getsockname()[1], "", f"{step}: {type(error).__name__}")
+        source_port = connection.getsockname()[1]
+    if response.status != http.client.OK:
+        return Request(began, source_port, "", f"status {response.status}")
+    if time.monotonic() - began >= PATIENCE_S:
+        return Request(began, source_port, "", "too slow")
+    return Request(began, source_port, body, "")
 
 
 class Requests(Repeating):
