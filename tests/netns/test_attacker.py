@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.needs("netns", "ip"), pytest.mark.slow]
 
 FLOOD_S = 10.0
 READABLE_PER_S = 10_000
-"""docs/measurements.md says that a host reads 10 000 frames a second. Here 40 000 passed as well, on two processors for all hosts."""
+"""A host has to read this many frames a second. 40 000 passed as well, on two processors for all hosts."""
 GROWTH_KB = 6144
 """What memory may grow by in a flood: the queues are the kernel's, and the interpreter's own heap breathes."""
 PROBE_PORT = 9112
