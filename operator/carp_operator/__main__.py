@@ -2,8 +2,10 @@
 
 __all__ = ["main"]
 
-import sys
+import logging
+import os
 from pathlib import Path
+from typing import NoReturn
 
 import click
 
@@ -93,9 +95,20 @@ def run(
         mark_pods=mark_pods,
     )
     try:
-        sys.exit(asyncio.run(program.run(settings, Api(kubeconfig))))
+        code = asyncio.run(program.run(settings, Api(kubeconfig)))
     except OperatorError as error:
         raise click.ClickException(printable(error)) from error
+    _exit_now(code)
+
+
+def _exit_now(code: int) -> NoReturn:
+    """Python's own exit waits without a deadline for threads and their locks, and those of kopf may still be ending.
+
+    The Lease has been released by now, so only the log has something left to write.
+    """
+    for handler in logging.getLogger().handlers:
+        handler.flush()
+    os._exit(code)
 
 
 def _parse_range(text: str) -> tuple[int, int]:
