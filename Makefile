@@ -57,7 +57,7 @@ test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that ne
 	-@PYTHONPATH=tests $(PY) -m lab.programs
 	@$(RUN) --part quick api chart cluster
 
-acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults
+acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults
 	@tests/setup.sh programs chromium qemu-system-x86_64
 	-@PYTHONPATH=tests $(PY) -m lab.programs
 	-@PYTHONPATH=tests $(PY) -m lab.programs kubeadm metallb-controller metallb-speaker kube-vip

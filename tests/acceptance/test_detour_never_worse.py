@@ -4,7 +4,7 @@ import pytest
 
 from lab.detour_comparison import case_of, compare
 
-pytestmark = pytest.mark.needs("netns", "nft")
+pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timing]
 
 
 @pytest.mark.parametrize("seed", range(48))

@@ -11,6 +11,7 @@ from lab.real_cluster import RealCluster
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "kube-router", "containerd", "buildah", "traefik"),
     pytest.mark.timeout(900),
+    pytest.mark.timing,
 ]
 KUBECARP = CONTENDERS["kubecarp"]
 WAYS = ("Traefik", "NodePort")
