@@ -78,7 +78,7 @@ def _install_python_packages(folder: Path, wheel: Path) -> None:
 
 
 def _open_to_everybody(folder: Path) -> None:
-    """The modes in a package must not depend on the umask of whoever builds it."""
+    """The modes in a package must not depend on the umask of the build."""
     for path in (folder, *folder.rglob("*")):
         is_executable = path.stat().st_mode & 0o100
         path.chmod(0o755 if is_executable else 0o644)

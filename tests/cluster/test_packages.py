@@ -1,4 +1,4 @@
-"""What the packages of `make release` contain, and kubectl-carp as a single file."""
+"""The packages of `make release` contain what their programs need, and kubectl-carp is a single file."""
 
 import os
 import shutil
