@@ -47,9 +47,11 @@ def agents(operator: Operator, control_plane: ControlPlane) -> Iterator[StubAgen
     """Three nodes whose agents have reported."""
     if not operator.running:  # a test has killed it and failed
         operator.start()
+    logged_before = len(operator.log())
     with StubAgents(control_plane, INTERFACES) as stubs:
         for number, name in enumerate(NODES, 1):
             control_plane.add_node(name, f"10.77.0.{number}", f"fd77::{number}", labels={"zone": name})
         for name in NODES:
             control_plane.api.wait(CARP_NODE, name, lambda node: node["status"]["interfaces"], "has reported")
         yield stubs
+    print(operator.log()[logged_before:])  # pytest shows it if the test has failed

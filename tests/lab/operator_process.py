@@ -24,6 +24,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PROGRAM = [sys.executable, "-m", "carp_operator", "run"]
 CRASHING = [sys.executable, str(ROOT / "tests/lab/crashing_operator.py")]
 SOURCES = os.pathsep.join(str(ROOT / folder) for folder in ("operator", "sidecar"))
+ENVIRONMENT = {"PYTHONPATH": SOURCES, "PYTHONFAULTHANDLER": "1"}
 PORT = 10114
 READY_S, STOP_S = 30.0, 20.0
 
@@ -46,7 +47,7 @@ class Operator:
         argv = [*program, "--kubeconfig", str(self._kubeconfig), "--namespace", NAMESPACE, "--log-format", "json"]
         argv += ["--metrics-address", f"127.0.0.1:{self._port}", *arguments]
         self.forget()
-        self._process = self._plane.namespace.start(argv, self.log_path, {"PYTHONPATH": SOURCES} | dict(environment or {}))
+        self._process = self._plane.namespace.start(argv, self.log_path, ENVIRONMENT | dict(environment or {}))
         return self.wait_acting() if wait else self
 
     def forget(self) -> None:

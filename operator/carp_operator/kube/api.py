@@ -100,7 +100,8 @@ class Api:
             raise ApiError(0, "NoConfiguration", f"the proxy {configuration.proxy} cannot be used: {error}") from error
         self._client = DynamicClient(client, discoverer=_no_discovery)  # type: ignore[no-untyped-call]
         pools = client.rest_client.pool_manager
-        pools.connection_pool_kw["ssl_context"] = trusting(configuration)
+        https_pool = _with_own_contexts(pools.pool_classes_by_scheme["https"], configuration)
+        pools.pool_classes_by_scheme = pools.pool_classes_by_scheme | {"https": https_pool}
         self.proxy = str(pools.proxy) if pools.proxy else None
         self.server: str = configuration.host
         self.ahead_s = 0.0
@@ -320,6 +321,20 @@ def trusting(configuration: Configuration) -> ssl.SSLContext:
     if not (configuration.ssl_ca_cert or configuration.ca_cert_data):
         context.load_default_certs()
     return context
+
+
+def _with_own_contexts(pool: type[urllib3.HTTPSConnectionPool], configuration: Configuration) -> type[urllib3.HTTPSConnectionPool]:
+    """The same kind of pool, but each of its connections gets a new context from ``trusting``.
+
+    urllib3 loads the certificates into the context whenever it connects. If two threads do that to one context, OpenSSL frees memory twice.
+    """
+
+    class HTTPSConnection(pool.ConnectionCls):  # type: ignore[name-defined,misc]  # a SOCKS proxy has its own class
+        def connect(self) -> None:
+            self.ssl_context = trusting(configuration)
+            super().connect()
+
+    return type(pool.__name__, (pool,), {"ConnectionCls": HTTPSConnection})  # Both names are in the messages of urllib3.
 
 
 def _no_discovery(_client: DynamicClient, _cache: str | None) -> None:

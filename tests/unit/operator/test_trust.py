@@ -4,6 +4,7 @@ import asyncio
 import functools
 import json
 import ssl
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -60,6 +61,22 @@ def test_requests_believe_an_old_ca_and_no_other(tmp_path: Path) -> None:
             api.get("/api/v1/nodes/a")
         api._client.client.rest_client.pool_manager.clear()
         old.errors.clear()
+
+
+def test_threads_connect_at_the_same_time_with_a_client_certificate(tmp_path: Path) -> None:
+    """If they load it into one SSLContext, OpenSSL frees it twice, and the process crashes or hangs."""
+
+    def serve_once(connection: ssl.SSLSocket, _number: int) -> None:
+        read_request(connection)
+        connection.sendall(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}")
+
+    authority = Authority(tmp_path)
+    certificate, key = map(str, authority.issue("admin", "admin"))
+    with TlsServer(serve_once, (authority.certificate, *authority.issue("server", "server", hosts=["127.0.0.1"]))) as closing:
+        api = Api(str(kubeconfig(tmp_path / "config", closing.url, closing.ca, {"client-certificate": certificate, "client-key": key})))
+        with ThreadPoolExecutor(8) as threads:
+            answers = list(threads.map(api.get, ["/version"] * 600))
+    assert answers == [{}] * 600
 
 
 async def test_watches_believe_an_old_ca_and_no_other(tmp_path: Path) -> None:
