@@ -69,3 +69,19 @@ def test_check_passes_only_if_the_service_starts(lab: Lab) -> None:
         systemd.run("sh", "-c", said.partition("run: ")[2].splitlines()[0])
         systemd.run("sh", "-c", f"carp-sidecar check && systemctl start {NAME}")
         wait_until(lambda: lab["a"].held_addresses(VIP4), 10, "it is master")
+
+
+@pytest.mark.slow
+def test_check_knows_what_a_stricter_drop_in_forbids(lab: Lab) -> None:
+    one = Sidecar(lab, lab["a"], [group()])
+    text = one.config_path.read_text().replace(str(one.key_file), "/etc/kubecarp/key")
+    one.config_path.write_text('state_dir = "/var/lib/carp"\n' + text[text.index("[[group]]") :])
+    add_setting = f'printf "[Service]\\n$0\\n" >>/usr/lib/systemd/system/{NAME}.service.d/strict.conf; systemctl daemon-reload'
+    with Systemd.with_sources(lab["a"], one.directory) as systemd:
+        systemd.run("sh", "-ec", add_setting, "ProtectSystem=strict")
+        said = systemd.run("sh", "-c", "carp-sidecar check || echo exit code $?")
+        assert "makes / read-only" in said
+        assert said.endswith("exit code 2"), said
+        systemd.run("sh", "-ec", add_setting, "ReadWritePaths=/var/lib")
+        systemd.run("sh", "-c", f"carp-sidecar check && systemctl start {NAME}")
+        wait_until(lambda: lab["a"].held_addresses(VIP4), 10, "it is master")

@@ -45,10 +45,32 @@ def test_what_a_drop_in_allows_is_no_obstacle():
     assert read_sandbox(shown) == Sandbox(("/home", "/run/user"), (), obeys_permissions=False)
 
 
+def state_obstacles(folder, sandbox):
+    """Who may write where on this machine does not count."""
+    problems = start_obstacles(SidecarConfig(state_dir=folder), [], replace(sandbox, obeys_permissions=False))
+    return [problem.message for problem in problems]
+
+
 def test_an_exception_for_one_folder_leaves_the_others_as_they_are():
     shown = {"ProtectHome": "yes", "PrivateTmp": "yes", "ProtectSystem": "full"}
     sandbox = read_sandbox(shown | {"BindPaths": "/root/x:/srv/x:rbind /srv/y:/tmp/y:rbind", "ReadWritePaths": "-/etc/nginx"})
-    assert (sandbox.hidden, sandbox.read_only) == ((*HOMES, "/var/tmp"), ("/usr", "/boot", "/efi"))
+    assert sandbox.hidden == (*HOMES, "/var/tmp")
+    assert [bool(state_obstacles(folder, sandbox)) for folder in ("/etc/nginx/carp", "/etc/carp", "/usr/carp")] == [False, True, True]
+
+
+@pytest.mark.parametrize(
+    "drop_in, folder, read_only",
+    [
+        ({"ProtectSystem": "strict"}, "/srv/carp", "/"),
+        ({"ProtectSystem": "yes"}, "/usr/carp", "/usr"),
+        ({"ProtectHome": "read-only"}, "/home/carp", "/home"),
+        ({"ReadOnlyPaths": "-/srv"}, "/srv/carp", "/srv"),
+    ],
+)
+def test_what_a_drop_in_makes_read_only_is_an_obstacle(drop_in, folder, read_only):
+    (said,) = state_obstacles(folder, read_sandbox(drop_in))
+    assert f"makes {read_only} read-only" in said
+    assert list(start_obstacles(SidecarConfig(), [], read_sandbox(drop_in))) == [], "the default folders stay writable"
 
 
 @pytest.mark.parametrize(
@@ -348,7 +370,15 @@ def test_import_lists_the_scripts_that_the_unit_hides(tmp_path, capsys):
 
 
 @pytest.mark.parametrize(
-    "script, hidden", [("/tmp/up", "/tmp"), ("/var/tmp/up", "/var/tmp"), ("//root/up", "/root"), ("/etc/../root/up", "/root")]
+    "script, hidden",
+    [
+        ("/tmp/up", "/tmp"),
+        ("/var/tmp/up", "/var/tmp"),
+        ("//root/up", "/root"),
+        ("/etc/../root/up", "/root"),
+        (""" "/bin/sh -c '~/up'" """, "/root"),
+        (""" "/bin/sh -c 'sleep 1; $HOME/up'" """, "/root"),
+    ],
 )
 def test_import_lists_a_hidden_script_wherever_the_configuration_is(script, hidden):
     text = f"vrrp_instance web {{\ninterface eth0\nvirtual_router_id 7\nvirtual_ipaddress {{\n10.77.0.100\n}}\nnotify {script}\n}}"

@@ -18,7 +18,6 @@ from carp_sidecar.console.control import SOCKET_PATH_BYTES
 from carp_sidecar.runtime.sandbox import HOMES, TEMPORARY, Sandbox, folder_around
 
 _CONFIGURATION_FOLDER = "/etc/kubecarp"
-"""The unit's ConfigurationDirectory, which stays writable."""
 _RUNTIME_FOLDER = Path(DEFAULT_CONTROL_SOCKET).parent
 """The unit's RuntimeDirectory, which systemd makes at each start."""
 _REMOVE = "remove the setting"
@@ -113,5 +112,5 @@ def _why_no_folder(folder: Path, access: int, sandbox: Sandbox) -> str:
 
 def _read_only_around(path: Path, sandbox: Sandbox) -> str:
     """The folder that the unit makes read-only and that has the path in it; empty if there is none."""
-    target = Path(os.path.realpath(path))
-    return "" if target.is_relative_to(_CONFIGURATION_FOLDER) else folder_around(str(target), sandbox.read_only)
+    target = os.path.realpath(path)
+    return "" if folder_around(target, sandbox.writable) else folder_around(target, sandbox.read_only)

@@ -14,9 +14,15 @@ TEMPORARY = ("/tmp", "/var/tmp")  # noqa: S108 - nothing is written there
 """PrivateTmp=yes replaces these by empty folders."""
 SYSTEM = ("/usr", "/boot", "/efi", "/etc")
 """ProtectSystem=full makes these read-only."""
+_READ_ONLY = {"yes": ("/usr", "/boot", "/efi"), "full": SYSTEM, "strict": ("/",)}
+"""By the value of ProtectSystem."""
+_WRITABLE = ("/etc/kubecarp", "/run/kubecarp", "/var/lib/kubecarp", "/dev/shm")  # noqa: S108 - nothing is written there
+"""ProtectSystem spares the unit's ConfigurationDirectory, RuntimeDirectory and StateDirectory, and the shared memory."""
 _SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _PATH = re.compile(r"(?<![\w./:-])/[\w./-]+")
 """A path from the root, also within a line for a shell. That of a URL is none."""
+_HOME = re.compile(r"(?<![\w./:-])(?:~|~root|\$HOME|\$\{HOME\})(?=/)")
+"""How a line for a shell may name the home folder of root."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +37,8 @@ class Sandbox:
     """Where relative paths begin."""
     search_path: str = _SYSTEMD_PATH
     """Where the service looks for a program that is named without a folder."""
+    writable: tuple[str, ...] = _WRITABLE
+    """The exceptions from ``read_only``."""
 
 
 SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
@@ -38,32 +46,35 @@ SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
 
 
 def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
-    """The limits in the output of ``systemctl show``. A folder in which the user has made an exception is left out."""
+    """The limits in the output of ``systemctl show``. A folder into which the user has mounted something does not count as hidden."""
     hidden: list[str] = []
-    if properties.get("ProtectHome") == "yes":
+    if properties.get("ProtectHome") in ("yes", "tmpfs"):
         hidden += HOMES
     if properties.get("PrivateTmp") == "yes":
         hidden += TEMPORARY
-    read_only = SYSTEM if properties.get("ProtectSystem") == "full" else ()
-    mounts = f"{properties.get('BindPaths', '')} {properties.get('BindReadOnlyPaths', '')}"
+    read_only = [*_READ_ONLY.get(properties.get("ProtectSystem", ""), ()), *_targets(properties, "ReadOnlyPaths")]
+    if properties.get("ProtectHome") == "read-only":
+        read_only += HOMES
+    mounts = _targets(properties, "BindPaths", "BindReadOnlyPaths")
     is_root = properties.get("User", "") in ("", "root")
     may_read_everything = "cap_dac_" in properties.get("CapabilityBoundingSet", "")
     has_other_groups = properties.get("Group", "") not in ("", "root") or bool(properties.get("SupplementaryGroups"))
     working_folder = properties.get("WorkingDirectory", "").removeprefix("!")  # The mark says that it may be missing.
     variables = {name: value for name, _, value in (word.partition("=") for word in properties.get("Environment", "").split())}
     return Sandbox(
-        _without_exceptions(hidden, mounts),
-        _without_exceptions(read_only, f"{properties.get('BindPaths', '')} {properties.get('ReadWritePaths', '')}"),
+        tuple(folder for folder in hidden if not any(folder_around(mount, [folder]) for mount in mounts)),
+        tuple(read_only),
         obeys_permissions=is_root and not may_read_everything and not has_other_groups,
         working_folder=working_folder if working_folder.startswith("/") else "/",
         search_path=variables.get("PATH", _SYSTEMD_PATH),
+        writable=(*_WRITABLE, *_targets(properties, "BindPaths", "ReadWritePaths")),
     )
 
 
-def _without_exceptions(folders: Iterable[str], setting: str) -> tuple[str, ...]:
-    """``setting`` has entries such as ``-/etc/nginx`` or ``SOURCE:TARGET:OPTIONS``, where the service sees the target."""
-    targets = [entry.split(":")[:2][-1].lstrip("-+") for entry in setting.split()]
-    return tuple(folder for folder in folders if not any(folder_around(target, [folder]) for target in targets))
+def _targets(properties: Mapping[str, str], *settings: str) -> list[str]:
+    """The settings have entries such as ``-/etc/nginx`` or ``SOURCE:TARGET:OPTIONS``, where the service sees the target."""
+    entries = [entry for setting in settings for entry in properties.get(setting, "").split()]
+    return [entry.split(":")[:2][-1].lstrip("-+") for entry in entries]
 
 
 def folder_around(path: str, folders: Iterable[str]) -> str:
@@ -73,4 +84,5 @@ def folder_around(path: str, folders: Iterable[str]) -> str:
 
 def paths_in(words: Iterable[str]) -> list[str]:
     """The paths from the root that the words of a command name, without ``..`` and doubled slashes."""
-    return [posixpath.normpath("/" + path.lstrip("/")) for word in words for path in _PATH.findall(word)]
+    expanded = [_HOME.sub("/root", word) for word in words]
+    return [posixpath.normpath("/" + path.lstrip("/")) for word in expanded for path in _PATH.findall(word)]
