@@ -30,6 +30,7 @@ _FIELD_MANAGER = "kubectl-carp"
 _EVENTS_NAMESPACE = "default"
 """Where Events about cluster-scoped objects are."""
 _FORBIDDEN, _NOT_FOUND = 403, 404
+_OPERATORS = f"{PART_OF_KUBECARP},app.kubernetes.io/component=operator"
 _LOG_LINES = 20_000
 """A group writes a few lines for each failover."""
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
@@ -66,7 +67,7 @@ class Cluster:
         """Where kubecarp runs. Helm installs it in any namespace, so the default gives way to that of the operator's Deployment."""
         if self._given_namespace != DEFAULT_NAMESPACE:
             return self._given_namespace
-        operators = self._visible(paths.deployments(), labels=f"{PART_OF_KUBECARP},app.kubernetes.io/component=operator")
+        operators = self._visible(paths.deployments(), labels=_OPERATORS)
         found = {body["metadata"]["namespace"] for body in operators}
         return str(found.pop()) if len(found) == 1 else DEFAULT_NAMESPACE
 
@@ -82,11 +83,13 @@ class Cluster:
         groups = sorted(map(see_group, self._ours(paths.carp_groups())), key=lambda group: group.name)
         carp_nodes = self.carp_nodes()
         is_calm = not any(node.detour.avoided for node in carp_nodes.values())
+        operator = self.operator()
         return Snapshot(
             groups=tuple(groups),
             nodes=self.nodes(),
             carp_nodes=carp_nodes,
-            operator=self.operator(),
+            operator=operator,
+            uninstalled=operator is None and bool(groups) and self._is_uninstalled(),
             services=tuple(self.services()),
             pools=tuple(self.pools(optional=True)),
             marks=() if is_calm else tuple(self.marks()),
@@ -203,6 +206,16 @@ class Cluster:
         """None if there is no Lease, or if the user may not read it."""
         found = self._optional(paths.lease(self.namespace, LEASE_NAME), _NOT_FOUND, _FORBIDDEN)
         return None if found is None else read_operator(found)
+
+    def _is_uninstalled(self) -> bool:
+        """False if in doubt. A missing Lease alone proves nothing, because an operator may run without one, or in another namespace."""
+        try:
+            operators, _ = self._api.list(paths.deployments(), labels=_OPERATORS)
+            return not operators and self._optional(f"{paths.namespaces()}/{self.namespace}", _NOT_FOUND) is None
+        except OperatorError as error:
+            if _status(error) != _FORBIDDEN:
+                raise
+            return False
 
     def _ours(self, path: str) -> list[Json]:
         try:

@@ -29,6 +29,8 @@ _SILENT_S = 60.0
 _NO_FAULTS = (SpreadReason.PENDING, SpreadReason.ONE_NODE)
 """A master may serve a spread address alone for these reasons although all is well."""
 _AVOIDED, _RESETS_IN_HANDOVER = "Avoided", "ResetsInHandover"
+_SILENT, _UNINSTALLED = "OperatorSilent", "Uninstalled"
+_OPERATOR_HEADLINES = {_SILENT: "the operator is silent", _UNINSTALLED: "kubecarp is not installed"}
 _RESET = ", and clients that wait for them are reset"
 
 
@@ -102,7 +104,7 @@ class Verdict:
         parts += [f"{count(nodes_in_trouble, 'node')} in trouble"] if nodes_in_trouble else []
         parts += [f"{count(len(self.pool_findings), 'pool')} in trouble"] if self.pool_findings else []
         parts += self._about_services()
-        parts += ["the operator is silent"] if self.operator_findings else []
+        parts += [_OPERATOR_HEADLINES[finding.word] for finding in self.operator_findings]
         # This is only a note, so no count above has it. But the line must not say that all is well.
         if any(finding.word == _RESETS_IN_HANDOVER for findings in self.node_findings.values() for finding in findings):
             parts.append("a handover would reset open connections")
@@ -404,8 +406,11 @@ def _of_pool(pool: CarpPool) -> Iterable[Finding]:
 
 
 def _of_operator(snapshot: Snapshot, now: float) -> Iterable[Finding]:
+    if snapshot.uninstalled:
+        sentence = "it is gone with its namespace, so the groups show their last status; install the chart again, or delete them"
+        yield Finding(Level.LOOK, _UNINSTALLED, sentence)
     operator = snapshot.operator
     if operator is None or now - operator.renewed < _SILENT_S:
         return
     sentence = f"the operator has been silent for {span(now - operator.renewed)}: what is shown may be old. Failover does not need it"
-    yield Finding(Level.LOOK, "OperatorSilent", sentence)
+    yield Finding(Level.LOOK, _SILENT, sentence)

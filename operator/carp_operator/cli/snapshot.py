@@ -165,6 +165,8 @@ class Snapshot:
     carp_nodes: Mapping[str, CarpNode] = field(default_factory=dict)
     operator: OperatorSeen | None = None
     """None: it is unknown, or the operator takes no lease."""
+    uninstalled: bool = False
+    """The operator and its namespace are gone, and the groups have stayed."""
     services: tuple[Service, ...] = ()
     """Those of type LoadBalancer that the user may see."""
     pools: tuple[CarpPool, ...] = ()

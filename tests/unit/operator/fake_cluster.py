@@ -89,6 +89,7 @@ class FakeApi:
         self.trouble: Refused | None = None
         """What is said to everything."""
         self.installed = True
+        self.has_namespace = True
         self.written: list[tuple[str, Json]] = []
         self.changed: Callable[[str, Json], object] = lambda _path, _body: None
         self.server_time = NOW
@@ -128,6 +129,8 @@ class FakeApi:
         self._check(path)
         if method == "GET" and path == paths.pods("kubecarp-system"):
             return {"items": [{"metadata": {"name": f"agent-{node}"}, "spec": {"nodeName": node}} for node in self.logs]}
+        if method == "GET" and path == f"{paths.namespaces()}/kubecarp-system" and self.has_namespace:
+            return {"kind": "Namespace"}
         if method == "GET" and query:
             assert path.endswith("/events")
             wanted = query["fieldSelector"].rpartition("=")[2]

@@ -1,4 +1,4 @@
-"""``kubectl carp`` when the pods of kubecarp do not start, or run in another namespace."""
+"""``kubectl carp`` when the pods of kubecarp do not start, run in another namespace, or are gone."""
 
 import json
 
@@ -105,6 +105,32 @@ def test_an_installation_in_another_namespace_is_found():
     operator = workload("Deployment", "operator", wanted=2, made=2, ready=2, namespace="lb")
     api = FakeApi(group("web", *members()), *map(node, NODES), operator, silent)
     assert said(api, "status")[1].startswith("1 group, the operator is silent")
+
+
+def uninstalled(*more):
+    """The definitions have stayed, and with them the groups and their last status."""
+    api = FakeApi(group("web", *members()), *map(node, NODES), *more)
+    api.has_namespace = False
+    return api
+
+
+def test_groups_that_have_outlived_the_installation_are_not_well():
+    code, text = said(uninstalled(), "status", "--check")
+    assert code == 1
+    assert text.startswith("1 group, kubecarp is not installed")
+    assert "install the chart again" in text
+
+
+@pytest.mark.parametrize("path", [paths.deployments(), f"{paths.namespaces()}/{NAMESPACE}"])
+def test_an_installation_that_a_user_may_not_see_is_not_called_gone(path):
+    api = uninstalled()
+    api.forbidden.add(path)
+    assert said(api, "status", "--check")[0] == 0
+
+
+def test_two_installations_in_other_namespaces_are_not_called_gone():
+    operators = [workload("Deployment", "operator", wanted=1, made=1, ready=1, namespace=name) for name in ("lb", "old")]
+    assert said(uninstalled(*operators), "status", "--check")[0] == 0
 
 
 def test_the_headline_without_groups_names_pools_and_operator():
