@@ -96,6 +96,8 @@ class Agent:
         self._handovers = Handovers()
         self._report_began = self._report_at = 0.0
         """When the last report was sent, and when the next one may be."""
+        self._urgent_report_at = 0.0
+        """When a report that needs no pause may be sent. Only an overloaded API server puts that off."""
         self._stop_at: float | None = None
         self._complaint = ""
         self._exit_code: int | None = None
@@ -150,7 +152,7 @@ class Agent:
 
     def _wait_s(self, now: float) -> float:
         times = [now + _BEAT_S, self._rollout.next_at(now)]
-        times += [at for at in (self._reporter.due, self._report_at) if at > now]
+        times += [at for at in (self._reporter.due, self._report_at, self._urgent_report_at) if at > now]
         if self._stop_at is not None:
             times.append(self._stop_at)
         return max(0.0, min(times) - now)
@@ -194,8 +196,10 @@ class Agent:
         is_stopping = self._stop_at is not None
         if not is_stopping and not self._applier.busy:
             self._apply_next(now)
-        # The last report does not wait for the pause between reports, because the time to stop is short.
-        may_report = now >= self._report_at or is_stopping
+        # The operator marks the pods of a host that has been silent for a second, so a verdict does not wait for the pause.
+        report_at = self._urgent_report_at if self._reporter.has_new_verdict else self._report_at
+        # Neither does the last report, because the time to stop is short.
+        may_report = now >= report_at or is_stopping
         if may_report and not self._writer.busy:
             self._report(now)
         if self._exit_code is None and self._may_end(now):
@@ -293,6 +297,7 @@ class Agent:
     def _written(self, report: Report, error: ApiError | None, now: float) -> None:
         self._writer.busy = False
         asked_s = min(error.retry_after_s, _LONGEST_RETRY_AFTER_S) if error else 0.0
+        self._urgent_report_at = now + asked_s
         self._report_at = now + asked_s + _REPORT_PAUSE * (now - self._report_began)
         self._reporter.ended(report, error, now)
         self.stats.reports["failed" if error else "ok"] += 1

@@ -156,6 +156,20 @@ class Reporter:
         return self._last == self._written
 
     @property
+    def has_new_verdict(self) -> bool:
+        """Whether a host has fallen silent since the written status, or answers again."""
+        written = (self._written or {}).get("detour")
+        return _silent_hosts(self.detour) != _silent_hosts(written)
+
+    @property
     def due(self) -> float:
         """When a failed one is tried again."""
         return 0.0 if self.settled else self._attempt.due
+
+
+def _silent_hosts(detour: Any) -> set[str]:
+    """Anyone may have changed the status, and one of another shape names no host."""
+    try:
+        return {host["name"] for host in detour["avoidedHosts"] if host["state"] in ("Silent", "Dead")}
+    except (KeyError, TypeError):
+        return set()

@@ -429,6 +429,29 @@ def test_a_defect_ends_the_process(world: World, monkeypatch: pytest.MonkeyPatch
     world.log_path.write_text("")
 
 
+def avoid(world, **states):
+    """Returns the new status of the detour."""
+    avoided = [{"name": host, "state": state, "since": "2026-03-01T12:05:00Z"} for host, state in states.items()]
+    status = {"active": True, "avoidedHosts": avoided}
+    world.agent._inbox.put("detour", status)
+    return status
+
+
+def test_a_verdict_is_reported_at_once_although_the_report_before_was_slow(world, monkeypatch):
+    """A late verdict delays the marks for a dead host, or lets them hit one that answers again."""
+    world.api.set_node(group())
+    world.start_agent()
+    world.wait_running(1)
+    monkeypatch.setattr("carp_agent.agent._REPORT_PAUSE", 1e6)
+    for states in ({"b": "Silent"}, {"b": "Silent", "c": "Silent"}, {"b": "Silent", "c": "Returning"}):
+        status = avoid(world, **states)
+        world.api.wait_report(lambda report, status=status: report.get("detour") == status)
+    reports = len(world.api.reports)
+    avoid(world, b="Dead")
+    time.sleep(0.3)
+    assert len(world.api.reports) == reports, "other news waits for the end of the pause"
+
+
 def test_a_report_waits_as_long_as_an_overloaded_server_asks(world):
     world.api.trouble["PATCH"], world.api.trouble_headers = (429, b"later"), {"Retry_After": "2"}
     world.api.set_node(group())
@@ -436,6 +459,7 @@ def test_a_report_waits_as_long_as_an_overloaded_server_asks(world):
     world.start_agent()
     wait_for(lambda: world.agent.stats.reports["failed"], "a report is refused")
     world.api.trouble.clear()
+    avoid(world, b="Silent")
     world.wait_running(1)
     assert time.monotonic() - began >= 2
 
