@@ -6,8 +6,6 @@ When its process 1 ends, the kernel kills every other process in it at once, wha
 __all__ = ["NEW", "Machine"]
 
 import contextlib
-import os
-import signal
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -49,8 +47,9 @@ class Machine(Namespace):
 
     def kill_all(self) -> None:
         """A power cut: process 1 dies, and with it everything."""
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(self.pid, signal.SIGKILL)
+        if self._holder.returncode is not None:  # It is off already, and another process may have its pid by now.
+            return
+        self._holder.kill()
         with contextlib.suppress(subprocess.TimeoutExpired):
             self._holder.wait(COMMAND_TIMEOUT_S)
         wait_until(self._sweep, GONE_S, f"the cgroups of {self.name} are gone", 0.05)
