@@ -45,3 +45,13 @@ def test_a_power_cut_ends_everything_but_the_disk(tmp_path: Path) -> None:
         assert host.namespace.run("ls", "/run") == ""
         assert not Path("/var/lib/kept").exists()
         assert [link["ifname"] for link in host.namespace.ip_json("link")] == ["lo", "eth0"]
+
+
+def test_a_machine_that_is_off_sends_no_signal_to_its_former_pid(tmp_path, monkeypatch):
+    """A lab closes it minutes later. With 32 768 pids, another program may have that pid by then."""
+    machine = Machine("off", tmp_path)
+    machine.kill_all()
+    signalled = []
+    monkeypatch.setattr("os.kill", lambda pid, _number: signalled.append(pid))
+    machine.close()
+    assert signalled == []
