@@ -446,10 +446,12 @@ def test_a_verdict_is_reported_at_once_although_the_report_before_was_slow(world
     for states in ({"b": "Silent"}, {"b": "Silent", "c": "Silent"}, {"b": "Silent", "c": "Returning"}):
         status = avoid(world, **states)
         world.api.wait_report(lambda report, status=status: report.get("detour") == status)
-    reports = len(world.api.reports)
-    avoid(world, b="Dead")
-    time.sleep(0.3)
-    assert len(world.api.reports) == reports, "other news waits for the end of the pause"
+    wait_for(lambda: not world.agent._writer.busy, "the agent has the answer")
+    last_began = world.agent._report_began
+    for state in ("Dead", "Silent"):  # When the loop takes the second, it has decided about the first.
+        status = avoid(world, b=state)
+        wait_for(lambda status=status: world.agent.stats.detour == status, "the loop has the news")
+    assert world.agent._report_began == last_began, "other news waits for the end of the pause"
 
 
 def test_a_report_waits_as_long_as_an_overloaded_server_asks(world):
