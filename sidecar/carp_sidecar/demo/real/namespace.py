@@ -14,7 +14,7 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, TypeVar
@@ -157,14 +157,22 @@ class Namespace:
         return [pid for pid in _pids() if pid != self.pid and _namespace_inode(pid) == self._inode]
 
     def kill_all(self) -> None:
-        """SIGKILL everything inside, as a power cut would."""
-        for pid in self.processes():
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+        """SIGKILL everything inside, as a power cut would. All stop first, because a sidecar that sees its guardian die hands over."""
+        stopped: set[int] = set()
+        while running := set(self.processes()) - stopped:  # One of them may have forked while we looked.
+            _signal_each(running, signal.SIGSTOP)
+            stopped |= running
+        _signal_each(stopped, signal.SIGKILL)
 
     def sysctl(self, name: str, value: str | int) -> None:
         """Write a sysctl of the namespace (a dot in an interface name is written as a slash)."""
         self.run("sh", "-c", 'printf %s "$1" > "$2"', "sysctl", str(value), f"/proc/sys/{name.replace('.', '/')}")
+
+
+def _signal_each(pids: Iterable[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
 
 
 def _pids() -> list[int]:
