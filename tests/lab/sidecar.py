@@ -258,6 +258,13 @@ class Sidecar:
     def log(self) -> str:
         return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
 
+    def wait_logged(self, text: str, timeout_s: float = 15.0) -> None:
+        """Until the log has ``text``. A thread writes it, so a line comes later than the status that shows the same."""
+        try:
+            wait_until(lambda: text in self.log(), timeout_s, f"{self.host.name} logs {text!r}")
+        except LabError as error:
+            raise LabError(f"{error}\nlog:\n{self.log()[-3000:]}") from error
+
     def memory_kb(self) -> int:
         """Resident memory of the sidecar process."""
         lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()

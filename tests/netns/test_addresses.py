@@ -133,7 +133,7 @@ def test_a_device_that_is_set_down_by_hand_is_set_up_again(lab: Lab) -> None:
             one.wait_answering()
         before = member.group()["transitions"]
         lab["a"].namespace.ip(f"link set dev {device} down")
-        wait_until(lambda: "was set down" in member.log(), 5, "it is noticed")
+        member.wait_logged("was set down")
         for one in (prober, prober6):
             one.wait_answering()
     assert (member.state, member.group()["transitions"]) == ("MASTER", before)

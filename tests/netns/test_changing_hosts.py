@@ -135,7 +135,7 @@ def test_an_error_in_one_group_hands_over_that_group_alone(lab):
     assert faulty.wait_state("BACKUP")["warnings"] == []
     assert faulty.host.held_addresses() == ["10.77.0.102"]
     assert (faulty.pid, faulty.group("db")["transitions"]) == before
-    assert "in handle_timer" in faulty.log(), "a report needs the place of the error"
+    faulty.wait_logged("in handle_timer")  # A report needs the place of the error.
     faulty.log_path.unlink()  # The lab accepts no traceback.
 
 

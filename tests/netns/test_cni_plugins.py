@@ -149,7 +149,7 @@ def test_the_log_has_the_remedy_if_new_devices_get_no_ipv6(lab):
     host.namespace.ip(CALICO)
     host.namespace.sysctl("net.ipv6.conf.default.disable_ipv6", 1)
     member = Sidecar(lab, host, [dual_stack(mac_address="Interface")]).start()
-    wait_until(lambda: "net.ipv6.conf.default.disable_ipv6" in member.log(), 15, "it warns")
+    member.wait_logged("net.ipv6.conf.default.disable_ipv6")
     host.namespace.sysctl("net.ipv6.conf.default.disable_ipv6", 0)
     member.wait_state("MASTER")
     wait_until(lambda: signposts(host) and first_found(host)[6] == "fd77::1/64", 15, "the remedy works")

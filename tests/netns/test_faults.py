@@ -119,7 +119,7 @@ def test_a_host_that_answers_without_adverts_is_told_and_counted(lab: Lab) -> No
     member = Sidecar(lab, lab["a"], [group()]).start()
     assert member.wait_state("MASTER")["address_conflicts"] == 1
     sentence = f"{lab.client.port().mac} answers for an address of the group but sends no adverts"
-    wait_until(lambda: sentence in member.log(), 5, "the log names it")
+    member.wait_logged(sentence)
     assert f"{lab.client.port().mac} has an address of the group, too" in member.cli("status").stdout
     lab.client.namespace.ip(f"addr del {VIP4}/32 dev eth0")
     member.stop()
@@ -291,10 +291,10 @@ def test_after_a_bug_another_host_serves_and_the_sidecar_starts_again(lab: Lab, 
     first.wait_state("MASTER")
     second = Sidecar(lab, lab["b"], [group(advskew=50)]).start()
     second.wait_for(lambda one: one["master"], "hears the master")
-    wait_until(lambda: "serving /metrics" in first.log(), 10, "the bug is ready")
+    first.wait_logged("serving /metrics")
     os.kill(first.pid, signal.SIGUSR1)
     second.wait_state("MASTER")
-    wait_until(lambda: "failed with exit code 70" in first.log(), 10, "the guardian has cleaned up")
+    first.wait_logged("failed with exit code 70")
     assert "ZeroDivisionError" in first.log()
     first.wait_ready().wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "runs again")
     assert first.host.held_addresses() == []

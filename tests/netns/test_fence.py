@@ -259,7 +259,7 @@ def test_rules_that_somebody_flushes_are_made_anew_and_nothing_is_lost(lab: Lab)
         result = prober.stop()
     assert (result.ttls, result.unanswered) == ([first.host.ttl], 0), "the fence fails open"
     assert first.status()["fence"]["rebuilt"] >= 3
-    assert "another program removed or replaced the nftables tables" in first.log()
+    first.wait_logged("another program removed or replaced the nftables tables")
 
 
 @pytest.mark.slow

@@ -201,7 +201,7 @@ def test_a_disk_that_hangs_holds_up_no_demotion_but_its_answer(lab: Lab) -> None
         refused = asked.result()
         assert (refused.returncode, refused.stderr.count("this is in force, but a restart may forget it: ")) == (1, 1)
     with open(draft, "rb"):
-        wait_until(lambda: "state.json was not written" in first.log(), 5, "the disk answers, with an error")
+        first.wait_logged("state.json was not written")
     assert first.cli("undemote", "web").returncode == 0
     wait_master(first, second)
 

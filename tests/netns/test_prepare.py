@@ -67,7 +67,7 @@ def test_a_program_that_fails_leaves_the_address_where_it_is(lab: Lab) -> None:
         refused = first.cli(command, "web")
         assert refused.returncode == 1
         assert "`prepare` failed on 10.77.0.2" in refused.stderr
-    assert "no disk" in second.log()
+    second.wait_logged("no disk")
     stays([first, second], ["MASTER", "BACKUP"], 0.5)
     wait_until(lambda: told.exists() and "b BACKUP BACKUP" in told.read_text(), 5, "the hook can undo what was prepared")
     first.stop()
@@ -80,7 +80,7 @@ def test_a_master_that_dies_meanwhile_is_replaced_at_once(lab: Lab) -> None:
     with socket.socket(socket.AF_UNIX) as user:
         user.connect(str(first.socket_path))
         user.sendall(b'{"command":"handover"}\n')
-        wait_until(lambda: "prepares to take over" in second.log(), 5, "the successor prepares")
+        second.wait_logged("prepares to take over")
         began = time.monotonic()
         lab.kill(first.host)
     second.wait_state("MASTER")

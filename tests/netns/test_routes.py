@@ -172,6 +172,7 @@ def test_routes_come_and_go_without_the_addresses(lab: Lab) -> None:
     assert "10.8.0.0/16 via 10.77.0.2" in routing(a)
     assert "via 10.77.0.3" not in routing(a)
     assert "fd08::" not in routing(a)
+    member.wait_logged(refused)
     assert member.log().count(refused) == 1
 
     a.namespace.ip("addr add 10.99.0.2/24 dev eth1", "link add wg0 type veth peer name wg1", "link set wg0 up")

@@ -13,9 +13,10 @@ pytestmark = pytest.mark.needs("netns")
 
 def test_the_logs_of_the_members_tell_a_failover_in_its_order(lab: Lab) -> None:
     first, second, third = start_cluster(lab, 3, step=100, **CALM)  # a master that a busy machine holds up would step down
+    first.wait_logged("BACKUP -> MASTER")
     lab.kill(first.host)
-    second.wait_state("MASTER")
-    third.wait_for(lambda one: one["master"] and one["master"]["source"] == "10.77.0.2", "follows the new master")
+    second.wait_logged("the kernel has the addresses")
+    third.wait_logged("follows the master 10.77.0.2")
 
     logs = []
     for member in (first, second, third):

@@ -70,12 +70,12 @@ def test_a_host_of_09c477a_gets_no_default_of_211f64c(lab):
 def test_old_spellings_work_and_are_reported_in_log_and_status(lab):
     member = Sidecar(lab, lab["a"], [AUTO | {"virtual_mac": True}]).start()
     assert member.wait_state("MASTER")["virtual_mac"] == VIRTUAL_MAC
-    wait_until(lambda: "virtual_mac: is an old spelling" in member.log(), 15, "the start logs it")
+    member.wait_logged("virtual_mac: is an old spelling")
     assert 'write mac_address = "Virtual"' in member.cli("status").stdout
     member.configure([group(suspicion=False)])
     (notice,) = member.request("reload")["notices"]
     assert 'write detection = "DeadTime"' in notice
-    wait_until(lambda: "suspicion: is an old spelling" in member.log(), 15, "the reload logs it")
+    member.wait_logged("suspicion: is an old spelling")
 
 
 def test_a_tested_virtual_mac_stays_until_the_configuration_names_a_mac(lab):

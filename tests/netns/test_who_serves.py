@@ -208,4 +208,4 @@ def test_a_host_serves_although_its_state_cannot_be_written(lab, has_run):
         member.start().stop()
     member.start(under=["unshare", "-m", "sh", "-c", 'mount --bind -o ro "$0" "$0" && exec "$@"', str(member.state_dir)])
     wait_answer(lab, "a")
-    assert "was not written: Read-only file system" in member.log()
+    member.wait_logged("was not written: Read-only file system")
