@@ -230,7 +230,7 @@ def test_a_full_disk_is_survived_and_said(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group()])
     full = f'mkdir -p {member.state_dir} && mount -t tmpfs -o size=4k none {member.state_dir} && yes > {member.state_dir}/fill; exec "$@"'
     member.start(under=["unshare", "--mount", "sh", "-c", full, "sh"]).wait_state("MASTER")
-    member.wait_logged("No space left on device")
+    member.wait_logged("was not written: No space left on device")
     assert str(member.state_dir) in member.log()
 
 
