@@ -42,7 +42,7 @@ def test_the_shipped_sandbox_is_that_of_the_unit():
 
 def test_what_a_drop_in_allows_is_no_obstacle():
     shown = {"ProtectHome": "yes", "BindReadOnlyPaths": "/root/keys", "ProtectSystem": "no", "CapabilityBoundingSet": "cap_dac_override"}
-    assert read_sandbox(shown) == Sandbox(("/home", "/run/user"), (), obeys_permissions=False)
+    assert read_sandbox(shown) == Sandbox(("/home", "/run/user"), ("/root/keys",), obeys_permissions=False)
 
 
 def state_obstacles(folder, sandbox):
@@ -65,6 +65,10 @@ def test_an_exception_for_one_folder_leaves_the_others_as_they_are():
         ({"ProtectSystem": "yes"}, "/usr/carp", "/usr"),
         ({"ProtectHome": "read-only"}, "/home/carp", "/home"),
         ({"ReadOnlyPaths": "-/srv"}, "/srv/carp", "/srv"),
+        ({"BindReadOnlyPaths": "/mnt:/srv:rbind"}, "/srv/carp", "/srv"),
+        ({"ProtectSystem": "strict", "ReadWritePaths": "/srv", "ReadOnlyPaths": "/srv/old"}, "/srv/old/carp", "/srv/old"),
+        ({"ProtectSystem": "full", "ReadWritePaths": "/etc"}, "/etc/carp", "/etc"),
+        ({"ProtectSystem": "full", "ReadWritePaths": "/"}, "/etc/carp", "/etc"),
     ],
 )
 def test_what_a_drop_in_makes_read_only_is_an_obstacle(drop_in, folder, read_only):

@@ -113,4 +113,7 @@ def _why_no_folder(folder: Path, access: int, sandbox: Sandbox) -> str:
 def _read_only_around(path: Path, sandbox: Sandbox) -> str:
     """The folder that the unit makes read-only and that has the path in it; empty if there is none."""
     target = os.path.realpath(path)
-    return "" if folder_around(target, sandbox.writable) else folder_around(target, sandbox.read_only)
+    read_only = folder_around(target, sandbox.read_only)
+    writable = folder_around(target, sandbox.writable)
+    # systemd obeys the innermost folder. If it has both settings, it is read-only.
+    return "" if len(writable) > len(read_only) else read_only

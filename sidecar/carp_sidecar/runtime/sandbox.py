@@ -38,7 +38,7 @@ class Sandbox:
     search_path: str = _SYSTEMD_PATH
     """Where the service looks for a program that is named without a folder."""
     writable: tuple[str, ...] = _WRITABLE
-    """The exceptions from ``read_only``."""
+    """The exceptions from ``read_only``. One counts only if it lies deeper than the read-only folder."""
 
 
 SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
@@ -52,7 +52,7 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
         hidden += HOMES
     if properties.get("PrivateTmp") == "yes":
         hidden += TEMPORARY
-    read_only = [*_READ_ONLY.get(properties.get("ProtectSystem", ""), ()), *_targets(properties, "ReadOnlyPaths")]
+    read_only = [*_READ_ONLY.get(properties.get("ProtectSystem", ""), ()), *_targets(properties, "ReadOnlyPaths", "BindReadOnlyPaths")]
     if properties.get("ProtectHome") == "read-only":
         read_only += HOMES
     mounts = _targets(properties, "BindPaths", "BindReadOnlyPaths")
@@ -78,8 +78,8 @@ def _targets(properties: Mapping[str, str], *settings: str) -> list[str]:
 
 
 def folder_around(path: str, folders: Iterable[str]) -> str:
-    """The first of ``folders`` that has the path in it; empty if none has."""
-    return next((folder for folder in folders if PurePosixPath(path).is_relative_to(folder)), "")
+    """The innermost of ``folders`` that has the path in it; empty if none has."""
+    return max((folder for folder in folders if PurePosixPath(path).is_relative_to(folder)), key=len, default="")
 
 
 def paths_in(words: Iterable[str]) -> list[str]:
