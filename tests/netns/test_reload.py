@@ -241,12 +241,14 @@ def test_an_address_that_moves_to_another_group_loses_nothing(lab: Lab) -> None:
 
 def test_a_member_with_a_new_probe_port_still_answers_those_that_ask_at_the_old_one(lab: Lab) -> None:
     """Else a late advert would look like a dead process to them."""
-    members = start_cluster(lab, 2, advertisement_interval="200ms")
-    members[0].configure([group(advskew=0, advertisement_interval="200ms")], probe_port=9200)
+    members = start_cluster(lab, 2, advertisement_interval="1s")
+    time.sleep(1.2)  # The backup learns with an advert that the master's process answers.
+    members[0].configure([group(advskew=0, advertisement_interval="1s")], probe_port=9200)
     members[0].request("reload")
-    time.sleep(1)
+    sent = members[0].group()["adverts"]["sent"]
+    members[0].wait_for(lambda one: one["adverts"]["sent"] > sent, "sends an advert")
     members[0].freeze()
-    time.sleep(0.3)
+    time.sleep(1.4)  # The backup asks after 1.13 s, and the master would step down after 2.75 s.
     members[0].thaw()
     stays(members, ["MASTER", "BACKUP"], 0.5)
     assert "BACKUP -> MASTER" not in members[1].log()
