@@ -61,13 +61,13 @@ def test_a_group_answers_and_is_gone_when_it_is_deleted(cluster: Cluster) -> Non
 
 def test_changes_disturb_nobody(cluster: Cluster) -> None:
     """Addresses, interval, priorities, keys: what answered goes on answering, from one host."""
-    ready(cluster.api, "web", VIP4, advertisementInterval="200ms")
+    ready(cluster.api, "web", VIP4, advertisementInterval="1s")
     master = master_of(cluster)
     with Prober(cluster.lab.client, VIP4, ask=True) as prober:
         prober.wait_answering()
         for change in (
             {"addresses": [VIP4, VIP6, "10.77.0.101"]},
-            {"advertisementInterval": "100ms"},
+            {"advertisementInterval": "500ms"},
             {"priorities": [{"node": name, "priority": 200 + number} for number, name in enumerate(cluster.members)]},
             {"addresses": [VIP4, "10.77.0.101"]},
             {"healthChecks": [{"name": "ssh", "exec": {"command": ["/bin/true"]}}]},
@@ -92,7 +92,7 @@ def test_changes_disturb_nobody(cluster: Cluster) -> None:
 
 
 def test_a_node_dies_and_the_status_follows(cluster: Cluster, goal) -> None:
-    ready(cluster.api, "web", VIP4, advertisementInterval="100ms")
+    ready(cluster.api, "web", VIP4, advertisementInterval="200ms")
     dead = master_of(cluster)
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()
@@ -109,7 +109,7 @@ def test_a_node_dies_and_the_status_follows(cluster: Cluster, goal) -> None:
 
 
 def test_without_an_api_server_failover_is_as_ever_and_the_status_catches_up(cluster: Cluster, goal) -> None:
-    ready(cluster.api, "web", VIP4, advertisementInterval="100ms")
+    ready(cluster.api, "web", VIP4, advertisementInterval="200ms")
     dead = master_of(cluster)
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()
@@ -175,7 +175,12 @@ def test_maintenance_and_drain_move_the_address_without_loss(cluster: Cluster, g
         prober.wait_answering(5)
         goal("outage", prober.stop().longest_ms, limit_ms=20)
     assert master_of(cluster).sidecar.group("web")["reason"] in PLANNED
-    assert reasons_of_events(cluster.api, "web").count("Handover") == 2
+
+    def tells_each_move() -> bool:
+        moves = cluster.api.get(GROUP, "web")["status"]["transitions"] - 1  # Three, if the best successor was late and had to preempt.
+        return reasons_of_events(cluster.api, "web").count("Handover") == moves
+
+    wait_until(tells_each_move, 10, "each move has the Event of a handover")
 
 
 def test_a_failing_health_check_is_told_and_moves_the_address(cluster: Cluster) -> None:

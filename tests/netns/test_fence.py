@@ -334,18 +334,18 @@ def test_a_member_that_requires_a_fence_and_has_it_takes_part(lab: Lab) -> None:
 
 @pytest.mark.timing
 @pytest.mark.parametrize("address", [VIP4, VIP6])
-@pytest.mark.parametrize("virtual_mac, interval", [(True, "200ms"), (False, "200ms"), (True, "20ms")])
+@pytest.mark.parametrize("virtual_mac, fence", [(True, "Auto"), (False, "Auto"), (True, "Lifetime")])
 @pytest.mark.slow
 def test_who_hands_over_answers_packets_and_leaves_it_to_the_successor_to_say_where_the_address_is(
-    lab: Lab, virtual_mac: bool, interval: str, address: str, goal
+    lab: Lab, virtual_mac: bool, fence: str, address: str, goal
 ) -> None:
     """An answer after the successor's would take switches and clients back to a host that is about to let go. Here nobody succeeds.
 
-    Nor does a member answer whose interval is too short for a lease.
+    Nor does a member answer that has no lease.
     """
-    only = Sidecar(lab, lab["a"], [group(virtual_mac=virtual_mac, addresses=[address], advertisement_interval=interval)]).start()
+    only = Sidecar(lab, lab["a"], [group(virtual_mac=virtual_mac, addresses=[address], fence=fence)]).start()
     only.wait_for(
-        lambda one: one["state"] == "MASTER" and one["fence"]["active"] == ("Nftables" if interval == "200ms" else "Lifetime"), "is master"
+        lambda one: one["state"] == "MASTER" and one["fence"]["active"] == ("Nftables" if fence == "Auto" else "Lifetime"), "is master"
     )
     wait_until(lambda: "kubecarp" in lab["a"].namespace.run("nft", "list", "tables"), 5, "the tables are there")
     with Witness(lab, lab.client, address, [only.host]) as witness, Prober(lab.client, address) as prober:

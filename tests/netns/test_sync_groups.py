@@ -22,7 +22,7 @@ SLOW = ["/bin/sh", "-c", "sleep 1.5"]
 
 def gateway(priority: int, inside: str = "lan", **wan: Any) -> list[dict[str, Any]]:
     """The groups of one router. ``wan``: further settings of the second one."""
-    common: dict[str, Any] = {"sync_group": "gateway", "priority": priority, "advertisement_interval": "100ms"}
+    common: dict[str, Any] = {"sync_group": "gateway", "priority": priority}
     return [group(inside, 1, addresses=[LAN], **common), group("wan", 2, addresses=[WAN], **common, **wan) | {"interface": "eth1"}]
 
 
@@ -91,7 +91,7 @@ def test_no_address_moves_before_the_successor_has_prepared_for_one_of_them(lab:
         second.wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "follows", name=name)
     command = threading.Thread(target=lambda: first.cli("demote", "lan") if way == "demote" else first.stop())
     command.start()
-    second.wait_for(lambda _: '"prepare"' in second.log(), "prepares")
+    second.wait_logged('"prepare"')
     time.sleep(0.5)
     assert (owned(first), owned(second)) == ([LAN, WAN], [])
     command.join()

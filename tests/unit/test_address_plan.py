@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from carp_protocol.config import GroupConfig, MacAddress, PeerMode, Peers
+from carp_protocol.config import Fence, GroupConfig, MacAddress, PeerMode, Peers
 from carp_protocol.routes import parse_route
 from carp_sidecar.daemon.status import interfaces
 from carp_sidecar.kernel import address_plan, requests
@@ -74,6 +74,12 @@ def test_with_its_device_a_plan_takes_renews_and_releases() -> None:
     assert kinds(plan.renew) == [NEWADDR, NEWADDR]
     assert plan.down == (requests.encode_link_down(5),)
     assert kinds(plan.drop) == [DELADDR, DELADDR]
+
+
+@pytest.mark.parametrize("fence, interval_s, lease_ms", [(Fence.AUTO, 0.05, 125), (Fence.AUTO, 0.049, 0), (Fence.LIFETIME, 1.0, 0)])
+def test_a_short_interval_has_no_lease_like_a_group_that_wants_none(fence, interval_s, lease_ms) -> None:
+    config = replace(group(), fence=fence, advertisement_interval_s=interval_s)
+    assert address_plan.plan_addresses(config, ETH0, snapshot(ETH0, macvlan()), MARK).fenced.lease_ms == lease_ms
 
 
 def test_the_physical_mac_touches_no_device() -> None:
