@@ -21,6 +21,8 @@ from typing import Any
 
 SLOT_LATE = 2
 """A probe that leaves this many slots late is not sent: it would measure the prober."""
+PAUSE_S = 0.02
+"""A prober that is this late has stood still, and with it the kernel that would have answered."""
 LIVE_EVERY_S = 0.1
 SETTLE_S = 0.3
 """After the end, the time in which the last answers may still arrive."""
@@ -242,6 +244,7 @@ class Record:
         self.answered_after = array("d")
         self.skipped = 0
         self.worst_lateness_s = 0.0
+        self.pauses: list[tuple[float, float]] = []
         self.duplicates = 0
         self.claims: list[dict[str, Any]] = []
         self.answerers: list[dict[str, Any]] = []
@@ -250,6 +253,9 @@ class Record:
         self.sent_at.append(now)
         self.answered_after.append(LOST)
         return len(self.sent_at) - 1
+
+    def paused(self, since: float, until: float) -> None:
+        self.pauses.append((since, until))
 
     def answered(self, sequence: int, wall: float, ttl: int) -> None:
         """The kernel dates arrivals by the wall clock, which may be set meanwhile. So the age of the answer counts, not its date."""
@@ -276,7 +282,13 @@ class Record:
         return round((moment - self.started) * 1000, 2)
 
     def is_answered(self, sequence: int) -> bool:
-        return 0 <= self.answered_after[sequence] <= self.late_answer_s
+        """Whether the answer came in time. The time in which the machine stood still does not count."""
+        took_s = self.answered_after[sequence]
+        if took_s <= self.late_answer_s:
+            return took_s != LOST
+        sent_at = self.sent_at[sequence]
+        paused_s = sum(max(0.0, min(until, sent_at + took_s) - max(since, sent_at)) for since, until in self.pauses)
+        return took_s - paused_s <= self.late_answer_s
 
     def outages(self) -> list[dict[str, float]]:
         """Runs of unanswered probes, each from the first lost one to the arrival of the next answer."""
@@ -296,7 +308,7 @@ class Record:
 
     def result(self) -> dict[str, Any]:
         answered = [(at, after) for at, after in zip(self.sent_at, self.answered_after, strict=True) if after != LOST]
-        in_time = sorted(after for _, after in answered if after <= self.late_answer_s)
+        in_time = sorted(after for sequence, after in enumerate(self.answered_after) if self.is_answered(sequence))
         return {
             "started_s": self.started,
             "sent": len(self.sent_at),
@@ -348,6 +360,8 @@ def probe(options: argparse.Namespace, stopped: list[bool]) -> Record:
         due = record.started + slot * slot_s
         if not stopped and now >= due:
             record.worst_lateness_s = max(record.worst_lateness_s, now - due)
+            if now - due > PAUSE_S:
+                record.paused(due, now)
             missed = int((now - due) / slot_s)
             if missed >= SLOT_LATE:
                 record.skipped += missed
