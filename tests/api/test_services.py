@@ -19,6 +19,12 @@ def waits(api: KubeClient, reason: str, name: str = "web") -> str:
     return str(assignment(body)["message"])
 
 
+def group_of(api: KubeClient, address: str) -> str:
+    """Its name is not always lan-1, because the operator may still know that group of the test before."""
+    (name,) = [group["metadata"]["name"] for group in api.list(GROUP) if address in group["spec"]["addresses"]]
+    return name
+
+
 def test_a_service_gets_an_address_that_a_group_has_and_lets_it_go(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
     api.create(carp_pool())
     api.create(service())
@@ -32,7 +38,7 @@ def test_a_service_gets_an_address_that_a_group_has_and_lets_it_go(agents: StubA
     assert (told["status"]["summary"], told["status"]["conditions"][0]["reason"]) == ("1/8", "Serving")
     for kind in ("Programmed", "Ready"):  # The Service has its address before the agents report, and each report causes a write.
         wait_condition(api, "lan-1", kind, "True")
-    assert operator.settle() == operator.settle(), "nothing is written while nothing changes"
+    assert operator.finish() == operator.settle(), "nothing is written while nothing changes"
     counted = {state: operator.figures()[f'carp_operator_pool_addresses{{pool="lan",state="{state}"}}'] for state in ("total", "assigned")}
     assert counted == {"total": 8, "assigned": 1}
     api.patch(SERVICE, "web", {"spec": {"type": "ClusterIP"}}, "default")
@@ -109,18 +115,18 @@ def test_an_address_moves_to_another_pool_when_that_can_serve_it(agents: StubAge
 def test_the_operator_knows_its_groups_from_copies(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
     api.create(carp_pool())
     api.create(service())
-    assigned(api)
-    vhid = api.get(GROUP, "lan-1")["status"]["vhid"]
-    api.delete(GROUP, "lan-1")
-    api.wait(GROUP, "lan-1", lambda group: group["status"]["vhid"] == vhid, "is made again")
+    name = group_of(api, *assigned(api))
+    vhid = api.get(GROUP, name)["status"]["vhid"]
+    api.delete(GROUP, name)
+    api.wait(GROUP, name, lambda group: group["status"]["vhid"] == vhid, "is made again")
     operator.kill()
-    api.patch(GROUP, "lan-1", {"metadata": {"labels": {"kubecarp.io/group": None}}})  # as 09c477a wrote it
-    made = api.get(GROUP, "lan-1")
-    api.create(made | {"metadata": {"name": "lan-2", "labels": made["metadata"]["labels"]}, "spec": {"addresses": ["10.77.0.100"]}})
+    api.patch(GROUP, name, {"metadata": {"labels": {"kubecarp.io/group": None}}})  # as 09c477a wrote it
+    made = api.get(GROUP, name)
+    api.create(made | {"metadata": {"name": "lan-9", "labels": made["metadata"]["labels"]}, "spec": {"addresses": ["10.77.0.100"]}})
     api.delete(SERVICE, "web", "default")
     operator.start()
-    api.wait_gone(GROUP, "lan-1")
-    api.wait(GROUP, "lan-2", lambda group: group["status"]["addresses"] == ["10.77.0.100"], "runs")
+    api.wait_gone(GROUP, name)
+    api.wait(GROUP, "lan-9", lambda group: group["status"]["addresses"] == ["10.77.0.100"], "runs")
 
 
 def test_a_service_of_another_load_balancer_is_not_touched(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
@@ -171,10 +177,10 @@ def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(a
 
     api.create(carp_pool())
     api.create(service())
-    assigned(api)
+    name = group_of(api, *assigned(api))
     for kind in ("Programmed", "Ready"):
-        wait_condition(api, "lan-1", kind, "True")
-    master = api.get(GROUP, "lan-1")["status"]["master"]["node"]
+        wait_condition(api, name, kind, "True")
+    master = api.get(GROUP, name)["status"]["master"]["node"]
     (report,) = api.get(CARP_NODE, master)["status"]["groups"]
     api.patch(CARP_NODE, master, {"status": {"groups": [report | {"servicesWithoutPods": ["default/web"]}]}}, subresource="status")
     api.wait(SERVICE, "web", lambda body: reasons(body) == ["Assigned", "NoReadyPod"], "is unserved", namespace="default", timeout_s=30)

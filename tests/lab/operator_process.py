@@ -129,6 +129,10 @@ class Operator:
         wait_until(still, timeout_s, "the operator comes to rest", 0.0)
         return self.writes()
 
+    def finish(self) -> float:
+        """Like ``settle``, but sure that nothing is owed: after a slow round the operator rests for up to five seconds."""
+        return self.settle(6.0, 60.0)
+
     def memory_kb(self) -> int:
         """Resident memory."""
         lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()
