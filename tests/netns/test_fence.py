@@ -156,7 +156,7 @@ def test_another_program_that_changes_nftables_costs_no_packet(lab: Lab) -> None
 @pytest.mark.slow
 def test_a_master_with_a_new_interval_answers_before_the_tables_for_it_are_written(lab: Lab) -> None:
     """Another program delays them, and those in place know no lease of the new length."""
-    member = Sidecar(lab, lab["a"], [group(advertisement_interval="100ms")]).start()
+    member = Sidecar(lab, lab["a"], [group(advertisement_interval="200ms")]).start()
     fenced(member)
     rules = lab.directory / "busy.nft"
     rules.write_text(
@@ -166,7 +166,7 @@ def test_a_master_with_a_new_interval_answers_before_the_tables_for_it_are_writt
     with Prober(lab.client, VIP4, every_ms=10) as prober:
         prober.wait_answering()
         time.sleep(1)
-        for interval in range(101, 111):
+        for interval in range(201, 211):
             member.configure([group(advertisement_interval=f"{interval}ms")])
             member.request("reload")
             time.sleep(0.5)
