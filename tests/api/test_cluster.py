@@ -175,12 +175,7 @@ def test_maintenance_and_drain_move_the_address_without_loss(cluster: Cluster, g
         prober.wait_answering(5)
         goal("outage", prober.stop().longest_ms, limit_ms=20)
     assert master_of(cluster).sidecar.group("web")["reason"] in PLANNED
-
-    def tells_each_move() -> bool:
-        moves = cluster.api.get(GROUP, "web")["status"]["transitions"] - 1  # Three, if the best successor was late and had to preempt.
-        return reasons_of_events(cluster.api, "web").count("Handover") == moves
-
-    wait_until(tells_each_move, 10, "each move has the Event of a handover")
+    assert reasons_of_events(cluster.api, "web").count("Handover") == 2
 
 
 def test_a_failing_health_check_is_told_and_moves_the_address(cluster: Cluster) -> None:

@@ -133,7 +133,7 @@ def test_a_device_that_is_set_down_by_hand_is_set_up_again(lab: Lab) -> None:
             one.wait_answering()
         before = member.group()["transitions"]
         lab["a"].namespace.ip(f"link set dev {device} down")
-        member.wait_logged("was set down")
+        member.wait_logged("was set down", timeout_s=5)
         for one in (prober, prober6):
             one.wait_answering()
     assert (member.state, member.group()["transitions"]) == ("MASTER", before)

@@ -133,7 +133,7 @@ def test_a_host_that_claims_a_held_address_is_reported_and_outshouted(lab: Lab, 
     inject(lab["c"].namespace, "eth0", lies[first : first + 1])
     found = members[0].wait_for(lambda one: one["address_conflicts"] == 1, "reports the thief")
     assert found["state"] == "MASTER"
-    members[0].wait_logged(f"{thief} answers for an address")
+    members[0].wait_logged(f"{thief} answers for an address", timeout_s=10)
     inject(lab["c"].namespace, "eth0", lies * 20)
     stays(members, ["MASTER", "BACKUP"], 1.5)
     assert [one.group()["address_conflicts"] for one in members] == [1, 0], "once in ten seconds, and only by the master"

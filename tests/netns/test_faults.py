@@ -119,7 +119,7 @@ def test_a_host_that_answers_without_adverts_is_told_and_counted(lab: Lab) -> No
     member = Sidecar(lab, lab["a"], [group()]).start()
     assert member.wait_state("MASTER")["address_conflicts"] == 1
     sentence = f"{lab.client.port().mac} answers for an address of the group but sends no adverts"
-    member.wait_logged(sentence)
+    member.wait_logged(sentence, timeout_s=5)
     assert f"{lab.client.port().mac} has an address of the group, too" in member.cli("status").stdout
     lab.client.namespace.ip(f"addr del {VIP4}/32 dev eth0")
     member.stop()
@@ -291,10 +291,10 @@ def test_after_a_bug_another_host_serves_and_the_sidecar_starts_again(lab: Lab, 
     first.wait_state("MASTER")
     second = Sidecar(lab, lab["b"], [group(advskew=50)]).start()
     second.wait_for(lambda one: one["master"], "hears the master")
-    first.wait_logged("serving /metrics")
+    first.wait_logged("serving /metrics", timeout_s=10)
     os.kill(first.pid, signal.SIGUSR1)
     second.wait_state("MASTER")
-    first.wait_logged("failed with exit code 70")
+    first.wait_logged("failed with exit code 70", timeout_s=10)
     assert "ZeroDivisionError" in first.log()
     first.wait_ready().wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "runs again")
     assert first.host.held_addresses() == []

@@ -201,7 +201,7 @@ def test_a_disk_that_hangs_holds_up_no_demotion_but_its_answer(lab: Lab) -> None
         refused = asked.result()
         assert (refused.returncode, refused.stderr.count("this is in force, but a restart may forget it: ")) == (1, 1)
     with open(draft, "rb"):
-        first.wait_logged("state.json was not written")
+        first.wait_logged("state.json was not written", timeout_s=5)
     assert first.cli("undemote", "web").returncode == 0
     wait_master(first, second)
 

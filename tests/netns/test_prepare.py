@@ -80,7 +80,7 @@ def test_a_master_that_dies_meanwhile_is_replaced_at_once(lab: Lab) -> None:
     with socket.socket(socket.AF_UNIX) as user:
         user.connect(str(first.socket_path))
         user.sendall(b'{"command":"handover"}\n')
-        second.wait_logged("prepares to take over")
+        second.wait_logged("prepares to take over", timeout_s=5)
         began = time.monotonic()
         lab.kill(first.host)
     second.wait_state("MASTER")

@@ -59,7 +59,7 @@ def test_a_member_whose_kernel_does_not_answer_lets_another_serve(lab: Lab, monk
     second = start_with_lock(lab, lab["b"], lock, monkeypatch, advskew=50)
     third = Sidecar(lab, lab["c"], [group(advskew=100)]).start()
     third.wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "hears the master")
-    second.wait_logged("serving /metrics")
+    second.wait_logged("serving /metrics", timeout_s=10)
     lock.touch()
     lab.kill(first.host)
     third.wait_for(lambda one: one["state"] == "MASTER", "serves instead of the member that has no addresses")

@@ -178,7 +178,7 @@ def test_where_multicast_is_dropped_two_are_master_and_unicast_works(lab: Lab) -
     wait_answerers(lab, VIRTUAL_MAC)
     members.append(Sidecar(lab, lab["b"], [group(advskew=50)]).start())
     members[1].wait_state("MASTER")
-    members[1].wait_logged(f"{VIRTUAL_MAC} answers")
+    members[1].wait_logged(f"{VIRTUAL_MAC} answers", timeout_s=5)
     for rank, member in enumerate(members):
         others = [other.host.address() for other in members if other is not member]
         member.configure([group(advskew=rank * 50, peers={"mode": "Unicast", "addresses": others})])
@@ -382,7 +382,7 @@ def test_a_peer_that_cannot_be_reached_does_not_matter_while_another_can(lab: La
     nft = first.host.namespace
     nft.run("nft", "add table ip host; add chain ip host output { type filter hook output priority 0 ; }")
     nft.run("nft", "add rule ip host output ip daddr 10.77.0.3 drop")
-    first.wait_logged("Operation not permitted")
+    first.wait_logged("Operation not permitted", timeout_s=5)
     stays([first, second], ["MASTER", "BACKUP"], 1.5)
     nft.run("nft", "add rule ip host output ip protocol 112 drop")
     wait_master(second, first)
