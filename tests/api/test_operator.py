@@ -142,7 +142,7 @@ def test_one_changed_group_writes_its_members_only(agents: StubAgents, api: Kube
 def test_when_nothing_changes_nothing_is_written(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
     ready(api)
     wait_condition(api, "web", "Degraded", "False")
-    settled = operator.finish()
+    settled = operator.settle_fully()
     api.annotate("v1/Node", "a", {"example.com/heartbeat": "1"})
     api.annotate(GROUP, "web", {"example.com/note": "hello"})
     assert operator.settle() == settled

@@ -129,7 +129,7 @@ def test_two_operators_that_both_act_come_to_the_same(
     for number in range(10):
         wait_condition(api, f"g{number}", "Ready", "True")
         assert reasons_of_events(api, f"g{number}").count("MasterElected") == 1
-    assert operator.finish() == operator.settle(2.0)
+    assert operator.settle_fully() == operator.settle(2.0)
     assert second.settle() == second.settle(2.0)
     assert second.stop() == 0
 
@@ -162,7 +162,7 @@ def test_a_key_is_rotated_in_three_steps(agents: StubAgents, api: KubeClient, op
     assert sorted(after) == ["key-2", "sign"]
     assert after["key-2"] not in before.values()
     api.annotate(GROUP, "web", {"kubecarp.io/rotate-key": "please"})
-    assert operator.finish() == operator.settle()
+    assert operator.settle_fully() == operator.settle()
     assert sorted(api.get(SECRET, "kubecarp-key-web", NAMESPACE)["data"]) == ["key-2", "sign"]
 
 

@@ -38,7 +38,7 @@ def test_a_service_gets_an_address_that_a_group_has_and_lets_it_go(agents: StubA
     assert (told["status"]["summary"], told["status"]["conditions"][0]["reason"]) == ("1/8", "Serving")
     for kind in ("Programmed", "Ready"):  # The Service has its address before the agents report, and each report causes a write.
         wait_condition(api, "lan-1", kind, "True")
-    assert operator.finish() == operator.settle(), "nothing is written while nothing changes"
+    assert operator.settle_fully() == operator.settle(), "nothing is written while nothing changes"
     counted = {state: operator.figures()[f'carp_operator_pool_addresses{{pool="lan",state="{state}"}}'] for state in ("total", "assigned")}
     assert counted == {"total": 8, "assigned": 1}
     api.patch(SERVICE, "web", {"spec": {"type": "ClusterIP"}}, "default")

@@ -45,7 +45,7 @@ def test_a_pool_switches_it_on_and_a_service_off(agents, api, operator):
 
     report({"name": "a", "slots": 256}, {"name": "b", "slots": 256})
     wait_spread(api, ("True", "Spread"))
-    assert operator.finish() == operator.settle(), "nothing is written while nothing changes"
+    assert operator.settle_fully() == operator.settle(), "nothing is written while nothing changes"
     report({"name": "a", "slots": 512}, {"name": "b", "slots": 0, "reason": "Filtered"})
     wait_spread(api, ("False", "Filtered"))  # The operator holds this back, and no further change wakes it.
 

@@ -129,8 +129,8 @@ class Operator:
         wait_until(still, timeout_s, "the operator comes to rest", 0.0)
         return self.writes()
 
-    def finish(self) -> float:
-        """Like ``settle``, but sure that nothing is owed: after a slow round the operator rests for up to five seconds."""
+    def settle_fully(self) -> float:
+        """After a slow round the operator rests for up to five seconds. This settles for longer, so that no write is still to come."""
         return self.settle(6.0, 60.0)
 
     def memory_kb(self) -> int:

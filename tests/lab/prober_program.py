@@ -22,7 +22,7 @@ from typing import Any
 SLOT_LATE = 2
 """A probe that leaves this many slots late is not sent: it would measure the prober."""
 PAUSE_S = 0.02
-"""A prober that is this late has stood still, and with it the kernel that would have answered."""
+"""If the prober is this late, we assume that the whole machine stood still. It cannot tell that from being held up alone."""
 LIVE_EVERY_S = 0.1
 SETTLE_S = 0.3
 """After the end, the time in which the last answers may still arrive."""

@@ -58,7 +58,7 @@ class Host:
         self._power.close()
 
     def _kill_all(self) -> bool:
-        """Whether all have ended. A guardian that is just starting can fork while we look for its processes."""
+        """Whether all have ended. A guardian that is just starting may enter the namespace only after we have looked."""
         self._namespace.kill_all()
         return not self._namespace.processes()
 
