@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from carp_sidecar.packets.frames import arp_request
 from lab.clients import ROUTER, add_router, who_answers
 from lab.namespace import wait_until
 from lab.sidecar import CALM, VIP4, Sidecar, group, wait_master
@@ -40,6 +41,13 @@ while True:
     server.accept()[0].close()
 """
 TCP_CLIENT = f"import socket; socket.create_connection(('{VIP4}', 8053), 1); print('connected')"
+REPEATER = """
+import socket, sys, time
+wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+while True:
+    wire.sendto(bytes.fromhex(sys.argv[1]), ("eth0", 0))
+    time.sleep(0.1)
+"""
 FOREIGN = "10.88.0.100"
 """An address outside the subnet of the hosts."""
 
@@ -77,6 +85,10 @@ def filtering_uplink(lab):
 
 
 def router_that_ignores_probes(lab):
+    """It answers ordinary questions. A kernel asks those now and then, and these hosts ask them all the time."""
+    for host in (lab["a"], lab["b"]):
+        question = arp_request(host.port().mac, host.address(), ROUTER)
+        host.namespace.start([sys.executable, "-c", REPEATER, question.hex()], lab.directory / f"questions-{host.name}.log")
     rule = "type filter hook ingress device eth0 priority 0; arp saddr ip 0.0.0.0 drop"
     lab["router"].namespace.run("nft", "-f", "-", stdin=f"table netdev quiet {{ chain probes {{ {rule}; }}; }}")
     return {}

@@ -30,8 +30,9 @@ _ROUNDS, _ROUND_S = 5, 0.05
 _MOST_MEMBERS = 3
 _MOST_FRAMES = 64
 """A round reads at most this many answers of other hosts, so that a flood cannot hold up the loop."""
-_SENDER = slice(28, 32)
-"""The address of the host that answers, in an ARP frame."""
+_NO_ADDRESS = "0.0.0.0"
+_SENDER, _TARGET = slice(28, 32), slice(38, 42)
+"""In an ARP reply: the address of the host that answers, and the address from which it was asked."""
 _ETH_P_ARP, _SOL_PACKET, _PACKET_ADD_MEMBERSHIP, _PACKET_MR_UNICAST = 0x0806, 263, 1, 1  # linux/if_packet.h
 
 
@@ -48,7 +49,7 @@ async def find_obstacle(interface: str, own: str, responder: Responder) -> str:
     except OSError as error:
         return f"virtual MACs cannot be tested here ({error.strerror})"
     try:
-        obstacle = await _ask(interface, own, responder, frames, mac_from_bytes(mac))
+        obstacle = await _ask_members(interface, own, responder, frames, mac)
         return obstacle or await _ask_gateway(interface, frames, mac)
     except OSError as error:  # the interface has just been removed
         return f"virtual MACs cannot be tested here ({error.strerror})"
@@ -56,58 +57,55 @@ async def find_obstacle(interface: str, own: str, responder: Responder) -> str:
         Thread(target=frames.close).start()  # the kernel takes up to 16 ms, and a master must not wait
 
 
-async def _ask(interface: str, own: str, responder: Responder, frames: socket.socket, mac: str) -> str:
-    members, passed = set[str](), asyncio.Event()
-
-    def ask_for(member: str) -> None:
-        with contextlib.suppress(OSError):  # a filter of this host may drop the frame
-            frames.send(arp_request(mac, "0.0.0.0", member))
+async def _ask_members(interface: str, own: str, responder: Responder, frames: socket.socket, mac: bytes) -> str:
+    members: set[str] = set()
+    has_found = asyncio.Event()
 
     def found(member: str) -> None:
-        if member not in members and len(members) < _MOST_MEMBERS:
+        if len(members) < _MOST_MEMBERS:
             members.add(member)
-            ask_for(member)
+        has_found.set()
 
-    loop = asyncio.get_running_loop()
-    loop.add_reader(frames, passed.set)  # only an answer passes the filter
-    try:
-        with responder.finder(socket.if_nametoindex(interface), own, found) as ask:
-            for _ in range(_ROUNDS):
-                ask()
-                for member in members:
-                    ask_for(member)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_ROUND_S):
-                        await passed.wait()
-                    return ""
-    finally:
-        loop.remove_reader(frames)
-    if members:
-        return _NOT_CARRIED.format(min(members))
+    with responder.finder(socket.if_nametoindex(interface), own, found) as search:
+        for _ in range(_ROUNDS):
+            search()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_ROUND_S):
+                    await has_found.wait()
+            # The questions get rounds of their own, so that a member that is found late has the time to answer. More may join meanwhile.
+            if members:
+                return "" if await _any_answers(members, frames, mac) else _NOT_CARRIED.format(min(members))
     return ALONE
 
 
 async def _ask_gateway(interface: str, frames: socket.socket, mac: bytes) -> str:
     gateway = default_gateway(interface)
-    if gateway is None or await _answers(gateway, frames, mac):
+    if gateway is None or await _any_answers({gateway}, frames, mac):
         return ""
     own_mac = frames.getsockname()[4]
     attach(frames, reply_filter(own_mac))
-    return _NOT_CARRIED.format(f"the gateway {gateway}") if await _answers(gateway, frames, own_mac) else ""
+    return _NOT_CARRIED.format(f"the gateway {gateway}") if await _any_answers({gateway}, frames, own_mac) else ""
 
 
-async def _answers(host: str, frames: socket.socket, mac: bytes) -> bool:
-    """Whether ``host`` answers a question from ``mac``."""
+async def _any_answers(hosts: set[str], frames: socket.socket, mac: bytes) -> bool:
+    """Whether one of ``hosts`` answers a question from ``mac``."""
     loop = asyncio.get_running_loop()
     for _ in range(_ROUNDS):
-        with contextlib.suppress(OSError):  # a filter of this host may drop the frame
-            frames.send(arp_request(mac_from_bytes(mac), "0.0.0.0", host))
+        for host in hosts:
+            with contextlib.suppress(OSError):  # a filter of this host may drop the frame
+                frames.send(arp_request(mac_from_bytes(mac), _NO_ADDRESS, host))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_ROUND_S):
                 for _ in range(_MOST_FRAMES):
-                    if (await loop.sock_recv(frames, _SENDER.stop))[_SENDER] == socket.inet_aton(host):
+                    if _is_answer(await loop.sock_recv(frames, _TARGET.stop), hosts, mac):
                         return True
     return False
+
+
+def _is_answer(reply: bytes, hosts: set[str], mac: bytes) -> bool:
+    """The kernel asks from the MAC of the interface too, but with an address. And a reply to the other MAC may still wait in the socket."""
+    is_for_our_question = reply.startswith(mac) and reply[_TARGET] == socket.inet_aton(_NO_ADDRESS)
+    return is_for_our_question and socket.inet_ntoa(reply[_SENDER]) in hosts
 
 
 def _open_frames(interface: str, mac: bytes) -> socket.socket:
