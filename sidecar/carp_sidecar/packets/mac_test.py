@@ -15,6 +15,7 @@ import contextlib
 import secrets
 import socket
 import struct
+from collections.abc import Callable
 from threading import Thread
 
 from carp_sidecar.kernel.main_routes import default_gateway
@@ -29,7 +30,7 @@ _ROUNDS, _ROUND_S = 5, 0.05
 """A member answers within a millisecond. Others that start at the same time may need a little longer."""
 _MOST_MEMBERS = 3
 _MOST_FRAMES = 64
-"""A round reads at most this many answers of other hosts, so that a flood cannot hold up the loop."""
+"""A turn of the loop reads at most this many replies, so that a flood cannot hold it up."""
 _NO_ADDRESS = "0.0.0.0"
 _SENDER, _TARGET = slice(28, 32), slice(38, 42)
 """In an ARP reply: the address of the host that answers, and the address from which it was asked."""
@@ -67,15 +68,10 @@ async def _ask_members(interface: str, own: str, responder: Responder, frames: s
         has_found.set()
 
     with responder.finder(socket.if_nametoindex(interface), own, found) as search:
-        for _ in range(_ROUNDS):
-            search()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_ROUND_S):
-                    await has_found.wait()
-            # The questions get rounds of their own, so that a member that is found late has the time to answer. More may join meanwhile.
-            if members:
-                return "" if await _any_answers(members, frames, mac) else _NOT_CARRIED.format(min(members))
-    return ALONE
+        if not await _repeat_until(has_found, search):
+            return ALONE
+        # The questions get rounds of their own, so that a member that is found late has the time to answer. More may join meanwhile.
+        return "" if await _any_answers(members, frames, mac, search) else _NOT_CARRIED.format(min(members))
 
 
 async def _ask_gateway(interface: str, frames: socket.socket, mac: bytes) -> str:
@@ -87,25 +83,49 @@ async def _ask_gateway(interface: str, frames: socket.socket, mac: bytes) -> str
     return _NOT_CARRIED.format(f"the gateway {gateway}") if await _any_answers({gateway}, frames, own_mac) else ""
 
 
-async def _any_answers(hosts: set[str], frames: socket.socket, mac: bytes) -> bool:
-    """Whether one of ``hosts`` answers a question from ``mac``."""
-    loop = asyncio.get_running_loop()
-    for _ in range(_ROUNDS):
+async def _any_answers(hosts: set[str], frames: socket.socket, mac: bytes, search: Callable[[], None] = lambda: None) -> bool:
+    """Whether one of ``hosts`` answers a question from ``mac``. ``search`` may add hosts for the next round."""
+    has_answered = asyncio.Event()
+
+    def ask() -> None:
         for host in hosts:
             with contextlib.suppress(OSError):  # a filter of this host may drop the frame
                 frames.send(arp_request(mac_from_bytes(mac), _NO_ADDRESS, host))
+        search()
+
+    def read() -> None:
+        with contextlib.suppress(OSError):  # nothing more to read, or the interface is down
+            for _ in range(_MOST_FRAMES):
+                if _is_answer(frames.recv(_TARGET.stop), hosts, mac):
+                    has_answered.set()
+
+    loop = asyncio.get_running_loop()
+    loop.add_reader(frames, read)
+    try:
+        return await _repeat_until(has_answered, ask)
+    finally:
+        loop.remove_reader(frames)
+
+
+async def _repeat_until(wanted: asyncio.Event, ask: Callable[[], None]) -> bool:
+    """Whether it has happened within the rounds."""
+    for _ in range(_ROUNDS):
+        ask()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_ROUND_S):
-                for _ in range(_MOST_FRAMES):
-                    if _is_answer(await loop.sock_recv(frames, _TARGET.stop), hosts, mac):
-                        return True
+                await wanted.wait()
+        if wanted.is_set():  # In a busy loop, the answer and the timeout come in the same turn.
+            return True
     return False
 
 
 def _is_answer(reply: bytes, hosts: set[str], mac: bytes) -> bool:
     """The kernel asks from the MAC of the interface too, but with an address. And a reply to the other MAC may still wait in the socket."""
-    is_for_our_question = reply.startswith(mac) and reply[_TARGET] == socket.inet_aton(_NO_ADDRESS)
-    return is_for_our_question and socket.inet_ntoa(reply[_SENDER]) in hosts
+    if len(reply) < _TARGET.stop:
+        return False
+    sender = socket.inet_ntoa(reply[_SENDER])
+    answers_a_probe = socket.inet_ntoa(reply[_TARGET]) in (_NO_ADDRESS, sender)  # Some hosts repeat their own address there.
+    return reply.startswith(mac) and sender in hosts and answers_a_probe
 
 
 def _open_frames(interface: str, mac: bytes) -> socket.socket:
