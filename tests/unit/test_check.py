@@ -17,7 +17,7 @@ from carp_sidecar.check.service import start_obstacles
 from carp_sidecar.cli import main
 from carp_sidecar.keepalived.command import convert
 from carp_sidecar.kernel.links import Address, Link, Links
-from carp_sidecar.runtime.sandbox import HOMES, SHIPPED, TEMPORARY, Sandbox, read_sandbox
+from carp_sidecar.runtime.sandbox import HOMES, SHIPPED, TEMPORARY, Sandbox, paths_in, read_sandbox
 
 CONFIG = '[[group]]\nname = "web"\nvhid = 200\naddresses = ["198.51.100.10"]\nauthentication = { key_file = "key" }\n'
 UNIT = Path(__file__).resolve().parents[2] / "examples/systemd/carp-sidecar.service"
@@ -53,9 +53,9 @@ def state_obstacles(folder, sandbox):
 
 def test_an_exception_for_one_folder_leaves_the_others_as_they_are():
     shown = {"ProtectHome": "yes", "PrivateTmp": "yes", "ProtectSystem": "full"}
-    sandbox = read_sandbox(shown | {"BindPaths": "/root/x:/srv/x:rbind /srv/y:/tmp/y:rbind", "ReadWritePaths": "-/etc/nginx"})
+    sandbox = read_sandbox(shown | {"BindPaths": "/root/x:/srv/x:rbind /srv/y:/tmp/y:rbind", "ReadWritePaths": "-/usr/lib"})
     assert sandbox.hidden == (*HOMES, "/var/tmp")
-    assert [bool(state_obstacles(folder, sandbox)) for folder in ("/etc/nginx/carp", "/etc/carp", "/usr/carp")] == [False, True, True]
+    assert [bool(state_obstacles(folder, sandbox)) for folder in ("/usr/lib/carp", "/etc/carp", "/usr/carp")] == [False, True, True]
 
 
 @pytest.mark.parametrize(
@@ -75,6 +75,47 @@ def test_what_a_drop_in_makes_read_only_is_an_obstacle(drop_in, folder, read_onl
     (said,) = state_obstacles(folder, read_sandbox(drop_in))
     assert f"makes {read_only} read-only" in said
     assert list(start_obstacles(SidecarConfig(), [], read_sandbox(drop_in))) == [], "the default folders stay writable"
+
+
+@pytest.mark.parametrize(
+    "drop_in, folder",
+    [
+        ({"StateDirectory": "kubecarp no-carp"}, "/var/lib/no-carp"),
+        ({"RuntimeDirectory": "no-carp:link"}, "/run/no-carp/state"),
+        ({"CacheDirectory": "no-carp", "ReadWritePaths": "/var/cache/no-carp"}, "/var/cache/no-carp"),
+        ({"ProtectHome": "no"}, "/home/no-carp"),
+    ],
+)
+def test_what_a_strict_unit_leaves_writable_is_no_obstacle(drop_in, folder):
+    assert state_obstacles(folder, read_sandbox({"ProtectSystem": "strict"} | drop_in)) == []
+
+
+def test_the_folders_of_a_drop_in_may_be_links(tmp_path):
+    (tmp_path / "run").mkdir()
+    (link := tmp_path / "link").symlink_to("run")
+    assert state_obstacles(f"{link}/state", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": str(link)})) == []
+    (said,) = state_obstacles(f"{link}/state", read_sandbox({"ReadOnlyPaths": str(link)}))
+    assert "read-only" in said
+
+
+def test_a_drop_in_that_names_a_missing_folder_is_an_obstacle():
+    (said,) = state_obstacles("/srv/no-carp", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": "-/srv/no-carp"}))
+    assert "makes / read-only" in said
+    (problem,) = start_obstacles(SidecarConfig(), [], read_sandbox({"ReadWritePaths": "/usr /srv/no-carp", "User": "carp"}))
+    assert str(problem).startswith("/srv/no-carp: the systemd unit names it, but it does not exist")
+
+
+@pytest.mark.parametrize(
+    "words, paths",
+    [
+        (["awk", "$1 ~/eth0/"], []),
+        (["sh", "-c", "awk '$1 ~/eth0/'"], []),
+        (["sh", "-c", 'awk "$1 ~/eth0/" ~/list'], ["/root/list"]),
+        (["sh", "-ec", '"$HOME/up"'], ["/root/up"]),
+    ],
+)
+def test_only_a_shell_reads_a_tilde_as_the_home_folder(words, paths):
+    assert [path for path in paths_in(words) if path.startswith("/root")] == paths
 
 
 @pytest.mark.parametrize(

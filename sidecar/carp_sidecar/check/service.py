@@ -7,6 +7,7 @@ import os
 import socket
 import stat
 from collections.abc import Iterable, Iterator
+from itertools import filterfalse
 from pathlib import Path
 
 from carp_common.output import shell_word
@@ -29,6 +30,9 @@ def start_obstacles(config: SidecarConfig, files: Iterable[str], sandbox: Sandbo
     for file in files:
         if sentence := why_unusable(Path(file), os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER):
             yield Problem(file, f"the service cannot read it, because {sentence}")
+    for path in sandbox.required:
+        if _is_missing(path) and path not in sandbox.made:
+            yield Problem(path, "the systemd unit names it, but it does not exist; create it, or remove it from the drop-in")
     state_dir = Path(sandbox.working_folder, config.state_dir)
     if not _is_prepared_by_systemd(state_dir) and (sentence := _why_no_state(state_dir, sandbox)):
         yield Problem("state_dir", f"the service cannot use {config.state_dir}, because {sentence}")
@@ -60,6 +64,15 @@ def _is_listening(path: Path) -> bool:
         except OSError:
             return False
     return True
+
+
+def _is_missing(path: str) -> bool:
+    """False if this user may not look."""
+    try:
+        Path(path).stat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def _is_prepared_by_systemd(folder: Path) -> bool:
@@ -113,7 +126,8 @@ def _why_no_folder(folder: Path, access: int, sandbox: Sandbox) -> str:
 def _read_only_around(path: Path, sandbox: Sandbox) -> str:
     """The folder that the unit makes read-only and that has the path in it; empty if there is none."""
     target = os.path.realpath(path)
-    read_only = folder_around(target, sandbox.read_only)
-    writable = folder_around(target, sandbox.writable)
+    exceptions = [*sandbox.made, *filterfalse(_is_missing, sandbox.writable)]
+    read_only = folder_around(target, map(os.path.realpath, sandbox.read_only))
+    writable = folder_around(target, map(os.path.realpath, exceptions))
     # systemd obeys the innermost folder. If it has both settings, it is read-only.
     return "" if len(writable) > len(read_only) else read_only

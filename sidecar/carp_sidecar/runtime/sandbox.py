@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import PurePosixPath
 
 HOMES = ("/home", "/root", "/run/user")
@@ -16,13 +17,23 @@ SYSTEM = ("/usr", "/boot", "/efi", "/etc")
 """ProtectSystem=full makes these read-only."""
 _READ_ONLY = {"yes": ("/usr", "/boot", "/efi"), "full": SYSTEM, "strict": ("/",)}
 """By the value of ProtectSystem."""
-_WRITABLE = ("/etc/kubecarp", "/run/kubecarp", "/var/lib/kubecarp", "/dev/shm")  # noqa: S108 - nothing is written there
-"""ProtectSystem spares the unit's ConfigurationDirectory, RuntimeDirectory and StateDirectory, and the shared memory."""
+_SHARED_MEMORY = "/dev/shm"  # noqa: S108 - nothing is written there
+_PARENTS = {
+    "ConfigurationDirectory": "/etc",
+    "RuntimeDirectory": "/run",
+    "StateDirectory": "/var/lib",
+    "CacheDirectory": "/var/cache",
+    "LogsDirectory": "/var/log",
+}
+"""Where systemd makes the folders that these settings name."""
+_MADE = frozenset({"/etc/kubecarp", "/run/kubecarp", "/var/lib/kubecarp"})
 _SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _PATH = re.compile(r"(?<![\w./:-])/[\w./-]+")
 """A path from the root, also within a line for a shell. That of a URL is none."""
-_HOME = re.compile(r"(?<![\w./:-])(?:~|~root|\$HOME|\$\{HOME\})(?=/)")
-"""How a line for a shell may name the home folder of root."""
+_SHELL_OPTION = re.compile(r"-[a-z]*c")
+"""The word before a line for a shell."""
+_HOME = re.compile(r"(?<![\w./:-])(?:\$HOME|\$\{HOME\})(?=/)")
+_QUOTED_OR_TILDE = re.compile(r"""(?P<quoted>"[^"]*"|'[^']*')|(?<![\w./:-])~(?:root)?(?=/)""")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +48,12 @@ class Sandbox:
     """Where relative paths begin."""
     search_path: str = _SYSTEMD_PATH
     """Where the service looks for a program that is named without a folder."""
-    writable: tuple[str, ...] = _WRITABLE
-    """The exceptions from ``read_only``. One counts only if it lies deeper than the read-only folder."""
+    writable: tuple[str, ...] = (_SHARED_MEMORY,)
+    """The exceptions from ``read_only``. One counts only if it exists, and lies deeper than the read-only folder."""
+    made: frozenset[str] = _MADE
+    """Folders that systemd makes at the start. They are exceptions too."""
+    required: tuple[str, ...] = ()
+    """Paths without which systemd refuses the start."""
 
 
 SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
@@ -55,6 +70,12 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
     read_only = [*_READ_ONLY.get(properties.get("ProtectSystem", ""), ()), *_targets(properties, "ReadOnlyPaths", "BindReadOnlyPaths")]
     if properties.get("ProtectHome") == "read-only":
         read_only += HOMES
+    writable = [_SHARED_MEMORY, *_targets(properties, "ReadWritePaths")]
+    if properties.get("ProtectSystem") == "strict":  # It leaves these to ProtectHome.
+        writable += HOMES
+    made = [f"{parent}/{name.partition(':')[0]}" for setting, parent in _PARENTS.items() for name in _entries(properties, setting)]
+    made += _targets(properties, "BindPaths")
+    required = [entry.lstrip("+") for entry in _entries(properties, "ReadWritePaths", "ReadOnlyPaths") if not entry.startswith("-")]
     mounts = _targets(properties, "BindPaths", "BindReadOnlyPaths")
     is_root = properties.get("User", "") in ("", "root")
     may_read_everything = "cap_dac_" in properties.get("CapabilityBoundingSet", "")
@@ -67,14 +88,19 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
         obeys_permissions=is_root and not may_read_everything and not has_other_groups,
         working_folder=working_folder if working_folder.startswith("/") else "/",
         search_path=variables.get("PATH", _SYSTEMD_PATH),
-        writable=(*_WRITABLE, *_targets(properties, "BindPaths", "ReadWritePaths")),
+        writable=tuple(writable),
+        made=_MADE.union(made),
+        required=tuple(required),
     )
+
+
+def _entries(properties: Mapping[str, str], *settings: str) -> list[str]:
+    return [entry for setting in settings for entry in properties.get(setting, "").split()]
 
 
 def _targets(properties: Mapping[str, str], *settings: str) -> list[str]:
     """The settings have entries such as ``-/etc/nginx`` or ``SOURCE:TARGET:OPTIONS``, where the service sees the target."""
-    entries = [entry for setting in settings for entry in properties.get(setting, "").split()]
-    return [entry.split(":")[:2][-1].lstrip("-+") for entry in entries]
+    return [entry.split(":")[:2][-1].lstrip("-+") for entry in _entries(properties, *settings)]
 
 
 def folder_around(path: str, folders: Iterable[str]) -> str:
@@ -82,7 +108,12 @@ def folder_around(path: str, folders: Iterable[str]) -> str:
     return max((folder for folder in folders if PurePosixPath(path).is_relative_to(folder)), key=len, default="")
 
 
+def _expand_home(line: str) -> str:
+    """A tilde in quotes stays, as in ``awk '$1 ~/eth0/'``."""
+    return _QUOTED_OR_TILDE.sub(lambda found: found["quoted"] or "/root", _HOME.sub("/root", line))
+
+
 def paths_in(words: Iterable[str]) -> list[str]:
     """The paths from the root that the words of a command name, without ``..`` and doubled slashes."""
-    expanded = [_HOME.sub("/root", word) for word in words]
+    expanded = [_expand_home(word) if _SHELL_OPTION.fullmatch(before) else word for before, word in pairwise(["", *words])]
     return [posixpath.normpath("/" + path.lstrip("/")) for word in expanded for path in _PATH.findall(word)]
