@@ -171,7 +171,8 @@ class Agent:
                 self._receive_status(value)
                 self._view_file.follow(self._reporter.groups)
             case "detour", _:
-                self._reporter.detour = self.stats.detour = value
+                self._reporter.receive_detour(value)
+                self.stats.detour = value
             case "view", _:
                 self._reporter.view = value
                 self.stats.view_is_outdated = bool(value.outdated)

@@ -95,6 +95,12 @@ class Reporter:
         self.document, self.absent = document, document is None
         self.gateways.refresh()
 
+    def receive_detour(self, status: Mapping[str, Any]) -> None:
+        """A new verdict gets an attempt at once, whatever has failed before."""
+        if _silent_hosts(status) != _silent_hosts(self.detour):
+            self._attempt.reset()
+        self.detour = status
+
     def found(self, node: CarpNode) -> None:
         """The CarpNode is there; that of an agent before this one, or of an object before this one, is where we go on from."""
         if node.uid != self._uid:

@@ -454,6 +454,16 @@ def test_a_verdict_is_reported_at_once_although_the_report_before_was_slow(world
     assert world.agent._report_began == last_began, "other news waits for the end of the pause"
 
 
+def test_a_verdict_does_not_wait_for_the_backoff_of_earlier_reports(world):
+    world.api.set_node(group())
+    world.start_agent()
+    world.wait_running(1)
+    wait_for(lambda: world.agent._reporter.settled and not world.agent._writer.busy, "the agent has the answer")
+    world.agent._reporter._attempt.due = time.monotonic() + 3600
+    status = avoid(world, b="Silent")
+    world.api.wait_report(lambda report: report.get("detour") == status)
+
+
 def test_a_report_waits_as_long_as_an_overloaded_server_asks(world):
     world.api.trouble["PATCH"], world.api.trouble_headers = (429, b"later"), {"Retry_After": "2"}
     world.api.set_node(group())
