@@ -318,7 +318,7 @@ def trusting(configuration: Configuration) -> ssl.SSLContext:
     """
     wanted = ssl.CERT_REQUIRED if configuration.verify_ssl else ssl.CERT_NONE
     context = create_urllib3_context(cert_reqs=wanted, verify_flags=ssl.VERIFY_X509_PARTIAL_CHAIN)
-    if not (configuration.ssl_ca_cert or configuration.ca_cert_data):
+    if configuration.verify_ssl and not (configuration.ssl_ca_cert or configuration.ca_cert_data):
         context.load_default_certs()
     return context
 
