@@ -89,7 +89,7 @@ class Cluster:
             nodes=self.nodes(),
             carp_nodes=carp_nodes,
             operator=operator,
-            uninstalled=operator is None and bool(groups) and self._is_uninstalled(),
+            uninstalled=bool(groups) and self._is_uninstalled(operator),
             services=tuple(self.services()),
             pools=tuple(self.pools(optional=True)),
             marks=() if is_calm else tuple(self.marks()),
@@ -207,11 +207,12 @@ class Cluster:
         found = self._optional(paths.lease(self.namespace, LEASE_NAME), _NOT_FOUND, _FORBIDDEN)
         return None if found is None else read_operator(found)
 
-    def _is_uninstalled(self) -> bool:
-        """False if in doubt. A missing Lease alone proves nothing, because an operator may run without one, or in another namespace."""
+    def _is_uninstalled(self, operator: OperatorSeen | None) -> bool:
+        """False if in doubt. An operator may run outside the cluster, so its Lease has to be there to tell, or its namespace gone."""
         try:
-            operators, _ = self._api.list(paths.deployments(), labels=_OPERATORS)
-            return not operators and self._optional(f"{paths.namespaces()}/{self.namespace}", _NOT_FOUND) is None
+            if any(self._api.list(folder, labels=PART_OF_KUBECARP)[0] for folder in (paths.deployments(), paths.daemon_sets())):
+                return False
+            return operator is not None or self._optional(f"{paths.namespaces()}/{self.namespace}", _NOT_FOUND) is None
         except OperatorError as error:
             if _status(error) != _FORBIDDEN:
                 raise

@@ -406,11 +406,12 @@ def _of_pool(pool: CarpPool) -> Iterable[Finding]:
 
 
 def _of_operator(snapshot: Snapshot, now: float) -> Iterable[Finding]:
-    if snapshot.uninstalled:
-        sentence = "it is gone with its namespace, so the groups show their last status; install the chart again, or delete them"
-        yield Finding(Level.LOOK, _UNINSTALLED, sentence)
     operator = snapshot.operator
-    if operator is None or now - operator.renewed < _SILENT_S:
+    if operator and now - operator.renewed < _SILENT_S:
         return
-    sentence = f"the operator has been silent for {span(now - operator.renewed)}: what is shown may be old. Failover does not need it"
-    yield Finding(Level.LOOK, _SILENT, sentence)
+    if snapshot.uninstalled:
+        sentence = "it is gone with the agents, so the groups show their last status; install the chart again, or delete them"
+        yield Finding(Level.LOOK, _UNINSTALLED, sentence)
+    elif operator:
+        sentence = f"the operator has been silent for {span(now - operator.renewed)}: what is shown may be old. Failover does not need it"
+        yield Finding(Level.LOOK, _SILENT, sentence)

@@ -166,7 +166,7 @@ class Snapshot:
     operator: OperatorSeen | None = None
     """None: it is unknown, or the operator takes no lease."""
     uninstalled: bool = False
-    """The operator and its namespace are gone, and the groups have stayed."""
+    """The groups have stayed, but neither operator nor agents are deployed. A fresh Lease says more."""
     services: tuple[Service, ...] = ()
     """Those of type LoadBalancer that the user may see."""
     pools: tuple[CarpPool, ...] = ()

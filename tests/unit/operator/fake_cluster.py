@@ -320,6 +320,13 @@ def lease(*, silent_s: float = 3.0) -> Json:
     return {"kind": "Lease", "metadata": {"name": "kubecarp-operator"}, "spec": spec}
 
 
+def silent_operator() -> list[Json]:
+    """Its Deployment is there, but it has not renewed its Lease for four minutes."""
+    metadata = {"name": "kubecarp-operator", "namespace": "kubecarp-system", "labels": {"app.kubernetes.io/part-of": "kubecarp"}}
+    deployment = {"kind": "Deployment", "metadata": metadata, "spec": {"replicas": 1}, "status": {"replicas": 1, "readyReplicas": 1}}
+    return [deployment, lease(silent_s=240)]
+
+
 def event(group_name: str, reason: str, note: str, *, age_s: float = 60, warning: bool = False) -> Json:
     return {
         "kind": "Event",

@@ -114,14 +114,17 @@ def uninstalled(*more):
     return api
 
 
-def test_groups_that_have_outlived_the_installation_are_not_well():
-    code, text = said(uninstalled(), "status", "--check")
+@pytest.mark.parametrize(
+    "api", [uninstalled(), FakeApi(group("web", *members()), lease(silent_s=3600))], ids=["without the namespace", "after helm uninstall"]
+)
+def test_groups_that_have_outlived_the_installation_are_not_well(api):
+    code, text = said(api, "status", "--check")
     assert code == 1
     assert text.startswith("1 group, kubecarp is not installed")
     assert "install the chart again" in text
 
 
-@pytest.mark.parametrize("path", [paths.deployments(), f"{paths.namespaces()}/{NAMESPACE}"])
+@pytest.mark.parametrize("path", [paths.deployments(), paths.daemon_sets(), f"{paths.namespaces()}/{NAMESPACE}"])
 def test_an_installation_that_a_user_may_not_see_is_not_called_gone(path):
     api = uninstalled()
     api.forbidden.add(path)
@@ -131,6 +134,11 @@ def test_an_installation_that_a_user_may_not_see_is_not_called_gone(path):
 def test_two_installations_in_other_namespaces_are_not_called_gone():
     operators = [workload("Deployment", "operator", wanted=1, made=1, ready=1, namespace=name) for name in ("lb", "old")]
     assert said(uninstalled(*operators), "status", "--check")[0] == 0
+
+
+def test_an_installation_whose_agents_run_is_not_called_gone():
+    api = uninstalled(workload("DaemonSet", "agent", wanted=3, made=3, ready=3, namespace="lb"))
+    assert "not installed" not in said(api, "status")[1]
 
 
 def test_the_headline_without_groups_names_pools_and_operator():

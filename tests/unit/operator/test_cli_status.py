@@ -20,7 +20,22 @@ from carp_operator.cli.findings import Level
 from carp_operator.cli.terminal import Screen, rows, sentences
 from carp_operator.cli.views import LEVEL_STYLES
 from carp_operator.kube import paths
-from unit.operator.fake_cluster import NODES, FakeApi, FakeClock, ago, carp_node, group, lease, member, members, node, report, run, service
+from unit.operator.fake_cluster import (
+    NODES,
+    FakeApi,
+    FakeClock,
+    ago,
+    carp_node,
+    group,
+    lease,
+    member,
+    members,
+    node,
+    report,
+    run,
+    service,
+    silent_operator,
+)
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -153,7 +168,7 @@ def test_a_group_that_the_operator_has_not_seen(status: dict[str, object], word:
 
 
 def test_a_silent_operator_is_said_once_and_not_when_its_lease_is_fresh() -> None:
-    api = healthy(lease(silent_s=240))
+    api = healthy(*silent_operator())
     shown = lines(api)
     assert shown[0] == "1 group, the operator is silent"
     assert "operator   the operator has been silent for 4m: what is shown may be old. Failover does not need it" in shown

@@ -23,13 +23,13 @@ from unit.operator.fake_cluster import (
     entry,
     event,
     group,
-    lease,
     member,
     members,
     node,
     report,
     run,
     service,
+    silent_operator,
 )
 
 
@@ -296,7 +296,7 @@ def test_drain_knows_members_that_the_status_has_no_room_for() -> None:
 
 def test_drain_believes_the_nodes_when_the_operator_is_late_and_says_that_it_is() -> None:
     late = (carp_node("node-a", report("one", since=100)), carp_node("node-b", report("one", "Master", since=100)))
-    api = FakeApi(*map(node, NODES), group("one", *members()), *late, lease(silent_s=240))
+    api = FakeApi(*map(node, NODES), group("one", *members()), *late, *silent_operator())
     code, out, err = run(api, "drain", "--simulate", "node-b", "-o", "json")
     assert code == 1, "what a script asks before it drains a node"
     assert [(move["from"], move["to"]) for move in json.loads(out)["moves"]] == [("node-b", "node-a")]
@@ -305,13 +305,13 @@ def test_drain_believes_the_nodes_when_the_operator_is_late_and_says_that_it_is(
 
 def test_a_dead_node_is_no_successor_even_if_the_operator_is_dead_too() -> None:
     nodes = [node("node-a"), node("node-b", ready=False), node("node-c", ready=False)]
-    code, out, _ = run(FakeApi(*nodes, group("one", *members()), lease(silent_s=240)), "drain", "--simulate", "node-a")
+    code, out, _ = run(FakeApi(*nodes, group("one", *members()), *silent_operator()), "drain", "--simulate", "node-a")
     assert code == 1
     assert "would take offline" in out
 
 
 def test_with_all_nodes_dead_a_group_is_probably_offline() -> None:
-    api = FakeApi(*(node(name, ready=False) for name in NODES), group("one", *members()), lease(silent_s=240))
+    api = FakeApi(*(node(name, ready=False) for name in NODES), group("one", *members()), *silent_operator())
     code, out, _ = run(api, "status", "--check")
     assert code == 1
     assert "NoReadyNode" in out
