@@ -8,8 +8,8 @@ import pytest
 
 from lab.cluster import Cluster, KubeMember
 from lab.control_plane import ControlPlane
-from lab.groups import EVENT, GROUP, SECRET, entries, ready, reasons_of_events, wait_condition
-from lab.kube_client import Json
+from lab.groups import CARP_NODE, EVENT, GROUP, SECRET, entries, ready, reasons_of_events, wait_condition
+from lab.kube_client import LONG_S, Json
 from lab.manifests import carp_group, condition
 from lab.namespace import wait_until
 from lab.network import Lab
@@ -39,6 +39,22 @@ def master_of(cluster: Cluster, name: str = "web") -> KubeMember:
 
     group = cluster.api.wait(GROUP, name, agreed, "names a node that is master")
     return cluster[group["status"]["master"]["node"]]
+
+
+def priorities(cluster: Cluster, candidates: str) -> list[Json]:
+    """Only these nodes may become master, and the first is the best."""
+    given = {name: 255 - 16 * place for place, name in enumerate(candidates)}
+    return [{"node": name, "priority": given.get(name, 0)} for name in cluster.members]
+
+
+def admit(cluster: Cluster, candidates: str) -> None:
+    """A test that counts masters admits one successor at a time.
+
+    Two would act 8 ms apart. If the better one pauses before its first advert, both become master, and the status counts both.
+    """
+    cluster.api.patch(GROUP, "web", {"spec": {"priorities": priorities(cluster, candidates)}})
+    wait_condition(cluster.api, "web", "Programmed", "True")
+    cluster.api.wait(GROUP, "web", lambda group: group["status"]["readyCount"] == len(candidates), "has all candidates")
 
 
 def test_a_group_answers_and_is_gone_when_it_is_deleted(cluster: Cluster) -> None:
@@ -92,7 +108,8 @@ def test_changes_disturb_nobody(cluster: Cluster) -> None:
 
 
 def test_a_node_dies_and_the_status_follows(cluster: Cluster, goal) -> None:
-    ready(cluster.api, "web", VIP4, advertisementInterval="200ms")
+    ready(cluster.api, "web", VIP4, advertisementInterval="200ms", priorities=priorities(cluster, "a"))
+    admit(cluster, "ab")
     dead = master_of(cluster)
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()
@@ -103,7 +120,7 @@ def test_a_node_dies_and_the_status_follows(cluster: Cluster, goal) -> None:
         seen = prober.stop()
     goal("outage", seen.longest_ms, limit_ms=1000)
     cluster.plane.set_ready(name, None)
-    cluster.api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "2/3", "counts two members")
+    cluster.api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "1/3", "counts only the survivor")
     assert condition(cluster.api.get(GROUP, "web"), "SplitBrain")["status"] == "False"
     assert reasons_of_events(cluster.api, "web").count("MasterElected") == 2
 
@@ -140,12 +157,14 @@ def test_a_pod_that_is_deleted_hands_over(cluster: Cluster, goal) -> None:
         prober.wait_answering(5)
         goal("outage", prober.stop().longest_ms, limit_ms=20)
     assert master_of(cluster).sidecar.group("web")["reason"] in PLANNED
-    member = next(one for one in cluster.api.get(GROUP, "web")["status"]["members"] if one["node"] == name)
-    assert (member["state"], member["ready"], member["reason"]) == ("Unknown", False, "SidecarNotRunning")
+    # The report of the successor may reach the status before the last one of the pod.
+    gone = {"node": name, "state": "Unknown", "ready": False, "reason": "SidecarNotRunning"}
+    cluster.api.wait(GROUP, "web", lambda group: any(one.items() >= gone.items() for one in group["status"]["members"]), f"has {gone}")
 
 
 def test_agents_and_operator_come_and_go_without_anybody_noticing(cluster: Cluster) -> None:
-    ready(cluster.api, "web", VIP4)
+    ready(cluster.api, "web", VIP4, priorities=priorities(cluster, "a"))
+    admit(cluster, "abc")
     master = master_of(cluster)
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()
@@ -163,13 +182,15 @@ def test_agents_and_operator_come_and_go_without_anybody_noticing(cluster: Clust
 
 
 def test_maintenance_and_drain_move_the_address_without_loss(cluster: Cluster, goal) -> None:
-    ready(cluster.api, "web", VIP4)
+    ready(cluster.api, "web", VIP4, priorities=priorities(cluster, "a"))
+    admit(cluster, "ab")
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()
         first = master_of(cluster).host.name
         cluster.api.annotate("v1/Node", first, {"kubecarp.io/maintenance": "true"})
         cluster.api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] != first, "has another master")
         second = master_of(cluster).host.name
+        admit(cluster, "abc")
         cluster.api.patch("v1/Node", second, {"spec": {"unschedulable": True}})
         cluster.api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] not in (first, second), "has a third master")
         prober.wait_answering(5)
@@ -201,10 +222,15 @@ def written_by_agents(cluster: Cluster) -> int:
     return sum(request["verb"] not in {"get", "list", "watch"} for request in cluster.plane.requests_of("kubecarp-agent", NAMESPACE))
 
 
+def reports_no_rival(cluster: Cluster) -> bool:
+    """If two members took over at once, the winner reports both until its agent asks it again, 10 s later."""
+    return all(group["mastersSeen"] == 1 for node in cluster.api.list(CARP_NODE) for group in node["status"]["groups"])
+
+
 def test_what_a_node_pays(cluster: Cluster, record_property: Callable[[str, object], None]) -> None:
     """Sidecar, its guardian and the agent, with ten groups; and nothing is written while nothing happens."""
-    for number in range(10):
-        cluster.api.create(carp_group(f"g{number}", f"10.77.0.{101 + number}"))
+    for number in range(10):  # Without preemption, the best member would replace another first master 30 s later.
+        cluster.api.create(carp_group(f"g{number}", f"10.77.0.{101 + number}", preemption={"enabled": True}))
     for number in range(10):
         wait_condition(cluster.api, f"g{number}", "Degraded", "False", timeout_s=30)
     cluster.operator.settle(2.0)
@@ -215,6 +241,7 @@ def test_what_a_node_pays(cluster: Cluster, record_property: Callable[[str, obje
     assert sidecar <= SIDECAR_LIMIT_KB
     assert sidecar + agent <= POD_LIMIT_KB
     threading.Event().wait(2)  # the last reports, which come once a second
+    wait_until(lambda: reports_no_rival(cluster), LONG_S, "each member reports one master", 0.1)
     reports = written_by_agents(cluster)
     writes, cpu = cluster.operator.writes(), member.agent_cpu_s()
     threading.Event().wait(10)
