@@ -3,8 +3,6 @@
 import contextlib
 import errno
 import json
-import os
-import signal
 import socket
 import sys
 import time
@@ -227,8 +225,8 @@ def test_a_service_of_kube_proxy_is_fenced_too_and_only_while_the_master_hangs(l
     second.request("handover")
     wait_master(first, second)
     second.host.namespace.run("nft", "-f", "-", stdin=f"flush ruleset\n{saved}")
-    wait_until(lambda: second.status()["fence"]["rebuilt"], 5, "the rules that it had as a master are replaced")
-    assert asks(second)
+    wait_until(lambda: second.status()["fence"]["rebuilt"], 5, "it notices the rules that it had as a master")
+    wait_until(lambda: asks(second), 5, "they are replaced")
 
 
 def test_a_backup_routes_and_reaches_what_another_holds(lab: Lab) -> None:
@@ -258,8 +256,29 @@ def test_rules_that_somebody_flushes_are_made_anew_and_nothing_is_lost(lab: Lab)
         prober.wait_answering()
         result = prober.stop()
     assert (result.ttls, result.unanswered) == ([first.host.ttl], 0), "the fence fails open"
-    assert first.status()["fence"]["rebuilt"] >= 3
+    wait_until(lambda: first.status()["fence"]["rebuilt"] >= 3, 5, "it has counted each removal")
     first.wait_logged("another program removed or replaced the nftables tables")
+
+
+FLUSHED_AT_ONCE = """
+import runpy, subprocess, sys
+from carp_sidecar.host.fence import Fence
+sound = Fence._in_place
+def in_place(self):
+    Fence._in_place = sound
+    subprocess.run(["nft", "flush", "ruleset"], check=True)
+    return sound(self)
+Fence._in_place = in_place
+sys.argv = sys.argv[3:]
+runpy.run_module("carp_sidecar", run_name="__main__")
+"""
+"""The sidecar, with a flush between its first write and its look at the result. From outside, only chance hits the moment."""
+
+
+def test_a_flush_right_after_a_write_is_counted_too(lab: Lab) -> None:
+    member = Sidecar(lab, lab["a"], [group(**CALM)]).start(under=[sys.executable, "-c", FLUSHED_AT_ONCE])
+    fenced(member)
+    assert member.status()["fence"]["rebuilt"] == 1
 
 
 @pytest.mark.slow
@@ -295,9 +314,7 @@ def test_nothing_is_left(lab: Lab) -> None:
     one.start().wait_state("MASTER")
     one.kill()
     wait_until(lambda: tables(host) == of_two, 5, "the guardian removes the tables")
-    for pid in [two.pid, *two.companions()]:
-        os.kill(pid, signal.SIGKILL)
-    two.reap()
+    two.kill_all()
     assert tables(host) == of_two, "nobody is left to remove it"
     two.start().wait_state("MASTER")
     fenced(two)
@@ -316,6 +333,7 @@ def test_without_nftables_the_lifetime_has_to_do_and_who_requires_more_abstains(
     path.write_text(json.dumps(profile))
     groups = [group("auto", 1), group("required", 2, addresses=["10.77.0.102"], fence="Required")]
     member = Sidecar(lab, lab["a"], groups).start(under=[sys.executable, "-IS", seccomp.__file__, "--profile", str(path), "--"])
+    wait_until(lambda: "not answered yet" not in member.status()["fence"]["problem"], 15, "it has tried nftables")
     shown = member.wait_state("MASTER", name="auto")
     assert shown["fence"]["active"] == "Lifetime"
     assert "nftables" in shown["fence"]["reason"]

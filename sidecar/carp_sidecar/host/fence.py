@@ -197,12 +197,13 @@ class Fence:
                 if refusal:
                     break
                 if not (await self._in_place() or await self._in_place(_ARRIVAL_S)):
-                    self.rebuilt += 1
-                    log_event(
-                        _log, logging.WARNING, f"another program removed or replaced the nftables tables {self.table}; writing them again"
-                    )
+                    self._note_removal()
                     break
                 await self._exempt_from_host_ports(self._groups.values())  # portmap makes its chains for the first pod with a hostPort.
+
+    def _note_removal(self) -> None:
+        self.rebuilt += 1
+        log_event(_log, logging.WARNING, f"another program removed or replaced the nftables tables {self.table}; writing them again")
 
     async def _exempt_from_host_ports(self, groups: Iterable[FencedGroup], *, only_add: bool = False) -> None:
         """One failure may be a race with a program that removes the chain. Without nftables, ``problem`` has the cause."""
@@ -263,7 +264,10 @@ class Fence:
             return ""
         await self._exchange(self._tables.remove)  # or they would silence every master
         if sent and attempts > 1:  # Another program may have removed the tables just then.
-            return await self._write(attempts - 1)
+            problem = await self._write(attempts - 1)
+            if not problem:  # Packets do reach the tables, so that was the cause.
+                self._note_removal()
+            return problem
         return "packets on the loopback interface do not reach nftables rules"
 
     async def _in_place(self, after_s: float = 0.0) -> bool:
