@@ -207,6 +207,7 @@ def test_replays_do_not_keep_a_dead_master_alive(lab: Lab) -> None:
     while second.state != "MASTER":
         assert time.monotonic() < ends, "the backup believes a recording"
         inject(lab.client.namespace, "eth0", recorded)
+    second.wait_state("MASTER")
     assert second.host.held_addresses() == [VIP4]
 
 
