@@ -132,6 +132,7 @@ def test_the_kernel_skips_a_dead_claimant_while_the_detour_hangs(lab, nodes):
     nodes.elect()
     connections = [nodes.connect(address) for address in ADDRESSES]
     nodes.wait_claimant("a")
+    nodes.sidecars[2].stop()  # Its turn comes only 25 ms after that of b, so it would take over if b has to wait for a processor.
     nodes.detours["b"].process.send_signal(signal.SIGSTOP)
     try:
         lab.cut(lab["a"])
