@@ -21,8 +21,12 @@ def test_a_master_that_was_restarted_hands_over_to_a_silent_backup(lab):
     wait_for_both(first, second.start(), third.start())
     second.stop()
     wait_for_both(first, second.start(), third)
+    third.request("resign")  # Otherwise it would take over if the second were 25 ms late.
     first.cli("handover", "lan").check_returncode()
     wait_for_both(second, first, third)
+    for name in ("lan", "wan"):
+        third.wait_for(lambda one: one["master"] and one["master"]["source"] == "10.77.0.2", "follows the second", name=name)
+    third.request("undemote")
 
     done = second.cli("handover", "lan", "--to", "10.77.0.3")
     assert (done.returncode, done.stderr) == (0, "")

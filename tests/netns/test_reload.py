@@ -195,6 +195,7 @@ def test_other_words_for_the_same_interface(lab: Lab) -> None:
 def test_a_check_that_is_added_demotes_when_it_has_failed(lab: Lab) -> None:
     members = Members(lab, "Strict")
     fails = {"name": "web", "exec": {"command": ["/bin/false"]}, "period": "300ms", "failure_threshold": 3}
+    members.all[2].request("resign")  # Otherwise it would take over if the second were 25 ms late.
     members.change_one(0, health_checks=[fails])
     assert members.master.group()["demotion"]["total"] == 0
     wait_master(members.all[1], members.all[0], members.all[2])

@@ -60,8 +60,11 @@ def test_a_member_whose_kernel_does_not_answer_lets_another_serve(lab: Lab, monk
     third = Sidecar(lab, lab["c"], [group(advskew=100)]).start()
     third.wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "hears the master")
     second.wait_logged("serving /metrics", timeout_s=10)
+    third.request("resign")  # Its rank lets the second go first for only 25 ms.
     lock.touch()
     lab.kill(first.host)
+    second.wait_logged("BACKUP -> MASTER")
+    third.request("undemote")
     third.wait_for(lambda one: one["state"] == "MASTER", "serves instead of the member that has no addresses")
     shown = second.group()
     assert (shown["state"], shown["transitions_by_reason"]["address-failed"]) == ("BACKUP", 1)

@@ -13,6 +13,7 @@ pytestmark = pytest.mark.needs("netns")
 
 def test_the_logs_of_the_members_tell_a_failover_in_its_order(lab: Lab) -> None:
     first, second, third = start_cluster(lab, 3, step=100, **CALM)  # a master that a busy machine holds up would step down
+    third.request("resign")  # Otherwise it would take over if the second were 50 ms late.
     first.wait_logged("BACKUP -> MASTER")
     lab.kill(first.host)
     second.wait_logged("the kernel has the addresses")

@@ -190,6 +190,7 @@ def test_a_port_of_another_sidecar_costs_no_election_but_the_fast_detection(lab:
     first, *others = static
     wait_master(first, *others)
     first.wait_logged("UDP port 9112 is used by another program: give each sidecar of this host its own probe_port")
+    others[1].request("resign")  # Otherwise it would take over if the second were 0.1 s late.
     first.kill_all()
     seen = others[0].wait_state("MASTER")
     assert seen["transitions_by_reason"].keys() == {"started", "master-timed-out"}, "the other one's port answered for it"

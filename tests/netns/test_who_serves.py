@@ -136,9 +136,11 @@ def test_a_whole_sync_group_moves_to_a_demoted_host_that_can_serve(lab):
 
 def test_a_handover_to_a_member_that_is_out_of_the_election_is_refused(lab):
     first, second, third = start_cluster(lab, 3, **CALM)
+    second.request("resign")  # Otherwise it would take over if the first were 25 ms late.
     first.cli("handover", "web", "--to", "10.77.0.3").check_returncode()
     third.request("demote", exclude=True)
     wait_master(first, second)
+    second.request("undemote")
     transitions = first.group()["transitions"]
     refused = first.cli("handover", "web", "--to", "10.77.0.3")
     assert (refused.returncode, "does not answer" in refused.stderr, first.group()["transitions"]) == (1, True, transitions)
