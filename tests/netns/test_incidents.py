@@ -192,7 +192,8 @@ def test_a_demotion_by_hand_outlives_a_restart(lab: Lab) -> None:
 
 def test_a_disk_that_hangs_holds_up_no_demotion_but_its_answer(lab: Lab) -> None:
     first, second = start_cluster(lab, preemption={"enabled": True})
-    draft = first.state_dir / "state.json.new"
+    state, draft = first.state_dir / "state.json", first.state_dir / "state.json.new"
+    wait_until(lambda: state.exists() and "10.77.0.0/24" in state.read_text(), 15, "the last write of the start has ended")
     os.mkfifo(draft)  # who opens it to write waits for a reader, as for a file system that does not answer
     with ThreadPoolExecutor(1) as threads:
         asked = threads.submit(first.cli, "demote", "web")
@@ -217,7 +218,7 @@ def test_no_table_of_a_packet_filter_outlives_a_sidecar(lab: Lab) -> None:
 
     member = Sidecar(lab, host, [group(addresses=[VIP4, VIP6])]).start()
     member.wait_state("MASTER")
-    assert len(tables()) > 1, "it has none, so this test shows nothing"
+    wait_until(lambda: len(tables()) > 1, 10, "it has tables, without which this test shows nothing")
     assert member.stop() == 0
     assert tables() == ["table inet others"]
     member.start().wait_state("MASTER")

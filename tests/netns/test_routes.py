@@ -71,6 +71,7 @@ def test_routes_of_a_killed_master_are_removed_although_the_configuration_has_ch
     wait_until(lambda: routing(host).count("proto 112") == 5, 15, "the master has its routes and its rule")
     Sidecar(lab, host, [], name="other", probe_port=9113, metrics_address="").start().stop()
     assert routing(host).count("proto 112") == 5, "another sidecar leaves them alone"
+    wait_until((member.state_dir / "routes").exists, 15, "a thread has recorded the routes")
     member.kill_all()
     member.configure([])
     member.start()
@@ -109,7 +110,7 @@ def test_two_gateways_share_one_public_address(lab: Lab, virtual_mac: bool) -> N
     serves(a, b.wait_ready())
     lab.unplug(a.host, "eth1")
     b.wait_state("MASTER")
-    assert routing(a.host) == own["a"]
+    wait_until(leaves_nothing(a, own["a"]), 2, "a has its own routes and rules again")
     lab.plug(a.host, "eth1")
     serves(b, a)
     b.kill_all()
