@@ -120,7 +120,7 @@ def test_unicast_adverts_arrive_whole_and_a_bad_target_is_only_counted(lab: Lab,
     with_ears(lab, work)
 
 
-def test_a_wire_survives_its_interface_going_down(lab: Lab) -> None:
+def test_a_wire_survives_its_interface_going_down() -> None:
     async def work(one: Ear, two: Ear) -> None:
         lab["a"].namespace.ip("link set eth0 down")
         assert not one.wire.send(frames.arp_request(one.mac, "10.77.0.1", "10.77.0.2"))
@@ -134,4 +134,5 @@ def test_a_wire_survives_its_interface_going_down(lab: Lab) -> None:
 
         await until(heard)
 
-    with_ears(lab, work)
+    with Lab.simple(2) as lab:  # The interface loses its IPv6 address, which the other tests need.
+        with_ears(lab, work)
