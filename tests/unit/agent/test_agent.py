@@ -79,6 +79,16 @@ class World:
     def wait_running(self, generation: int) -> dict[str, Any]:
         return self.api.wait_report(lambda report: report.get("observedGeneration") == generation, f"generation {generation} runs")
 
+    def wait_at_rest(self) -> None:
+        """Until no request is under way. The server has a report before the agent has its answer, or even its watch."""
+        agent = self.agent
+
+        def is_at_rest() -> bool:
+            has_seen_last_report = agent._rollout.node.status == self.api.reports[-1]
+            return has_seen_last_report and agent._reporter.settled and not agent._writer.busy
+
+        wait_for(is_at_rest, "the watch has shown the agent its last report")
+
     def log(self) -> str:
         self._log.flush()
         return self.log_path.read_text()
@@ -234,7 +244,7 @@ def test_a_sidecar_that_comes_later_or_again_needs_no_push(world: World) -> None
     world.sidecar.stop()
     world.api.set_node(group())
     world.start_agent()
-    wait_for(world.sidecar.config.exists)
+    wait_for(lambda: world.agent.stats.applies["ok"], "the agent has written the file, and found no sidecar")
     world.sidecar.start()
     world.wait_running(1)
     assert world.reloads == 0
@@ -296,6 +306,7 @@ def test_a_new_token_is_used_for_the_next_request(world: World) -> None:
     world.api.set_node(group())
     world.start_agent()
     world.wait_running(1)
+    world.wait_at_rest()
     world.api.token = "token-2"
     (world.folder / "token").write_text("token-2")
     world.sidecar.become(state="MASTER")
@@ -308,6 +319,7 @@ def test_a_deleted_object_stops_the_groups_only_after_a_while(world: World) -> N
     world.api.set_node(group())
     world.start_agent(gone_after_s=0.5)
     world.wait_running(1)
+    world.api.wait_watching()
     world.api.delete_node()
     world.api.set_node(group(), uid="uid-2")
     report = world.wait_running(1)
@@ -446,7 +458,7 @@ def test_a_verdict_is_reported_at_once_although_the_report_before_was_slow(world
     for states in ({"b": "Silent"}, {"b": "Silent", "c": "Silent"}, {"b": "Silent", "c": "Returning"}):
         status = avoid(world, **states)
         world.api.wait_report(lambda report, status=status: report.get("detour") == status)
-    wait_for(lambda: not world.agent._writer.busy, "the agent has the answer")
+    world.wait_at_rest()
     last_began = world.agent._report_began
     for state in ("Dead", "Silent"):  # When the loop takes the second, it has decided about the first.
         status = avoid(world, b=state)
