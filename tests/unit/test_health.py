@@ -528,7 +528,7 @@ def alive(pid: int) -> bool:
     """Whether the process runs; a zombie that its new parent has not buried yet does not."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-    except FileNotFoundError:
+    except (FileNotFoundError, ProcessLookupError):  # It may be buried between the opening of the file and the read.
         return False
 
 
