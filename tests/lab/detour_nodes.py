@@ -144,8 +144,9 @@ class Nodes(contextlib.ExitStack):
         """Until the other nodes would pass packets of both IP versions to this one."""
 
         def passes(name, version, family):
-            # One nft can show the target TEE for only one family.
-            return f"dup to {self.lab[claimant].address(version)} " in self.lab[name].namespace.run("nft", f"list ruleset {family}")
+            # One nft can show the target TEE for only one family. The table of slots names nodes too, but it serves no older connection.
+            ring = self.lab[name].namespace.run("nft", f"list table {family} kubecarp-older", check=False)
+            return f"dup to {self.lab[claimant].address(version)} " in ring
 
         others = [name for name in names or self.names if name != claimant]
         wait_until(lambda: all(passes(name, 4, "ip") and passes(name, 6, "ip6") for name in others), 40, f"{claimant} is a claimant", 0.1)

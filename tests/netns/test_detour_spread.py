@@ -80,6 +80,8 @@ def test_all_nodes_serve_and_no_planned_change_breaks_a_connection(lab, nodes, v
     spread(nodes, "ab")
     wait_shares(nodes, "a", "ab")
     connections |= served(nodes, "ab")
+    for name in "ab":
+        nodes.wait_claimant(name)
     spread(nodes)
     wait_shares(nodes, "a", "abc")
     connections |= served(nodes, "abc")
@@ -232,6 +234,8 @@ def test_the_master_serves_alone_while_its_detour_hangs_and_repairs_lost_rules(l
     spread(nodes, "bc")
     wait_shares(nodes, "a", "bc")
     connections = served(nodes, "bc")
+    for name in "bc":
+        nodes.wait_claimant(name)
 
     def wait_served_by(names):
         wait_until(lambda: all(ask(nodes.connect(address)) in names for address in (VIP4, VIP6)), 30, f"{names} serve", 0.2)
