@@ -10,6 +10,7 @@ from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import yaml
@@ -124,7 +125,8 @@ def test_a_cluster_without_kubecarp_is_told_so(answering: Answering, capsys: pyt
 @pytest.mark.parametrize("status", [429, 503])
 def test_a_request_is_repeated_after_the_pause_that_the_server_names(answering, monkeypatch, status):
     api, pauses = answering(200, "OK", b'{"kind": "List"}', first=[(status, {"Retry-After": "2"}, {})] * 2), []
-    monkeypatch.setattr(time, "sleep", pauses.append)
+    # Only for this module, because the web servers of earlier tests still run in their threads, and sleep once a second.
+    monkeypatch.setattr("carp_operator.kube.api.time", Mock(wraps=time, sleep=pauses.append))
     assert api.get(PATH) == {"kind": "List"}
     assert [int(pause) for pause in pauses] == [2, 2]
 
