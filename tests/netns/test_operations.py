@@ -371,6 +371,7 @@ def test_two_groups_that_meet_on_one_interface_do_not_share_a_vhid(lab: Lab) -> 
     member.wait_state("MASTER", name="by-subnet")
 
 
+@pytest.mark.timing  # The kernel removes one device after the other, under a lock that all namespaces share.
 def test_a_stop_in_the_middle_of_the_start_leaves_nothing(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group(f"g{number}", number, addresses=[f"10.77.1.{number}"]) for number in range(1, 101)]).start()
     assert member.stop() == 0
