@@ -79,10 +79,16 @@ class FakeSidecar:
         await self._control.open()
         ready.set()
         await self._ended.wait()
+        await self._stop_accepting()
         await self._control.close()
-        while len(asyncio.all_tasks()) > 1:  # noqa: ASYNC110  a client that came at the last moment
-            await asyncio.sleep(0.005)
         await asyncio.sleep(0.005)
+
+    async def _stop_accepting(self) -> None:
+        """asyncio never closes a connection that it accepts while its server closes. Only the end of a real sidecar would do that."""
+        (listening,) = self._control._server.sockets
+        self._loop.remove_reader(listening.fileno())
+        while asyncio.all_tasks() - {asyncio.current_task(), *self._control._clients}:  # noqa: ASYNC110  no event reports it
+            await asyncio.sleep(0)
 
     def stop(self) -> None:
         """It ends, and its socket goes."""
