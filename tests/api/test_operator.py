@@ -59,8 +59,9 @@ def test_what_only_a_look_at_other_objects_shows_is_refused_with_a_sentence(
     for name, data in case.secrets.items():
         api.create(secret(name, NAMESPACE, data))
     api.create(carp_group() | {"spec": case.spec})
-    refusal = wait_condition(api, "web", "Accepted", "False", case.reason)
-    assert refusal["message"].startswith(case.message)
+    # The message counts nodes, and the operator may see the group before the first report of one.
+    api.wait(GROUP, "web", lambda group: condition(group, "Accepted")["message"].startswith(case.message), f"says: {case.message}")
+    wait_condition(api, "web", "Accepted", "False", case.reason)
     assert entries(api, "web") == {}
     assert condition(api.get(GROUP, "web"), "Ready")["status"] == "False"
 
@@ -118,7 +119,7 @@ def test_255_groups_fit_on_a_network_and_the_next_is_told_why_not(agents: StubAg
         ]
 
     wait_until(lambda: len(by_readiness("True")) == 255, 150, "255 groups are ready", 0.5)
-    (refused,) = [group for group in by_readiness("False") if condition(group, "Accepted")["status"] == "False"]
+    (refused,) = wait_until(lambda: by_readiness("False"), 30, "the last group has a status too", 0.5)
     refusal = wait_condition(api, refused["metadata"]["name"], "Accepted", "False", "VhidsExhausted")
     assert refusal["message"].startswith("every VHID from 1 to 255 is taken on 10.77.0.0/24, fd77::/64; put further addresses into")
     ready_groups = by_readiness("True")

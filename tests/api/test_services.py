@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.groups import CARP_NODE, GROUP, NODES, wait_condition
+from lab.groups import CARP_NODE, GROUP, NODES, wait_ready
 from lab.kube_client import Json, KubeClient
 from lab.namespace import wait_until
 from lab.operator_process import Operator
@@ -32,12 +32,10 @@ def test_a_service_gets_an_address_that_a_group_has_and_lets_it_go(agents: StubA
     (group,) = api.list(GROUP)
     assert group["metadata"]["name"] == "lan-1"
     assert group["spec"]["addresses"] == [address]
-    assert group["status"]["memberCount"] == len(NODES)
     assert api.get(SERVICE, "web", "default")["status"]["loadBalancer"]["ingress"] == [{"ip": address, "ipMode": "VIP"}]
     told = api.wait(POOL, "lan", lambda one: one["status"]["assigned"] == 1, "counts it")
     assert (told["status"]["summary"], told["status"]["conditions"][0]["reason"]) == ("1/8", "Serving")
-    for kind in ("Programmed", "Ready"):  # The Service has its address before the agents report, and each report causes a write.
-        wait_condition(api, "lan-1", kind, "True")
+    wait_ready(api, "lan-1")  # The Service has its address before the agents report, and each report causes a write.
     assert operator.settle_fully() == operator.settle(), "nothing is written while nothing changes"
     counted = {state: operator.figures()[f'carp_operator_pool_addresses{{pool="lan",state="{state}"}}'] for state in ("total", "assigned")}
     assert counted == {"total": 8, "assigned": 1}
@@ -176,15 +174,14 @@ def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(a
         return sorted(one["reason"] for one in body["status"]["conditions"])
 
     api.create(carp_pool())
-    api.create(service())
+    uid = api.create(service())["metadata"]["uid"]
     name = group_of(api, *assigned(api))
-    for kind in ("Programmed", "Ready"):
-        wait_condition(api, name, kind, "True")
-    master = api.get(GROUP, name)["status"]["master"]["node"]
+    master = wait_ready(api, name)["status"]["master"]["node"]
     (report,) = api.get(CARP_NODE, master)["status"]["groups"]
     api.patch(CARP_NODE, master, {"status": {"groups": [report | {"servicesWithoutPods": ["default/web"]}]}}, subresource="status")
     api.wait(SERVICE, "web", lambda body: reasons(body) == ["Assigned", "NoReadyPod"], "is unserved", namespace="default", timeout_s=30)
-    assert [one["type"] for one in api.list("events.k8s.io/v1/Event", "default") if one["reason"] == "Unserved"] == ["Warning"]
+    events = api.list("events.k8s.io/v1/Event", "default", fieldSelector=f"regarding.uid={uid}")  # Those of earlier tests are still there.
+    assert [one["type"] for one in events if one["reason"] == "Unserved"] == ["Warning"]
     agents.report(master)
     api.wait(SERVICE, "web", lambda body: reasons(body) == ["Assigned"], "is served again", namespace="default")
 

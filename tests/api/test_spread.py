@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.groups import CARP_NODE, GROUP, NODES, wait_condition
+from lab.groups import CARP_NODE, GROUP, NODES, wait_ready
 from lab.kube_client import PATCHES, ApiError
 from lab.services import POOL, SERVICE, assigned, assignment, carp_pool, service
 
@@ -27,8 +27,7 @@ def test_a_pool_switches_it_on_and_a_service_off(agents, api, operator):
     api.create(carp_pool())
     api.create(service())
     (address,) = assigned(api)
-    for kind in ("Programmed", "Ready"):
-        wait_condition(api, "lan-1", kind, "True")
+    wait_ready(api, "lan-1")
     api.patch(GROUP, "lan-1", {"metadata": {"annotations": {"note": "of a user"}}})
     specs = [node["spec"] for node in api.list(CARP_NODE)]
 

@@ -82,8 +82,9 @@ def test_a_field_that_the_definition_does_not_know_is_said_and_not_written_again
 
     wait_until(drops_it, 20, "the older definition is in force")
     api.create(carp_group(fence="Lifetime"))
-    refusal = wait_condition(api, "web", "Programmed", "False", "NotStored")
-    assert refusal["message"].startswith("the API server did not store fence for a, b and c")
+    said = "the API server did not store fence for a, b and c"
+    api.wait(GROUP, "web", lambda group: condition(group, "Programmed")["message"].startswith(said), f"says: {said}")
+    wait_condition(api, "web", "Programmed", "False", "NotStored")
     wait_condition(api, "web", "Reconciling", "True", "NotStored")
     api.wait(GROUP, "web", lambda group: condition(group, "Ready")["status"] == "True", "runs without the field")
     written = []

@@ -1,6 +1,9 @@
 """CarpGroups in a cluster: what tests wait for, and what they look at."""
 
-__all__ = ["CARP_NODE", "EVENT", "GROUP", "INTERFACES", "NODES", "SECRET", "entries", "ready", "reasons_of_events", "wait_condition"]
+__all__ = [
+    "CARP_NODE", "EVENT", "GROUP", "INTERFACES", "NODES", "SECRET",
+    "entries", "ready", "reasons_of_events", "wait_condition", "wait_ready",
+]  # fmt: skip
 
 from typing import Any
 
@@ -38,8 +41,13 @@ def entries(api: KubeClient, name: str) -> dict[str, Json]:
 
 
 def ready(api: KubeClient, name: str = "web", *addresses: str, members: int = len(NODES), **spec: Any) -> Json:
-    """A group, made and ready, on as many nodes: it is ready before, as soon as the first of them have been found."""
+    """A group, made and ready on as many nodes."""
     api.create(carp_group(name, *addresses, **spec))
+    return wait_ready(api, name, members)
+
+
+def wait_ready(api: KubeClient, name: str, members: int = len(NODES)) -> Json:
+    """Until a group is ready on as many nodes. It is ready before, as soon as the first of them have been found."""
 
     def settled(group: Json) -> bool:
         return group["status"]["memberCount"] == members and all(
