@@ -188,7 +188,7 @@ def test_an_agent_that_got_more_rights_still_writes_its_own_node_alone(installat
             "subjects": [{"kind": "ServiceAccount", "name": "kubecarp-agent", "namespace": NAMESPACE}],
         }
     )
-    wait_until(lambda: not refusal(agent, "GET", "/apis/kubecarp.io/v1alpha1/carpgroups"), IN_FORCE_S, "the role is in force", 0.1)
+    wait_until(lambda: ("kubecarp.io", "*") in rights(agent, NAMESPACE), IN_FORCE_S, "the role is in force", 0.1)
     wait_for_policy(agent, "b")
     node = {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "spec": {"groups": []}}
     collection = "/apis/kubecarp.io/v1alpha1/carpnodes"
@@ -294,7 +294,8 @@ def test_users(installation: Installation, role: str, may_write: bool) -> None:
             }
         )
     user = installation.plane.client(installation.plane.token("user", "default"))
-    wait_until(lambda: not refusal(user, "GET", "/apis/kubecarp.io/v1alpha1/carpgroups"), IN_FORCE_S, "the role is in force", 0.1)
+    verbs = READ | {"create"} if may_write else READ
+    wait_until(lambda: rights(user, "default").get(("kubecarp.io", "carpgroups"), set()) >= verbs, IN_FORCE_S, "all roles are in force")
     assert (refusal(user, "POST", "/apis/kubecarp.io/v1alpha1/carpgroups", carp_group()) == "") == may_write
     assert user.list(NODE) == []
     assert refusal(user, "DELETE", "/apis/kubecarp.io/v1alpha1/carpnodes/a")
@@ -361,10 +362,12 @@ def test_helm_test_is_content_when_every_node_reports(installation: Installation
 
 def test_helm_test_finds_crds_that_check_nothing(installation: Installation, tmp_path: Path) -> None:
     installation.install()
-    crd = installation.plane.api.get("apiextensions.k8s.io/v1/CustomResourceDefinition", "carpgroups.kubecarp.io")
-    crd["spec"]["versions"][0]["schema"] = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    crd["spec"]["versions"][0].pop("selectableFields", None)
-    installation.plane.api.request("PUT", f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{crd['metadata']['name']}", crd)
+    api = installation.plane.api
+    crd = "apiextensions.k8s.io/v1/CustomResourceDefinition", "carpgroups.kubecarp.io"
+    versions = api.get(*crd)["spec"]["versions"]
+    versions[0]["schema"] = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    versions[0].pop("selectableFields", None)
+    api.patch(*crd, {"spec": {"versions": versions}})  # A PUT would conflict with the API server, which may still write the status.
     says(installation, tmp_path, "the API server takes an address that is none (201 ): are the CRDs those of this version?")
 
 
