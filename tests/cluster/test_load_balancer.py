@@ -19,9 +19,16 @@ JITTER_MS = 25
 """The longest silence that is put down to the machine, not to kubecarp, where nothing should be lost."""
 
 
-def wait_here(cluster: RealCluster, address: str, node: str) -> None:
-    """Until the node has the address, and its pod answers."""
-    wait_until(lambda: cluster.holders(address) == [node] and ask(cluster, address) == node, ANSWERS_S, f"{node} serves", 0.1)
+def client_seen_on(cluster: RealCluster, address: str, node: str) -> str:
+    """Waits until the node has the address and its pod answers. One answer names both, because that pod may be about to be replaced."""
+
+    def seen() -> str:
+        if cluster.holders(address) != [node]:
+            return ""
+        answerer, _, client = ask(cluster, address, "/both").partition(" ")
+        return client if answerer == node else ""
+
+    return wait_until(seen, ANSWERS_S, f"{node} serves", 0.1)
 
 
 @pytest.mark.parametrize("mode", ["iptables", "nftables"])
@@ -64,8 +71,7 @@ def test_with_policy_local_the_address_follows_the_pod_which_sees_the_client(web
     for node in (*web.nodes, next(iter(web.nodes))):
         only_here = {"spec": {"template": {"spec": {"nodeSelector": {"kubernetes.io/hostname": node}}}}}
         web.api.patch("apps/v1/DaemonSet", "web", only_here, "default")
-        wait_here(web, address, node)
-        assert ask(web, address, "/client") == web.client.address()
+        assert client_seen_on(web, address, node) == web.client.address()
 
 
 @pytest.mark.parametrize("policy", ["Cluster", "Local"])

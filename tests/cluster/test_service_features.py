@@ -106,7 +106,10 @@ def test_one_service_has_a_port_with_tcp_and_udp(web: RealCluster) -> None:
 def test_pods_reach_a_service_by_its_outer_address(web: RealCluster, policy: str) -> None:
     address = served(web, externalTrafficPolicy=policy)
     question = f"import urllib.request as web; print(web.urlopen('http://{address}', timeout=2).read().decode())"
-    for pod in web.api.list("v1/Pod", "default"):
+    # The pods of the test before may still be ending.
+    pods = [pod for pod in web.api.list("v1/Pod", "default") if "deletionTimestamp" not in pod["metadata"]]
+    assert pods
+    for pod in pods:
         node = web[pod["spec"]["nodeName"]]
         process = node.process_of(pod["status"]["containerStatuses"][0]["containerID"])
         assert node.run("nsenter", "--target", str(process), "--net", "python3", "-c", question).strip() in web.nodes
