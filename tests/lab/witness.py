@@ -91,6 +91,8 @@ class Witness:
         self._neighbours = asker.namespace.call(Neighbours, address, port.interface, asker.address(6 if ":" in address else 4))
         self._answers: dict[str, list[float]] = {host.name: [] for host in hosts}
         self._ports = {listen(lab, host): self._answers[host.name] for host in hosts}
+        self._listened_s = time.monotonic()
+        """When it asked the last question after which it has read answers. If its thread is held up, that is no silence of a host."""
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name=f"witness-{address}", daemon=True)
         self._thread.start()
@@ -107,11 +109,13 @@ class Witness:
     def _run(self) -> None:
         due = time.monotonic()
         while not self._stopping.is_set():
+            asked_s = time.monotonic()
             self._neighbours.ask()
             due = max(due + ASK_EVERY_S, time.monotonic())
             while (left := due - time.monotonic()) > 0:
                 for listener in select.select([*self._ports], [], [], left)[0]:
                     self._drain(listener)
+                self._listened_s = asked_s
 
     def _drain(self, listener: socket.socket) -> None:
         with contextlib.suppress(OSError):  # nothing more, or the port has just been set down
@@ -122,8 +126,9 @@ class Witness:
 
     def sighting(self, since_s: float) -> Sighting:
         """What was seen since a moment of the monotonic clock."""
+        ended_s = max(since_s, self._listened_s)
         spans = {name: self._spans(times, since_s) for name, times in self._answers.items()}
-        return Sighting(since_s, time.monotonic(), spans)
+        return Sighting(since_s, ended_s, spans)
 
     def _spans(self, times: list[float], since_s: float) -> list[Interval]:
         spans: list[Interval] = []

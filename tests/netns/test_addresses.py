@@ -168,9 +168,9 @@ def test_the_kernel_falls_silent_when_every_process_was_killed(lab: Lab, fence: 
     member = Sidecar(lab, lab["a"], [group(addresses=[VIP4, VIP6], fence=fence)]).start()
     member.wait_state("MASTER")
     time.sleep(1)  # a renewal or two
-    member.kill_all()
-    killed = time.monotonic()
     with Witness(lab, lab.client, VIP4, [lab["a"]]) as ipv4, Witness(lab, lab.client, VIP6, [lab["a"]]) as ipv6:
+        member.kill_all()
+        killed = time.monotonic()
         time.sleep(SILENT_WITHIN_S[fence] + 0.5)
         left = [address_entry(lab["a"], address)["valid_life_time"] for address in lab["a"].held_addresses(VIP4, VIP6)]
         assert [0 < lifetime_s < 240 for lifetime_s in left] == ([] if fence == "Lifetime" else [True, True])
