@@ -243,6 +243,11 @@ class Sidecar:
 
         return self.wait_for(there, f"becomes {state}", timeout_s, name)
 
+    def wait_advert_sent(self) -> None:
+        """Until it has just sent one. A master that is frozen between signing and sending an advert sends it when it thaws."""
+        sent = self.group()["adverts"]["sent"]
+        self.wait_for(lambda one: one["adverts"]["sent"] > sent, "sends an advert")
+
     def cli(self, *argv: str) -> "subprocess.CompletedProcess[str]":
         """Run ``carp-sidecar`` on the host, with this sidecar's socket for the commands that have one."""
         control = [] if argv[0] in ("check", "key", "run") else ["--socket", str(self.socket_path)]

@@ -153,8 +153,7 @@ def test_who_sends_from_the_virtual_mac_has_its_traffic_until_the_next_advert(la
     with Prober(lab.client, VIP4) as prober:
         prober.wait_answering()
         first.wait_for(lambda one: one["since_s"] > BURST_S, "has announced its takeover")
-        sent = first.group()["adverts"]["sent"]  # right after an advert, because the next one ends the silence
-        wait_until(lambda: first.group()["adverts"]["sent"] > sent, 5, "an advert has just been sent")
+        first.wait_advert_sent()  # The next one ends the silence.
         inject(lab["c"].namespace, "eth0", [b"\xff" * 6 + mac + b"\x88\xb5" + bytes(46)])  # IEEE 802: for local experiments
         prober.wait_silent()
         prober.wait_answering(5)  # the next announcement is a minute away, so an advert has done it

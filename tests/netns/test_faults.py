@@ -64,6 +64,7 @@ def test_a_healed_split_brain_answers_at_once(lab: Lab, goal) -> None:
 def test_a_stopped_master_is_silent_before_it_speaks(lab: Lab) -> None:
     first, second = start_cluster(lab, **CALM)
     with Capture(lab.switch, first.host.port().device) as port:
+        first.wait_advert_sent()
         first.freeze()
         second.wait_state("MASTER")
         thawed = time.monotonic()

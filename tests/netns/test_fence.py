@@ -69,6 +69,7 @@ def test_a_stopped_master_is_silent_before_its_successor_answers(lab: Lab, virtu
     fenced(first)
     with Witness(lab, lab.client, address, [first.host, second.host]) as witness:
         time.sleep(0.3)  # what is looked for is silence: it must have been heard before
+        first.wait_advert_sent()
         stopped = time.monotonic()
         first.freeze()
         second.wait_state("MASTER")
@@ -91,8 +92,7 @@ def test_a_stopped_master_falls_silent_in_both_families_at_once(lab: Lab, goal) 
     fenced(first)
     hosts = [first.host, second.host]
     with Witness(lab, lab.client, VIP4, hosts) as witness4, Witness(lab, lab.client, VIP6, hosts) as witness6:
-        sent = first.group()["adverts"]["sent"]
-        wait_until(lambda: first.group()["adverts"]["sent"] > sent, 2, "an advert has just been sent", 0.02)
+        first.wait_advert_sent()
         stopped = time.monotonic()
         first.freeze()
         second.wait_state("MASTER")
@@ -213,6 +213,7 @@ def test_a_service_of_kube_proxy_is_fenced_too_and_only_while_the_master_hangs(l
     assert asks(first)
     assert asks(second), "a backup translates what comes to it, as ever"
     assert pings(second.host), "and what its own processes send"
+    first.wait_advert_sent()
     first.freeze()
     second.wait_state("MASTER")
     wait_until(lambda: not asks(first), 5, "what comes in for the address is dropped before it is translated")
