@@ -85,7 +85,7 @@ def test_on_a_terminal_it_draws_and_gives_the_screen_back(left: Path) -> None:
     ours, theirs = pty.openpty()
     with subprocess.Popen(DEMO, env=environment(left) | {"TERM": "xterm"}, stdin=theirs, stdout=theirs, stderr=theirs) as demo:
         os.close(theirs)
-        shown = read_until(ours, "replies for 10.0.0.100")
+        shown = read_until(ours, "replies for 10.0.0.100", "● MASTER")
         demo.send_signal(signal.SIGINT)
         shown += read_until(ours, "interrupted")
         assert demo.wait(PATIENCE_S) == 130
@@ -93,10 +93,10 @@ def test_on_a_terminal_it_draws_and_gives_the_screen_back(left: Path) -> None:
     assert shown.index("\x1b[?1049h") < shown.index("● MASTER") < shown.index("\x1b[?1049l") < shown.index("interrupted")
 
 
-def read_until(terminal: int, text: str) -> str:
-    """What appears on a terminal until ``text`` does."""
+def read_until(terminal: int, *texts: str) -> str:
+    """What appears on a terminal until all ``texts`` have, in any order."""
     shown, deadline = b"", time.monotonic() + PATIENCE_S
-    while text.encode() not in shown:
+    while not all(text.encode() in shown for text in texts):
         assert time.monotonic() < deadline, shown.decode()
         if select.select([terminal], [], [], 1)[0]:
             shown += os.read(terminal, 65_536)
