@@ -1,5 +1,6 @@
 """What a plan costs in a large cluster, in processor time: one report or one change must not cost what everything costs."""
 
+import gc
 import time
 from collections.abc import Callable
 
@@ -56,9 +57,11 @@ def timed(cluster: Cluster, happens: Callable[[], object]) -> tuple[float, Plan]
     cluster.reconcile()
     happens()
     cluster.deliver()
-    started = time.process_time()
+    gc.freeze()  # A collection would otherwise visit all that earlier tests have left in this process.
+    started = time.thread_time()
     plan = cluster.plan()
-    spent_ms = (time.process_time() - started) * 1000
+    spent_ms = (time.thread_time() - started) * 1000
+    gc.unfreeze()
     cluster.reconcile()
     return spent_ms, plan
 
