@@ -248,6 +248,15 @@ class Sidecar:
         sent = self.group()["adverts"]["sent"]
         self.wait_for(lambda one: one["adverts"]["sent"] > sent, "sends an advert")
 
+    def wait_long_lifetimes(self, *addresses: str) -> None:
+        """Until these would outlive a kill by more than a minute. The first renewal after the fence has its tables does that."""
+
+        def are_long() -> bool:
+            entries = (entry for link in self.host.namespace.ip_json("addr") for entry in link["addr_info"])
+            return set(addresses) <= {entry["local"] for entry in entries if entry["valid_life_time"] > 60}
+
+        wait_until(are_long, 15, f"the addresses on {self.host.name} have long lifetimes")
+
     def cli(self, *argv: str) -> "subprocess.CompletedProcess[str]":
         """Run ``carp-sidecar`` on the host, with this sidecar's socket for the commands that have one."""
         control = [] if argv[0] in ("check", "key", "run") else ["--socket", str(self.socket_path)]

@@ -168,6 +168,8 @@ def test_the_kernel_falls_silent_when_every_process_was_killed(lab: Lab, fence: 
     member = Sidecar(lab, lab["a"], [group(addresses=[VIP4, VIP6], fence=fence)]).start()
     member.wait_state("MASTER")
     time.sleep(1)  # a renewal or two
+    if fence == "Auto":
+        member.wait_long_lifetimes(VIP4, VIP6)
     with Witness(lab, lab.client, VIP4, [lab["a"]]) as ipv4, Witness(lab, lab.client, VIP6, [lab["a"]]) as ipv6:
         member.kill_all()
         killed = time.monotonic()

@@ -114,6 +114,7 @@ def test_clients_do_not_notice_that_everything_is_killed(lab: Lab) -> None:
 @pytest.mark.slow
 def test_two_hosts_answer_until_the_lease_ends_when_everything_is_killed(lab: Lab, goal) -> None:
     first, second = pair(lab)
+    first.wait_long_lifetimes(VIP4, VIP6)
     goal("two hosts answer", both_answered_ms(lab, first, second, first.kill_all), limit_ms=2.5 * INTERVAL_MS)
     assert sorted(first.host.held_addresses()) == [VIP4, VIP6], "the fence has silenced a kernel that still has the addresses"
 
