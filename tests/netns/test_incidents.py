@@ -296,3 +296,14 @@ def test_groups_follow_their_subnet_to_another_interface(lab: Lab) -> None:
         member.wait_for(lambda one: one["interface"] == "eth1" and one["state"] in ("MASTER", "BACKUP"), "follows its subnet")
     wait_single_master(members)
     lab.client.namespace.run("ping", "-c1", "-W2", VIP4)
+
+
+def test_a_backup_that_was_frozen_reads_the_adverts_before_it_calls_the_master_dead(lab: Lab) -> None:
+    first, second = start_cluster(lab, **CALM)
+    transitions = second.group()["transitions"]
+    first.wait_advert_sent()
+    second.freeze()
+    time.sleep(1.8)  # Just over the dead time. A member that is much later than that notices its own pause.
+    second.thaw()
+    stays([first, second], ["MASTER", "BACKUP"], 0.5)
+    assert second.group()["transitions"] == transitions

@@ -26,6 +26,7 @@ from carp_sidecar.guardian.supervisor import Connection
 from carp_sidecar.host.state_file import StateDir, StateDirInUse
 from carp_sidecar.runtime import logs
 from carp_sidecar.runtime.permissions import CannotShare, share_folder
+from carp_sidecar.runtime.timers import new_loop
 
 _log = logging.getLogger("carp_sidecar.process")
 
@@ -63,7 +64,7 @@ def run(path: str, agent_group: int | None = None, guardian: Connection | None =
     def make_daemon(link: GuardianLink) -> Daemon:
         return Daemon(path, config, state_dir, link, problems=problems, agent_group=agent_group, allow_exec=allow_exec)
 
-    return _end(asyncio.Runner().run(_main(make_daemon, guardian)))
+    return _end(asyncio.Runner(loop_factory=new_loop).run(_main(make_daemon, guardian)))
 
 
 def _end(code: int) -> NoReturn:

@@ -9,10 +9,11 @@ A timer of asyncio costs a group 20 us with every advert (measured with 255 grou
 in a heap of our own costs 2 us.
 """
 
-__all__ = ["URGENT_SLICE_S", "IdleQueue", "Owner", "Timers", "Urgency", "in_slices"]
+__all__ = ["URGENT_SLICE_S", "IdleQueue", "Owner", "Timers", "Urgency", "in_slices", "new_loop"]
 
 import asyncio
 import contextlib
+import selectors
 import sys
 import threading
 import time
@@ -33,6 +34,19 @@ _SLICES_S = (0.02, URGENT_SLICE_S, _SLICE_S)
 """By urgency. Adverts get most of a busy loop, but not all, because a member that starts waits only 50 ms for its master's answer."""
 _TURN_LIMIT_S = 1.0
 """A loop that makes no turn in this time hangs or has ended, so a thread does not wait for it again."""
+
+
+class _Selector(selectors.DefaultSelector):
+    """If the process was frozen beyond the timeout, Python returns without a look at the sockets. Deadlines would then come first."""
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        ready = super().select(timeout)
+        return super().select(0) if timeout and not ready else ready
+
+
+def new_loop() -> asyncio.AbstractEventLoop:
+    """A loop that reads the adverts that have arrived before it calls a master dead."""
+    return asyncio.SelectorEventLoop(_Selector())
 
 
 class Urgency(IntEnum):
