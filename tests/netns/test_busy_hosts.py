@@ -93,6 +93,7 @@ def test_addresses_are_watched_within_the_memory_that_old_kernels_grant_a_filter
 
 
 @pytest.mark.slow
+@pytest.mark.timing  # Its changes of links would hold up the takeovers of other tests.
 def test_an_interface_that_comes_back_while_reports_are_lost_is_used_again(lab: Lab) -> None:
     """keepalived issue 1847, MetalLB issue 534. The index is the same, but the packet sockets belong to the former interface."""
     first, second = start_cluster(lab)
