@@ -180,9 +180,13 @@ def test_a_master_that_hangs_is_silent_on_an_interface_that_was_renamed(lab: Lab
     fenced(member)
     lab["a"].namespace.ip("link set eth0 name lan0")
     wait_until(lambda: 'device "lan0"' in lab["a"].namespace.run("nft", "list", "ruleset"), 5, "the fence knows the new name")
-    member.freeze()
+    member.wait_long_lifetimes(VIP4)
+    began = time.monotonic()
     with Witness(lab, lab.client, VIP4, [member.host]) as witness:
-        wait_until(lambda: witness.sighting(time.monotonic() - 0.5).at_the_end == [], 1.5, "the master that hangs answers no ARP")
+        wait_until(lambda: witness.sighting(began).at_the_end == ["a"], 5, "the master answers ARP")
+        member.freeze()
+        wait_until(lambda: witness.sighting(began).at_the_end == [], 1.5, "the master that hangs answers no ARP")
+    assert member.host.held_addresses() == [VIP4]
 
 
 @pytest.mark.timing
