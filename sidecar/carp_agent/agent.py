@@ -36,7 +36,7 @@ from carp_common.times import write_time
 _BEAT_S = 10.0
 """The loop turns at least this often, so that /healthz can recognise a loop that hangs."""
 _REPORT_PAUSE = 5.0
-"""After a report, the next one waits for this many times as long as the API server took. A busy one gets fewer reports."""
+"""After a written report, the next one waits for this many times as long as the API server took. A busy one gets fewer reports."""
 _LONGEST_RETRY_AFTER_S = 60.0
 """An overloaded API server names the pause itself. A longer one would hide a new master for too long."""
 _STOP_S = 5.0
@@ -299,7 +299,9 @@ class Agent:
         self._writer.busy = False
         asked_s = min(error.retry_after_s, _LONGEST_RETRY_AFTER_S) if error else 0.0
         self._urgent_report_at = now + asked_s
-        self._report_at = now + asked_s + _REPORT_PAUSE * (now - self._report_began)
+        # A failure has its own backoff. A server that is starting takes seconds to refuse a report, and is well a moment later.
+        pause_s = asked_s if error else _REPORT_PAUSE * (now - self._report_began)
+        self._report_at = now + pause_s
         self._reporter.ended(report, error, now)
         self.stats.reports["failed" if error else "ok"] += 1
         if error is None:

@@ -468,6 +468,17 @@ def test_a_verdict_is_reported_at_once_although_the_report_before_was_slow(world
     assert world.agent._report_began == last_began, "other news waits for the end of the pause"
 
 
+def test_a_report_that_fails_slowly_is_repeated_after_the_backoff_alone(world, monkeypatch):
+    """An API server that is starting holds a request for seconds before it refuses it."""
+    monkeypatch.setattr("carp_agent.agent._REPORT_PAUSE", 1e6)
+    world.api.trouble["PATCH"] = (503, b"not ready")
+    world.api.set_node(group())
+    world.start_agent()
+    wait_for(lambda: world.agent.stats.reports["failed"], "a report is refused")
+    world.api.trouble.clear()
+    world.api.wait_report(lambda _report: True)
+
+
 def test_a_verdict_does_not_wait_for_the_backoff_of_earlier_reports(world):
     world.api.set_node(group())
     world.start_agent()
