@@ -80,8 +80,11 @@ def test_adverts_have_an_interface_of_their_own(lab: Lab, virtual_mac: bool) -> 
 
 
 def test_a_master_whose_interface_is_removed_tells_the_others(lab: Lab) -> None:
-    master, backup = members(lab, advert_interface=CABLE)
+    master, backup = members(lab, advert_interface=CABLE, **CALM)
+    master.wait_advert_sent()
+    master.freeze()  # The kernel removes an interface in steps. A master that looks in between gives way for the first of them.
     master.host.namespace.ip("link del eth0")
+    master.thaw()
     assert backup.wait_state("MASTER")["reason"] == "master-bowed-out"
     assert master.wait_state("INIT")["warnings"][0].startswith("interface eth0 does not exist yet")
 
