@@ -34,7 +34,7 @@ class Members:
     port = 9112
 
     def __init__(self, *hosts):
-        """One for each search; None: nobody answers it."""
+        """One for each search; None: no host answers it."""
         self._hosts = iter(hosts)
 
     @contextmanager

@@ -208,7 +208,7 @@ class Cluster:
         return None if found is None else read_operator(found)
 
     def _is_uninstalled(self, operator: OperatorSeen | None) -> bool:
-        """False if in doubt. An operator may run outside the cluster, so its Lease has to be there to tell, or its namespace gone."""
+        """False if in doubt. An operator may run outside the cluster, so this needs its Lease as evidence, or a missing namespace."""
         try:
             if any(self._api.list(folder, labels=PART_OF_KUBECARP)[0] for folder in (paths.deployments(), paths.daemon_sets())):
                 return False

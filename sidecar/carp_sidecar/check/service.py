@@ -31,7 +31,7 @@ def start_obstacles(config: SidecarConfig, files: Iterable[str], sandbox: Sandbo
         if sentence := why_unusable(Path(file), os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER):
             yield Problem(file, f"the service cannot read it, because {sentence}")
     for path in sandbox.required:
-        if _is_missing(path) and path not in sandbox.made:
+        if _is_missing(path) and path not in sandbox.made:  # systemd makes its own folders before it looks for these.
             yield Problem(path, "the systemd unit names it, but it does not exist; create it, or remove it from the drop-in")
     state_dir = Path(sandbox.working_folder, config.state_dir)
     if not _is_prepared_by_systemd(state_dir) and (sentence := _why_no_state(state_dir, sandbox)):

@@ -51,7 +51,7 @@ class Sandbox:
     writable: tuple[str, ...] = (_SHARED_MEMORY,)
     """The exceptions from ``read_only``. One counts only if it exists, and lies deeper than the read-only folder."""
     made: frozenset[str] = _MADE
-    """Folders that systemd makes at the start. They are exceptions too."""
+    """Folders that systemd makes or mounts at the start. They are exceptions too."""
     required: tuple[str, ...] = ()
     """Paths without which systemd refuses the start."""
 
