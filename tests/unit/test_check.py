@@ -66,7 +66,6 @@ def test_an_exception_for_one_folder_leaves_the_others_as_they_are():
         ({"ProtectHome": "read-only"}, "/home/carp", "/home"),
         ({"ReadOnlyPaths": "-/srv"}, "/srv/carp", "/srv"),
         ({"BindReadOnlyPaths": "/mnt:/srv:rbind"}, "/srv/carp", "/srv"),
-        ({"ProtectSystem": "strict", "ReadWritePaths": "/srv", "ReadOnlyPaths": "/srv/old"}, "/srv/old/carp", "/srv/old"),
         ({"ProtectSystem": "full", "ReadWritePaths": "/etc"}, "/etc/carp", "/etc"),
         ({"ProtectSystem": "full", "ReadWritePaths": "/"}, "/etc/carp", "/etc"),
     ],
@@ -75,6 +74,15 @@ def test_what_a_drop_in_makes_read_only_is_an_obstacle(drop_in, folder, read_onl
     (said,) = state_obstacles(folder, read_sandbox(drop_in))
     assert f"makes {read_only} read-only" in said
     assert list(start_obstacles(SidecarConfig(), [], read_sandbox(drop_in))) == [], "the default folders stay writable"
+
+
+def test_a_read_only_folder_inside_a_writable_one_is_an_obstacle(tmp_path):
+    old = tmp_path / "old"
+    old.mkdir()
+    sandbox = read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": str(tmp_path), "ReadOnlyPaths": str(old)})
+    (said,) = state_obstacles(f"{old}/carp", sandbox)
+    assert f"makes {old} read-only" in said
+    assert list(start_obstacles(SidecarConfig(), [], sandbox)) == [], "the default folders stay writable"
 
 
 @pytest.mark.parametrize(
