@@ -24,6 +24,7 @@ VALUES = {
     "09c477a": MONITORED | {"agent": PODS, "sidecar": SIDECAR, "operator": {"serviceAccount": {"name": "planner"}}},
 }
 VALUES["0f87029"] = VALUES["09c477a"] | {"detour": {"clusterIPs": True, "resources": {"requests": {"memory": "32Mi"}}}}
+VALUES["e3a27670"] = VALUES["0f87029"]
 SECRETS_ROLE = "rbac.authorization.k8s.io/v1/Role", "kubecarp-node", NAMESPACE
 
 
@@ -70,7 +71,7 @@ def test_two_upgrades_keep_names_ports_and_values(cluster_helm, control_plane, t
         assert names(before) - names(after) <= may_go
         assert settings(after) == settings(before)
         assert ("node.sidecar.probePort is now sidecar.probePort" in notes) == (release == "211f64c")
-        if release == "0f87029":
+        if release in ("0f87029", "e3a27670"):
             assert detour_settings(before) <= detour_settings(after)
 
 

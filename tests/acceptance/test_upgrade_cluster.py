@@ -32,7 +32,7 @@ GROUPS = {
     ],
 }
 """Beside the example of a release, these groups use the fields that were renamed."""
-GROUPS["0f87029"] = GROUPS["09c477a"]
+GROUPS["0f87029"] = GROUPS["e3a27670"] = GROUPS["09c477a"]
 SERVICES = [
     web_service("spread", annotations={"kubecarp.io/spread": "Nodes"}, externalTrafficPolicy="Local"),
     web_service("plain"),

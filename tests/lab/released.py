@@ -7,7 +7,7 @@ import subprocess
 import tarfile
 from pathlib import Path
 
-RELEASES = ("211f64c", "09c477a", "0f87029")
+RELEASES = ("211f64c", "09c477a", "0f87029", "e3a27670")
 """The commits that count as released, the oldest first."""
 
 
