@@ -2,4 +2,4 @@
 
 import carp_compat  # noqa: F401 - old imports keep working
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"

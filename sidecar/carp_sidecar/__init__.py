@@ -4,4 +4,4 @@ __all__ = ["__version__"]
 
 import carp_compat  # noqa: F401 - old imports keep working
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"

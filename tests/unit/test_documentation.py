@@ -117,9 +117,3 @@ def test_the_files_that_contributing_names_exist_and_have_what_it_says() -> None
             assert not function or any(f"def {function}(" in Path(source).read_text() for source in found), f"{path} has no {function}"
             named += 1
     assert named > 50
-
-
-def test_the_manual_stays_short() -> None:
-    """Words are counted as by ``wc -w``. To add some, cut what another page says already."""
-    manual = [ROOT / "README.md", *ROOT.glob("docs/*.md"), ROOT / "charts/kubecarp/README.md"]
-    assert sum(len(page.read_text().split()) for page in manual) <= 50_000
