@@ -20,7 +20,6 @@ from carp_protocol.config_agent import Reading
 from carp_protocol.effects import State
 from carp_protocol.errors import ConfigError
 from carp_protocol.health import Standing
-from carp_protocol.preparation import PREPARE_LIMIT_S
 from carp_protocol.sync_group import UNABLE
 from carp_sidecar import __version__
 from carp_sidecar.console.control import Callback, ControlSocket
@@ -28,11 +27,11 @@ from carp_sidecar.console.endpoints import Endpoints
 from carp_sidecar.daemon.concerns import Concerns
 from carp_sidecar.daemon.config_file import load, load_from_agent
 from carp_sidecar.daemon.departure import REPORT_LIMIT_S, Departure
+from carp_sidecar.daemon.hook_calls import HookCalls
 from carp_sidecar.daemon.host_changes import HostChanges
 from carp_sidecar.daemon.status import group_status, vhids_in_use
 from carp_sidecar.daemon.sync_groups import SyncGroups
 from carp_sidecar.group.device import apply_settings
-from carp_sidecar.group.hooks import HookRunner
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.guardian.supervisor import STOP_LIMIT_S
@@ -69,12 +68,6 @@ _COLLECT_S = 5.0
 _YOUNG, _ALL = 1, 2
 """Generations of Python's collector. Objects that outlived a collection are checked only after a group was removed, because that takes
 11 ms with 255 groups."""
-_HOOK_GRACE_S = 2.0
-_REPEAT_HOOK_S = 1.0
-"""After another master gave way, the hook of this one runs again. By then the other host's call has ended, which named the other host.
-A group whose interface is missing or down after this time calls its hook, too."""
-_CALLED_OFF_S = 2.0
-"""A successor that is still a backup this long after it has prepared will not take over."""
 _RELOAD_GRACE_S = 5.0
 """A stop does not wait longer for a reload, which may hang with the disk that its files are on."""
 _SWEEP_S = 2.0
@@ -120,7 +113,7 @@ class Daemon:
         self._next_reload: asyncio.Task[list[str]] | None = None
         self._measurements = Measurements()
         self._rejected = RejectedPackets(_log)
-        self._hooks = HookRunner(on_process=guardian.set_hook)
+        self._hooks = HookCalls(self._loop, self._runners, guardian)
         self._idle_queue = IdleQueue(self._loop)
         self._netlink = Netlink(self._loop)
         self._fence = Fence(self._loop, owner(config.state_dir), self._fence_changed)
@@ -216,7 +209,7 @@ class Daemon:
         await self._close_groups()
         has_parked = bool(self._store.state.parked)
         self._idle_queue.flush()
-        await self._hooks.close(grace_s=_HOOK_GRACE_S)
+        await self._hooks.close()
         await self._serve_pages(())
         await self._control.close()
         for responder in self._responders.values():
@@ -324,16 +317,7 @@ class Daemon:
     def _start_group(self, runner: GroupRunner, unchecked: Standing) -> None:
         runner.start(unchecked)
         self._signpost.check_after()
-        self._loop.call_later(_REPEAT_HOOK_S, self._report_missing_link, runner)
-
-    def _report_missing_link(self, runner: GroupRunner) -> None:
-        """Call the hook of a group that cannot start. One that only listens for routers or tests its MAC has no fault to report."""
-        if runner.engine.state is not State.INIT or runner.engine.closed:
-            return
-        if runner.placement.lacks_link:
-            self._repeat_hook(runner.config.name, "started", State.INIT)
-        else:
-            self._loop.call_later(_REPEAT_HOOK_S, self._report_missing_link, runner)
+        self._hooks.on_start(runner)
 
     async def _restart(self, groups: Sequence[GroupConfig]) -> None:
         """Close them all before the first one starts again, because they may exchange their VHIDs."""
@@ -384,33 +368,10 @@ class Daemon:
     def _report(self, group: GroupConfig | None, change: Mapping[str, Any]) -> None:
         dated = {"event": change["event"], "time": iso_time(), **change}
         log_change(_log, dated)
-        if group and change["event"] == "transition":
-            self._hooks.fire(group.hook, dated)
-        elif group and change["event"] == "prepare":
-            program = {**dated, "from": "BACKUP", "to": "MASTER", "reason": "prepare", "master": change["source"]}
-            self._hooks.fire(group.prepare, program, partial(self._prepared, group.name))
-        elif group and change.get("won"):
-            self._loop.call_later(_REPEAT_HOOK_S, self._repeat_hook, group.name, change["event"])
+        if group:
+            self._hooks.on_event(group, dated)
         for watcher in list(self._watchers):
             watcher(dated)
-
-    def _prepared(self, name: str, ready: bool) -> None:
-        """``prepare`` has ended. If the handover is called off, the hook can undo what it did."""
-        if runner := self._runners.get(name):
-            runner.engine.prepared(ready=ready)
-            others_s = PREPARE_LIMIT_S if runner.config.sync_group else 0.0  # The master waits for the other groups, too.
-            self._loop.call_later(_CALLED_OFF_S + others_s, self._repeat_hook, name, "called-off", State.BACKUP)
-
-    def _repeat_hook(self, name: str, reason: str, state: State = State.MASTER) -> None:
-        """Run the hook without a transition, if the group is in this state.
-
-        That of a master runs again, so that the last call on any host is that of the host that has the address.
-        """
-        runner = self._runners.get(name)
-        if runner and runner.engine.state is state:
-            master = runner.engine.master and runner.engine.master.source
-            place = {"group": name, "vhid": runner.config.vhid, "interface": runner.link.name if runner.link else None, "master": master}
-            self._hooks.fire(runner.config.hook, {**place, "from": state.value, "to": state.value, "reason": reason, "time": iso_time()})
 
     def _identity_changed(self, epoch: int, *, twin: bool) -> None:
         if twin:
@@ -556,7 +517,7 @@ class Daemon:
             elif group != (before := self._runners[group.name].placement.given):
                 self._runners[group.name].reconfigure(group)
                 if group.hook != before.hook:  # The new program has not received the state yet.
-                    self._repeat_hook(group.name, "reload")
+                    self._hooks.repeat(group.name, "reload")
             self._runners[group.name].use_generation(config.generation)
 
     def _page_addresses(self) -> list[str]:
