@@ -61,7 +61,7 @@ acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take ov
 	@tests/setup.sh programs chromium qemu-system-x86_64
 	-@PYTHONPATH=tests $(PY) -m lab.programs
 	-@PYTHONPATH=tests $(PY) -m lab.programs kubeadm metallb-controller metallb-speaker kube-vip
-	@$(RUN) --part slow api cluster
+	@$(RUN) --part acceptance netns interop api cluster
 	@$(RUN) acceptance
 	@PYTHONPATH=sidecar:tests $(PY) -m chaos.run
 

@@ -68,7 +68,12 @@ LAYERS = {
     "acceptance": Layer(10800, per_processor=1, namespaces=True, by_file=True),
 }
 """By the name of the folder under tests/."""
-PARTS = {"quick": "not slow", "slow": "slow", "all": "slow or not slow"}
+PARTS = {
+    "quick": "not slow and not acceptance",
+    "slow": "slow and not acceptance",
+    "acceptance": "acceptance",
+    "all": "acceptance or not acceptance",
+}
 """The marks of the tests in each part of a layer."""
 AS_ROOT_OF_A_USER_NAMESPACE = ["unshare", "--user", "--map-root-user", "--net"]
 """How these run without root, where the kernel lets users have namespaces."""

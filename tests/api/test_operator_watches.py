@@ -82,7 +82,7 @@ def test_crds_that_are_deleted_and_applied_again(waiting: Operator, bare_plane: 
     serve(bare_plane, "after")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_etcd_is_restored_within_seconds(waiting: Operator, bare_plane: ControlPlane, crds: list[Json]) -> None:
     """Without a lease, because an outage that is long enough to lose it begins a new term anyway."""
     bare_plane.install(crds)

@@ -50,7 +50,7 @@ def developer(tmp_path: Path) -> Iterator[Developer]:
     somebody.command("down")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_cluster_to_break(developer: Developer) -> None:
     up = developer.command("up")
     assert up.returncode == 0, up.stderr

@@ -124,7 +124,7 @@ def holders(cluster: RealCluster) -> list[str]:
     return [name for name in CONTROL_PLANES if cluster[name].is_on and API_ADDRESS in cluster[name].host.held_addresses(API_ADDRESS)]
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_the_address_leaves_an_api_server_that_does_not_answer_and_a_node_that_dies(control_planes: RealCluster, goal) -> None:
     cluster = control_planes
     first, *others = holders(cluster)

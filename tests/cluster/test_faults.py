@@ -36,7 +36,7 @@ def test_a_fault_costs_what_it_may(kubecarp: RealCluster, fault: ClusterFault, g
     assert len(kubecarp.holders(VIP)) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_the_table_is_true_when_the_operator_dies_with_the_master(kubecarp: RealCluster) -> None:
     """One node has the address and the operator that writes who has it."""
     lease = kubecarp.api.get("coordination.k8s.io/v1/Lease", "kubecarp-operator", NAMESPACE)

@@ -108,7 +108,7 @@ def test_a_service_keeps_its_address_when_its_policy_changes(web: RealCluster) -
         assert assigned(web.api) == [address]
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_hundred_services_come_and_go_beside_one_that_loses_nothing(web: RealCluster) -> None:
     web.apply(web_service("web"))
     (address,) = assigned(web.api)

@@ -45,7 +45,7 @@ def wait_web_server(cluster: RealCluster, pods: int) -> None:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_after_a_power_cut_of_all_nodes_each_has_its_share_and_no_connection_is_refused_meanwhile(kubecarp: RealCluster) -> None:
     kubecarp.apply(web_server(), SERVICE, *(carp_group(name, address) for name, address in ADDRESSES.items()))
     try:

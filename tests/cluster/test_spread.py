@@ -21,7 +21,7 @@ def shares(cluster, service):
     return set(re.findall(r"(node-\d) +[1-9][\d.]*%", text))
 
 
-@pytest.mark.parametrize("mode", [pytest.param("iptables", marks=pytest.mark.slow), "nftables"])
+@pytest.mark.parametrize("mode", [pytest.param("iptables", marks=pytest.mark.acceptance), "nftables"])
 def test_all_nodes_serve_and_no_open_connection_is_lost_when_that_begins_moves_and_ends(web, mode):
     for node in web.nodes.values():
         node.use_proxy_mode(mode)
