@@ -11,7 +11,7 @@ from lab.network import Lab
 from lab.peers import Ucarp
 from lab.sidecar import VIP4, Sidecar, group, wait_single_master
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("ucarp")]
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("ucarp"), pytest.mark.acceptance]
 
 PATIENCE_S = 15.0
 

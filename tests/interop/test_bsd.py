@@ -79,6 +79,7 @@ def objector(lab, *, answers_probes):
             yield senders
 
 
+@pytest.mark.acceptance
 def test_a_freebsd_backup_is_no_address_conflict(lab):
     with objector(lab, answers_probes=False) as senders:
         member = beside_freebsd(lab).start()
@@ -88,12 +89,14 @@ def test_a_freebsd_backup_is_no_address_conflict(lab):
         assert member.group()["address_conflicts"] == 0
 
 
+@pytest.mark.slow
 def test_a_host_that_also_answers_the_probe_is_one(lab):
     with objector(lab, answers_probes=True):
         found = beside_freebsd(lab).start().wait_for(lambda one: one["other_owner"], "reports the conflict")
         assert found["other_owner"]["host"] == lab["a"].port().mac
 
 
+@pytest.mark.slow
 def test_clients_learn_the_mac_of_a_freebsd_that_takes_an_ipv6_address(lab):
     member = beside_freebsd(lab, addresses=[VIP6], advskew=100, mac_address="Interface").start()
     member.wait_state("MASTER")
@@ -105,6 +108,7 @@ def test_clients_learn_the_mac_of_a_freebsd_that_takes_an_ipv6_address(lab):
     assert {frame.destination_mac for frame in from_virtual_mac} == {"33:33:00:00:00:12"}, "switches would send its traffic to us"
 
 
+@pytest.mark.slow
 def test_the_status_names_a_forgotten_address_and_then_a_tie(lab):
     member = beside_freebsd(lab, addresses=[VIP4, "10.77.0.101"], advskew=0)
     with master(lab, "freebsd-ipv4"):
@@ -116,6 +120,7 @@ def test_the_status_names_a_forgotten_address_and_then_a_tie(lab):
         assert "lacks" not in str(found["warnings"])
 
 
+@pytest.mark.slow
 def test_only_the_first_copy_has_the_virtual_mac_and_a_bsd_with_the_former_list_misses_nothing(lab):
     member = beside_freebsd(lab, addresses=[VIP4, VIP6], mac_address="Virtual").start()
     member.wait_state("MASTER")
@@ -130,6 +135,7 @@ def test_only_the_first_copy_has_the_virtual_mac_and_a_bsd_with_the_former_list_
     assert copies == [(True, 0x0800), (False, 0x0800), (False, 0x86DD), (False, 0x86DD)]
 
 
+@pytest.mark.slow
 def test_check_warns_of_unicast_with_the_virtual_mac(lab):
     member = beside_freebsd(lab, mac_address="Virtual", peers={"mode": "Unicast", "addresses": ["10.77.0.1"]})
     done = member.cli("check", str(member.config_path))

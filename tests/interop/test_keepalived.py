@@ -54,7 +54,7 @@ def vrrp_frames(wire: Capture) -> list[bytes]:
 
 
 @pytest.mark.parametrize("use_vmac", [False, True])
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_move_from_keepalived_and_back_never_has_two_owners(lab: Lab, use_vmac: bool, goal) -> None:
     hosts = lab["a"], lab["b"]
     old, new = [], []
@@ -120,6 +120,7 @@ vrrp_instance "VI_3" ! a comment
 """
 
 
+@pytest.mark.slow
 def test_the_import_reads_a_file_as_keepalived_does(lab: Lab) -> None:
     peer, log = Keepalived(lab["a"], lab.directory, VRRP_ADDRESS), lab.directory / "dump"
     peer.configure(ALL_GRAMMAR)

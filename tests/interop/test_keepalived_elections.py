@@ -15,7 +15,7 @@ from lab.network import Lab
 from lab.peers import Keepalived
 from lab.sidecar import Sidecar
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("keepalived"), pytest.mark.slow]
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("keepalived"), pytest.mark.acceptance]
 
 STEADY_S = 3
 """Longer than a check and a takeover need, so an address that stays this long is not about to move."""

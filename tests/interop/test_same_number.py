@@ -13,7 +13,7 @@ from lab.pod import FedSidecar
 from lab.prober import Prober
 from lab.sidecar import CALM, VIP4, Sidecar, group
 
-pytestmark = [pytest.mark.needs("netns", "nft", "keepalived"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns", "nft", "keepalived")
 
 GATEWAY, VIRTUAL_MAC = "10.77.0.254", "00:00:5e:00:01:01"
 
@@ -42,6 +42,7 @@ def wait_given_way(sidecar, protocol):
     sidecar.wait_for(lambda web: not web["virtual_mac"] and f"number 1 with {protocol}" in str(web["warnings"]), "gives way")
 
 
+@pytest.mark.acceptance
 def test_a_gateway_with_the_same_number_loses_no_packet(lab):
     """Both members remember the MAC. When the second one starts, the adverts of the first have silenced keepalived."""
     start_gateway(lab)
@@ -59,6 +60,7 @@ def test_a_gateway_with_the_same_number_loses_no_packet(lab):
     assert "VHIDs that others use on eth0: 1 (VRRP, 10.77.0.3)\n" in members[0].cli("status").stdout
 
 
+@pytest.mark.slow
 def test_a_master_leaves_the_mac_to_a_gateway_that_comes_later(lab):
     master = member(lab, "a", remembers=True).start()
     wait_virtual_master(master)
@@ -75,6 +77,7 @@ def test_a_master_leaves_the_mac_to_a_gateway_that_comes_later(lab):
     assert master.group()["transitions"] == transitions
 
 
+@pytest.mark.acceptance
 def test_the_first_of_two_clusters_keeps_the_mac_and_loses_no_packet(lab):
     first = member(lab, "a", remembers=True).start()
     wait_virtual_master(first)
@@ -90,6 +93,7 @@ def test_the_first_of_two_clusters_keeps_the_mac_and_loses_no_packet(lab):
     assert first.group()["virtual_mac"] == VIRTUAL_MAC
 
 
+@pytest.mark.acceptance
 def test_a_member_that_starts_beside_its_master_takes_over_with_the_virtual_mac_at_once(lab):
     first = member(lab, "a", remembers=True, advskew=50).start()
     wait_virtual_master(first)
@@ -101,6 +105,7 @@ def test_a_member_that_starts_beside_its_master_takes_over_with_the_virtual_mac_
     assert [sidecar.status()["vhids_in_use"] for sidecar in (first, second)] == [{}, {}]
 
 
+@pytest.mark.slow
 def test_a_node_of_a_cluster_listens_without_a_group_also_on_an_interface_that_returns(lab, real_root):
     def numbers():
         return [user["vhid"] for user in node.status()["vhids_in_use"].get("eth0", ())]
@@ -114,6 +119,7 @@ def test_a_node_of_a_cluster_listens_without_a_group_also_on_an_interface_that_r
     wait_until(lambda: numbers() == [1], 15, "the node listens again")
 
 
+@pytest.mark.acceptance
 def test_a_better_member_gets_the_virtual_mac_from_a_master_that_was_alone(lab):
     member(lab, "a", advskew=50).start().wait_state("MASTER")
     wait_virtual_master(member(lab, "b", preemption={"enabled": True}).start())

@@ -12,7 +12,7 @@ from lab.peers import Keepalived
 from lab.sidecar import Sidecar, group
 from lab.sweep import Sweep
 
-pytestmark = [pytest.mark.needs("netns", "keepalived"), pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.needs("netns", "keepalived"), pytest.mark.timeout(180), pytest.mark.acceptance]
 
 ROUNDS = 3
 INTERFACES = {"eth0": "10.77.0.100", "eth1": "10.78.0.100"}

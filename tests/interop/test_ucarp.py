@@ -58,7 +58,7 @@ def watch_failover(lab: Lab, master: Sidecar | Ucarp, ending: str, wait_successo
 
 
 @pytest.mark.parametrize("ending", ENDINGS)
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_ucarp_takes_over_from_kubecarp(lab: Lab, ending: str) -> None:
     master, backup = kubecarp(lab, "a"), ucarp(lab, "b", advskew=100)
     master.start().wait_state("MASTER", UCARP_PATIENCE_S)
@@ -85,6 +85,7 @@ def test_kubecarp_takes_over_from_ucarp(lab: Lab, ending: str) -> None:
     assert result.longest_ms < 5500
 
 
+@pytest.mark.acceptance
 def test_preempting_kubecarp_takes_over_from_a_worse_ucarp(lab: Lab) -> None:
     worse = ucarp(lab, "a", advskew=100)
     worse.start()
@@ -95,6 +96,7 @@ def test_preempting_kubecarp_takes_over_from_a_worse_ucarp(lab: Lab) -> None:
     wait_holder(lab, "b", "a")
 
 
+@pytest.mark.slow
 def test_preempting_ucarp_takes_over_from_a_worse_kubecarp(lab: Lab) -> None:
     worse = kubecarp(lab, "a", advskew=100).start()
     worse.wait_state("MASTER", UCARP_PATIENCE_S)
@@ -105,6 +107,7 @@ def test_preempting_ucarp_takes_over_from_a_worse_kubecarp(lab: Lab) -> None:
     wait_holder(lab, "b", "a")
 
 
+@pytest.mark.acceptance
 def test_without_preempt_nobody_is_displaced(lab: Lab) -> None:
     worse = kubecarp(lab, "a", advskew=100).start()
     worse.wait_state("MASTER", UCARP_PATIENCE_S)
@@ -116,6 +119,7 @@ def test_without_preempt_nobody_is_displaced(lab: Lab) -> None:
     assert (worse.state, better.state) == ("MASTER", "BACKUP")
 
 
+@pytest.mark.acceptance
 def test_a_wrong_password_is_not_believed(lab: Lab) -> None:
     ours = kubecarp(lab, "a", advskew=50).start()
     ours.wait_state("MASTER", UCARP_PATIENCE_S)
@@ -129,6 +133,7 @@ def test_a_wrong_password_is_not_believed(lab: Lab) -> None:
     assert "Bad digest" in stranger.log()
 
 
+@pytest.mark.acceptance
 def test_two_masters_after_a_partition_become_one(lab: Lab) -> None:
     ours, theirs = kubecarp(lab, "a"), ucarp(lab, "b", advskew=100)
     ours.start().wait_state("MASTER", UCARP_PATIENCE_S)

@@ -61,6 +61,7 @@ def test_only_the_virtual_mac_answers_arp(lab: Lab) -> None:
     assert result.duplicates == 0
 
 
+@pytest.mark.slow
 def test_a_backup_never_uses_the_virtual_mac(lab: Lab) -> None:
     with Capture(lab.switch, lab["b"].port().device) as port_of_b, Capture(lab.switch, lab["a"].port().device) as port_of_a:
         first, second = start_cluster(lab, vhid=VHID, addresses=[VIP4, VIP6])
@@ -98,6 +99,7 @@ def test_physical_mac_moves_by_announcement(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "physical-mac"])
+@pytest.mark.slow
 def test_both_families_move_together(lab: Lab, virtual_mac: bool) -> None:
     first, second = start_cluster(lab, addresses=[VIP4, VIP6], virtual_mac=virtual_mac)
     with Prober(lab.client, VIP4) as four, Prober(lab.client, VIP6, ask=True) as six:
@@ -123,6 +125,7 @@ def test_an_address_deleted_by_hand_is_put_back(lab: Lab) -> None:
     assert member.group()["takeover_s"] == took_s, "what is put back is no takeover"
 
 
+@pytest.mark.slow
 def test_a_device_that_is_set_down_by_hand_is_set_up_again(lab: Lab) -> None:
     """The kernel keeps its IPv4 addresses and says nothing of them; only the link tells."""
     member = Sidecar(lab, lab["a"], [group(addresses=[VIP4, VIP6], vhid=VHID)]).start()
@@ -139,6 +142,7 @@ def test_a_device_that_is_set_down_by_hand_is_set_up_again(lab: Lab) -> None:
     assert (member.state, member.group()["transitions"]) == ("MASTER", before)
 
 
+@pytest.mark.slow
 def test_a_handover_to_somebody_named_by_the_address_of_its_adverts(lab: Lab) -> None:
     """Of a group of IPv6 they come from a link-local one, which status tells."""
     first, second, third = start_cluster(lab, 3, addresses=[VIP6])
@@ -151,6 +155,7 @@ def test_a_handover_to_somebody_named_by_the_address_of_its_adverts(lab: Lab) ->
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "physical-mac"])
+@pytest.mark.slow
 def test_attributes_of_the_addresses(lab: Lab, virtual_mac: bool) -> None:
     given = [VIP4, VIP6]
     Sidecar(lab, lab["a"], [group(addresses=given, virtual_mac=virtual_mac, fence="Lifetime")]).start().wait_state("MASTER")
@@ -164,6 +169,7 @@ def test_attributes_of_the_addresses(lab: Lab, virtual_mac: bool) -> None:
 
 
 @pytest.mark.parametrize("fence", SILENT_WITHIN_S)
+@pytest.mark.slow
 def test_the_kernel_falls_silent_when_every_process_was_killed(lab: Lab, fence: str) -> None:
     member = Sidecar(lab, lab["a"], [group(addresses=[VIP4, VIP6], fence=fence)]).start()
     member.wait_state("MASTER")
@@ -206,6 +212,7 @@ def test_the_next_start_sweeps_what_a_killed_one_left(lab: Lab) -> None:
     assert host.held_addresses() == ["10.77.0.109"]
 
 
+@pytest.mark.slow
 def test_two_sidecars_on_one_host_leave_each_other_alone(lab: Lab) -> None:
     host = lab["a"]
     one = Sidecar(lab, host, [group("one", 1, addresses=["10.77.0.101"])], name="one", metrics_address="").start()
@@ -218,6 +225,7 @@ def test_two_sidecars_on_one_host_leave_each_other_alone(lab: Lab) -> None:
     assert one.state == "MASTER"
 
 
+@pytest.mark.slow
 def test_a_kernel_that_has_ipv6_off_says_so_and_is_asked_again(lab: Lab) -> None:
     """Hardened hosts have it off for every new interface, such as the device of a virtual MAC."""
     host = lab["a"].namespace
@@ -231,6 +239,7 @@ def test_a_kernel_that_has_ipv6_off_says_so_and_is_asked_again(lab: Lab) -> None
     assert set(lab["a"].held_addresses()) == {VIP4, VIP6}
 
 
+@pytest.mark.acceptance
 def test_programs_that_watch_addresses_are_left_alone(lab: Lab) -> None:
     """The kernel reports each renewal of a lifetime to all of them. With a fence, the lifetimes are long."""
     member = Sidecar(lab, lab["a"], [group(addresses=[f"10.77.0.{100 + n}" for n in range(10)])]).start()
@@ -238,6 +247,7 @@ def test_programs_that_watch_addresses_are_left_alone(lab: Lab) -> None:
     assert lab["a"].namespace.run("timeout", "4", "ip", "monitor", "address", check=False) == ""
 
 
+@pytest.mark.slow
 def test_the_settings_of_another_interface_are_restored_although_the_own_one_is_gone(lab: Lab) -> None:
     host = lab["a"]
     lab.plug_in(host, lab.segment("lan2"), "eth1", "10.77.0.51/24")
@@ -251,6 +261,7 @@ def test_the_settings_of_another_interface_are_restored_although_the_own_one_is_
     assert parameters(host, "eth1") == before
 
 
+@pytest.mark.slow
 def test_an_address_that_another_program_had_before_is_put_back_when_it_goes(lab: Lab) -> None:
     """As in a move from a program that adds the address without a subnet, too."""
     host = lab["a"]

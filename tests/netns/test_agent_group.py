@@ -16,7 +16,7 @@ from lab.network import Lab
 from lab.pod import AGENT, CONFIG, FedSidecar, document
 from lab.sidecar import VIP4, group
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns")
 
 NET_ADMIN, NET_RAW = 1 << 12, 1 << 13
 STRANGER = 65533
@@ -62,6 +62,7 @@ def test_an_agent_feeds_a_sidecar_that_has_two_capabilities(lab: Lab) -> None:
 
 
 @pytest.mark.usefixtures("real_root")
+@pytest.mark.slow
 def test_a_file_that_is_gone_or_wrong_changes_nothing(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"]).start()
     assert member.agent("reload", document(group()))["ok"]
@@ -78,6 +79,7 @@ def test_a_file_that_is_gone_or_wrong_changes_nothing(lab: Lab) -> None:
 
 
 @pytest.mark.usefixtures("real_root")
+@pytest.mark.slow
 def test_a_stranger_gets_neither_keys_nor_control(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"]).start()
     for text in (None, document(group())):
@@ -90,6 +92,7 @@ def test_a_stranger_gets_neither_keys_nor_control(lab: Lab) -> None:
 
 
 @pytest.mark.usefixtures("real_root")
+@pytest.mark.slow
 def test_a_group_the_process_is_not_in_is_a_sentence(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"], groups=[])
     member.start(wait=False)
@@ -98,6 +101,7 @@ def test_a_group_the_process_is_not_in_is_a_sentence(lab: Lab) -> None:
 
 
 @pytest.mark.usefixtures("real_root")
+@pytest.mark.slow
 def test_a_folder_of_others_is_not_changed(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"])
     member.agent_folder.mkdir(mode=0o755)
@@ -112,6 +116,7 @@ def test_a_folder_of_others_is_not_changed(lab: Lab) -> None:
 
 
 @pytest.mark.usefixtures("real_root")
+@pytest.mark.slow
 def test_a_watcher_learns_of_interfaces_once_a_second(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"]).start()
     lan = {"name": "eth0", "state": "up", "addresses": ["10.77.0.1/24", "fd77::1/64"]}

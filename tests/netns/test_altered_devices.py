@@ -32,6 +32,7 @@ def test_a_backup_is_demoted_while_another_device_has_its_virtual_mac(lab):
     backup.wait_for(lambda status: not is_warned(status) and not status["demotion"]["total"], "could serve again")
 
 
+@pytest.mark.acceptance
 def test_auto_does_without_a_virtual_mac_that_another_device_has(lab):
     (master,) = start_cluster(lab, 1, **CALM)
     lab["b"].namespace.ip(LEFTOVER)

@@ -10,7 +10,7 @@ from lab.clients import ROUTER, add_router, who_answers
 from lab.namespace import wait_until
 from lab.sidecar import CALM, VIP4, Sidecar, group, wait_master
 
-pytestmark = [pytest.mark.needs("netns", "ip", "ping", "nft", "iptables"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns", "ip", "ping", "nft", "iptables")
 
 SERVER = """
 import socket
@@ -183,6 +183,7 @@ def reached(ways):
 
 
 @pytest.mark.parametrize("prepare, reason", HOSTS.values(), ids=list(HOSTS))
+@pytest.mark.acceptance
 def test_clients_reach_the_same_with_auto_with_interface_and_without_kubecarp(lab, prepare, reason):
     add_router(lab)
     ways = {"subnet": partial(who_answers, lab), "behind the router": partial(who_answers, lab, "far"), **prepare(lab)}
@@ -194,6 +195,7 @@ def test_clients_reach_the_same_with_auto_with_interface_and_without_kubecarp(la
 
 
 @pytest.mark.parametrize("rp_filter, reason", [(2, ""), (1, "a strict rp_filter on eth0")])
+@pytest.mark.acceptance
 def test_clients_reach_the_same_if_the_address_is_in_another_subnet(lab, rp_filter, reason):
     add_router(lab)
     sysctl("rp_filter", rp_filter, lab)
@@ -230,6 +232,7 @@ def compare(lab, ways, reason, **fields):
             member.stop()
 
 
+@pytest.mark.slow
 def test_a_master_leaves_the_virtual_mac_without_an_election_when_its_host_changes(lab):
     add_router(lab)
     first, second = members = [Sidecar(lab, lab[name], [group(mac_address="Auto", **CALM)]) for name in "ab"]
@@ -246,6 +249,7 @@ def test_a_master_leaves_the_virtual_mac_without_an_election_when_its_host_chang
     assert (reached(ways), first.group()["transitions"]) == (set(ways), transitions)
 
 
+@pytest.mark.acceptance
 def test_members_notice_a_firewall_and_a_server_that_come_later(lab):
     first, second = members = [Sidecar(lab, lab[name], [group(mac_address="Auto", **CALM)]) for name in "ab"]
     first.start().wait_state("MASTER")

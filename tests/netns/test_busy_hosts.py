@@ -28,7 +28,7 @@ def change_all(namespace: Namespace) -> None:
 
 
 @pytest.mark.timing
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_hundreds_of_interfaces_that_come_up_together_do_not_cost_the_master_its_address(lab: Lab) -> None:
     """keepalived issue 392."""
     first, second = start_cluster(lab)
@@ -43,7 +43,7 @@ def test_hundreds_of_interfaces_that_come_up_together_do_not_cost_the_master_its
 
 
 @pytest.mark.timing
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_takeover_does_not_wait_until_all_links_are_read(lab: Lab, goal) -> None:
     """Cilium issue 48718. Reports were lost, so the links are read again, while pods come and go."""
     first, second = start_cluster(lab)
@@ -65,7 +65,7 @@ def test_a_takeover_does_not_wait_until_all_links_are_read(lab: Lab, goal) -> No
 
 
 @pytest.mark.timing
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_after_a_restart_no_device_of_a_master_is_set_down(lab: Lab) -> None:
     """The devices of the former sidecar are set down one by one, while the groups take over again."""
     groups = [group(f"g{number}", number, addresses=[f"10.77.1.{number}"]) for number in range(1, 101)]
@@ -83,6 +83,7 @@ def test_after_a_restart_no_device_of_a_master_is_set_down(lab: Lab) -> None:
     assert "by another program" not in member.log()
 
 
+@pytest.mark.slow
 def test_addresses_are_watched_within_the_memory_that_old_kernels_grant_a_filter(lab: Lab) -> None:
     """20 KB before Linux 6.8."""
     lab["a"].namespace.run("sysctl", "-w", "net.core.optmem_max=20480")
@@ -92,8 +93,8 @@ def test_addresses_are_watched_within_the_memory_that_old_kernels_grant_a_filter
         member.wait_state("MASTER", name=one["name"])
 
 
-@pytest.mark.slow
 @pytest.mark.timing  # Its changes of links would hold up the takeovers of other tests.
+@pytest.mark.acceptance
 def test_an_interface_that_comes_back_while_reports_are_lost_is_used_again(lab: Lab) -> None:
     """keepalived issue 1847, MetalLB issue 534. The index is the same, but the packet sockets belong to the former interface."""
     first, second = start_cluster(lab)
@@ -118,7 +119,7 @@ def test_an_interface_that_comes_back_while_reports_are_lost_is_used_again(lab: 
 
 @pytest.mark.timing
 @pytest.mark.parametrize("mode", ["Multicast", "Unicast"])
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_backup_whose_device_is_set_up_by_another_program_stays_silent(lab: Lab, mode: str, goal) -> None:
     """keepalived issue 175. systemd-networkd may manage every interface, set it up and configure IPv6 on it."""
     peers = {"mode": mode} | ({"addresses": [lab["a"].address(), lab["b"].address()]} if mode == "Unicast" else {})

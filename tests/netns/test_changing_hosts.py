@@ -28,6 +28,7 @@ def wait_warning(member, words):
     return member.wait_for(lambda status: words in " ".join(status["warnings"]), f"warns: {words}")
 
 
+@pytest.mark.acceptance
 def test_a_group_goes_on_with_the_bridge_that_its_interface_joins(lab):
     members = start_cluster(lab, virtual_mac=False)
     for member in members:
@@ -88,6 +89,7 @@ def test_a_host_that_would_not_answer_knows_it_as_a_backup_and_hands_over_as_a_m
 
 
 @pytest.mark.parametrize("owner_is_first", [True, False])
+@pytest.mark.acceptance
 def test_no_member_takes_the_own_address_of_another_one(lab, owner_is_first):
     own = lab["a"].address()
     addresses = [own] if owner_is_first else [own, VIP4]
@@ -139,6 +141,7 @@ def test_an_error_in_one_group_hands_over_that_group_alone(lab):
     faulty.log_path.unlink()  # The lab accepts no traceback.
 
 
+@pytest.mark.acceptance
 def test_an_error_in_a_sync_group_stops_its_groups_alone(lab):
     faulty = FAULTY.replace("Engine.handle_timer = handle_timer", "import carp_protocol.sync_group as s; del s.SyncGroup.shared_demotions")
     groups = [group(f"g{vhid}", vhid, addresses=[f"10.77.0.10{vhid}"], sync_group="router") for vhid in (2, 3)]
@@ -249,6 +252,7 @@ def picture(member):
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("HISTORIES", "3"))))
+@pytest.mark.acceptance
 def test_after_any_history_a_host_is_as_after_a_fresh_start(lab, seed):
     """Two hosts that are not connected get the same changes. The sidecar of one runs meanwhile, and that of the other starts afterwards."""
     chance = random.Random(seed)

@@ -36,8 +36,8 @@ def signposts(host):
     return [link["ifname"] for link in host.namespace.ip_json("link") if link["ifname"].startswith("carp0-")]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+@pytest.mark.slow
 def test_calico_finds_on_a_master_what_it_finds_without_kubecarp(lab, mac):
     host = lab["a"]
     own = first_found(host)
@@ -57,7 +57,7 @@ def test_calico_finds_on_a_master_what_it_finds_without_kubecarp(lab, mac):
     assert host.namespace.run("sysctl", "-n", "net.ipv4.conf.eth0.arp_ignore").strip() == "0"
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_each_sidecar_has_a_signpost_before_calico_starts_again_and_only_while_it_needs_one(lab):
     host = lab["a"]
     own = first_found(host)
@@ -78,7 +78,7 @@ def test_each_sidecar_has_a_signpost_before_calico_starts_again_and_only_while_i
     assert first_found(host) == own
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_without_ipv6_auto_leaves_the_virtual_mac_when_calico_appears(lab):
     host = lab["a"]
     host.namespace.sysctl("net.ipv6.conf.all.disable_ipv6", 1)
@@ -95,8 +95,8 @@ def test_without_ipv6_auto_leaves_the_virtual_mac_when_calico_appears(lab):
     assert not signposts(host)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ipv6", [True, False])
+@pytest.mark.acceptance
 def test_the_address_of_the_node_comes_first_again_after_a_new_lease(lab, ipv6):
     host = lab["a"]
     host.namespace.ip(CALICO)
@@ -115,11 +115,11 @@ def test_the_address_of_the_node_comes_first_again_after_a_new_lease(lab, ipv6):
     assert "by another program; putting it back" not in member.log()
 
 
-@pytest.mark.slow
 @pytest.mark.needs("iptables")
 @pytest.mark.parametrize(
     "rules", ["iptables-nft -t raw -N cali-PREROUTING", "iptables-legacy -t raw -N cali-PREROUTING", "nft add table ip calico"]
 )
+@pytest.mark.acceptance
 def test_a_node_without_devices_of_calico_is_known_by_its_rules(lab, rules):
     host = lab["a"]
     own = first_found(host)
@@ -128,7 +128,7 @@ def test_a_node_without_devices_of_calico_is_known_by_its_rules(lab, rules):
     wait_until(lambda: signposts(host) and first_found(host) == own, 20, "Calico finds the node's addresses")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_the_signpost_shows_what_calico_makes_of_unusual_addresses(lab):
     host = lab["a"]
     host.namespace.ip(CALICO)
@@ -143,7 +143,7 @@ def test_the_signpost_shows_what_calico_makes_of_unusual_addresses(lab):
     wait_until(lambda: first_found(host)[4] == "10.9.0.1/24", 15, "it skips the same names as Calico")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_the_log_has_the_remedy_if_new_devices_get_no_ipv6(lab):
     host = lab["a"]
     host.namespace.ip(CALICO)
@@ -155,6 +155,7 @@ def test_the_log_has_the_remedy_if_new_devices_get_no_ipv6(lab):
     wait_until(lambda: signposts(host) and first_found(host)[6] == "fd77::1/64", 15, "the remedy works")
 
 
+@pytest.mark.slow
 def test_a_master_reaches_its_own_service_and_its_ports_stay_closed(lab):
     master, pod = lab["a"].namespace, lab["b"]
     kube_proxy = f"""table inet proxy {{

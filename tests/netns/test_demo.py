@@ -50,8 +50,8 @@ def environment(folder: Path) -> dict[str, str]:
     return os.environ | {"PYTHONPATH": f"{ROOT}/sidecar", "TMPDIR": str(folder), "PYTHONDONTWRITEBYTECODE": "1"}
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
+@pytest.mark.acceptance
 def test_every_step_passes(left: Path) -> None:
     """With plain lines when there is no terminal."""
     done = subprocess.run(DEMO, env=environment(left), capture_output=True, text=True, timeout=500, check=False)
@@ -81,6 +81,7 @@ def test_interrupted_it_leaves_nothing(left: Path) -> None:
     assert complaint == "kubecarp: The demo was interrupted and has removed everything it had started.\n"
 
 
+@pytest.mark.slow
 def test_on_a_terminal_it_draws_and_gives_the_screen_back(left: Path) -> None:
     ours, theirs = pty.openpty()
     with subprocess.Popen(DEMO, env=environment(left) | {"TERM": "xterm"}, stdin=theirs, stdout=theirs, stderr=theirs) as demo:
@@ -118,6 +119,7 @@ def test_without_namespaces_it_is_simulated_and_installs_nothing(left: Path) -> 
 
 
 @pytest.mark.usefixtures("real_root")
+@pytest.mark.slow
 def test_make_demo_gives_an_ordinary_user_the_packages_for_real_sidecars() -> None:
     """A script stands in for the Python of the virtual environment and shows how it was started."""
     if subprocess.run([*AS_NOBODY, "unshare", "--user", "true"], capture_output=True, timeout=PATIENCE_S, check=False).returncode != 0:
@@ -138,6 +140,7 @@ def test_make_demo_gives_an_ordinary_user_the_packages_for_real_sidecars() -> No
     assert (shown.stdout, shown.stderr) == ("65534 -m carp_sidecar demo\n", "")
 
 
+@pytest.mark.slow
 def test_without_ip_it_is_simulated_and_names_the_package(left):
     hide_ip = 'mount --bind /dev/null "$(command -v ip)" && exec "$@"'
     command = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", hide_ip, "sh", *DEMO]
@@ -152,18 +155,21 @@ def why_simulated(command, env):
     return why
 
 
+@pytest.mark.slow
 def test_with_the_ip_of_busybox_it_names_the_package(left, tmp_path):
     (tmp_path / "ip").write_text("#!/bin/sh\necho 'BusyBox multi-call binary.' >&2\nexit 1\n")
     (tmp_path / "ip").chmod(0o755)
     assert "install the package iproute2" in why_simulated(DEMO, environment(left) | {"PATH": f"{tmp_path}:{os.environ['PATH']}"})
 
 
+@pytest.mark.slow
 def test_without_a_writable_folder_it_names_tmpdir():
     read_only = 'for d in /tmp /var/tmp; do mount --rbind $d $d && mount -o remount,bind,ro $d || exit; done; cd /tmp && exec "$@"'
     command = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", read_only, "sh", *DEMO]
     assert "set TMPDIR" in why_simulated(command, environment(Path("/tmp")))
 
 
+@pytest.mark.slow
 def test_the_advice_to_use_sudo_has_the_path_of_the_program(left, tmp_path):
     program = tmp_path / "my venv" / "carp-sidecar"
     program.parent.mkdir()

@@ -14,7 +14,7 @@ from lab.namespace import LabError, wait_until
 from lab.network import Lab
 from lab.sidecar import Sidecar, group, start_cluster, stays, wait_master
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns")
 
 
 @contextmanager
@@ -35,6 +35,7 @@ def state_disk(lab: Lab) -> Iterator[Disk]:
         pytest.skip(f"needs a loop device: {error}")
 
 
+@pytest.mark.acceptance
 def test_a_check_on_a_file_server_that_is_gone_fails_and_holds_no_election_up(lab: Lab) -> None:
     """Every host that has the check would fall silent at once: where the program cannot even be started, nobody else may wait for it."""
     path = lab.directory / "share"
@@ -51,6 +52,7 @@ def test_a_check_on_a_file_server_that_is_gone_fails_and_holds_no_election_up(la
         assert "stalled" not in first.group()["transitions_by_reason"]
 
 
+@pytest.mark.slow
 def test_a_disk_that_hangs_holds_no_election_up(lab: Lab, state_disk: Disk) -> None:
     first = Sidecar(lab, lab["a"], [group()], state_dir=str(state_disk.path / "state")).start()
     first.wait_state("MASTER")
@@ -69,6 +71,7 @@ def test_a_disk_that_hangs_holds_no_election_up(lab: Lab, state_disk: Disk) -> N
     assert first.stop() == 0
 
 
+@pytest.mark.slow
 def test_a_stopped_sidecar_hands_over_and_ends_although_a_reload_hangs(lab: Lab) -> None:
     first, second = start_cluster(lab)
     first.key_file.unlink()

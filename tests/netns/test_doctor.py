@@ -10,7 +10,7 @@ from lab.network import Lab
 from lab.prober import Prober
 from lab.sidecar import ENVIRONMENT, PROGRAM, VIP4, start_cluster
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft"), pytest.mark.slow]
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft")]
 
 RUN_S = 40
 
@@ -32,6 +32,7 @@ def police(lab: Lab, *rules: str) -> None:
     lab.switch.run("nft", "-f", "-", stdin=f"table bridge police {{\n{chain}\n}}\n")
 
 
+@pytest.mark.slow
 def test_a_healthy_network_has_no_problem(lab: Lab) -> None:
     """A group that runs there and its clients notice nothing, and its own adverts are no problem."""
     members = start_cluster(lab, 2)
@@ -55,18 +56,21 @@ def test_a_healthy_network_has_no_problem(lab: Lab) -> None:
         ("ether type ip drop", "No other host answered on eth0"),
     ],
 )
+@pytest.mark.acceptance
 def test_a_filter_on_the_way_is_one_problem(lab: Lab, rule: str, problem: str) -> None:
     police(lab, rule)
     (found,) = examine(lab)
     assert problem in found
 
 
+@pytest.mark.slow
 def test_an_address_in_use_is_a_problem_and_is_not_announced(lab: Lab) -> None:
     lab.client.namespace.ip(f"addr add {VIP4}/32 dev eth0")
     (found,) = examine(lab)
     assert found == f"The host with the MAC {lab.client.port().mac} has {VIP4}. Choose another address."
 
 
+@pytest.mark.acceptance
 def test_a_vhid_that_another_host_uses_is_a_problem(lab: Lab) -> None:
     start_cluster(lab, 1, vhid=7, addresses=["10.77.0.99"])
     found = examine(lab, "--vhid=7", names="bc")
@@ -75,6 +79,7 @@ def test_a_vhid_that_another_host_uses_is_a_problem(lab: Lab) -> None:
     assert in_use == [{"vhid": 7, "protocol": "CARP", "source": "10.77.0.1"}]
 
 
+@pytest.mark.slow
 def test_without_root_it_says_so(lab: Lab) -> None:
     command = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", *PROGRAM, "doctor", VIP4]
     done = subprocess.run(lab["a"].namespace.command(["env", *(f"{k}={v}" for k, v in ENVIRONMENT.items()), *command]),

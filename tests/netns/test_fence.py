@@ -58,6 +58,7 @@ def pings(host: Host, address: str = VIP4) -> bool:
     "virtual_mac, address, mode",
     [(True, VIP4, "Strict"), (True, VIP6, "Strict"), (False, VIP4, "Strict"), (False, VIP6, "Strict"), (True, VIP4, "Compatible")],
 )
+@pytest.mark.slow
 def test_a_stopped_master_is_silent_before_its_successor_answers(lab: Lab, virtual_mac: bool, address: str, mode: str) -> None:
     fields: dict[str, Any] = {"virtual_mac": virtual_mac, "addresses": [address]}
     if mode == "Compatible":
@@ -85,7 +86,7 @@ def test_a_stopped_master_is_silent_before_its_successor_answers(lab: Lab, virtu
 
 
 @pytest.mark.timing
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_stopped_master_falls_silent_in_both_families_at_once(lab: Lab, goal) -> None:
     """When the lease ends, and not one family sooner: what the other says then would draw the packets of both to this host."""
     first, second = start_cluster(lab, addresses=[VIP4, VIP6], advertisement_interval="1s")
@@ -106,6 +107,7 @@ def test_a_stopped_master_falls_silent_in_both_families_at_once(lab: Lab, goal) 
         goal("distance from the end of the lease", abs(silent_s - 2.4) * 1000, limit_ms=200)
 
 
+@pytest.mark.slow
 def test_without_the_fence_both_answer(lab: Lab) -> None:
     """What the tests above would see if there were none: the lifetime of an address is longer than the dead time."""
     first, second = start_cluster(lab, fence="Lifetime")
@@ -119,7 +121,7 @@ def test_without_the_fence_both_answer(lab: Lab) -> None:
 
 
 @pytest.mark.timing
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_another_program_that_changes_nftables_costs_no_packet(lab: Lab) -> None:
     """The kernel carries out one transaction at a time, and a master must not wait for it."""
     kinds = [(virtual_mac, interval) for virtual_mac in (True, False) for interval in ("200ms", "1s")]
@@ -151,7 +153,7 @@ def test_another_program_that_changes_nftables_costs_no_packet(lab: Lab) -> None
 
 
 @pytest.mark.timing
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_master_with_a_new_interval_answers_before_the_tables_for_it_are_written(lab: Lab) -> None:
     """Another program delays them, and those in place know no lease of the new length."""
     member = Sidecar(lab, lab["a"], [group(advertisement_interval="200ms")]).start()
@@ -174,6 +176,7 @@ def test_a_master_with_a_new_interval_answers_before_the_tables_for_it_are_writt
     assert result.lost == 0
 
 
+@pytest.mark.slow
 def test_a_master_that_hangs_is_silent_on_an_interface_that_was_renamed(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group(virtual_mac=False)]).start()
     member.wait_state("MASTER")
@@ -190,7 +193,7 @@ def test_a_master_that_hangs_is_silent_on_an_interface_that_was_renamed(lab: Lab
 
 
 @pytest.mark.timing
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_rules_that_somebody_flushes_while_they_are_written_cost_a_master_that_requires_them_nothing(lab: Lab) -> None:
     """Firewalls flush and load several times when they start."""
     member = Sidecar(lab, lab["a"], [group(fence="Required")]).start()
@@ -203,6 +206,7 @@ def test_rules_that_somebody_flushes_while_they_are_written_cost_a_master_that_r
     assert member.group()["transitions_by_reason"] == {"started": 1, "nobody-there": 1}
 
 
+@pytest.mark.slow
 def test_a_service_of_kube_proxy_is_fenced_too_and_only_while_the_master_hangs(lab: Lab) -> None:
     first, second = start_cluster(lab, virtual_mac=False)
     fenced(first, second)
@@ -234,6 +238,7 @@ def test_a_service_of_kube_proxy_is_fenced_too_and_only_while_the_master_hangs(l
     wait_until(lambda: asks(second), 5, "they are replaced")
 
 
+@pytest.mark.slow
 def test_a_backup_routes_and_reaches_what_another_holds(lab: Lab) -> None:
     first, second = start_cluster(lab)
     fenced(first, second)
@@ -280,13 +285,14 @@ runpy.run_module("carp_sidecar", run_name="__main__")
 """The sidecar, with a flush between its first write and its look at the result. From outside, only chance hits the moment."""
 
 
+@pytest.mark.slow
 def test_a_flush_right_after_a_write_is_counted_too(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group(**CALM)]).start(under=[sys.executable, "-c", FLUSHED_AT_ONCE])
     fenced(member)
     assert member.status()["fence"]["rebuilt"] == 1
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_the_fence_opens_when_no_packet_can_renew_a_lease(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group(advertisement_interval="1s")]).start()
     member.wait_state("MASTER")
@@ -301,6 +307,7 @@ def test_the_fence_opens_when_no_packet_can_renew_a_lease(lab: Lab) -> None:
     assert tables(lab["a"]) == []
 
 
+@pytest.mark.slow
 def test_nothing_is_left(lab: Lab) -> None:
     """After a clean stop, and after a death; with another sidecar on the host, whose fence is its own."""
     host = lab["a"]
@@ -329,6 +336,7 @@ def test_nothing_is_left(lab: Lab) -> None:
 
 
 @pytest.mark.needs("netns", "libseccomp")
+@pytest.mark.slow
 def test_without_nftables_the_lifetime_has_to_do_and_who_requires_more_abstains(lab: Lab, tmp_path: Path) -> None:
     profile = json.loads(seccomp.PROFILE.read_text())
     for rule in profile["syscalls"]:
@@ -358,7 +366,7 @@ def test_a_member_that_requires_a_fence_and_has_it_takes_part(lab: Lab) -> None:
 @pytest.mark.timing
 @pytest.mark.parametrize("address", [VIP4, VIP6])
 @pytest.mark.parametrize("virtual_mac, fence", [(True, "Auto"), (False, "Auto"), (True, "Lifetime")])
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_who_hands_over_answers_packets_and_leaves_it_to_the_successor_to_say_where_the_address_is(
     lab: Lab, virtual_mac: bool, fence: str, address: str, goal
 ) -> None:
@@ -385,6 +393,7 @@ def test_who_hands_over_answers_packets_and_leaves_it_to_the_successor_to_say_wh
 
 
 @pytest.mark.parametrize("address", [VIP4, VIP6])
+@pytest.mark.slow
 def test_what_a_killed_master_left_is_not_answered_for_when_its_group_is_gone(lab: Lab, address: str) -> None:
     """The operator gave the group to other hosts meanwhile, or the agent has not written it yet. The addresses would live for minutes."""
     first, second = start_cluster(lab, virtual_mac=False, addresses=[address])

@@ -10,7 +10,7 @@ from lab.namespace import wait_until
 from lab.network import Host, Lab
 from lab.sidecar import VIP4, Sidecar, group
 
-pytestmark = pytest.mark.needs("netns")
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
 PAGE = "docs/kubernetes-networking.md"
 OWN = "10.77.0.1"

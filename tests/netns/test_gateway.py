@@ -16,7 +16,7 @@ from lab.namespace import wait_until
 from lab.network import Host, Lab, Segment
 from lab.sidecar import Sidecar
 
-pytestmark = [pytest.mark.needs("netns", "conntrackd", "conntrack"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns", "conntrackd", "conntrack")
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples" / "gateway"
 INSIDE, OUTSIDE = "10.0.0.1", "203.0.113.10"
@@ -166,6 +166,7 @@ def moved(source: Gateway, target: Gateway) -> None:
 
 
 @pytest.mark.parametrize("network", [True, False], ids=["own-addresses", "one-public-address"], indirect=True)
+@pytest.mark.slow
 def test_a_connection_outlives_its_gateway(network: tuple[Lab, Gateway, Gateway, Host], goal) -> None:
     lab, first, second, client = network
     with contextlib.closing(Conversation(client)) as conversation:
@@ -178,6 +179,7 @@ def test_a_connection_outlives_its_gateway(network: tuple[Lab, Gateway, Gateway,
         goal("pause at a failover", conversation.wait_working_ms(), limit_ms=2000)
 
 
+@pytest.mark.acceptance
 def test_a_gateway_that_was_rebooted_learns_the_connections(network: tuple[Lab, Gateway, Gateway, Host], goal) -> None:
     _, first, second, client = network
     with contextlib.closing(Conversation(client)) as conversation:
@@ -191,6 +193,7 @@ def test_a_gateway_that_was_rebooted_learns_the_connections(network: tuple[Lab, 
 
 
 @pytest.mark.parametrize("interface", ["eth0", "eth1"])
+@pytest.mark.acceptance
 def test_a_dead_link_moves_both_addresses(network: tuple[Lab, Gateway, Gateway, Host], interface: str, goal) -> None:
     lab, first, second, client = network
     with contextlib.closing(Conversation(client)) as conversation:
@@ -199,6 +202,7 @@ def test_a_dead_link_moves_both_addresses(network: tuple[Lab, Gateway, Gateway, 
         goal("pause at a failover", conversation.wait_working_ms(), limit_ms=2000)
 
 
+@pytest.mark.acceptance
 def test_a_gateway_without_internet_gives_way(network: tuple[Lab, Gateway, Gateway, Host]) -> None:
     """Its own link is up, but the way behind it is cut."""
     lab, first, second, client = network

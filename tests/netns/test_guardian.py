@@ -88,6 +88,7 @@ CASES: dict[str, dict[str, Any]] = {
 
 @pytest.mark.timing
 @pytest.mark.parametrize("case", CASES)
+@pytest.mark.acceptance
 def test_clients_do_not_notice_that_the_sidecar_is_killed(lab: Lab, case: str) -> None:
     first, second = pair(lab, **CASES[case])
     guardian, killed = first.guardian, first.pid
@@ -98,7 +99,7 @@ def test_clients_do_not_notice_that_the_sidecar_is_killed(lab: Lab, case: str) -
 
 
 @pytest.mark.parametrize("case", ["next-in-rank", "last-in-rank", "container"])
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_two_hosts_answer_for_a_moment_when_the_sidecar_is_killed(lab: Lab, case: str, goal) -> None:
     first, second = pair(lab, **CASES[case])
     goal("two hosts answer", both_answered_ms(lab, first, second, first.crash), limit_ms=BOTH_ANSWER_MS)
@@ -106,12 +107,13 @@ def test_two_hosts_answer_for_a_moment_when_the_sidecar_is_killed(lab: Lab, case
 
 
 @pytest.mark.timing
+@pytest.mark.acceptance
 def test_clients_do_not_notice_that_everything_is_killed(lab: Lab) -> None:
     first, second = pair(lab)
     assert lost(lab, second, first.kill_all) == (0, 0)
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_two_hosts_answer_until_the_lease_ends_when_everything_is_killed(lab: Lab, goal) -> None:
     first, second = pair(lab)
     first.wait_long_lifetimes(VIP4, VIP6)
@@ -143,7 +145,7 @@ def kill_guardian(member: Sidecar) -> None:
 
 @pytest.mark.timing
 @pytest.mark.parametrize("stop", [stop_main, stop_child, stop_both, interrupt_both, kill_guardian])
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_whoever_is_told_to_stop_the_addresses_are_handed_over_once(lab: Lab, stop: Callable[[Sidecar], None]) -> None:
     """A guardian that is killed cannot clean up after its sidecar. So the sidecar does not go on without it."""
     before = left_on(lab["a"])
@@ -198,7 +200,7 @@ def test_an_interface_that_vanishes_during_the_cleanup_leaves_no_address_behind(
 
 
 @pytest.mark.timing
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_many_groups_of_a_killed_sidecar_are_cleaned_up_before_it_starts_again(lab: Lab, goal) -> None:
     """A new sidecar uses the same devices and tables."""
     addresses = [f"10.77.0.{100 + number}" for number in range(GROUPS)]

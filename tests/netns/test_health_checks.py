@@ -8,7 +8,7 @@ from lab.network import Lab
 from lab.prober import Prober
 from lab.sidecar import CALM, PLANNED, VIP4, start_cluster, stays, wait_master
 
-pytestmark = pytest.mark.needs("netns")
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
 GATEWAYS = {"eth1": ("192.0.2.1", "2001:db8::1"), "eth2": ("198.51.100.1",)}
 
@@ -24,7 +24,6 @@ def routers(lab: Lab) -> Lab:
 
 
 @pytest.mark.timing
-@pytest.mark.slow
 def test_the_address_leaves_a_host_that_cannot_reach_its_gateway(routers: Lab, goal) -> None:
     quick = {"period": "200ms", "timeout": "200ms"}
     checks = [{"name": f"gateway-{number}", "ping": {"host": host}} | quick for number, host in enumerate(GATEWAYS["eth1"])]

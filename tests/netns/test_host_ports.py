@@ -127,14 +127,15 @@ def start_master(lab, *groups):
     "programs",
     [
         (Node.proxy_with_nftables, Node.portmap),
-        pytest.param((Node.portmap, Node.proxy_with_nftables), marks=pytest.mark.slow),
-        pytest.param((Node.proxy_with_iptables, Node.portmap), marks=pytest.mark.slow),
-        pytest.param((Node.portmap, Node.proxy_with_iptables), marks=pytest.mark.slow),
-        pytest.param((Node.proxy_with_nftables, Node.portmap_with_nftables), marks=pytest.mark.slow),
-        pytest.param((Node.proxy_with_iptables, Node.portmap_with_nftables), marks=pytest.mark.slow),
+        pytest.param((Node.portmap, Node.proxy_with_nftables), marks=pytest.mark.acceptance),
+        pytest.param((Node.proxy_with_iptables, Node.portmap), marks=pytest.mark.acceptance),
+        pytest.param((Node.portmap, Node.proxy_with_iptables), marks=pytest.mark.acceptance),
+        pytest.param((Node.proxy_with_nftables, Node.portmap_with_nftables), marks=pytest.mark.acceptance),
+        pytest.param((Node.proxy_with_iptables, Node.portmap_with_nftables), marks=pytest.mark.acceptance),
     ],
     ids=lambda programs: "-".join(start.__name__ for start in programs),
 )
+@pytest.mark.slow
 def test_a_host_port_answers_at_the_address_of_the_node_and_not_at_a_closed_one(lab, node, programs):
     start_master(lab)
     for start in programs:
@@ -149,7 +150,7 @@ def test_a_host_port_answers_at_the_address_of_the_node_and_not_at_a_closed_one(
             assert [node.answer(address, port, client) for port in (SERVICE_PORT, HOST_PORT)] == ["hostPort", "hostPort"], client
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_host_ports_follow_the_setting_and_portmap_goes_on_working(lab, node):
     node.portmap()
     before = node.host.run("iptables", "-t", "nat", "-S")
@@ -189,6 +190,7 @@ def legacy_programs(folder):
 
 @pytest.mark.usefixtures("real_root")
 @pytest.mark.parametrize("backend", ["iptables", "nftables", "legacy"])
+@pytest.mark.slow
 def test_the_host_ports_of_each_backend_are_found(node, tmp_path, backend):
     node.proxy_with_iptables()
     assert node.host.call(read_host_ports) == []
@@ -201,14 +203,15 @@ def test_the_host_ports_of_each_backend_are_found(node, tmp_path, backend):
 
 @pytest.mark.usefixtures("real_root")
 @pytest.mark.parametrize("excluded, left", [(["V4"], 2), (["V4", "V6"], 0)])
+@pytest.mark.acceptance
 def test_a_host_port_with_the_remedy_for_iptables_legacy_is_not_reported(node, tmp_path, excluded, left):
     conditions = {f"conditions{family}": ["!", "-d", {"V4": VIP4, "V6": VIP6}[family]] for family in excluded}
     node.portmap(path=legacy_programs(tmp_path), **conditions)
     assert len(node.host.call(read_host_ports)) == left
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("real_root")
+@pytest.mark.acceptance
 def test_the_sidecar_of_a_node_reports_its_host_ports(lab, node):
     member = FedSidecar(lab, lab["a"]).start()
     assert member.agent("reload", document(group(**CALM)))["ok"]

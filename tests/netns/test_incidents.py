@@ -16,7 +16,7 @@ from lab.network import Host, Lab
 from lab.prober import Prober
 from lab.sidecar import BURST_S, CALM, VIP4, VIP6, Sidecar, group, start_cluster, stays, wait_master, wait_single_master
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns")
 
 VHID = 7
 VMAC = "00:00:5e:00:01:07"
@@ -31,6 +31,7 @@ def announcements(frames: list[Frame], address: str) -> list[Frame]:
 
 
 @BOTH_MACS
+@pytest.mark.acceptance
 def test_hosts_that_check_the_way_back_answer(lab: Lab, virtual_mac: bool) -> None:
     """Where rp_filter is strict for all interfaces, as many distributions have it; and the hosts' own addresses stay reachable."""
     for host in lab.members():
@@ -54,6 +55,7 @@ def test_hosts_that_check_the_way_back_answer(lab: Lab, virtual_mac: bool) -> No
     lab["c"].namespace.run("ping", "-c", "1", "-W", "5", VIP4)
 
 
+@pytest.mark.slow
 def test_hosts_without_any_ipv4_address(lab: Lab) -> None:
     for host in lab.members():
         host.namespace.ip("addr flush dev eth0 scope global", f"addr add fd77::{host.name}/64 dev eth0 nodad")
@@ -66,6 +68,7 @@ def test_hosts_without_any_ipv4_address(lab: Lab) -> None:
         assert prober.stop().ttls == [first.host.ttl, second.host.ttl]
 
 
+@pytest.mark.acceptance
 def test_the_virtual_mac_on_a_bridge(lab: Lab) -> None:
     """As hypervisors have it: the bridge must take frames for a MAC that none of its ports has."""
     lab["a"].namespace.ip(
@@ -87,6 +90,7 @@ def test_the_virtual_mac_on_a_bridge(lab: Lab) -> None:
         )
 
 
+@pytest.mark.acceptance
 def test_a_backup_that_dies_or_hangs_is_no_event(lab: Lab) -> None:
     first, second, third = start_cluster(lab, 3, **CALM)
     before = first.group()["transitions"]
@@ -105,6 +109,7 @@ def test_a_backup_that_dies_or_hangs_is_no_event(lab: Lab) -> None:
     assert (result.lost, result.duplicates, first.group()["transitions"]) == (0, 0, before)
 
 
+@pytest.mark.slow
 def test_the_whole_segment_goes_and_comes_back(lab: Lab) -> None:
     """Every host loses its carrier at once, for longer than the dead time: afterwards one of them answers, without anybody's help."""
     members = start_cluster(lab, 3)
@@ -122,6 +127,7 @@ def test_the_whole_segment_goes_and_comes_back(lab: Lab) -> None:
     assert [member for member in members if member.host.held_addresses()] == [master]
 
 
+@pytest.mark.acceptance
 def test_a_short_flap_of_the_masters_link_is_announced(lab: Lab) -> None:
     """Nobody else took over meanwhile, and the switch has forgotten: so whoever is master says so again."""
     first, second = start_cluster(lab, virtual_mac=False)
@@ -135,6 +141,7 @@ def test_a_short_flap_of_the_masters_link_is_announced(lab: Lab) -> None:
     assert master.host.held_addresses() == [VIP4]
 
 
+@pytest.mark.slow
 def test_an_announcement_comes_in_both_forms_from_the_groups_interface_alone(lab: Lab) -> None:
     """Request and reply, because routers believe one or the other; the frame's sender and that of the ARP in it are the same."""
     other = lab.segment("other")
@@ -150,6 +157,7 @@ def test_an_announcement_comes_in_both_forms_from_the_groups_interface_alone(lab
         assert elsewhere.adverts() == []
 
 
+@pytest.mark.slow
 def test_unicast_peers_keep_the_virtual_mac_known_to_the_switch(lab: Lab) -> None:
     """Adverts to peers come from the host's own MAC: what the switch learns from are the announcements, at a takeover and every minute."""
     peers = [lab["a"].address(), lab["b"].address()]
@@ -166,6 +174,7 @@ def test_unicast_peers_keep_the_virtual_mac_known_to_the_switch(lab: Lab) -> Non
 
 
 @BOTH_MACS
+@pytest.mark.acceptance
 def test_an_interface_that_is_flushed_gets_its_address_back(lab: Lab, virtual_mac: bool) -> None:
     """What the restart of a network manager does: every address goes, the host's own comes back."""
     first, second = start_cluster(lab, virtual_mac=virtual_mac)
@@ -179,6 +188,7 @@ def test_an_interface_that_is_flushed_gets_its_address_back(lab: Lab, virtual_ma
         assert prober.stop().duplicates == 0
 
 
+@pytest.mark.slow
 def test_a_demotion_by_hand_outlives_a_restart(lab: Lab) -> None:
     first, second = start_cluster(lab, preemption={"enabled": True}, **CALM)
     assert first.cli("demote", "web").returncode == 0
@@ -190,6 +200,7 @@ def test_a_demotion_by_hand_outlives_a_restart(lab: Lab) -> None:
     stays([first, second], ["BACKUP", "MASTER"], 1.0)
 
 
+@pytest.mark.acceptance
 def test_a_disk_that_hangs_holds_up_no_demotion_but_its_answer(lab: Lab) -> None:
     first, second = start_cluster(lab, preemption={"enabled": True})
     state, draft = first.state_dir / "state.json", first.state_dir / "state.json.new"
@@ -208,6 +219,7 @@ def test_a_disk_that_hangs_holds_up_no_demotion_but_its_answer(lab: Lab) -> None
 
 
 @pytest.mark.needs("nft")
+@pytest.mark.acceptance
 def test_no_table_of_a_packet_filter_outlives_a_sidecar(lab: Lab) -> None:
     """What others have there stays; what a killed sidecar left goes when the next one starts, or at the latest when that one stops."""
     host = lab["a"]
@@ -230,6 +242,7 @@ def test_no_table_of_a_packet_filter_outlives_a_sidecar(lab: Lab) -> None:
     assert tables() == ["table inet others"]
 
 
+@pytest.mark.slow
 def test_what_a_stranger_on_the_segment_reaches_of_a_host(lab: Lab) -> None:
     """One UDP port, and nothing of metrics and control."""
     first, _ = start_cluster(lab, addresses=[VIP4, VIP6])
@@ -271,6 +284,7 @@ def by_subnet(**fields: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("in_a_container", [False, True])
+@pytest.mark.acceptance
 def test_a_group_on_an_interface_that_is_a_macvlan_itself(lab: Lab, in_a_container: bool) -> None:
     """keepalived #998 and #1215: also in a container whose network is a macvlan of its host."""
     host = lab.host("box") if in_a_container else lab["a"]
@@ -282,6 +296,7 @@ def test_a_group_on_an_interface_that_is_a_macvlan_itself(lab: Lab, in_a_contain
         prober.wait_answering()
 
 
+@pytest.mark.slow
 def test_groups_follow_their_subnet_to_another_interface(lab: Lab) -> None:
     """baremetal-runtimecfg #213: an administrator puts the address of the host on a new bridge, say. At boot, DHCP may be late."""
     other = lab.segment("other")
@@ -298,6 +313,7 @@ def test_groups_follow_their_subnet_to_another_interface(lab: Lab) -> None:
     lab.client.namespace.run("ping", "-c1", "-W2", VIP4)
 
 
+@pytest.mark.acceptance
 def test_a_backup_that_was_frozen_reads_the_adverts_before_it_calls_the_master_dead(lab: Lab) -> None:
     first, second = start_cluster(lab, **CALM)
     transitions = second.group()["transitions"]

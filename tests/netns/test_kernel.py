@@ -43,7 +43,7 @@ def test_the_gateways_are_those_of_the_default_routes() -> None:
         assert host.call(default_gateways) == ["10.77.0.253", "10.77.0.254", "fd77::fe"]
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_255_groups_are_taken_in_one_send(lab: Lab, goal) -> None:
     async def work(hands: Hands) -> None:
         plans = [await hands.plan(group(vhid)) for vhid in range(1, 256)]

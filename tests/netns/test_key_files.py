@@ -9,7 +9,7 @@ import pytest
 from lab.network import Lab
 from lab.sidecar import ENVIRONMENT, KEY
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root")]
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root"), pytest.mark.slow]
 
 CONFIG = """
 [[group]]

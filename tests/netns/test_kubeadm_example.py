@@ -17,7 +17,7 @@ from lab.pod import FedSidecar, StaticPod, document
 from lab.prober import Prober, ProbeResult
 from lab.sidecar import CALM, Sidecar, group, wait_single_master
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root")]
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root"), pytest.mark.acceptance]
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "kubeadm"
 CONTROL_PLANE, WEB = "10.0.0.10", "10.0.0.100"
@@ -110,7 +110,6 @@ def settings(host: Host) -> list[str]:
     return [host.namespace.run("cat", f"/proc/sys/net/ipv4/conf/eth0/{name}").strip() for name in ("arp_ignore", "arp_announce")]
 
 
-@pytest.mark.slow
 def test_both_fail_over_and_neither_disturbs_the_other(nodes: Lab) -> None:
     static: list[Sidecar] = [pod.start() for pod in static_pods(nodes)]
     wait_single_master(static)

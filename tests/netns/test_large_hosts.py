@@ -9,7 +9,7 @@ from lab import sidecar
 from lab.namespace import wait_until
 from lab.sidecar import CALM, Sidecar, group
 
-pytestmark = pytest.mark.needs("netns")
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
 COUNTING = """
 import os, pkgutil, sys, time
@@ -68,8 +68,8 @@ def add_interfaces(host, *names):
     host.namespace.ip(*(step.format(name) for name in names for step in steps))
 
 
-@pytest.mark.slow
 @pytest.mark.timing
+@pytest.mark.acceptance
 def test_a_reload_and_a_burst_of_reports_that_outlast_the_dead_time_move_no_group(lab, count):
     count("group.GroupRunner.reconfigure", "group.GroupRunner.host_changed", takes_s=0.05)
     member = start_master(lab, many(36))
@@ -96,7 +96,7 @@ def test_a_change_reaches_only_the_groups_that_it_concerns(lab, count):
     assert (calls(member, "host_changed"), calls(member, "address_removed")) == (before + 1, 1)
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_adverts_cost_a_sync_group_nothing_and_answers_reach_only_groups_that_asked(lab, count):
     count(
         "sync_groups.SyncGroups.update",

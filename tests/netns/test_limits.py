@@ -32,6 +32,7 @@ def wide_lab(lab: Lab) -> tuple[Host, Host, Host]:
 
 @pytest.mark.timing
 @pytest.mark.timeout(240)
+@pytest.mark.acceptance
 def test_255_groups_move_when_their_host_dies(lab: Lab, goal) -> None:
     a, b, client = wide_lab(lab)
     groups = [
@@ -81,6 +82,7 @@ def test_unicast_peers_need_no_multicast(lab: Lab) -> None:
     assert {advert.ttl for advert in adverts} == {255}
 
 
+@pytest.mark.acceptance
 def test_ten_millisecond_interval(lab: Lab) -> None:
     """Whoever is 28 ms late has been succeeded, and stays a backup: on a busy machine either may be the master when its host dies."""
     fast = (group(advskew=skew, advertisement_interval="10ms") for skew in (0, 50))

@@ -10,7 +10,7 @@ import pytest
 from carp_sidecar.packets import mac_test
 from lab.clients import ROUTER, add_router
 
-pytestmark = pytest.mark.needs("netns", "ip")
+pytestmark = [pytest.mark.needs("netns", "ip"), pytest.mark.slow]
 
 ANSWERER = """
 import socket, sys, time

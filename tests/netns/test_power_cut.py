@@ -9,7 +9,7 @@ from lab.namespace import wait_until
 from lab.network import Lab
 from lab.sidecar import CALM, start_cluster
 
-pytestmark = pytest.mark.needs("netns")
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
 
 def test_no_process_sees_another_die_however_slow_the_signals_are(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:

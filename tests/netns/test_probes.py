@@ -10,7 +10,7 @@ import pytest
 from lab.network import Lab
 from lab.prober import Prober
 
-pytestmark = pytest.mark.needs("netns")
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.acceptance]
 
 PORT = 8080
 ROUNDED_MS = 0.01

@@ -83,6 +83,7 @@ def leaves_nothing(member: Sidecar, before: str) -> Callable[[], bool]:
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "interface-mac"])
+@pytest.mark.acceptance
 def test_two_gateways_share_one_public_address(lab: Lab, virtual_mac: bool) -> None:
     """Whoever is master reaches the internet by the address. The other one goes out through the master, by its own unchanged routes."""
     far = internet(lab)
@@ -121,6 +122,7 @@ def test_two_gateways_share_one_public_address(lab: Lab, virtual_mac: bool) -> N
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "interface-mac"])
+@pytest.mark.acceptance
 def test_the_routes_stay_when_a_reload_brings_another_address(lab: Lab, virtual_mac: bool) -> None:
     """The kernel removes them together with the only address of the interface, and reports nothing."""
     far, a = internet(lab), lab["a"]

@@ -16,7 +16,7 @@ from lab.prober import Prober
 from lab.seccomp import PROFILE, number_of, refused, under
 from lab.sidecar import VIP4, VIP6, Sidecar, group, wait_master
 
-pytestmark = [pytest.mark.needs("netns", "libseccomp"), pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.needs("netns", "libseccomp"), pytest.mark.timeout(180), pytest.mark.slow]
 
 FALLBACKS = ("clone3(",)
 """A filter cannot look at the flags of clone3, so that runtimes refuse it; the C library then calls clone."""
@@ -89,7 +89,6 @@ def members(lab: Lab) -> Iterator[tuple[Sidecar, Sidecar]]:
     assert {member.host.name: missing(member.directory / "refused") for member in pair} == {"a": set(), "b": set()}
 
 
-@pytest.mark.slow
 def test_a_whole_life_under_the_profile(lab: Lab, members: tuple[Sidecar, Sidecar]) -> None:
     """Start, takeover, metrics, health checks, hook, handover, demotion, reload, a link that goes, a guardian that works, a clean stop."""
     first, second = members

@@ -32,6 +32,7 @@ def rendered(lab: Lab, host: Host, **spec: object) -> Sidecar:
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False])
+@pytest.mark.acceptance
 def test_static_sidecars_elect_beside_those_of_the_node_pods(lab: Lab, virtual_mac: bool) -> None:
     hosts = list(lab.members())
     static = [rendered(lab, host, macAddress="Virtual" if virtual_mac else "Interface") for host in hosts]

@@ -13,7 +13,7 @@ from lab.network import Lab, Port
 from lab.prober import Prober
 from lab.sidecar import CALM, VIP4, VIP6, Sidecar, group, start_cluster, stays, wait_master, wait_single_master
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft"), pytest.mark.slow]
+pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft")]
 
 VIRTUAL_MAC = "00:00:5e:00:01:01"
 LISTENER_REPORT = slice(62, 63)
@@ -58,6 +58,7 @@ def ports(lab: Lab) -> Iterator[Port]:
     return (host.port() for host in lab.members())
 
 
+@pytest.mark.acceptance
 def test_where_only_the_own_mac_may_speak_the_virtual_mac_fails_and_the_physical_one_works(lab: Lab) -> None:
     """Port security, ESXi with forged transmits rejected, Hyper-V without MAC spoofing."""
     police(lab, *(f'iifname "{port.device}" ether saddr != {port.mac} drop' for port in ports(lab)))
@@ -99,6 +100,7 @@ def wait_virtual_mac(members):
         member.wait_for(lambda web: (web["virtual_mac"], web["warnings"]) == (VIRTUAL_MAC, []), "has listened")
 
 
+@pytest.mark.slow
 def test_the_sidecar_chooses_the_virtual_mac_where_the_network_carries_it(lab: Lab) -> None:
     members = start_choosing(lab)
     wait_virtual_mac(members)
@@ -106,6 +108,7 @@ def test_the_sidecar_chooses_the_virtual_mac_where_the_network_carries_it(lab: L
 
 
 @pytest.mark.parametrize("rule", FILTERS.values(), ids=list(FILTERS))
+@pytest.mark.slow
 def test_the_sidecar_chooses_the_mac_of_the_interface_where_a_filter_drops_others(lab: Lab, rule: str) -> None:
     police(lab, *(rule.format(device=port.device, mac=port.mac) for port in ports(lab)))
     best, other = start_choosing(lab)
@@ -119,6 +122,7 @@ def test_the_sidecar_chooses_the_mac_of_the_interface_where_a_filter_drops_other
     wait_answerers(lab, other.host.port().mac)
 
 
+@pytest.mark.acceptance
 def test_the_firewall_of_a_host_needs_one_rule_for_the_test_of_the_virtual_mac(lab: Lab) -> None:
     for host in lab.members():
         rules = "type filter hook input priority 0; policy drop; ct state established accept; udp dport 9112 accept"
@@ -134,6 +138,7 @@ def start_alone(lab):
     return alone
 
 
+@pytest.mark.acceptance
 def test_a_master_that_was_alone_moves_to_the_virtual_mac_when_a_member_appears(lab):
     alone = start_alone(lab)
     transitions = alone.group()["transitions"]
@@ -150,6 +155,7 @@ def test_a_master_that_was_alone_moves_to_the_virtual_mac_when_a_member_appears(
     assert lab["a"].namespace.run("sysctl", "-n", "net.ipv4.conf.eth0.arp_ignore").strip() == "0"
 
 
+@pytest.mark.acceptance
 def test_ipv6_addresses_and_routes_stay_when_a_master_moves_to_the_virtual_mac(lab):
     web = group(mac_address="Auto", addresses=[VIP4, VIP6], routes=[f"10.99.0.0/24 via 10.77.0.200 src {VIP4}"], **CALM)
     alone = Sidecar(lab, lab["a"], [web]).start()
@@ -161,6 +167,7 @@ def test_ipv6_addresses_and_routes_stay_when_a_master_moves_to_the_virtual_mac(l
     assert sorted(lab["a"].held_addresses()) == [VIP4, VIP6]
 
 
+@pytest.mark.acceptance
 def test_a_master_that_was_alone_keeps_the_mac_of_its_interface_where_a_filter_drops_others(lab):
     police(lab, *(FILTERS["only the own MAC may send"].format(device=port.device, mac=port.mac) for port in ports(lab)))
     alone = start_alone(lab)
@@ -171,6 +178,7 @@ def test_a_master_that_was_alone_keeps_the_mac_of_its_interface_where_a_filter_d
     wait_answerers(lab, lab["a"].port().mac)
 
 
+@pytest.mark.acceptance
 def test_where_multicast_is_dropped_two_are_master_and_unicast_works(lab: Lab) -> None:
     police(lab, "ip daddr 224.0.0.18 drop")
     members = start(lab, 1)
@@ -190,6 +198,7 @@ def test_where_multicast_is_dropped_two_are_master_and_unicast_works(lab: Lab) -
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False])
+@pytest.mark.acceptance
 def test_arp_inspection_lets_the_election_pass_and_no_answer(lab: Lab, virtual_mac: bool) -> None:
     """Dynamic ARP inspection, IP source guard, an ipfilter: the address is not in the list of the port."""
     police(lab, f"arp saddr ip {VIP4} drop")
@@ -199,6 +208,7 @@ def test_arp_inspection_lets_the_election_pass_and_no_answer(lab: Lab, virtual_m
     wait_answerers(lab, VIRTUAL_MAC if virtual_mac else master.host.port().mac)
 
 
+@pytest.mark.acceptance
 def test_a_snooping_switch_passes_adverts_of_both_families(lab: Lab) -> None:
     """A Linux bridge that snoops, with a querier: 224.0.0.18 is flooded as RFC 4541 wants, ff02::12 goes to whoever has joined."""
     lan = "link set br-lan type bridge"
@@ -231,6 +241,7 @@ def test_a_snooping_switch_passes_adverts_of_both_families(lab: Lab) -> None:
     assert [one["split_brains"] for member in members for one in member.status()["groups"]] == [0] * 4
 
 
+@pytest.mark.acceptance
 def test_a_better_host_that_boots_behind_a_blocked_port_does_not_take_the_address(lab: Lab) -> None:
     """Spanning tree, LACP and slow network cards: the link is up, and the switch forwards some seconds later."""
     first, second = start_cluster(lab, **CALM)
@@ -258,6 +269,7 @@ def everywhere(lab: Lab) -> Lab:
     return lab
 
 
+@pytest.mark.acceptance
 def test_ipvs_with_the_virtual_mac_only_the_master_answers(everywhere: Lab) -> None:
     lab = everywhere
     members = start(lab, count=3)
@@ -274,6 +286,7 @@ def test_ipvs_with_the_virtual_mac_only_the_master_answers(everywhere: Lab) -> N
     wait_answerers(lab, VIRTUAL_MAC)
 
 
+@pytest.mark.acceptance
 def test_ipvs_with_the_physical_mac_everybody_answers_until_strict_arp(everywhere: Lab) -> None:
     lab = everywhere
     master = wait_single_master(start(lab, virtual_mac=False))
@@ -295,6 +308,7 @@ table inet host {
 
 
 @pytest.mark.parametrize("peers", ["Multicast", "Unicast"])
+@pytest.mark.acceptance
 def test_a_firewall_on_the_host_stops_unicast_adverts_and_no_multicast_ones(lab: Lab, peers: str) -> None:
     """Multicast adverts leave and arrive by packet sockets, beside the chains input and output; unicast ones are routed."""
     members = []
@@ -323,6 +337,7 @@ def to_many(frame: Frame) -> bool:
     return bool(frame.data[0] & 1)
 
 
+@pytest.mark.acceptance
 def test_a_former_master_pulls_no_switch_back(lab: Lab) -> None:
     """The kernel says that it leaves the multicast group of an IPv6 address that is removed; of many groups their devices still are up."""
     names = [f"g{number}" for number in range(1, 31)]
@@ -345,6 +360,7 @@ def test_a_former_master_pulls_no_switch_back(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "physical-mac"])
+@pytest.mark.acceptance
 def test_a_master_says_nothing_but_its_adverts_while_all_is_well(lab: Lab, virtual_mac: bool) -> None:
     """Not even by its kernel, which tells of IPv6 memberships when a lifetime is renewed: with its own MAC every few seconds, for all."""
     first, _ = start_cluster(lab, addresses=[VIP4, VIP6], virtual_mac=virtual_mac, **CALM)
@@ -365,6 +381,7 @@ table netdev host {
 """
 
 
+@pytest.mark.slow
 def test_a_master_that_cannot_send_adverts_steps_down(lab: Lab) -> None:
     first, second = start_cluster(lab)
     first.host.namespace.run("nft", "-f", "-", stdin=EGRESS)
@@ -373,6 +390,7 @@ def test_a_master_that_cannot_send_adverts_steps_down(lab: Lab) -> None:
     first.wait_logged("look for a firewall or tc rule on this host that drops IP protocol 112")
 
 
+@pytest.mark.acceptance
 def test_a_peer_that_cannot_be_reached_does_not_matter_while_another_can(lab: Lab) -> None:
     hosts = [lab[name] for name in "ab"]
     peers = [{"mode": "Unicast", "addresses": [address, "10.77.0.3"]} for address in ("10.77.0.2", "10.77.0.1")]
@@ -389,6 +407,7 @@ def test_a_peer_that_cannot_be_reached_does_not_matter_while_another_can(lab: La
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["virtual-mac", "physical-mac"])
+@pytest.mark.slow
 def test_of_two_cards_in_one_subnet_one_answers(lab: Lab, virtual_mac: bool) -> None:
     host = lab["a"]
     segment = host.port().segment

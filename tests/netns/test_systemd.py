@@ -14,7 +14,7 @@ pytestmark = pytest.mark.needs("netns", "machines", "systemd")
 
 
 @pytest.mark.timing
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_clients_notice_neither_a_killed_process_nor_a_stop(lab: Lab) -> None:
     one, other = Sidecar(lab, lab["a"], [group()]), Sidecar(lab, lab["b"], [group(advskew=100)])
     text = one.config_path.read_text().replace(str(one.key_file), "/etc/kubecarp/key")
@@ -71,7 +71,7 @@ def test_check_passes_only_if_the_service_starts(lab: Lab) -> None:
         wait_until(lambda: lab["a"].held_addresses(VIP4), 10, "it is master")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_check_knows_what_a_stricter_drop_in_forbids(lab: Lab) -> None:
     one = Sidecar(lab, lab["a"], [group()])
     text = one.config_path.read_text().replace(str(one.key_file), "/etc/kubecarp/key")

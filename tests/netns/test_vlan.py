@@ -10,7 +10,7 @@ from lab.namespace import wait_until
 from lab.service_world import ServiceWorld
 from lab.sidecar import CALM, Sidecar, start_cluster, wait_master, wait_single_master
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns")
 
 NETWORK = {
     "subnets": ["198.51.100.0/24", "2001:db8:1::/64"],
@@ -92,6 +92,7 @@ def leftovers(node):
 
 
 @pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+@pytest.mark.slow
 def test_clients_in_the_vlan_and_behind_its_router_reach_all_groups_of_a_pool(lab, mac):
     build(lab)
     before = own_ways(lab["a"])
@@ -134,6 +135,7 @@ def test_clients_in_the_vlan_and_behind_its_router_reach_all_groups_of_a_pool(la
     wait_until(lambda: not leftovers(b.host), 10, "the guardian has removed all routes and rules")
 
 
+@pytest.mark.acceptance
 def test_a_handover_reaches_the_member_that_its_agent_names(lab):
     for name in "abc":
         lab[name].namespace.run("ip", "-4", "address", "flush", "dev", "eth0")
