@@ -2,7 +2,9 @@
 
 __all__ = ["Detour"]
 
+import contextlib
 import json
+import signal
 import sys
 from pathlib import Path
 
@@ -44,6 +46,15 @@ class Detour:
 
     def wait_avoided(self, **states):
         wait_until(lambda: self.avoided() == states, 40, f"the avoided hosts are {states}")
+
+    @contextlib.contextmanager
+    def frozen(self):
+        """Stops the process for the duration of the block."""
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
 
     def stop(self):
         self.process.terminate()

@@ -2,7 +2,6 @@
 
 import contextlib
 import re
-import signal
 import socket
 
 import pytest
@@ -13,8 +12,9 @@ from carp_detour.kernel.proxy import find_obstacle
 from lab.connections import OpenConnections
 from lab.detour_nodes import ADDRESSES, LARGE, NO_PINGS, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
 from lab.namespace import wait_until
+from lab.sidecar import wait_single_master
 
-pytestmark = [pytest.mark.needs("netns", "conntrack"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns", "conntrack")
 
 
 @pytest.fixture
@@ -28,6 +28,7 @@ def open_both(connections):
         connections.open(address, 3)
 
 
+@pytest.mark.slow
 def test_connections_survive_several_moves_and_an_upgrade_and_are_counted(lab, nodes):
     nodes.elect(virtual_mac=True)
     with OpenConnections(lab.client.namespace) as connections:
@@ -51,6 +52,7 @@ def test_connections_survive_several_moves_and_an_upgrade_and_are_counted(lab, n
     lab["a"].namespace.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{nodes.rules('a')}")
 
 
+@pytest.mark.acceptance
 def test_only_the_connections_of_a_former_master_that_dies_are_reset(lab, nodes):
     nodes.elect(virtual_mac=False)
     with OpenConnections(lab.client.namespace) as of_a:
@@ -79,6 +81,7 @@ def test_only_the_connections_of_a_former_master_that_dies_are_reset(lab, nodes)
         nodes.wait_ring("ab")
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize(
     "lacks, options", [(("dup", "TEE"), ["NFT_DUP_IPV{}", "NFT_COMPAT", "NETFILTER_XT_TARGET_TEE"]), (("dup", "fib"), ["NFT_FIB_IPV{}"])]
 )
@@ -92,6 +95,7 @@ def test_a_kernel_that_refuses_the_ring_is_reported_with_only_what_it_lacks(lab,
         assert "kubecarp-trial" not in nodes.rules("a")
 
 
+@pytest.mark.acceptance
 def test_a_former_master_counts_half_closed_connections_and_forgets_closed_ones(lab, nodes):
     """The entry of a closed one would claim the packets of a later connection that has its port."""
 
@@ -109,6 +113,7 @@ def test_a_former_master_counts_half_closed_connections_and_forgets_closed_ones(
     assert "TIME_WAIT" not in tracked()
 
 
+@pytest.mark.acceptance
 def test_in_a_ring_of_five_packets_visit_only_claimants_and_a_silent_one_holds_up_no_other(lab):
     for number, name in enumerate("de", 4):
         lab.plug_in(lab.host(name), lab["a"].port().segment, "eth0", f"10.77.0.{number}/24", f"fd77::{number}/64")
@@ -128,22 +133,21 @@ def test_in_a_ring_of_five_packets_visit_only_claimants_and_a_silent_one_holds_u
             ask(of_a[0])
 
 
+@pytest.mark.slow
 def test_the_kernel_skips_a_dead_claimant_while_the_detour_hangs(lab, nodes):
+    """Either backup may take over, so the detours of both hang."""
     nodes.elect()
     connections = [nodes.connect(address) for address in ADDRESSES]
     nodes.wait_claimant("a")
-    nodes.sidecars[2].stop()  # Its turn comes only 25 ms after that of b, so it would take over if b has to wait for a processor.
-    nodes.detours["b"].process.send_signal(signal.SIGSTOP)
-    try:
+    with nodes.detours["b"].frozen(), nodes.detours["c"].frozen():
         lab.cut(lab["a"])
-        nodes.sidecars[1].wait_state("MASTER")
+        wait_single_master(nodes.sidecars[1:])
         for connection in connections:
             with pytest.raises(ConnectionResetError):
                 ask(connection)
-    finally:
-        nodes.detours["b"].process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.acceptance
 @pytest.mark.needs("iptables")
 def test_iptables_legacy_needs_no_running_kube_proxy(lab):
     node = lab["a"].namespace
@@ -155,6 +159,7 @@ def test_iptables_legacy_needs_no_running_kube_proxy(lab):
         assert node.call(find_obstacle, netfilter) == ""
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize("nodes", [{}, WITHOUT_DUP], ids=["dup", "TEE"], indirect=True)
 def test_an_older_connection_learns_the_path_mtu_and_obeys_filters_and_a_stray_one_is_reset(lab, nodes):
     far = behind_a_small_mtu(lab)

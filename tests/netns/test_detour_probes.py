@@ -11,7 +11,7 @@ from lab.detour_nodes import behind_a_small_mtu
 from lab.namespace import wait_until
 from lab.seccomp import refused, under
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns")
 
 NO_PINGS = """table inet firewall { chain input { type filter hook input priority 0;
   icmp type echo-request drop; icmpv6 type echo-request drop; }; }"""
@@ -23,6 +23,7 @@ def view_of(lab, node, version=4):
     return View(node, hosts, (Frontend("default/web", ip_address("10.77.0.100").packed, 6, 80, pods),), ("10.77.0.100",))
 
 
+@pytest.mark.acceptance
 @pytest.mark.needs("libseccomp")
 def test_only_the_death_of_a_host_that_ignores_its_neighbors_is_certain(lab):
     """Host a asks by IPv4, the client by IPv6, both under the seccomp profile."""
@@ -53,6 +54,7 @@ def test_only_the_death_of_a_host_that_ignores_its_neighbors_is_certain(lab):
     assert not {call for call in refused(calls) if not call.startswith("clone3(")}
 
 
+@pytest.mark.acceptance
 def test_a_host_behind_a_router_is_dead_only_if_it_ignores_the_port_of_its_kubelet_too(lab):
     far, detour = behind_a_small_mtu(lab), Detour(lab, lab["a"], flags=["--reset-after=1s"])
     lab["a"].namespace.run("nft", "add table ip kube-proxy")
@@ -67,6 +69,7 @@ def test_a_host_behind_a_router_is_dead_only_if_it_ignores_the_port_of_its_kubel
     detour.wait_avoided(far="Dead")
 
 
+@pytest.mark.slow
 def test_without_kube_proxy_it_only_reports_and_it_outlives_a_bad_file(lab):
     node, detour = lab["a"].namespace, Detour(lab, lab["a"], flags=["--reset-after=1s"])
 

@@ -5,13 +5,12 @@ import time
 
 import pytest
 
-from lab.detour_comparison import case_of, compare
 from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask
 from lab.detour_setups import Setup, running
 from lab.namespace import wait_until
 from lab.sidecar import VIP4
 
-pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns", "nft")
 
 STRICT_FIREWALL = "table inet strict { chain input { type filter hook input priority 0; ct state invalid drop; }; }"
 
@@ -34,7 +33,11 @@ def assert_reset(connection):
         connection.recv(1)
 
 
-@pytest.mark.parametrize("setup", [Setup(2, "Cluster"), Setup(3, "spread", "firewall")], ids=str)
+@pytest.mark.parametrize(
+    "setup",
+    [pytest.param(Setup(2, "Cluster"), marks=pytest.mark.slow), pytest.param(Setup(3, "spread", "firewall"), marks=pytest.mark.acceptance)],
+    ids=str,
+)
 def test_a_waiting_client_is_woken_and_an_idle_one_goes_on_when_the_host_is_back(setup):
     with running(setup) as service:
         lab, master = service.lab, service.detours["a"]
@@ -57,6 +60,7 @@ def test_a_waiting_client_is_woken_and_an_idle_one_goes_on_when_the_host_is_back
         assert connections_to(service, "b", 1)
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize("policy", ["spread", "spread Cluster"])
 def test_the_tickles_after_a_stall_and_those_of_other_nodes_keep_no_client_from_being_woken(policy):
     with running(Setup(3, policy)) as service:
@@ -70,6 +74,7 @@ def test_the_tickles_after_a_stall_and_those_of_other_nodes_keep_no_client_from_
             assert_reset(connection)
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize("policy", ["Cluster", "spread"])
 def test_no_client_is_reset_whose_service_has_no_other_pod(policy):
     with running(Setup(2, policy), flags=["--reset-after=1s"]) as service:
@@ -84,6 +89,7 @@ def test_no_client_is_reset_whose_service_has_no_other_pod(policy):
         assert connection.recv(1) == b"b"
 
 
+@pytest.mark.acceptance
 def test_the_waiting_clients_of_a_former_master_that_dies_are_woken_in_both_ip_versions(lab):
     with Nodes(lab) as nodes:
         lab.client.namespace.run("nft", STRICT_FIREWALL)
@@ -97,6 +103,7 @@ def test_the_waiting_clients_of_a_former_master_that_dies_are_woken_in_both_ip_v
             assert_reset(connection)
 
 
+@pytest.mark.acceptance
 def test_keep_alives_do_not_hide_that_a_client_waits_and_it_can_connect_again_from_the_same_port():
     with running(Setup(2, "Cluster")) as service:
         waiting, late = connections_to(service, "b", 2)
@@ -115,6 +122,7 @@ def test_keep_alives_do_not_hide_that_a_client_waits_and_it_can_connect_again_fr
             assert time.monotonic() - began < 9, "the old entry of conntrack has expired by itself"
 
 
+@pytest.mark.acceptance
 def test_a_bad_packet_does_not_end_a_connection_of_a_spread_address():
     """Without the detour, the rule of kube-proxy that drops invalid packets saves the connection too."""
     with running(Setup(2, "spread")) as service:
@@ -129,6 +137,7 @@ def test_a_bad_packet_does_not_end_a_connection_of_a_spread_address():
             assert connection.recv(1) == b"b"
 
 
+@pytest.mark.acceptance
 def test_only_a_host_that_comes_back_without_its_rules_stays_avoided_and_loses_its_idle_connections():
     with running(Setup(3, "Cluster")) as service:
         lab, master = service.lab, service.detours["a"]
@@ -143,12 +152,3 @@ def test_only_a_host_that_comes_back_without_its_rules_stays_avoided_and_loses_i
         assert {ask(service.connect(VIP4)) for _ in range(40)} == {"a", "c"}
         idle.send(b"?")
         assert_reset(idle)
-
-
-@pytest.mark.timing
-@pytest.mark.parametrize("seed", [32, 1, 26, 11, 20, 5, 14, 23])
-def test_the_detour_is_never_worse_than_none(seed):
-    """A busy machine can cost a client one more retransmission. The acceptance tests have more cases, and allow only a second."""
-    case = case_of(seed)
-    off, on, faults = compare(case, slack_s=2.5)
-    assert not faults, f"{case}: without the detour {off}, with it {on}"

@@ -1,6 +1,5 @@
 """Several nodes serve one address: real sidecars and detours, and a pod behind each host."""
 
-import signal
 import socket
 
 import pytest
@@ -11,7 +10,7 @@ from lab.detour_nodes import ADDRESSES, LARGE, WITHOUT_DUP, Nodes, ask, behind_a
 from lab.namespace import wait_until
 from lab.sidecar import VIP4, VIP6, wait_single_master
 
-pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns", "nft")
 
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
 COUNT = 40
@@ -70,8 +69,11 @@ def again(connections):
 
 @pytest.mark.parametrize(
     "nodes, virtual_mac, with_tee",
-    [({}, True, False), ({}, False, False), (WITHOUT_DUP, True, True)],
-    ids=["virtual MAC", "interface MAC", "TEE"],
+    [
+        pytest.param({}, True, False, id="virtual MAC", marks=pytest.mark.slow),
+        pytest.param({}, False, False, id="interface MAC", marks=pytest.mark.acceptance),
+        pytest.param(WITHOUT_DUP, True, True, id="TEE", marks=pytest.mark.acceptance),
+    ],
     indirect=["nodes"],
 )
 def test_all_nodes_serve_and_no_planned_change_breaks_a_connection(lab, nodes, virtual_mac, with_tee):
@@ -115,6 +117,7 @@ def test_all_nodes_serve_and_no_planned_change_breaks_a_connection(lab, nodes, v
     assert again(connections) == connections
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize("dead", "ac", ids=["the master", "another node"])
 def test_a_death_costs_only_the_connections_of_that_node(lab, nodes, dead):
     nodes.elect()
@@ -135,6 +138,7 @@ def test_a_death_costs_only_the_connections_of_that_node(lab, nodes, dead):
             ask(connection)
 
 
+@pytest.mark.acceptance
 def test_large_packets_pass_in_both_directions(lab, nodes):
     far = behind_a_small_mtu(lab)
     nodes.elect()
@@ -154,6 +158,7 @@ def test_large_packets_pass_in_both_directions(lab, nodes):
     assert {flow: ask(flow, bytes(5000)) for flow in flows} == flows
 
 
+@pytest.mark.acceptance
 def test_a_client_with_affinity_has_one_node_whoever_is_master(lab, nodes):
     sources = [f"10.77.0.{number}" for number in range(201, 221)]
     lab.client.namespace.ip(*(f"addr add {source}/24 dev eth0" for source in sources))
@@ -169,6 +174,7 @@ def test_a_client_with_affinity_has_one_node_whoever_is_master(lab, nodes):
     assert {"".join(names) for names in found.values()} == set("abc")
 
 
+@pytest.mark.acceptance
 def test_two_masters_with_different_tables_pass_a_packet_on_once(lab, nodes):
     nodes.wait_ring("abc")
     for name, other in ("ab", "ba"):
@@ -180,6 +186,7 @@ def test_two_masters_with_different_tables_pass_a_packet_on_once(lab, nodes):
     served(nodes, "b")
 
 
+@pytest.mark.acceptance
 def test_pods_and_closed_ports_stay_with_the_master(lab, nodes):
     nodes.elect()
     spread(nodes, "bc")
@@ -193,6 +200,7 @@ def test_pods_and_closed_ports_stay_with_the_master(lab, nodes):
             lab.client.namespace.call(socket.create_connection, (address, 81), 15)
 
 
+@pytest.mark.acceptance
 def test_a_node_gets_no_slots_unless_packets_reach_it_and_its_rules(lab, nodes):
     far = behind_a_small_mtu(lab)
     nodes.elect()
@@ -219,6 +227,7 @@ def test_a_node_gets_no_slots_unless_packets_reach_it_and_its_rules(lab, nodes):
     served(nodes, "ac")
 
 
+@pytest.mark.acceptance
 def test_a_master_on_a_bridge_serves_alone_and_says_so(lab, nodes):
     node = lab["a"].namespace
     node.ip("link add br0 type bridge", "link set eth0 master br0", "link set br0 up", "addr flush dev eth0")
@@ -229,6 +238,7 @@ def test_a_master_on_a_bridge_serves_alone_and_says_so(lab, nodes):
     assert "kubecarp-slots" not in nodes.rules("a")
 
 
+@pytest.mark.acceptance
 def test_the_master_serves_alone_while_its_detour_hangs_and_repairs_lost_rules(lab, nodes):
     nodes.elect()
     spread(nodes, "bc")
@@ -240,12 +250,9 @@ def test_the_master_serves_alone_while_its_detour_hangs_and_repairs_lost_rules(l
     def wait_served_by(names):
         wait_until(lambda: all(ask(nodes.connect(address)) in names for address in (VIP4, VIP6)), 30, f"{names} serve", 0.2)
 
-    nodes.detours["a"].process.send_signal(signal.SIGSTOP)
-    try:
+    with nodes.detours["a"].frozen():
         wait_served_by("a")
         assert again(connections) == connections
-    finally:
-        nodes.detours["a"].process.send_signal(signal.SIGCONT)
     wait_served_by("bc")
     lab["a"].namespace.run("nft", "delete table ip kubecarp-slots; flush table ip6 kubecarp-slots")
     wait_served_by("bc")

@@ -14,7 +14,7 @@ from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, pack
 from lab.detour import Detour
 from lab.namespace import wait_until
 
-pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
+pytestmark = pytest.mark.needs("netns", "nft")
 
 VIPS = {4: "10.77.0.100", 6: "fd77::100"}
 FRONTENDS = tuple(Frontend("default/web", packed(address), 6, 80, (Endpoint(packed(address), 80, "b"),)) for address in VIPS.values())
@@ -57,6 +57,7 @@ def wait_arrived(host):
     wait_until(lambda: counted(host, "inet arrivals") == 2 or passed_on(host) > 2, 10, "both packets are past the ring", 0.1)
 
 
+@pytest.mark.slow
 def test_a_packet_goes_round_once_although_routers_lie_on_its_way_back(lab):
     """The limit ends a loop before it takes a whole core."""
     fields = "ip ttl", "ip6 hoplimit"
@@ -75,6 +76,7 @@ def test_a_packet_goes_round_once_although_routers_lie_on_its_way_back(lab):
     assert passed_on(lab["a"]) == 2
 
 
+@pytest.mark.acceptance
 def test_packets_of_pods_stay_out_of_the_ring_but_not_those_from_a_second_uplink(lab):
     for name in "ab":
         node, pod = lab[name].namespace, lab.host(f"pod-{name}").namespace

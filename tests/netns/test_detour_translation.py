@@ -141,7 +141,7 @@ def test_new_connections_go_to_living_pods_and_outlast_the_rules(node):
     assert node.ask(VIP[4])[0] == "b"
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_client_outside_the_source_ranges_is_left_to_kube_proxy(node):
     for version, others, own in ((4, "10.77.0.0/25", "10.77.0.192/27"), (6, "fd77::/119", "fd77::200/119")):
         for ranges, expected in (([others], "b"), ([others, own], "c")):
@@ -149,7 +149,7 @@ def test_a_client_outside_the_source_ranges_is_left_to_kube_proxy(node):
             assert node.ask(VIP[version])[0] == expected
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_cluster_ip_keeps_the_address_of_a_pod_unless_it_reaches_itself(node):
     for version, gateway in ((4, "10.244.0.1"), (6, "fd44::1")):
         for kind in (TCP, UDP):
@@ -160,8 +160,9 @@ def test_a_cluster_ip_keeps_the_address_of_a_pod_unless_it_reaches_itself(node):
             assert node.ask(CLUSTER_IP[version], kind, "pod") == node.ask(CLUSTER_IP[version], kind, "a") == ("a", gateway)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("version, kernel_filters", [(4, True), (6, False)])
+@pytest.mark.parametrize(
+    "version, kernel_filters", [pytest.param(4, True, marks=pytest.mark.slow), pytest.param(6, False, marks=pytest.mark.acceptance)]
+)
 def test_unanswered_connections_are_retried_and_others_reset_only_after_a_certain_death(node, version, kernel_filters, monkeypatch):
     if not kernel_filters:
         monkeypatch.setattr(conntrack, "number", lambda *_: b"")  # what an old kernel understands of the request
@@ -195,7 +196,7 @@ def test_unanswered_connections_are_retried_and_others_reset_only_after_a_certai
     assert "kubecarp-waiting" not in node.namespace.run("nft", "list", "tables")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_udp_flow_leaves_a_pod_that_is_deleted_while_we_translate(node):
     node.update(frontends())
     flows, connection = [node.dial(address, UDP) for address in VIP.values()], node.dial(VIP[4])
@@ -207,7 +208,7 @@ def test_a_udp_flow_leaves_a_pod_that_is_deleted_while_we_translate(node):
     assert {node.answer(flow)[0] for flow in flows} == {"a"}
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_the_rules_expire_come_back_and_are_removed_by_a_successor(node, monkeypatch):
     node.update(frontends())
     with monkeypatch.context() as patch:
@@ -231,7 +232,7 @@ def test_a_ruleset_that_was_saved_meanwhile_can_be_loaded(node):
     assert "10.77.0.3 . 8083" in node.lab["c"].namespace.run("nft", "list", "ruleset")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 @pytest.mark.needs("iptables")
 @pytest.mark.parametrize("program, version", [("iptables-nft", 4), ("iptables-legacy", 4), ("ip6tables-legacy", 6)])
 def test_connections_pass_a_firewall_that_forwards_only_what_has_the_mark_of_kube_proxy(node, program, version):
