@@ -1,12 +1,18 @@
-"""The Kubernetes programs of the tests: which Go module each one comes from, where it is kept, and how it is built.
+"""Finds, installs and builds the Kubernetes programs that the tests run.
 
-A ready one is taken from the folder that KUBEBUILDER_ASSETS names. The others are built from the modules in tests/kubernetes, once per
-version, into a cache folder outside the tree. Run as a program, this builds what is missing and says so on the way. To move to another
-version, change it everywhere in the module's go.mod and run `go mod tidy` beside it.
+A program is taken from the first of these places that has it:
+
+1. The folder that KUBEBUILDER_ASSETS names.
+2. The packages of conda-forge, if micromamba is installed. KUBECARP_FROM_SOURCE=1 skips them.
+3. A build from the Go modules in tests/kubernetes, which pin the newest versions.
+
+Packages and builds are kept in a cache folder outside the tree. Run as a program, this module
+provides what is missing. To build another version, change it everywhere in the module's go.mod
+and run `go mod tidy` beside it.
 """
 
 __all__ = [
-    "CONTROL_PLANE", "MODULES", "NO_TRAEFIK", "ON_REQUEST", "PROGRAMS", "ProgramError", "build", "cache_folder", "find",
+    "CONTROL_PLANE", "FOR_CI", "FROM_SOURCE", "MODULES", "NO_TRAEFIK", "PROGRAMS", "ProgramError", "build", "cache_folder", "find",
     "from_conda_forge", "locked", "provide_traefik", "say", "source", "version",
 ]  # fmt: skip
 
@@ -110,9 +116,34 @@ PROGRAMS = {
     "kube-vip": ("kube-vip", "github.com/kube-vip/kube-vip"),
 }
 """Program: its module, and the package that holds its main()."""
-ON_REQUEST = ("kubeadm", "metallb-controller", "metallb-speaker", "kube-vip")
-"""What only the acceptance tests and measurements need. These are built when they are named."""
 CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl")
+FOR_CI = (*CONTROL_PLANE, "kube-scheduler", "kubelet", "kube-proxy", "helm4")
+"""Only acceptance tests and benchmarks need the other programs."""
+FROM_SOURCE = "KUBECARP_FROM_SOURCE"
+
+
+@dataclass(frozen=True, slots=True)
+class CondaBuild:
+    """The packages of conda-forge that replace the build of one Go module."""
+
+    name: str
+    version: str
+    packages: tuple[str, ...]
+
+    def path(self, program: str) -> Path:
+        """Where the program is once the packages are installed."""
+        executable = "helm" if program == "helm4" else program
+        return _conda_folder(self.name, self.version) / "bin" / executable
+
+
+CONDA_BUILDS = {
+    "kube": CondaBuild("kubernetes", "1.34.3", ("kubernetes-server", "kubernetes-node", "kubernetes-client")),
+    "etcd": CondaBuild("etcd", "3.4.16", ("etcd",)),
+    "helm4": CondaBuild("helm", "4.2.0", ("kubernetes-helm",)),
+}
+"""By the name of the module."""
+INSTALLED = ".installed"
+"""The file that tells a complete installation from an interrupted one."""
 TRAEFIK = "3.7.1"
 NO_TRAEFIK = "traefik is neither in KUBEBUILDER_ASSETS nor in the PATH; put it there, or install micromamba, which fetches it"
 
@@ -124,7 +155,10 @@ def _version_in(go_mod: str, module: str) -> str:
 
 
 def version(program: str) -> str:
-    """The version that is built, such as v1.37.2."""
+    """The version that is installed or built, such as v1.34.3."""
+    conda = _conda_build(program)
+    if conda and _is_installed(conda):
+        return f"v{conda.version}"
     return MODULES[PROGRAMS[program][0]].version
 
 
@@ -141,20 +175,44 @@ def source(program: str) -> Path:
 def find(program: str) -> Path | None:
     """The executable, if there is one."""
     places = [_cache(MODULES[PROGRAMS[program][0]]) / program]
+    conda = _conda_build(program)
+    if conda and _is_installed(conda):
+        places.insert(0, conda.path(program))
     if ready := os.environ.get("KUBEBUILDER_ASSETS"):
         places.insert(0, Path(ready) / program)
     return next((place for place in places if os.access(place, os.X_OK)), None)
 
 
+def _conda_build(program: str) -> CondaBuild | None:
+    """The packages that contain the program, unless the user asks for builds from source."""
+    if os.environ.get(FROM_SOURCE) == "1":
+        return None
+    return CONDA_BUILDS.get(PROGRAMS[program][0])
+
+
+def _conda_folder(name: str, version: str) -> Path:
+    return cache_folder(f"{name}-{version}")
+
+
+def _is_installed(conda: CondaBuild) -> bool:
+    return (_conda_folder(conda.name, conda.version) / INSTALLED).exists()
+
+
 def from_conda_forge(name: str, version: str, *packages: str) -> Path:
     """The folder with the programs of these packages. micromamba installs them once."""
-    folder = cache_folder(f"{name}-{version}")
+    folder = _conda_folder(name, version)
     folder.parent.mkdir(parents=True, exist_ok=True)
     with locked(folder.with_name(f"{folder.name}.lock")):
-        if not (folder / "bin").exists():
+        if not (folder / INSTALLED).exists():
+            say(f"installing {name} {version} from conda-forge (once)")
+            shutil.rmtree(folder, ignore_errors=True)
             command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(folder), "--channel", "conda-forge"]
             command += [f"{package}={version}" for package in packages]
-            subprocess.run(command, stdin=subprocess.DEVNULL, timeout=BUILD_LIMIT_S, check=True)
+            done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=BUILD_LIMIT_S, check=False)
+            if done.returncode:
+                said = (done.stdout + done.stderr).splitlines()[-20:]
+                raise ProgramError("\n".join([f"{name} {version} was not installed from conda-forge:", *said]))
+            (folder / INSTALLED).touch()
     return folder / "bin"
 
 
@@ -183,8 +241,10 @@ def cache_folder(name: str) -> Path:
 
 
 def build(*programs: str) -> None:
-    """Build those that are nowhere to be found. Whoever comes while another builds, waits for it."""
+    """Install or build the programs that are missing. Concurrent callers wait for each other."""
     for program in programs:
+        if not find(program):
+            _try_conda_forge(program)
         if find(program):
             continue
         module = MODULES[PROGRAMS[program][0]]
@@ -193,6 +253,17 @@ def build(*programs: str) -> None:
         with locked(folder / ".lock"):
             if not find(program):
                 _build(module, program, folder / program)
+
+
+def _try_conda_forge(program: str) -> None:
+    """Install the program's packages if that is possible. They do not exist for every processor."""
+    conda = _conda_build(program)
+    if conda is None or shutil.which("micromamba") is None:
+        return
+    try:
+        from_conda_forge(conda.name, conda.version, *conda.packages)
+    except ProgramError as error:
+        say(str(error))
 
 
 @contextmanager
@@ -234,8 +305,8 @@ def _find_go() -> str:
     if found is None:
         floor = ".".join(map(str, GO_FLOOR))
         raise ProgramError(
-            f"Go {floor} or newer is needed to build Kubernetes, and is not installed. Install it from https://go.dev/dl/, or name a "
-            "folder of ready programs in KUBEBUILDER_ASSETS"
+            f"Go {floor} or newer is needed to build Kubernetes, and is not installed. Install it from https://go.dev/dl/, install "
+            "micromamba, or name a folder of ready programs in KUBEBUILDER_ASSETS"
         )
     return found
 
@@ -260,8 +331,10 @@ def say(text: str) -> None:
 def main() -> int:
     """0 when every program is there at the end."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("programs", nargs="*", metavar="PROGRAM", help=f"{', '.join(PROGRAMS)}; default: all but {', '.join(ON_REQUEST)}")
-    names = parser.parse_args().programs or [name for name in PROGRAMS if name not in ON_REQUEST]
+    parser.add_argument("programs", nargs="*", metavar="PROGRAM", help=f"{', '.join(PROGRAMS)}; default: {', '.join(FOR_CI)}")
+    parser.add_argument("--all", action="store_true", help="provide every program, as the acceptance tests need")
+    options = parser.parse_args()
+    names = options.programs or (PROGRAMS if options.all else FOR_CI)
     if unknown := sorted(set(names) - set(PROGRAMS)):
         parser.error(f"no such program: {', '.join(unknown)}")
     problems = []

@@ -15,6 +15,7 @@ def empty_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A home without any program."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
+    monkeypatch.delenv(programs.FROM_SOURCE, raising=False)
 
 
 def install_go(folder: Path, monkeypatch: pytest.MonkeyPatch, version: str, build: str = BUILD) -> Path:
@@ -29,6 +30,36 @@ def install_go(folder: Path, monkeypatch: pytest.MonkeyPatch, version: str, buil
     monkeypatch.setattr(programs, "GO_FOLDERS", [])
     monkeypatch.setattr(programs, "SETUP", "/bin/true")
     return log
+
+
+def install_micromamba(folder: Path, status: int = 0) -> None:
+    """Put a ``micromamba`` beside ``go`` that installs kubectl and then exits with ``status``."""
+    find_prefix = 'while [ "$1" != --prefix ]; do shift; done; mkdir -p "$2/bin"; target=$2/bin/kubectl'
+    script = folder / "bin" / "micromamba"
+    script.write_text("\n".join(["#!/bin/sh", "PATH=/usr/bin:/bin", find_prefix, BUILD, f"exit {status}"]))
+    script.chmod(0o755)
+
+
+def test_conda_forge_replaces_the_build_unless_sources_are_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    log = install_go(tmp_path, monkeypatch, "go1.26.0")
+    install_micromamba(tmp_path)
+    programs.build("kubectl")
+    assert not log.exists()
+    assert programs.find("kubectl") == programs.CONDA_BUILDS["kube"].path("kubectl")
+    assert programs.version("kubectl") == f"v{programs.CONDA_BUILDS['kube'].version}"
+
+    monkeypatch.setenv(programs.FROM_SOURCE, "1")
+    assert programs.find("kubectl") is None
+    programs.build("kubectl")
+    assert f"gitVersion={programs.version('kubectl')} " in log.read_text()
+
+
+def test_a_failed_installation_is_ignored_and_the_program_is_built(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    log = install_go(tmp_path, monkeypatch, "go1.26.0")
+    install_micromamba(tmp_path, status=1)
+    programs.build("kubectl")
+    assert log.exists()
+    assert programs.find("kubectl") not in (None, programs.CONDA_BUILDS["kube"].path("kubectl"))
 
 
 @pytest.mark.parametrize("name", programs.PROGRAMS)
