@@ -4,6 +4,10 @@ VENV   := .venv
 PY     := $(VENV)/bin/python
 RUN    := $(PY) tests/run.py
 CLUSTER_PROGRAMS := etcd kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy kube-router kubectl helm4
+# The layers that need nothing but Python, those that need a kernel, and those that need Kubernetes.
+PURE_LAYERS := unit simulation $(notdir $(wildcard tests/virtual))
+HOST_LAYERS := fuzz netns interop
+KUBE_LAYERS := api chart cluster
 CNI_OPTIONS := --cni="$(CNI)" --cni-folder="$(CNI_FOLDER)"
 
 # Python was upgraded if its packages are gone. Everything is installed again then.
@@ -45,25 +49,24 @@ cluster-kill cluster-boot: ## cut or restore the power of a node: NODE=node-1
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.cluster_command $(@:cluster-%=%) $(NODE)
 
 check: $(VENV)/.all ## run static checks, unit tests and simulated clusters
-	@$(RUN) --part quick static unit simulation
+	@$(RUN) --part quick static $(PURE_LAYERS)
 
 test: $(VENV)/.all programs ## run these and real sidecars beside ucarp and keepalived
-	@$(RUN) --part quick static unit simulation fuzz netns interop
+	@$(RUN) --part quick static $(PURE_LAYERS) $(HOST_LAYERS)
 
 test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
-	@$(RUN) --part slow unit simulation fuzz netns interop
+	@$(RUN) --part slow $(PURE_LAYERS) $(HOST_LAYERS)
 
 test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster (half an hour; the first run also builds Kubernetes)
 	-@PYTHONPATH=tests $(PY) -m lab.programs
-	@$(RUN) --part quick api chart cluster
+	@$(RUN) --part quick $(KUBE_LAYERS)
 
 acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults
 	@tests/setup.sh programs chromium qemu-system-x86_64
 	-@PYTHONPATH=tests $(PY) -m lab.programs
 	-@PYTHONPATH=tests $(PY) -m lab.programs kubeadm metallb-controller metallb-speaker kube-vip
-	@$(RUN) --part acceptance netns interop api cluster
-	@$(RUN) acceptance
-	@PYTHONPATH=sidecar:tests $(PY) -m chaos.run
+	@$(RUN) --part acceptance $(PURE_LAYERS) $(HOST_LAYERS) $(KUBE_LAYERS) acceptance; tests=$$?; \
+		PYTHONPATH=sidecar:tests $(PY) -m chaos.run && exit $$tests
 
 lint: $(VENV)/.all ## run the static checks alone: ruff, mypy, import-linter
 	@$(RUN) static

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""Runs layers of tests, counts them, and names what could not run. The Makefile's test commands call it."""
+"""Runs layers of tests, goes on after a failure, and reports all results at the end.
+
+If KUBECARP_TEST_RESULTS names a file, each run appends its results to it, and --summary reports
+them together.
+"""
 
 import argparse
 import os
@@ -7,14 +11,18 @@ import subprocess
 import sys
 import tempfile
 import time
-import xml.etree.ElementTree as ET
-from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
+
+from lab.isolation import folders_to_hide, isolated
+from lab.run_report import Row, load_rows, report, save_rows
 
 ROOT = Path(__file__).resolve().parent.parent
 BIN = Path(sys.executable).parent
+RESULTS = "KUBECARP_TEST_RESULTS"
+MOST_WORKERS = 24
+SLOWEST_CASES = 20
 
 STATIC: dict[str, list[str]] = {
     "ruff": ["ruff", "check", "--quiet"],
@@ -22,25 +30,21 @@ STATIC: dict[str, list[str]] = {
     "mypy": ["mypy"],
     "imports": ["lint-imports"],
 }
-STATIC_LIMIT_S = 600
-"""A first mypy run without its cache takes about a minute on a small machine, which it shares with the first layer."""
 
 
 @dataclass(frozen=True, slots=True)
 class Layer:
     """How to run one folder of tests."""
 
-    limit_s: int
-    """The run hangs if it takes longer, also on a machine that is three times slower than ours. It is then ended."""
     per_processor: int = 0
-    """How many tests run at the same time for each processor. With 0 one test runs after the other."""
+    """How many tests run at the same time for each processor. With 0, one test runs after the other."""
     namespaces: bool = False
     """Whether the tests make network namespaces."""
     by_file: bool = False
     """Whether the tests of a file run one after the other, because they share something large."""
 
     def runs(self, marks: str) -> list[list[str]]:
-        """The options of each run of pytest that it takes, for the tests with these marks."""
+        """Return the options of each run of pytest. Tests with the mark ``timing`` run last, and alone."""
         if not self.per_processor:
             return [["-m", marks]]
         workers = min(self.per_processor * processors(), MOST_WORKERS)
@@ -50,22 +54,17 @@ class Layer:
         return [[*together, "-m", f"({marks}) and not timing"], ["-m", f"({marks}) and timing"]]
 
 
-def processors() -> int:
-    """How many this process may use."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-
-
-MOST_WORKERS = 24
 LAYERS = {
-    "unit": Layer(600, per_processor=2),  # some wait for deadlines
-    "simulation": Layer(600, per_processor=1),
-    "fuzz": Layer(600, per_processor=1),
-    "netns": Layer(1800, per_processor=3, namespaces=True),  # sidecars wait for timers most of the time
-    "interop": Layer(900, per_processor=2, namespaces=True),
-    "api": Layer(1800, per_processor=1, namespaces=True, by_file=True),
-    "chart": Layer(900, per_processor=1, namespaces=True, by_file=True),
-    "cluster": Layer(3600),
-    "acceptance": Layer(10800, per_processor=1, namespaces=True, by_file=True),
+    "unit": Layer(per_processor=2),  # some wait for deadlines
+    "simulation": Layer(per_processor=1),
+    "virtual": Layer(per_processor=1),
+    "fuzz": Layer(per_processor=1),
+    "netns": Layer(per_processor=3, namespaces=True),  # sidecars wait for timers most of the time
+    "interop": Layer(per_processor=2, namespaces=True),
+    "api": Layer(per_processor=1, namespaces=True, by_file=True),
+    "chart": Layer(per_processor=1, namespaces=True, by_file=True),
+    "cluster": Layer(),
+    "acceptance": Layer(per_processor=1, namespaces=True, by_file=True),
 }
 """By the name of the folder under tests/."""
 PARTS = {
@@ -74,11 +73,16 @@ PARTS = {
     "acceptance": "acceptance",
     "all": "acceptance or not acceptance",
 }
-"""The marks of the tests in each part of a layer."""
-AS_ROOT_OF_A_USER_NAMESPACE = ["unshare", "--user", "--map-root-user", "--net"]
-"""How these run without root, where the kernel lets users have namespaces."""
+"""The marks of the tests in each part of a layer. The layer acceptance has no parts."""
 
-PASSED, FAILED, NO_TESTS = 0, 1, 5
+# Each test has a timeout of its own. These limits only end a run that hangs outside a test, so
+# they are far above what a busy machine needs.
+LIMIT_S = 1800
+ACCEPTANCE_LIMIT_S = 4 * 3600
+
+PASSED = 0
+FAILED = 1
+NO_TESTS = 5
 PYTEST_ENDS = {
     FAILED: "failed outside a test",
     2: "was interrupted",
@@ -87,43 +91,49 @@ PYTEST_ENDS = {
 }
 
 
-@dataclass(slots=True)
-class Row:
-    """What one row of the final table says, and what is said below it."""
-
-    name: str
-    passed: int = 0
-    failed: int = 0
-    seconds: float = 0.0
-    skips: Counter[str] = field(default_factory=Counter)
-    problems: list[str] = field(default_factory=list)
-
-
 def main() -> int:
-    """0 when everything that ran passed, 1 otherwise, 130 after Ctrl-C."""
+    """Return 0 if everything that ran passed, 1 otherwise, and 130 after Ctrl-C."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("layers", nargs="+", metavar="LAYER", help=f"static, {', '.join(LAYERS)}")
+    parser.add_argument("layers", nargs="*", metavar="LAYER", help=f"static, {', '.join(LAYERS)}")
     parser.add_argument("--part", choices=PARTS, default="all", help="which tests of the layers run (default: all)")
+    parser.add_argument("--summary", action="store_true", help=f"run nothing, and report the results in ${RESULTS}")
+    parser.add_argument("--failed", metavar="COMMAND", help="with --summary: a command that failed before it had results")
     options = parser.parse_args()
-    layers = options.layers
-    if unknown := sorted(set(layers) - {"static", *LAYERS}):
-        parser.error(f"no such layer: {', '.join(unknown)}")
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # the tests start a thousand programs, and each start would compile them again
+    results = os.environ.pop(RESULTS, "")  # Tests of the runner must not add to them.
+    if options.summary:
+        if not results:
+            parser.error(f"--summary needs the file of results in {RESULTS}")
+        rows = load_rows(Path(results))
+        if options.failed:
+            rows.append(Row("set-up", failures=[f"{options.failed} ended before it had results"]))
+    else:
+        if not options.layers or not set(options.layers) <= {"static", *LAYERS}:
+            parser.error(f"name one or more of these layers: static, {', '.join(LAYERS)}")
+        try:
+            rows = run_layers(options.layers, options.part)
+        except KeyboardInterrupt:
+            return 130
+        if results:
+            save_rows(rows, Path(results))
+    print(report(rows, slowest=SLOWEST_CASES if options.summary else 0))
+    return 1 if any(row.failures for row in rows) else 0
+
+
+def run_layers(layers: list[str], part: str) -> list[Row]:
+    """Run the layers in their order, and the static checks beside the first one."""
+    # The tests start a thousand programs, and without byte code each start would compile them again.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     try:
-        with ThreadPoolExecutor() as threads:  # the static checks run beside the first layer
-            checks = {name: threads.submit(run_check, command) for name, command in STATIC.items()} if "static" in layers else {}
-            rows = [run_layer(layer, options.part) for layer in layers if layer != "static"]
-            rows += [static_row(checks)] if checks else []
-    except KeyboardInterrupt:
-        return 130
+        with ThreadPoolExecutor() as threads:
+            checks = {name: threads.submit(run_check, command) for name, command in STATIC.items() if "static" in layers}
+            rows = [run_layer(layer, part) for layer in layers if layer != "static"]
+            return [static_row(checks), *rows] if checks else rows
     finally:
-        subprocess.run(["tests/setup.sh", "owner"], cwd=ROOT, timeout=60, check=False)
-    print(table(rows))
-    return 1 if any(row.failed for row in rows) else 0
+        subprocess.run(["tests/setup.sh", "owner"], cwd=ROOT, timeout=LIMIT_S, check=False)
 
 
 def static_row(checks: "dict[str, Future[tuple[str, str, float]]]") -> Row:
-    """What became of the checks that execute nothing of ours."""
+    """Wait for the static checks, and print what they found."""
     row = Row("static")
     heading(row.name)
     for name, check in checks.items():
@@ -131,8 +141,7 @@ def static_row(checks: "dict[str, Future[tuple[str, str, float]]]") -> Row:
         row.seconds = max(row.seconds, seconds)
         print(f"  {name:8}{problem or 'ok'}\n{output if problem else ''}", end="", flush=True)
         if problem:
-            row.failed += 1
-            row.problems.append(f"{name} {problem}")
+            row.failures.append(f"{name} {problem}")
         else:
             row.passed += 1
     return row
@@ -148,105 +157,69 @@ def run_check(command: list[str]) -> tuple[str, str, float]:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=STATIC_LIMIT_S,
+            timeout=LIMIT_S,
             check=False,
         )
     except FileNotFoundError:
         return f"is not installed beside {sys.executable}: run `make test`", "", 0.0
     except subprocess.TimeoutExpired:
-        return f"did not end within {STATIC_LIMIT_S} s", "", STATIC_LIMIT_S
+        return f"did not end within {LIMIT_S} s", "", LIMIT_S
     return ("failed" if done.returncode else ""), done.stdout, time.monotonic() - started
 
 
 def run_layer(name: str, part: str = "all") -> Row:
-    """One folder of tests. Those with the mark ``timing`` come last, while nothing else runs."""
-    row = Row(name)
-    heading(name)
+    """Run one part of one folder of tests. The part may be empty, but the folder may not."""
+    if name == "acceptance":
+        part = "all"
+    row = Row(name if part in ("quick", "all") else f"{name} ({part})")
+    heading(row.name)
     started = time.monotonic()
+    limit_s = LIMIT_S if part in ("quick", "slow") else ACCEPTANCE_LIMIT_S
     for options in LAYERS[name].runs(PARTS[part]):
-        run_pytest(name, row, options)
-    if not (row.passed or row.failed or row.skips):
-        row.failed = 1
-        row.problems.append(f"pytest found no tests in tests/{name}")
+        run_pytest(name, row, options, limit_s)
+    if not row.durations and not row.failures and not has_tests(name):
+        row.failures.append(f"there are no tests in tests/{name}")
     row.seconds = time.monotonic() - started
     return row
 
 
-def run_pytest(name: str, row: Row, options: list[str]) -> None:
-    """Run tests of one folder in a process of their own, and add what became of them to ``row``."""
-    limit_s = LAYERS[name].limit_s
+def has_tests(name: str) -> bool:
+    """Whether pytest finds a test in any part of a layer."""
+    command = [sys.executable, "-m", "pytest", "--collect-only", f"tests/{name}"]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, timeout=LIMIT_S, check=False).returncode == PASSED
+
+
+def run_pytest(name: str, row: Row, options: list[str], limit_s: int) -> None:
+    """Run tests of one folder in a process of their own, and add their results to ``row``."""
+    prefix = isolated(folders_to_hide(), makes_networks=LAYERS[name].namespaces)
+    earlier_failures = len(row.failures)
     with tempfile.TemporaryDirectory(prefix="kubecarp-tests-") as folder:
-        report = Path(folder) / "report.xml"
-        options = [f"--junitxml={report}", f"--basetemp={folder}/tests", *options]  # the default is shared by all who call themselves root
-        command = [*privileges(name), sys.executable, "-m", "pytest", "-q", *options, f"tests/{name}"]
-        failed = row.failed
+        junit_report = Path(folder) / "report.xml"
+        # The default temporary folder is shared by all who call themselves root.
+        options = [f"--junitxml={junit_report}", f"--basetemp={folder}/tests", *options]
+        command = [*prefix, sys.executable, "-m", "pytest", "-q", *options, f"tests/{name}"]
         try:
             code = subprocess.run(command, cwd=ROOT, timeout=limit_s, check=False).returncode
             ending = "" if code in (PASSED, NO_TESTS) else PYTEST_ENDS.get(code, f"ended with code {code}")
         except subprocess.TimeoutExpired:
-            code, ending = None, f"was ended after {limit_s} s, because something hangs"
-        if report.exists():
-            count_cases(report, row)
+            ending = f"was ended after {limit_s} s, because something hangs"
+        if junit_report.exists():
+            row.add_cases(junit_report)
         elif not ending:
             ending = "wrote no report"
-    if ending and not (code == FAILED and row.failed > failed):
-        row.failed = max(row.failed, failed + 1)
-        row.problems.append(f"pytest tests/{name} {ending}")
+    is_explained = ending == PYTEST_ENDS[FAILED] and len(row.failures) > earlier_failures
+    if ending and not is_explained:
+        row.failures.append(f"pytest tests/{name} {ending}")
 
 
-def privileges(layer: str) -> list[str]:
-    """What to start a layer with, so that it may make network namespaces; nothing when nothing helps: its tests then say so."""
-    if not LAYERS[layer].namespaces or os.geteuid() == 0:
-        return []
-    try:
-        done = subprocess.run([*AS_ROOT_OF_A_USER_NAMESPACE, "true"], capture_output=True, timeout=10, check=False)
-    except (FileNotFoundError, subprocess.TimeoutExpired):
-        return []
-    return [] if done.returncode else AS_ROOT_OF_A_USER_NAMESPACE
-
-
-def count_cases(report: Path, row: Row) -> None:
-    """Adds the cases of a JUnit report. A test that fails twice, in its body and in its teardown, is one failure."""
-    failed, passed = set(), set()
-    for case in ET.parse(report).iter("testcase"):  # noqa: S314 - pytest has just written it
-        name = f"{case.get('classname')}::{case.get('name')}"
-        skip = case.find("skipped")
-        if skip is not None:
-            row.skips[skip_reason(skip)] += 1
-        elif case.find("failure") is not None or case.find("error") is not None:
-            failed.add(name)
-        else:
-            passed.add(name)
-    row.failed += len(failed)
-    row.passed += len(passed - failed)
-    row.problems.extend(sorted(failed))
-
-
-def skip_reason(skip: ET.Element) -> str:
-    """Why; a module that skipped itself says it in the text, as the tuple of file, line and reason."""
-    if skip.get("message") != "collection skipped":
-        return skip.get("message") or "no reason given"
-    return (skip.text or "").rpartition("Skipped: ")[2].rstrip("')\"")
+def processors() -> int:
+    """Return how many processors this process may use."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def heading(name: str) -> None:
-    """Where in the output a layer begins."""
+    """Show where in the output a layer begins."""
     print(f"\n== {name} ".ljust(80, "="), flush=True)
-
-
-def table(rows: list[Row]) -> str:
-    """Counts per layer, then names: what failed, what could not run; last the sum."""
-    lines = ["", f"{'layer':<10}{'passed':>8}{'failed':>8}{'skipped':>9}{'seconds':>9}"]
-    lines += [f"{row.name:<10}{row.passed:>8}{row.failed:>8}{row.skips.total():>9}{row.seconds:>9.1f}" for row in rows]
-    failures = [f"  {row.name}: {problem}" for row in rows for problem in row.problems]
-    if failures:
-        lines += ["", "Failed:", *failures]
-    skips = [f"  {row.name}: {number} x {reason}" for row in rows for reason, number in row.skips.items()]
-    if skips:
-        lines += ["", "Could not run on this machine:", *skips]
-    skipped = sum(row.skips.total() for row in rows)
-    total = f"{sum(row.passed for row in rows)} passed, {sum(row.failed for row in rows)} failed"
-    return "\n".join([*lines, "", total + (f", {skipped} skipped" if skipped else "")])
 
 
 if __name__ == "__main__":
