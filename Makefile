@@ -3,7 +3,7 @@
 VENV   := .venv
 PY     := $(VENV)/bin/python
 RUN    := $(PY) tests/run.py
-CLUSTER_PROGRAMS := etcd kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy kube-router kubectl helm4
+PROVIDE := PYTHONPATH=tests $(PY) -m lab.programs
 # The layers that need nothing but Python, those that need a kernel, and those that need Kubernetes.
 PURE_LAYERS := unit simulation $(notdir $(wildcard tests/virtual))
 HOST_LAYERS := fuzz netns interop
@@ -35,8 +35,8 @@ release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (roo
 deb: $(VENV)/.all ## write only the Debian package and the wheel for plain hosts to dist/ (needs dpkg-deb, but no root)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m tools.release --only-deb
 
-cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; the first run also builds Kubernetes)
-	@PYTHONPATH=tests $(PY) -m lab.programs $(CLUSTER_PROGRAMS)
+cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; without micromamba, the first run builds Kubernetes)
+	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.cluster_command up $(CNI_OPTIONS)
 
 cluster-down: ## stop that cluster
@@ -48,7 +48,7 @@ cluster-shell: ## open a shell on a client of that cluster, with kubectl
 cluster-kill cluster-boot: ## cut or restore the power of a node: NODE=node-1
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m lab.cluster_command $(@:cluster-%=%) $(NODE)
 
-check: $(VENV)/.all ## run static checks, unit tests and simulated clusters
+check: $(VENV)/.all ## run static checks, unit tests, simulated clusters and daemons on a virtual clock
 	@$(RUN) --part quick static $(PURE_LAYERS)
 
 test: $(VENV)/.all programs ## run these and real sidecars beside ucarp and keepalived
@@ -57,16 +57,20 @@ test: $(VENV)/.all programs ## run these and real sidecars beside ucarp and keep
 test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
 	@$(RUN) --part slow $(PURE_LAYERS) $(HOST_LAYERS)
 
-test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster (half an hour; the first run also builds Kubernetes)
-	-@PYTHONPATH=tests $(PY) -m lab.programs
+test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster (without micromamba, the first run builds Kubernetes)
+	-@$(PROVIDE)
 	@$(RUN) --part quick $(KUBE_LAYERS)
 
+# The Kubernetes layers run whole here, because they get the newest Kubernetes, which is built from source.
+acceptance: export KUBECARP_FROM_SOURCE := 1
 acceptance: $(VENV)/.all programs cluster-programs ## run the tests that take over an hour: kubeadm, upgrades, Kubernetes 1.31 and Traefik (both need micromamba), moves from MetalLB and kube-vip, random faults
 	@tests/setup.sh programs chromium qemu-system-x86_64
-	-@PYTHONPATH=tests $(PY) -m lab.programs
-	-@PYTHONPATH=tests $(PY) -m lab.programs kubeadm metallb-controller metallb-speaker kube-vip
-	@$(RUN) --part acceptance $(PURE_LAYERS) $(HOST_LAYERS) $(KUBE_LAYERS) acceptance; tests=$$?; \
-		PYTHONPATH=sidecar:tests $(PY) -m chaos.run && exit $$tests
+	-@$(PROVIDE) --all
+	@export KUBECARP_TEST_RESULTS=$$(mktemp); failed=; \
+		$(RUN) --part acceptance $(PURE_LAYERS) $(HOST_LAYERS); \
+		$(RUN) $(KUBE_LAYERS) acceptance; \
+		PYTHONPATH=sidecar:tests $(PY) -m chaos.run || failed="make chaos"; \
+		$(RUN) --summary --failed "$$failed"; status=$$?; rm "$$KUBECARP_TEST_RESULTS"; exit $$status
 
 lint: $(VENV)/.all ## run the static checks alone: ruff, mypy, import-linter
 	@$(RUN) static
@@ -99,13 +103,16 @@ bench-goals: $(VENV)/.all programs ## judge the times that tests record, on a qu
 	@PYTHONPATH=tests $(PY) -m bench.goals $(ARGS)
 
 bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--spread: all nodes serve; ARGS=--ingress: behind Traefik)
+	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cluster $(CNI_OPTIONS) $(ARGS)
 
 bench-cni: $(VENV)/.all programs cluster-programs ## count failed connections beside a CNI plugin (ten minutes; CNI=flannel|calico|cilium CNI_FOLDER=DIR, as for make cluster)
-	@PYTHONPATH=tests $(PY) -m lab.programs $(CLUSTER_PROGRAMS)
+	@$(PROVIDE)
+	@$(PROVIDE) kube-router
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cni $(CNI_OPTIONS) $(ARGS)
 
 bench-apply: $(VENV)/.all ## measure the time from kubectl apply to the first reply (two minutes)
+	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.apply
 
 bench-scale: $(VENV)/.all ## measure the operator with 1000 groups on 100 nodes (five minutes), or with 10 000 pods (ARGS=--marks)
@@ -128,8 +135,8 @@ bench-costs: $(VENV)/.all ## measure processor time, memory and packets of a sid
 bench-micro: $(VENV)/.all ## measure the packet path and the engine alone (seconds)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.micro
 
-kubernetes: $(VENV)/.all programs cluster-programs ## build Kubernetes, etcd and Helm for the tests, once for each version, outside this folder
-	@PYTHONPATH=tests $(PY) -m lab.programs
+kubernetes: $(VENV)/.all programs cluster-programs ## install or build Kubernetes, etcd and Helm for the tests, once for each version, outside this folder
+	@$(PROVIDE)
 
 pages: $(VENV)/.all ## write the pages of docs/ that are made from code
 	@PYTHONPATH=operator:sidecar $(PY) -m tools.pages

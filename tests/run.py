@@ -73,7 +73,7 @@ PARTS = {
     "acceptance": "acceptance",
     "all": "acceptance or not acceptance",
 }
-"""The marks of the tests in each part of a layer. The layer acceptance has no parts."""
+"""The marks of the tests in each part of a layer."""
 
 # Each test has a timeout of its own. These limits only end a run that hangs outside a test, so
 # they are far above what a busy machine needs.
@@ -97,7 +97,7 @@ def main() -> int:
     parser.add_argument("layers", nargs="*", metavar="LAYER", help=f"static, {', '.join(LAYERS)}")
     parser.add_argument("--part", choices=PARTS, default="all", help="which tests of the layers run (default: all)")
     parser.add_argument("--summary", action="store_true", help=f"run nothing, and report the results in ${RESULTS}")
-    parser.add_argument("--failed", metavar="COMMAND", help="with --summary: a command that failed before it had results")
+    parser.add_argument("--failed", metavar="COMMAND", help="with --summary: a command that failed and left no results")
     options = parser.parse_args()
     results = os.environ.pop(RESULTS, "")  # Tests of the runner must not add to them.
     if options.summary:
@@ -105,7 +105,7 @@ def main() -> int:
             parser.error(f"--summary needs the file of results in {RESULTS}")
         rows = load_rows(Path(results))
         if options.failed:
-            rows.append(Row("set-up", failures=[f"{options.failed} ended before it had results"]))
+            rows.append(Row("other", failures=[options.failed]))
     else:
         if not options.layers or not set(options.layers) <= {"static", *LAYERS}:
             parser.error(f"name one or more of these layers: static, {', '.join(LAYERS)}")
@@ -169,8 +169,6 @@ def run_check(command: list[str]) -> tuple[str, str, float]:
 
 def run_layer(name: str, part: str = "all") -> Row:
     """Run one part of one folder of tests. The part may be empty, but the folder may not."""
-    if name == "acceptance":
-        part = "all"
     row = Row(name if part in ("quick", "all") else f"{name} ({part})")
     heading(row.name)
     started = time.monotonic()

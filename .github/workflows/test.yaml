@@ -12,4 +12,4 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      - run: sudo make test test-slow
+      - run: sudo make --keep-going test test-slow

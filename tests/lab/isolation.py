@@ -15,7 +15,7 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
-HIDDEN = ("/srv", "/mnt", "/etc/kubecarp", "/run/kubecarp", "/var/lib/kubecarp", "/usr/lib/kubecarp")
+HIDDEN = ("/srv", "/mnt", "/etc/kubecarp", "/run/kubecarp", "/var/lib/kubecarp", "/var/lib/kubecarp-static", "/usr/lib/kubecarp")
 _PATH_VARIABLES = ("PATH", "XDG_CACHE_HOME", "KUBEBUILDER_ASSETS", "GOPATH", "GOCACHE", "MAMBA_ROOT_PREFIX")
 _AS_ROOT = ["unshare", "--user", "--map-root-user"]
 
