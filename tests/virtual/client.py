@@ -1,0 +1,84 @@
+"""A client that pings one address all the time, and notes which host replies."""
+
+__all__ = ["Client"]
+
+from ipaddress import ip_address
+from itertools import groupby, pairwise
+
+from carp_protocol.errors import BadPacket
+from carp_sidecar.demo.simulated.world import CLIENT
+from carp_sidecar.packets.frames import ReceivedAdvert, arp_request, decode_frame_untrusted, mac_to_bytes, neighbor_solicitation
+
+ASK_EVERY_S = 1.0
+"""Like Linux, a client that gets no reply asks for the MAC again each second."""
+NEIGHBOR_TYPES = (b"\x08\x06", b"\x86\xdd")
+
+
+class Client:
+    """Its pings go to the MAC in its neighbor cache, and from there to the port at which the switch has learned that MAC.
+
+    Instead of sending them, it works out after each event where a ping would end. So it sees an outage however short that is.
+    """
+
+    drops_udp = True
+
+    def __init__(self, clock, segment, address):
+        self.address = address
+        self.history = [(clock.now, "")]
+        """Each change: its time, and the names of the hosts that reply from then on. An empty name is an outage."""
+        self.port = segment.add_port(CLIENT, f"02:00:00:00:c8:{len(segment.ports):02x}", self)
+        self._clock = clock
+        self._mac = None
+        self._ask()
+
+    @property
+    def server(self):
+        return self.history[-1][1]
+
+    def look(self):
+        segment = self.port.segment
+        ports = segment.destinations(self.port, self._mac) if self._mac else []
+        both_ways = [port for port in ports if segment.connects(self.port, port) and segment.connects(port, self.port)]
+        server = "".join(port.receiver.name for port in both_ways if port.receiver.answers_packet(port, self._mac, self.address))
+        if server != self.server:
+            self.history.append((self._clock.now, server))
+
+    def servers(self, since):
+        """The hosts that have replied since that time, in order."""
+        return [server for server, _ in groupby([*(server for server, _ in self._periods(since)), self.server])]
+
+    def outage_s(self, since):
+        """How long no host has replied since that time."""
+        return sum(length_s for server, length_s in self._periods(since) if not server)
+
+    def _periods(self, since):
+        changes = [*self.history, (self._clock.now, None)]
+        return [(server, end - max(start, since)) for (start, server), (end, _) in pairwise(changes) if end > max(start, since)]
+
+    def _ask(self):
+        if not self.server and ip_address(self.address).version == 4:
+            self.port.send(arp_request(self.port.mac, "10.77.0.200", self.address))
+        elif not self.server:
+            self.port.send(neighbor_solicitation(self.port.mac, "fd77::200", self.address))
+        self._clock.after(ASK_EVERY_S, self._ask)
+
+    # ---- what the segment expects of a host -------------------------------------------------------------------
+
+    def receive(self, _port, frame):
+        if frame[12:14] not in NEIGHBOR_TYPES:
+            return
+        try:
+            heard = decode_frame_untrusted(frame)
+        except BadPacket:
+            return
+        if not isinstance(heard, ReceivedAdvert) and heard.address == self.address:
+            self._mac = mac_to_bytes(heard.mac)
+
+    def find(self, _address):
+        return []
+
+    def nic_at(self, _port):
+        return None
+
+    def answers_packet(self, *_):
+        return False

@@ -1,0 +1,185 @@
+"""Puts the product on the kernel in memory.
+
+The product is not changed for this. Inside its modules, ``installed`` replaces the few functions through which it reaches the operating
+system. Each replacement finds its host through the event loop that is running. A socket of another kind than those in ``sockets.py``
+cannot be opened, and a thread or a subprocess fails the test, so nothing here can reach the machine.
+"""
+
+__all__ = ["installed"]
+
+import asyncio
+import contextlib
+import errno
+import io
+import os
+import random
+import secrets
+import socket
+import sys
+import threading
+import time
+from functools import partial
+from types import SimpleNamespace
+
+from carp_sidecar.console.control import ControlSocket
+from carp_sidecar.daemon import daemon  # noqa: F401 - it loads all modules of a running sidecar
+from carp_sidecar.demo.simulated.host import Kernel as Mood
+from carp_sidecar.demo.simulated.world import KERNEL_S
+from carp_sidecar.guardian.supervisor import close_early
+from carp_sidecar.host import fence
+from carp_sidecar.kernel import macvlan, survey
+from carp_sidecar.kernel.host_ports import read_host_ports
+from carp_sidecar.kernel.main_routes import destinations_over
+from carp_sidecar.kernel.netlink import Netlink
+from carp_sidecar.kernel.nft import Tables
+from carp_sidecar.kernel.nft_portmap import Exemptions
+from carp_sidecar.kernel.sysctls import read_sysctl
+from carp_sidecar.packets import sockets
+from carp_sidecar.runtime.subprocesses import run_program
+from carp_sidecar.runtime.timers import in_slices
+from virtual.nftables import Transactions
+from virtual.sockets import Socket, open_socket
+
+PACKAGES = ("carp_sidecar", "carp_common", "carp_protocol")
+EPOCH_S = 1_800_000_000
+"""What the wall clock shows when the virtual one shows 0."""
+NETLINK_S = 0.0001
+"""How long a prompt kernel needs for the requests of one turn."""
+
+
+def kernel():
+    return asyncio.get_running_loop().kernel
+
+
+class NetlinkWithoutThread(Netlink):
+    """The product's queues and callbacks. A timer does the work of its thread, in the same order."""
+
+    async def start(self):
+        self._kernel = kernel()
+        self._is_pending = False
+        self._reports = []
+        links = self._kernel.links
+        self._replace(list(links), [address for link in links for address in links.addresses(link.index)])
+        self._kernel.monitors.append(self._on_report)
+
+    def close(self):
+        self._work_off()
+        self._kernel.monitors.remove(self._on_report)
+
+    def _on_report(self, method, argument):
+        self._reports.append(partial(self._apply, method, argument))
+        self._wake()
+
+    def _apply(self, method, argument):
+        if change := method(self.snapshot, argument):
+            self.on_change(change)
+
+    def _wake_now(self):
+        self._waking = False
+        if not self._is_pending:
+            self._is_pending = True
+            self._loop.call_later(KERNEL_S if self._kernel.mood is Mood.SLOW else NETLINK_S, self._work_off)
+
+    def _work_off(self):
+        self._is_pending = False
+        if self._kernel.mood is Mood.SILENT:
+            self._loop.call_later(0.01, self._wake_now)
+            return
+        while True:
+            if self._urgent:
+                self._send(self._kernel)
+            elif self._reports:
+                self._pass_on(self._news, *self._reports)
+                self._reports.clear()
+            elif self._after_reports:
+                self._pass_on(self._news, self._after_reports.popleft())
+            elif self._tasks:
+                self._carry_out(self._kernel)
+            else:
+                return
+
+
+class ControlWithoutSocket(ControlSocket):
+    """Tests give their requests to ``_answer``."""
+
+    async def open(self):
+        pass
+
+
+def closing_thread(target, **_):
+    """The only threads that are left close a socket."""
+
+    def start():
+        assert isinstance(getattr(target, "__self__", None), Socket), f"{target} needs a thread; give it a stand-in in {__file__}"
+        target()
+
+    return SimpleNamespace(start=start)
+
+
+def open_file(path, mode="r", **options):
+    if str(path).startswith(("/proc/", "/sys/")):
+        return io.BytesIO(kernel().read_proc(str(path)))
+    return open(path, mode, **options)
+
+
+def name_to_index(name):
+    if link := kernel().links.named(name):
+        return link.index
+    raise OSError(errno.ENODEV, "no interface with this name")
+
+
+def exchange_with_nftables(transactions):
+    return next(filter(None, [transaction(kernel().nftables) for transaction in transactions]), 0)
+
+
+def overlay(module, **replacements):
+    return SimpleNamespace(**vars(module) | replacements)
+
+
+def stand_ins(clock, dice):
+    """Pairs of an object that the product uses, and what it gets instead."""
+    return [
+        (time, overlay(time, time=lambda: EPOCH_S + clock.now, monotonic=lambda: clock.now)),
+        (os, overlay(os, urandom=dice.randbytes, fsync=lambda _: None)),
+        (secrets, overlay(secrets, randbits=dice.getrandbits, randbelow=dice.randrange, choice=dice.choice, token_bytes=dice.randbytes)),
+        (socket, overlay(socket, socket=lambda *how: open_socket(asyncio.get_running_loop(), *how), if_nametoindex=name_to_index)),
+        (threading, overlay(threading, Thread=closing_thread)),
+        (threading.Thread, closing_thread),
+        (in_slices, lambda _loop, function, *arguments: function(*arguments)),
+        (run_program, lambda *arguments, **options: asyncio.get_running_loop().run_program(*arguments, **options)),
+        (close_early, lambda opened: opened),
+        (ControlSocket, ControlWithoutSocket),
+        (Netlink, NetlinkWithoutThread),
+        (macvlan._find, lambda routes, name: routes.links.named(name)),
+        (read_sysctl, lambda path: kernel().sysctls.get(path, 0)),
+        (destinations_over, lambda index, version: kernel().destinations_over(index, version)),
+        (sockets._families, lambda: [4, 6]),
+        (Tables, Transactions),
+        (fence._exchange, exchange_with_nftables),
+        (Exemptions, lambda _: SimpleNamespace(keep=lambda *_, **__: None)),
+        (read_host_ports, list),
+        (survey.Survey, lambda: SimpleNamespace(sockets=(), rule_sets=())),
+    ]
+
+
+@contextlib.contextmanager
+def installed(clock, dice):
+    """Replace these objects wherever a module of the product has imported them. All chance comes from ``dice``."""
+    replacements = {id(original): stand_in for original, stand_in in stand_ins(clock, dice)}
+    namespaces = [vars(module) for name, module in sys.modules.items() if name.startswith(PACKAGES)]
+    replaced = [(names, name, value) for names in namespaces for name, value in names.items() if id(value) in replacements]
+    without_open = [names for names in namespaces if "open" not in names]
+    state = random.getstate()
+    random.seed(dice.random())
+    for names, name, value in replaced:
+        names[name] = replacements[id(value)]
+    for names in without_open:
+        names["open"] = open_file
+    try:
+        yield
+    finally:
+        for names, name, value in replaced:
+            names[name] = value
+        for names in without_open:
+            del names["open"]
+        random.setstate(state)
