@@ -1,5 +1,6 @@
 """The servers of a host that keep Auto from the virtual MAC."""
 
+import struct
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface
 from types import SimpleNamespace
@@ -37,6 +38,53 @@ def test_only_servers_on_all_addresses_count():
     sockets = ["00000000:0035", "0100007F:0143", "00000000:0044", "00000000:C001", "0" * 32 + ":04AA"]
     table = "heading\n" + "".join(f" 7: {one} 00000000:0000 07\n" for one in sockets) + " 8: 000"
     assert [*udp_ports(table)] == [53, 1194]
+
+
+def host_with_udp_socket(monkeypatch, own, port, *, peer_port=0, client_ports="32768\t60999\n", reserved="\n"):
+    """The picture of a host whose /proc shows this socket."""
+    packed = ip_address(own).packed
+    words = "".join(f"{word:08X}" for (word,) in struct.iter_unpack("=I", packed))
+    table = f"heading\n 7: {words}:{port:04X} {'0' * len(words)}:{peer_port:04X} 07\n"
+    files = {"udp" if len(packed) == 4 else "udp6": table, "ip_local_port_range": client_ports, "ip_local_reserved_ports": reserved}
+    monkeypatch.setattr(servers, "_read", lambda path: files.get(path.rpartition("/")[2], ""))
+    return surveyed()
+
+
+@pytest.mark.parametrize(
+    "port, client_ports, reserved, counts",
+    [
+        pytest.param(22097, "1024\t65000\n", "\n", False, id="the log socket of a proxy"),
+        pytest.param(53, "1024\t65000\n", "\n", True, id="below the range"),
+        pytest.param(1194, "1024\t65000\n", "\n", True, id="a well-known port in the range"),
+        pytest.param(22097, "1024\t65000\n", "8080,22000-22097\n", True, id="a reserved port"),
+        pytest.param(40000, "49152\t60999\n", "\n", True, id="below a narrow range"),
+        pytest.param(61000, "32768\t60999\n", "\n", True, id="above the range"),
+    ],
+)
+def test_the_port_range_of_the_host_tells_clients_from_servers(monkeypatch, port, client_ports, reserved, counts):
+    picture = host_with_udp_socket(monkeypatch, "0.0.0.0", port, client_ports=client_ports, reserved=reserved)
+    assert bool(obstacle(picture)) is counts
+
+
+@pytest.mark.parametrize(
+    "own, port, peer_port, counts",
+    [
+        pytest.param("10.0.0.1", 53, 0, True, id="the own address of the interface"),
+        pytest.param("::ffff:10.0.0.1", 53, 0, True, id="the same in an IPv6 socket"),
+        pytest.param("10.0.0.1", 123, 0, False, id="NTP"),
+        pytest.param("10.0.0.1", 40000, 0, False, id="a client"),
+        pytest.param("10.0.0.1", 5000, 53, False, id="a connected socket"),
+        pytest.param("127.0.0.53", 53, 0, False, id="another interface"),
+        pytest.param("10.0.0.100", 53, 0, False, id="only the virtual address"),
+        pytest.param("2001:db8::1", 53, 0, False, id="another address family"),
+    ],
+)
+def test_a_udp_server_counts_that_may_follow_the_addresses_of_the_interface(monkeypatch, own, port, peer_port, counts):
+    picture = host_with_udp_socket(monkeypatch, own, port, peer_port=peer_port)
+    group_fields = {"addresses": (ip_address("10.0.0.100"),)}
+    reason = obstacle(picture, address("2001:db8::1/64"), **group_fields)
+    assert ("the server at UDP port 53" in reason, bool(reason)) == (counts, counts)
+    assert obstacle(picture, host_ports=HostPorts.CLOSED, **group_fields) == ""
 
 
 def test_a_vpn_counts_for_some_minutes_after_it_has_gone_unless_the_ports_of_the_host_are_closed():

@@ -5,6 +5,10 @@ all addresses asks the kernel for the interface of each request. OpenVPN answers
 WireGuard answers from the host's own address instead, and dnsmasq ignores a device that its settings do not name. The kernel does not show
 which servers do this, so each one counts. A server that is bound to the interface gets no request at all.
 
+Other servers open one socket for each address of a named interface, as dnsmasq does with ``bind-dynamic``. They never see an address on the
+device. On a backup, the only sign of such a server is its socket on the interface's own address, so each UDP server there counts too. TCP
+servers there do not count, because most hosts have one that is meant for that address alone, such as sshd or etcd.
+
 Firewall rules and policy rules that name the interface do not match the device either. Whether such a rule accepts, drops or redirects,
 the host would treat clients differently, so each one counts. A table that names the device too was written with the virtual MAC in mind.
 
@@ -15,9 +19,10 @@ __all__ = ["Servers", "udp_ports"]
 
 import math
 from collections.abc import Callable, Collection, Iterator
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, ip_address
 
 from carp_protocol.config import GroupConfig, HostPorts
+from carp_sidecar.host.udp_servers import ClientPorts, UdpServer, udp_servers
 from carp_sidecar.kernel.address_plan import own_subnets
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import device_name
@@ -30,8 +35,6 @@ _REMEMBERED_S = 600.0
 """A server or a rule still counts for this long after it has gone, so that its restart does not move the MAC twice."""
 _LIMIT = 1 << 16
 """Bytes of each list of sockets, which are about 400 sockets."""
-_FIRST_CLIENT_PORT = 32768
-"""From here on, Linux gives ports to clients by default."""
 _NEVER_ASKED = {68, 546, 137, 138, 631, 1900, 3702, 5353, 5355, 4789, 6081, 8472, 9112, 9114}
 """No client asks these at a virtual address: DHCP clients, discovery of neighbors, the tunnels of pod networks, and our own ports."""
 _OF_EVERY_HOST = {111, 123, 162, 514}
@@ -52,6 +55,7 @@ class Servers:
         self._survey = survey or Survey()
         self._looked_at = self._seen_at = -math.inf
         self._server = ""
+        self._udp_servers: list[UdpServer] = []
         self._without_card: list[tuple[str, IPv4Address]] = []
         """The addresses on the loopback and on dummy devices, each with the name of its device."""
         self._remembered: dict[tuple[str, str, int], tuple[str, float]] = {}
@@ -65,7 +69,7 @@ class Servers:
         if now >= self._looked_at + _LOOK_S:
             self._look(links, now)
         serves_host_ports = config.host_ports is HostPorts.OPEN  # Otherwise no server of the host gets requests at these addresses.
-        if serves_host_ports and (server := self._server_obstacle(config, link, now)):
+        if serves_host_ports and (server := self._server_obstacle(config, links, link, now)):
             return f'{server}; if it does not serve these addresses, set mac_address = "Virtual"'
         if answers_for_all:  # A virtual MAC needs ``arp_ignore``, which would end that.
             for name, address in self._without_card:
@@ -82,7 +86,7 @@ class Servers:
             return f"{title} names {link.name} but not the device of a virtual MAC (carp*), as seen in the last ten minutes"
         return ""
 
-    def _server_obstacle(self, config: GroupConfig, link: Link, now: float) -> str:
+    def _server_obstacle(self, config: GroupConfig, links: Links, link: Link, now: float) -> str:
         if now < self._seen_at + _REMEMBERED_S:
             return f"{self._server}, seen in the last ten minutes, may fail behind the device of a virtual MAC"
         bound = [
@@ -92,8 +96,18 @@ class Servers:
             and (one.address.is_unspecified or one.address in config.addresses)
             and not (one.protocol == "UDP" and one.port in _NEVER_ASKED)
         ]
-        server = self._remember(("server", config.name, link.index), min(bound, default=""), now)
-        return server and f"{server} is bound to {link.name}, as seen in the last ten minutes, and would miss requests to a virtual MAC"
+        if server := self._remember(("server", config.name, link.index), min(bound, default=""), now):
+            return f"{server} is bound to {link.name}, as seen in the last ten minutes, and would miss requests to a virtual MAC"
+        if server := self._remember(("own address", config.name, link.index), self._server_at_own_address(config, links, link), now):
+            return f"{server}, seen in the last ten minutes, may listen only on the addresses of {link.name}"
+        return ""
+
+    def _server_at_own_address(self, config: GroupConfig, links: Links, link: Link) -> str:
+        """Name the first UDP server on an address of ``link``, in an address family of the group."""
+        versions = {address.version for address in config.addresses}
+        own = {ip_address(one.address) for one in links.host_addresses(link.index) if one.family in versions}
+        ports = [server.port for server in self._udp_servers if server.address in own]
+        return f"the server at UDP port {min(ports)}" if ports else ""
 
     def _rules_that_miss(self, config: GroupConfig, link: Link, routed: Collection[int]) -> str:
         """The title of the first rules that name the interface and not the device. Packets leave by the device only on its routes."""
@@ -116,6 +130,8 @@ class Servers:
     def _look(self, links: Links, now: float) -> None:
         self._looked_at = now
         self._remembered = {key: (found, at) for key, (found, at) in self._remembered.items() if now < at + _REMEMBERED_S}
+        ignored_ports = _HARMLESS_PORTS.union(self._own_ports())
+        self._udp_servers = [server for server in _read_udp_servers() if server.port not in ignored_ports]
         if server := self._first_udp_server(links):  # One that has gone is not cleared, because it counts until ``_seen_at`` is old.
             self._server = server
             self._seen_at = now
@@ -124,9 +140,8 @@ class Servers:
     def _first_udp_server(self, links: Links) -> str:
         """A phrase that names it; empty if there is none. We know a VPN by its device, because its port may look like that of a client."""
         servers = [f"the VPN of {link.name}" for link in links if link.kind in _VPN_KINDS and link.is_tunnel]
-        ports = {port for name in ("udp", "udp6") for port in udp_ports(_read(f"/proc/net/{name}"))}
-        foreign_ports = ports.difference(self._own_ports())
-        servers += [f"the server at UDP port {port}" for port in sorted(foreign_ports)]
+        ports = {server.port for server in self._udp_servers if server.address.is_unspecified}
+        servers += [f"the server at UDP port {port}" for port in sorted(ports)]
         return servers[0] if servers else ""
 
 
@@ -154,12 +169,18 @@ def _is_strict(link: Link) -> bool:
 
 
 def udp_ports(table: str) -> Iterator[int]:
-    """The ports of the servers on all addresses in the text of /proc/net/udp or udp6."""
-    for line in table.split("\n")[1:-1]:  # The limit may have cut the last line.
-        address, _, digits = line.split()[1].partition(":")
-        port = int(digits, 16)
-        if int(address, 16) == 0 and port < _FIRST_CLIENT_PORT and port not in _HARMLESS_PORTS:
-            yield port
+    """The ports of the servers on all addresses in the text of /proc/net/udp or udp6, on a host with the default port range."""
+    for server in udp_servers(table, ClientPorts()):
+        if server.address.is_unspecified and server.port not in _HARMLESS_PORTS:
+            yield server.port
+
+
+def _read_udp_servers() -> Iterator[UdpServer]:
+    port_range = _read("/proc/sys/net/ipv4/ip_local_port_range")  # Both sysctls apply to IPv6 too.
+    reserved_ports = _read("/proc/sys/net/ipv4/ip_local_reserved_ports")
+    client_ports = ClientPorts.parse(port_range, reserved_ports)
+    for name in ("udp", "udp6"):
+        yield from udp_servers(_read(f"/proc/net/{name}"), client_ports)
 
 
 def _read(path: str) -> str:
