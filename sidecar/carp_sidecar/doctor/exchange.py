@@ -18,7 +18,7 @@ from typing import Any, Self
 from carp_protocol.errors import BadPacket
 from carp_sidecar.doctor.diagnosis import VIRTUAL_MACS, Kind, Report
 from carp_sidecar.host.vhid_users import VhidUsers
-from carp_sidecar.kernel.socket_options import attach, doctor_filter
+from carp_sidecar.kernel.socket_options import attach, doctor_filter, receive_mac
 from carp_sidecar.packets.frames import (
     BROADCAST_MAC,
     GROUP_IPV4,
@@ -31,6 +31,7 @@ from carp_sidecar.packets.frames import (
     mac_from_bytes,
     mac_to_bytes,
 )
+from carp_sidecar.packets.sockets import GROUP_MACS
 
 PORT = 9114
 _VIRTUAL_MAC = "00:00:5e:00:01:00"
@@ -46,6 +47,7 @@ _MOST_MEMBERS, _MOST_USERS = 48, 4
 _UDP_PROTOCOL, _IP_HEADER, _UDP_HEADER = 17, 20, struct.Struct("!HHHH")
 _ETHERNET = 14
 _SPANNING_TREE = b"\x42\x42\x03"
+_SPANNING_TREE_MAC = bytes.fromhex("0180c2000000")
 _IPV4, _ARP_REPLY = b"\x08\x00", b"\x00\x02"
 # Where the fields are in a frame:
 _ETHERTYPE = slice(12, 14)
@@ -53,7 +55,7 @@ _IP_SOURCE = slice(26, 30)
 _VHID = _ETHERNET + _IP_HEADER + 1
 _ARP_OPERATION, _ARP_SENDER_MAC, _ARP_SENDER = slice(20, 22), slice(22, 28), slice(28, 32)
 _SIOCGIFMTU = 0x8921  # linux/sockios.h
-_ETH_P_ALL, _SOL_PACKET, _PACKET_ADD_MEMBERSHIP, _PACKET_MR_UNICAST = 0x0003, 263, 1, 1  # linux/if_packet.h
+_ETH_P_ALL = 0x0003  # linux/if_ether.h
 
 
 def ask_interface(name: str, what: int) -> bytes:
@@ -99,8 +101,10 @@ class _Exchange:
         attach(self._socket, doctor_filter(PORT))
         self._socket.bind((interface, _ETH_P_ALL))
         mac = mac_from_bytes(self._socket.getsockname()[4])
-        membership = struct.pack("iHH8s", socket.if_nametoindex(interface), _PACKET_MR_UNICAST, 6, mac_to_bytes(_VIRTUAL_MAC))
-        self._socket.setsockopt(_SOL_PACKET, _PACKET_ADD_MEMBERSHIP, membership)
+        index = socket.if_nametoindex(interface)
+        # A NIC drops frames to MACs that no program has asked for.
+        for wanted in (mac_to_bytes(_VIRTUAL_MAC), *GROUP_MACS, _SPANNING_TREE_MAC):
+            receive_mac(self._socket, index, wanted)
         mtu = int.from_bytes(ask_interface(interface, _SIOCGIFMTU)[:4], sys.byteorder)
         self._own = Report(mac, socket.gethostname(), source, mtu)
         self.reports = {mac: self._own}

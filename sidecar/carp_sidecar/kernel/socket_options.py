@@ -1,9 +1,9 @@
-"""Filters of sockets, which the kernel runs (classic BPF).
+"""Selects what a socket receives: filters that the kernel runs (classic BPF), and further MACs.
 
 A filter is a list of instructions. ``_when`` puts a condition before some of them, so that no jump has to be counted by hand.
 """
 
-__all__ = ["attach", "doctor_filter", "drop_all", "frame_filter", "kernel_change_filter", "reply_filter", "tunnel_filter"]
+__all__ = ["attach", "doctor_filter", "drop_all", "frame_filter", "kernel_change_filter", "receive_mac", "reply_filter", "tunnel_filter"]
 
 import array
 import socket
@@ -13,6 +13,13 @@ from ipaddress import ip_address
 
 # asm-generic/socket.h
 _SO_ATTACH_FILTER = 26
+
+# linux/socket.h and linux/if_packet.h
+_SOL_PACKET = 263
+_PACKET_ADD_MEMBERSHIP = 1
+_PACKET_MR_MULTICAST = 0
+_PACKET_MR_UNICAST = 3
+_MEMBERSHIP = struct.Struct("=iHH8s")
 
 # linux/filter.h and linux/bpf_common.h
 _LOAD_NUMBER = 0x00
@@ -36,6 +43,18 @@ def attach(target: socket.socket, program: _Program) -> None:
     instructions = array.array("B", b"".join(program))
     address, _ = instructions.buffer_info()
     target.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("@HP", len(program), address))
+
+
+def receive_mac(packets: socket.socket, index: int, mac: bytes) -> None:
+    """Add ``mac`` to the address filter of an interface until the packet socket is closed.
+
+    A macvlan adds its MAC in the same way, so the socket gets exactly the frames that a macvlan
+    would get. A promiscuous NIC could receive more.
+    """
+    is_multicast = mac[0] & 1
+    kind = _PACKET_MR_MULTICAST if is_multicast else _PACKET_MR_UNICAST
+    request = _MEMBERSHIP.pack(index, kind, len(mac), mac)
+    packets.setsockopt(_SOL_PACKET, _PACKET_ADD_MEMBERSHIP, request)
 
 
 def _do(code: int, operand: int = 0, if_true: int = 0, if_false: int = 0) -> bytes:

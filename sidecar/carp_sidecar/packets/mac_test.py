@@ -14,12 +14,11 @@ import asyncio
 import contextlib
 import secrets
 import socket
-import struct
 from collections.abc import Callable
 from threading import Thread
 
 from carp_sidecar.kernel.main_routes import default_gateway
-from carp_sidecar.kernel.socket_options import attach, reply_filter
+from carp_sidecar.kernel.socket_options import attach, receive_mac, reply_filter
 from carp_sidecar.packets.frames import arp_request, mac_from_bytes
 from carp_sidecar.packets.probe import Responder
 
@@ -34,7 +33,7 @@ _MOST_FRAMES = 64
 _NO_ADDRESS = "0.0.0.0"
 _SENDER, _TARGET = slice(28, 32), slice(38, 42)
 """In an ARP reply: the address of the host that answers, and the address from which it was asked."""
-_ETH_P_ARP, _SOL_PACKET, _PACKET_ADD_MEMBERSHIP, _PACKET_MR_UNICAST = 0x0806, 263, 1, 1  # linux/if_packet.h
+_ETH_P_ARP = 0x0806  # linux/if_ether.h
 
 
 async def find_obstacle(interface: str, own: str, responder: Responder) -> str:
@@ -134,8 +133,7 @@ def _open_frames(interface: str, mac: bytes) -> socket.socket:
     try:
         attach(opened, reply_filter(mac))
         opened.bind((interface, _ETH_P_ARP))
-        membership = struct.pack("iHH8s", socket.if_nametoindex(interface), _PACKET_MR_UNICAST, 6, mac)
-        opened.setsockopt(_SOL_PACKET, _PACKET_ADD_MEMBERSHIP, membership)
+        receive_mac(opened, socket.if_nametoindex(interface), mac)
     except OSError:
         opened.close()
         raise

@@ -4,7 +4,7 @@ A packet socket receives before everything else does: before a macvlan of ours t
 host. Nothing here blocks, and no error of the network reaches the caller as an exception.
 """
 
-__all__ = ["CannotListen", "PacketSockets", "check_room", "join_solicited_nodes"]
+__all__ = ["GROUP_MACS", "CannotListen", "PacketSockets", "check_room", "join_solicited_nodes"]
 
 import asyncio
 import contextlib
@@ -22,7 +22,7 @@ from pathlib import Path
 
 from carp_common.kernel.socket_buffers import widen
 from carp_protocol.errors import BadPacket, CarpError
-from carp_sidecar.kernel.socket_options import attach, drop_all, frame_filter, tunnel_filter
+from carp_sidecar.kernel.socket_options import attach, drop_all, frame_filter, receive_mac, tunnel_filter
 from carp_sidecar.packets.frames import (
     GROUP_IPV4,
     GROUP_IPV6,
@@ -52,8 +52,6 @@ CONTROL_PRIORITY = 7  # TC_PRIO_CONTROL: adverts leave before the bulk traffic o
 
 _ETH_P_ALL = 0x0003
 _SOL_PACKET = 263  # linux/socket.h, linux/if_packet.h
-_PACKET_ADD_MEMBERSHIP = 1
-_PACKET_MR_MULTICAST = 0
 _PACKET_IGNORE_OUTGOING = 23  # since 4.20
 _IP_MTU_DISCOVER = 10  # linux/in.h, linux/in6.h
 _IPV6_MTU_DISCOVER = 23
@@ -232,8 +230,7 @@ def _open_packets(name: str, index: int, program: Sequence[bytes], macs: Sequenc
         packets.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)
         packets.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
         for mac in macs:
-            request = struct.pack("=iHH8s", index, _PACKET_MR_MULTICAST, len(mac), mac)
-            packets.setsockopt(_SOL_PACKET, _PACKET_ADD_MEMBERSHIP, request)
+            receive_mac(packets, index, mac)
         packets.bind((name, _ETH_P_ALL))
     except OSError:
         packets.close()
