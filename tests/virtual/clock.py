@@ -54,7 +54,7 @@ class Loop(asyncio.AbstractEventLoop):
     def __init__(self, clock, kernel, errors, run_program=None):
         self.kernel = kernel
         self.run_program = run_program
-        self.before_send = lambda frame: None
+        self.before_send = lambda _frame: None
         self.is_frozen = False
         self._clock = clock
         self._errors = errors

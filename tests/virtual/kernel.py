@@ -201,9 +201,8 @@ class Kernel:
         if path != "/proc/net/route":
             return b""
         rows = [f"{name}\t00000000\t00000000\t0001\t0\t0\t0\t00000000\n" for name in sorted(self.default_routes)]
-        for link in self.links:
-            if link.up and any(own.family == 4 for own in self.links.host_addresses(link.index)):
-                rows.append(f"{link.name}\t00004D0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\n")
+        with_subnet = [link for link in self.links if link.up and self.destinations_over(link.index, 4)]
+        rows += [f"{link.name}\t00004D0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\n" for link in with_subnet]
         return "".join([ROUTE_HEADING, *rows]).encode()
 
     def destinations_over(self, index, version):

@@ -34,7 +34,7 @@ class Segment:
         self.ports = []
         self.frames = []
         """Everything that was sent: the time, the port and the frame."""
-        self.drops = lambda frame, sender, receiver: False
+        self.drops = lambda _frame, _sender, _receiver: False
         """A test can set this to lose chosen frames."""
         self._clock = clock
         self._learned = {}
