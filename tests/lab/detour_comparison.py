@@ -2,6 +2,7 @@
 
 import contextlib
 import random
+import select
 import socket
 import threading
 import time
@@ -10,11 +11,12 @@ from typing import NamedTuple
 
 from carp_detour.plan.hosts import RESET_AFTER_S
 from lab.connections import NewFlows, new_socket
-from lab.detour_nodes import NO_PINGS, ask
+from lab.detour_nodes import NO_PINGS, is_acknowledged
 from lab.detour_setups import KEEPING, NETWORKS, POLICIES, TWO_CARDS, Setup, running
 from lab.sidecar import VIP4
 
 CLIENTS_PER_NODE, EVERY_S, TAKEOVER_S = 4, 0.05, 0.2
+ASK_AGAIN_S = 0.2
 
 
 def _master_dies(service):
@@ -78,7 +80,12 @@ def case_of(seed):
 
 
 class Client:
-    """Keeps its connection, and opens another one when that breaks."""
+    """Keeps its connection, and opens another one when that breaks.
+
+    It never falls silent. If a node dies after it has acknowledged a request, and before its pod answers, TCP has nothing to repeat.
+    Only a sidecar wakes such a client of a dead master, and this lab has none. So the client would hang with or without the detour,
+    and chance would decide in which of the two runs. Therefore it asks again.
+    """
 
     def __init__(self, namespace):
         self._namespace, self._connection = namespace, None
@@ -89,7 +96,16 @@ class Client:
         if self._connection is None:
             self._connection = new_socket(self._namespace, VIP4, 30)
             self._connection.connect((VIP4, 80))
-        return ask(self._connection)
+        self._connection.send(b"?")
+        answers = select.poll()
+        answers.register(self._connection, select.POLLIN)
+        deadline = time.monotonic() + self._connection.gettimeout()
+        while not answers.poll(1000 * ASK_AGAIN_S):
+            if time.monotonic() > deadline:
+                raise TimeoutError
+            if is_acknowledged(self._connection):
+                self._connection.send(b"?")
+        return self._connection.recv(100)[:1].decode()
 
     def run(self, stop):
         answered = time.monotonic()

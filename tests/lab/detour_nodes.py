@@ -35,6 +35,11 @@ def ask(connection, question=b"?"):
     return connection.recv(100).decode()
 
 
+def is_acknowledged(connection):
+    """Whether the other end has acknowledged all data, so that TCP has nothing to repeat."""
+    return not any(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 28)[24:])  # tcpi_unacked
+
+
 def behind_a_small_mtu(lab):
     """Makes the client a router, and returns a host behind it. That announces segments for 1500 bytes, but its link takes only 1300."""
     router, far = lab.client.namespace, lab.host("far").namespace
@@ -57,6 +62,8 @@ class Nodes(contextlib.ExitStack):
         self._kernel_lacks = kernel_lacks or {}
         self.lab, self.names = lab, names
         self.view, self.detours = {}, {}
+        self.pods_paused = threading.Lock()
+        """While a test holds this lock, the kernels of the pods acknowledge requests, but no pod answers."""
         self._selector, self._stop = self.enter_context(selectors.DefaultSelector()), threading.Event()
         for name in names:
             self._add_pod(lab[name])
@@ -90,7 +97,8 @@ class Nodes(contextlib.ExitStack):
         while not self._stop.is_set():
             for key, _ in self._selector.select(0.05):
                 handle, name = key.data
-                handle(key.fileobj, name)
+                with self.pods_paused:
+                    handle(key.fileobj, name)
 
     def _accept(self, listener, name):
         self._selector.register(listener.accept()[0], selectors.EVENT_READ, (self._answer, name))

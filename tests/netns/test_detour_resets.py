@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask
+from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
 from lab.detour_setups import Setup, running
 from lab.namespace import wait_until
 from lab.sidecar import VIP4
@@ -24,8 +24,7 @@ def connections_to(service, pod, count):
 def wait_for_answer(connection):
     """The request is acknowledged, so the client has nothing to repeat."""
     connection.send(b"think")
-    unacknowledged = lambda: connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 28)[24:]  # noqa: E731
-    wait_until(lambda: not any(unacknowledged()), WAIT_S, "the pod has acknowledged the request")
+    wait_until(lambda: is_acknowledged(connection), WAIT_S, "the pod has acknowledged the request")
 
 
 def assert_reset(connection):
