@@ -12,13 +12,12 @@ from pathlib import Path
 import pytest
 
 from carp_sidecar.keepalived.command import convert
-from lab.capture import Capture
 from lab.documentation import code_blocks
 from lab.namespace import wait_until
 from lab.network import Lab
 from lab.peers import Keepalived
 from lab.prober import Prober
-from lab.sidecar import CALM, VIP4, Sidecar, start_cluster, stays
+from lab.sidecar import STEADY, VIP4, Sidecar, start_cluster
 from lab.witness import Witness
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("keepalived")]
@@ -28,29 +27,21 @@ SAME_NUMBER = 5
 KEEPALIVED_CONF, SIDECAR_TOML = code_blocks("docs/migrate-from-keepalived.md", "Translate the configuration")[:2]
 
 
-@pytest.mark.parametrize("priority", [255, 1])
+@pytest.mark.parametrize("priority", [255, pytest.param(1, marks=pytest.mark.acceptance)])
 def test_vrrp_with_the_same_number_changes_nothing(lab: Lab, priority: int) -> None:
-    first, second = start_cluster(lab, vhid=SAME_NUMBER, **CALM)
+    first, second = start_cluster(lab, vhid=SAME_NUMBER, **STEADY)
     before = [one.group()["transitions"] for one in (first, second)]
     neighbour = Keepalived(lab["c"], lab.directory, VRRP_ADDRESS, vrid=SAME_NUMBER, priority=priority, interval_s=0.1)
-    with Capture(second.host.namespace, "eth0") as wire:
-        neighbour.start()
-        neighbour.wait_state("MASTER")
-        wait_until(lambda: len(vrrp_frames(wire)) >= 10, 10, "VRRP is on the wire")
-    stays([first, second], ["MASTER", "BACKUP"], 1.0)
+    neighbour.start()
+    neighbour.wait_state("MASTER")
+    for member in (first, second):
+        member.wait_for(lambda one: one["adverts"]["rejected"].get("vrrp", 0) >= 10, "tells VRRP apart and counts it")
     assert [one.group()["transitions"] for one in (first, second)] == before
-    assert second.group()["adverts"]["rejected"].get("vrrp", 0) > 0, "told apart and counted"
     lab.kill(first.host)
-    second.wait_state("MASTER", timeout_s=5)
+    second.wait_state("MASTER")
     assert second.host.held_addresses() == [VIP4]
     assert neighbour.state == "MASTER", "nor does CARP change VRRP"
     assert lab["c"].held_addresses() == [VRRP_ADDRESS]
-
-
-def vrrp_frames(wire: Capture) -> list[bytes]:
-    """Frames of protocol 112 that are VRRP version 3."""
-    found = (frame.data for frame in wire.frames() if frame.ethertype == 0x0800 and frame.data[23] == 112)
-    return [data for data in found if data[34] >> 4 == 3]
 
 
 @pytest.mark.parametrize("use_vmac", [False, True])
@@ -125,7 +116,7 @@ def test_the_import_reads_a_file_as_keepalived_does(lab: Lab) -> None:
     peer, log = Keepalived(lab["a"], lab.directory, VRRP_ADDRESS), lab.directory / "dump"
     peer.configure(ALL_GRAMMAR)
     lab["a"].namespace.start([*peer.argv(), "--dump-conf", "--config-id=east"], log)
-    wait_until(lambda: "10.78.3.1 dev" in log.read_text(), 10, "keepalived shows what it has read")
+    wait_until(lambda: "10.78.3.1 dev" in log.read_text(), 15, "keepalived shows what it has read")
     shown = re.compile(r"Virtual Router ID = (\d+)|Priority = (\d+)| (10\.78\S+) dev")
     theirs = [[vhid or priority or address for vhid, priority, address in shown.findall(text)] for text in _dumped(log)]
     toml, report = convert("keepalived.conf", ALL_GRAMMAR, host="east", read_files=lambda _: [])

@@ -11,7 +11,7 @@ from lab.namespace import wait_until
 from lab.peers import Keepalived
 from lab.pod import FedSidecar
 from lab.prober import Prober
-from lab.sidecar import CALM, VIP4, Sidecar, group
+from lab.sidecar import STEADY, VIP4, Sidecar, group
 
 pytestmark = pytest.mark.needs("netns", "nft", "keepalived")
 
@@ -19,7 +19,7 @@ GATEWAY, VIRTUAL_MAC = "10.77.0.254", "00:00:5e:00:01:01"
 
 
 def member(lab, name, *, remembers=False, **fields):
-    sidecar = Sidecar(lab, lab[name], [group(mac_address="Auto", **CALM | fields)])
+    sidecar = Sidecar(lab, lab[name], [group(mac_address="Auto", **STEADY | fields)])
     if remembers:
         state = {"sender_id": ord(name), "epoch": 1, "demotions": {}, "virtual_macs": {"web": "eth0"}}
         sidecar.state_dir.mkdir()
@@ -54,7 +54,7 @@ def test_a_gateway_with_the_same_number_loses_no_packet(lab):
         time.sleep(0.7)
         wait_given_way(members[0], "VRRP")
         assert members[1].group()["virtual_mac"] is None
-        assert prober.stop().lost == 0
+        assert prober.stop().unanswered == 0
     assert {frame.outgoing for frame in wire.frames() if frame.source_mac == VIRTUAL_MAC} == {True}
     lab.client.namespace.run("ping", "-c1", "-w10", VIP4)
     assert "VHIDs that others use on eth0: 1 (VRRP, 10.77.0.3)\n" in members[0].cli("status").stdout
@@ -73,7 +73,7 @@ def test_a_master_leaves_the_mac_to_a_gateway_that_comes_later(lab):
         gateway.wait_answering()
         own.wait_answering()
         time.sleep(1)
-        assert (gateway.stop().lost, own.stop().lost) == (0, 0)
+        assert (gateway.stop().unanswered, own.stop().unanswered) == (0, 0)
     assert master.group()["transitions"] == transitions
 
 
@@ -89,7 +89,7 @@ def test_the_first_of_two_clusters_keeps_the_mac_and_loses_no_packet(lab):
             wait_given_way(sidecar.start(), "CARP")
         time.sleep(LISTEN_S + 0.7)
         lab.client.namespace.run("ping", "-c1", "-w10", "10.77.0.110")
-        assert prober.stop().lost == 0
+        assert prober.stop().unanswered == 0
     assert first.group()["virtual_mac"] == VIRTUAL_MAC
 
 

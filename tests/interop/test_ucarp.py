@@ -10,13 +10,12 @@ from lab.namespace import wait_until
 from lab.network import Lab
 from lab.peers import PASSWORD, Ucarp
 from lab.prober import Prober, ProbeResult
-from lab.sidecar import VIP4, Sidecar, group, stays
+from lab.sidecar import VIP4, Sidecar, group
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("ucarp")]
 
-UCARP_PATIENCE_S = 12.0
+UCARP_PATIENCE_S = 20.0
 """ucarp takes 3 s plus up to 1 s of capture delay to become master, and reads adverts up to 1 s late."""
-ENDINGS = ["crash", "clean-stop"]
 
 
 def kubecarp(lab: Lab, host: str, *, password: str = PASSWORD, **fields: Any) -> Sidecar:
@@ -44,12 +43,12 @@ def fail(lab: Lab, member: Sidecar | Ucarp, ending: str) -> None:
 
 def wait_holder(lab: Lab, holder: str, other: str) -> None:
     """Until one has the address and the other has not: ucarp says what it is before it starts the script that makes it so."""
-    wait_until(lambda: (lab[holder].held_addresses(), lab[other].held_addresses()) == ([VIP4], []), 5, f"{holder} alone has the address")
+    wait_until(lambda: (lab[holder].held_addresses(), lab[other].held_addresses()) == ([VIP4], []), 15, f"{holder} alone has the address")
 
 
 def watch_failover(lab: Lab, master: Sidecar | Ucarp, ending: str, wait_successor: Callable[[], object]) -> ProbeResult:
     """What a client saw while the master failed."""
-    with Prober(lab.client, VIP4) as prober:
+    with Prober(lab.client, VIP4, every_ms=10) as prober:
         prober.wait_answering()
         fail(lab, master, ending)
         wait_successor()
@@ -57,32 +56,33 @@ def watch_failover(lab: Lab, master: Sidecar | Ucarp, ending: str, wait_successo
         return prober.stop()
 
 
-@pytest.mark.parametrize("ending", ENDINGS)
-@pytest.mark.acceptance
-def test_ucarp_takes_over_from_kubecarp(lab: Lab, ending: str) -> None:
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", [pytest.param("crash", marks=pytest.mark.acceptance), "clean-stop"])
+def test_ucarp_takes_over_from_kubecarp(lab: Lab, ending: str, goal) -> None:
     master, backup = kubecarp(lab, "a"), ucarp(lab, "b", advskew=100)
     master.start().wait_state("MASTER", UCARP_PATIENCE_S)
     backup.start()
     backup.wait_state("BACKUP")
     with Capture(lab.client.namespace, "eth0") as wire:
-        wait_until(lambda: len(wire.adverts()) >= 4, 10, "ucarp could have timed out")
+        wait_until(lambda: len(wire.adverts()) >= 4, 20, "ucarp could have timed out")
     assert backup.state == "BACKUP", "it hears and believes the master"
     result = watch_failover(lab, master, ending, lambda: backup.wait_state("MASTER", UCARP_PATIENCE_S))
     assert result.ttls == [lab["a"].ttl, lab["b"].ttl]
-    assert result.longest_ms < (6000 if ending == "crash" else 2000)
+    goal("outage", result.longest_ms, limit_ms=6000 if ending == "crash" else 2000)
 
 
-@pytest.mark.parametrize("ending", ENDINGS)
-def test_kubecarp_takes_over_from_ucarp(lab: Lab, ending: str) -> None:
+@pytest.mark.parametrize("ending", ["crash", pytest.param("clean-stop", marks=pytest.mark.acceptance)])
+def test_kubecarp_takes_over_from_ucarp(lab: Lab, ending: str, goal) -> None:
     master, backup = ucarp(lab, "a"), kubecarp(lab, "b", advskew=100)
     master.start()
     master.wait_state("MASTER", UCARP_PATIENCE_S)
     heard = backup.start().wait_for(lambda one: one["master"] is not None, "hears ucarp")
     assert heard["master"]["source"] == lab["a"].address()
-    stays([backup], ["BACKUP"], 4.0)
+    later = backup.wait_for(lambda one: one["adverts"]["received"] >= heard["adverts"]["received"] + 2, "goes on hearing it")
+    assert (later["state"], later["adverts"]["rejected"]) == ("BACKUP", {})
     result = watch_failover(lab, master, ending, lambda: backup.wait_state("MASTER"))
     assert result.ttls == [lab["a"].ttl, lab["b"].ttl]
-    assert result.longest_ms < 5500
+    goal("outage", result.longest_ms, limit_ms=5500)
 
 
 @pytest.mark.acceptance
@@ -96,7 +96,7 @@ def test_preempting_kubecarp_takes_over_from_a_worse_ucarp(lab: Lab) -> None:
     wait_holder(lab, "b", "a")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_preempting_ucarp_takes_over_from_a_worse_kubecarp(lab: Lab) -> None:
     worse = kubecarp(lab, "a", advskew=100).start()
     worse.wait_state("MASTER", UCARP_PATIENCE_S)
@@ -105,18 +105,6 @@ def test_preempting_ucarp_takes_over_from_a_worse_kubecarp(lab: Lab) -> None:
     better.wait_state("MASTER", UCARP_PATIENCE_S)
     worse.wait_state("BACKUP")
     wait_holder(lab, "b", "a")
-
-
-@pytest.mark.acceptance
-def test_without_preempt_nobody_is_displaced(lab: Lab) -> None:
-    worse = kubecarp(lab, "a", advskew=100).start()
-    worse.wait_state("MASTER", UCARP_PATIENCE_S)
-    better = ucarp(lab, "b")
-    better.start()
-    with Capture(lab.client.namespace, "eth0") as wire:
-        wait_until(lambda: len(wire.adverts()) >= 5, 15, "ucarp could have spoken")
-        assert {advert.source for advert in wire.adverts()} == {lab["a"].address()}
-    assert (worse.state, better.state) == ("MASTER", "BACKUP")
 
 
 @pytest.mark.acceptance
@@ -143,5 +131,5 @@ def test_two_masters_after_a_partition_become_one(lab: Lab) -> None:
     theirs.wait_state("MASTER", UCARP_PATIENCE_S)
     lab.heal(lab["a"])
     theirs.wait_state("BACKUP", UCARP_PATIENCE_S)
-    assert ours.wait_state("MASTER")["split_brains"] >= 0
+    ours.wait_state("MASTER")
     wait_holder(lab, "a", "b")

@@ -1,9 +1,11 @@
 """Clients in the subnet and behind a router, and what they reach."""
 
-__all__ = ["ROUTER", "add_router", "who_answers"]
+__all__ = ["ROUTER", "add_router", "wait_answered_by", "who_answers"]
 
 import re
+from functools import partial
 
+from lab.namespace import wait_until
 from lab.sidecar import VIP4
 
 ROUTER = "10.77.0.254"
@@ -29,3 +31,10 @@ def who_answers(lab, client="client", address=VIP4):
     reply = re.search(r"ttl=(\d+)", lab[client].namespace.run("ping", "-n", "-c1", "-W1", address, check=False))
     routers = client == "far"
     return lab.host_by_ttl(int(reply[1]) + routers) if reply else None
+
+
+def wait_answered_by(lab, host, *addresses):
+    """Wait until ``host`` answers the client's pings to each address. The client keeps the MACs that it knows."""
+    for address in addresses:
+        ping = partial(lab.client.namespace.run, "ping", "-n", "-c1", "-W1", address, check=False)
+        wait_until(lambda ping=ping: f"ttl={host.ttl} " in ping(), 15, f"{host.name} answers at {address}", every_s=0.1)

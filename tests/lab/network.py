@@ -187,8 +187,8 @@ class Lab:
             f"link set {device} master {segment.bridge} up",
         )
         if _HAS_IPV6:
-            host.namespace.sysctl(f"net.ipv6.conf.{interface}.accept_dad", 0)
-            host.namespace.sysctl(f"net.ipv6.conf.{interface}.router_solicitations", 0)  # else kernels ask for one now and then, for ever
+            _write_sysctl(host, f"ipv6/conf/{interface}/accept_dad", 0)
+            _write_sysctl(host, f"ipv6/conf/{interface}/router_solicitations", 0)  # else kernels ask for one now and then, for ever
         host.namespace.ip(f"link set {interface} up", *(f"addr add {address} dev {interface}" for address in addresses))
         host.ports.append(port)
         return port
@@ -304,6 +304,11 @@ class Lab:
 
 
 def _set_ttl(host: Host) -> None:
-    host.namespace.sysctl("net.ipv4.ip_default_ttl", host.ttl)
+    _write_sysctl(host, "ipv4/ip_default_ttl", host.ttl)
     if _HAS_IPV6:
-        host.namespace.sysctl("net.ipv6.conf.default.hop_limit", host.ttl)
+        _write_sysctl(host, "ipv6/conf/default/hop_limit", host.ttl)
+
+
+def _write_sysctl(host: Host, path: str, value: int) -> None:
+    """Write a file below /proc/sys/net from a thread, which is cheaper than starting a shell."""
+    host.namespace.call(Path("/proc/sys/net", path).write_text, str(value))

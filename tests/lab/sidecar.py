@@ -9,10 +9,12 @@ __all__ = [
     "ENVIRONMENT",
     "PLANNED",
     "PROGRAM",
+    "STEADY",
     "VIP4",
     "VIP6",
     "Sidecar",
     "group",
+    "hand_over",
     "start_cluster",
     "stays",
     "to_toml",
@@ -54,6 +56,11 @@ PLANNED = ("master-bowed-out", "master-demoted", "preempted-worse-master")
 CALM: dict[str, Any] = {"advertisement_interval": "500ms"}
 """Where nothing may happen: a master that is late by 2.75 intervals steps down, and a virtual machine may pause for half a second.
 With the 200 ms of ``group``, which make faults short, 350 ms can be enough."""
+STEADY: dict[str, Any] = {"advertisement_interval": "2s"}
+"""An interval at which a process can pause for three seconds without any effect on its group.
+
+A start, a stop and a handover are as quick as ever. The death of a host takes up to 2 s to notice, and a lease lasts 5 s.
+"""
 
 
 def group(name: str = "web", vhid: int = 1, *, virtual_mac: bool = True, **fields: Any) -> dict[str, Any]:
@@ -312,6 +319,28 @@ def wait_master(master: Sidecar, *others: Sidecar, name: str | None = None, time
     master.wait_state("MASTER", timeout_s, name)
     for other in others:
         other.wait_state("BACKUP", timeout_s, name)
+
+
+def hand_over(master: Sidecar, successor: Sidecar, name: str | None = None, **fields: Any) -> None:
+    """Move a group from ``master`` to ``successor``, and wait until both have settled.
+
+    A master waits only 400 ms for its successor, whatever the interval. On a busy machine it may
+    therefore refuse or take the group back, and is then asked again.
+    """
+    refusal = ""
+
+    def has_moved() -> bool:
+        nonlocal refusal
+        try:
+            master.request("handover", **({"group": name} if name else {}), **fields)
+        except LabError as error:
+            refusal = str(error)
+        return wait_single_master([master, successor], name) is successor
+
+    try:
+        wait_until(has_moved, 30, f"{successor.host.name} takes over", every_s=0.5)
+    except LabError as error:
+        raise LabError(f"{error}\n{refusal}") from error
 
 
 def start_cluster(lab: Lab, count: int = 2, step: int = 50, **fields: Any) -> list[Sidecar]:

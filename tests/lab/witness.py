@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Self
 
+from lab.namespace import wait_until
 from lab.network import Host, Lab
 from lab.prober_program import Neighbours
 
@@ -129,6 +130,17 @@ class Witness:
         ended_s = max(since_s, self._listened_s)
         spans = {name: self._spans(times, since_s) for name, times in self._answers.items()}
         return Sighting(since_s, ended_s, spans)
+
+    def wait_answering(self, *hosts: Host) -> None:
+        """Wait until exactly these hosts answer. Without any, wait for silence."""
+        began_s = time.monotonic()
+        names = [host.name for host in hosts]
+
+        def only_they_answer() -> bool:
+            sighting = self.sighting(began_s)
+            return sighting.ended_s > began_s + GAP_S and sighting.at_the_end == names
+
+        wait_until(only_they_answer, 15, f"{' and '.join(names) or 'no host'} answers", every_s=0.05)
 
     def _spans(self, times: list[float], since_s: float) -> list[Interval]:
         spans: list[Interval] = []

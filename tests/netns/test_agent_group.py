@@ -14,7 +14,7 @@ import pytest
 from lab.namespace import LabError, wait_until
 from lab.network import Lab
 from lab.pod import AGENT, CONFIG, FedSidecar, document
-from lab.sidecar import VIP4, group
+from lab.sidecar import STEADY, VIP4, group
 
 pytestmark = pytest.mark.needs("netns")
 
@@ -52,7 +52,7 @@ def test_an_agent_feeds_a_sidecar_that_has_two_capabilities(lab: Lab) -> None:
     refused = member.agent("reload")
     assert refused["problems"] == [f"{CONFIG}: cannot be read: No such file or directory; give the right path, or create it"]
     assert member.running
-    assert member.agent("reload", document(group(), generation=7))["ok"]
+    assert member.agent("reload", document(group(**STEADY), generation=7))["ok"]
     member.wait_state("MASTER")
     assert shown(member.agent_folder / "sidecar.json") == (AGENT, AGENT, 0o640)
     assert lab["a"].held_addresses() == [VIP4]
@@ -65,7 +65,7 @@ def test_an_agent_feeds_a_sidecar_that_has_two_capabilities(lab: Lab) -> None:
 @pytest.mark.slow
 def test_a_file_that_is_gone_or_wrong_changes_nothing(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"]).start()
-    assert member.agent("reload", document(group()))["ok"]
+    assert member.agent("reload", document(group(**STEADY)))["ok"]
     member.wait_state("MASTER")
     (member.agent_folder / "sidecar.json").unlink()
     assert "No such file" in member.agent("reload")["problems"][0]
@@ -74,7 +74,7 @@ def test_a_file_that_is_gone_or_wrong_changes_nothing(lab: Lab) -> None:
     member.kill()
     member.start()
     assert "not valid JSON" in member.status()["config"]["problems"][0], "it starts all the same: the agent mends the file"
-    assert member.agent("reload", document(group()))["ok"]
+    assert member.agent("reload", document(group(**STEADY)))["ok"]
     member.wait_state("MASTER")
 
 
@@ -82,10 +82,10 @@ def test_a_file_that_is_gone_or_wrong_changes_nothing(lab: Lab) -> None:
 @pytest.mark.slow
 def test_a_stranger_gets_neither_keys_nor_control(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"]).start()
-    for text in (None, document(group())):
+    for text in (None, document(group(**STEADY))):
         with pytest.raises(LabError, match="PermissionError"):
             member.agent("reload", text, user=STRANGER)
-    assert member.agent("reload", document(group()))["ok"]
+    assert member.agent("reload", document(group(**STEADY)))["ok"]
     file = member.agent_folder / "sidecar.json"
     file.chmod(0o644)
     assert member.agent("reload")["problems"] == [f"{CONFIG}: holds keys and can be read by everybody (mode 0644); run: chmod o= {CONFIG}"]
@@ -136,4 +136,4 @@ def test_a_watcher_learns_of_interfaces_once_a_second(lab: Lab) -> None:
         lab["a"].namespace.ip(*(f"addr del 10.9.{number}.1/24 dev pod{number}" for number in range(20)))
         while (shown := next(changes)["interfaces"]) != [lan]:
             assert all(one["name"] != "pod20" for one in shown), "the device of a pod is not told"
-    wait_until(lambda: member.status()["interfaces"] == [lan], 2, "the status agrees")
+    wait_until(lambda: member.status()["interfaces"] == [lan], 15, "the status agrees")

@@ -8,7 +8,7 @@ import pytest
 from carp_sidecar.packets.frames import arp_request
 from lab.clients import ROUTER, add_router, who_answers
 from lab.namespace import wait_until
-from lab.sidecar import CALM, VIP4, Sidecar, group, wait_master
+from lab.sidecar import STEADY, VIP4, Sidecar, group, hand_over
 
 pytestmark = pytest.mark.needs("netns", "ip", "ping", "nft", "iptables")
 
@@ -217,15 +217,14 @@ def compare(lab, ways, reason, **fields):
     """All ``ways`` work with both settings, before and after a handover."""
     without = set(ways)
     for mac in ("Interface", "Auto"):
-        settings = [[group(advskew=advskew, mac_address=mac, **CALM, **fields)] for advskew in (0, 50)]
+        settings = [[group(advskew=advskew, mac_address=mac, **STEADY, **fields)] for advskew in (0, 50)]
         first, second = members = [Sidecar(lab, lab[name], own, name=f"{name}-{mac}") for name, own in zip("ab", settings, strict=True)]
         first.start().wait_state("MASTER")
         second.start().wait_for(lambda status: status["master"], "hears the master")
         for member in members if mac == "Auto" else ():
             member.wait_for(lambda status: reason in str(status["warnings"]) if reason else status["virtual_mac"], "has chosen its MAC")
         assert reached(ways) == without, mac
-        first.request("handover")
-        wait_master(second, first)
+        hand_over(first, second)
         assert reached(ways) == without, f"{mac}, after a handover"
         assert [member.group()["demotion"]["total"] for member in members] == [0, 0]
         for member in members:
@@ -235,7 +234,7 @@ def compare(lab, ways, reason, **fields):
 @pytest.mark.slow
 def test_a_master_leaves_the_virtual_mac_without_an_election_when_its_host_changes(lab):
     add_router(lab)
-    first, second = members = [Sidecar(lab, lab[name], [group(mac_address="Auto", **CALM)]) for name in "ab"]
+    first, second = members = [Sidecar(lab, lab[name], [group(mac_address="Auto", **STEADY)]) for name in "ab"]
     first.start().wait_state("MASTER")
     second.start()
     for member in members:
@@ -251,7 +250,7 @@ def test_a_master_leaves_the_virtual_mac_without_an_election_when_its_host_chang
 
 @pytest.mark.acceptance
 def test_members_notice_a_firewall_and_a_server_that_come_later(lab):
-    first, second = members = [Sidecar(lab, lab[name], [group(mac_address="Auto", **CALM)]) for name in "ab"]
+    first, second = members = [Sidecar(lab, lab[name], [group(mac_address="Auto", **STEADY)]) for name in "ab"]
     first.start().wait_state("MASTER")
     second.start()
     for member in members:

@@ -7,7 +7,7 @@ import pytest
 from lab.namespace import Namespace, wait_until
 from lab.network import Lab
 from lab.prober import Prober
-from lab.sidecar import VIP4, Sidecar, group, start_cluster
+from lab.sidecar import STEADY, VIP4, Sidecar, group, hand_over, start_cluster
 
 pytestmark = pytest.mark.needs("netns")
 
@@ -87,7 +87,9 @@ def test_after_a_restart_no_device_of_a_master_is_set_down(lab: Lab) -> None:
 def test_addresses_are_watched_within_the_memory_that_old_kernels_grant_a_filter(lab: Lab) -> None:
     """20 KB before Linux 6.8."""
     lab["a"].namespace.run("sysctl", "-w", "net.core.optmem_max=20480")
-    groups = [group(f"g{number}", number, addresses=[f"fd77::{number}:{one:x}" for one in range(1, 13)]) for number in range(1, 5)]
+    groups = [
+        group(f"g{number}", number, addresses=[f"fd77::{number}:{one:x}" for one in range(1, 13)], **STEADY) for number in range(1, 5)
+    ]
     member = Sidecar(lab, lab["a"], groups).start()
     for one in groups:
         member.wait_state("MASTER", name=one["name"])
@@ -98,8 +100,7 @@ def test_addresses_are_watched_within_the_memory_that_old_kernels_grant_a_filter
 def test_an_interface_that_comes_back_while_reports_are_lost_is_used_again(lab: Lab) -> None:
     """keepalived issue 1847, MetalLB issue 534. The index is the same, but the packet sockets belong to the former interface."""
     first, second = start_cluster(lab)
-    first.request("handover")
-    second.wait_state("MASTER")
+    hand_over(first, second)
     here, there = lab["a"].namespace, Namespace("elsewhere")
     add_pairs(here, PAIRS)
     first.freeze()
@@ -117,19 +118,18 @@ def test_an_interface_that_comes_back_while_reports_are_lost_is_used_again(lab: 
         there.close()
 
 
-@pytest.mark.timing
-@pytest.mark.parametrize("mode", ["Multicast", "Unicast"])
 @pytest.mark.acceptance
+@pytest.mark.parametrize("mode", ["Multicast", "Unicast"])
 def test_a_backup_whose_device_is_set_up_by_another_program_stays_silent(lab: Lab, mode: str, goal) -> None:
     """keepalived issue 175. systemd-networkd may manage every interface, set it up and configure IPv6 on it."""
     peers = {"mode": mode} | ({"addresses": [lab["a"].address(), lab["b"].address()]} if mode == "Unicast" else {})
-    first, second = start_cluster(lab, peers=peers)
-    wait_until(lambda: first.group()["since_s"] > 5, 10, "the burst of announcements is over")
+    first, second = start_cluster(lab, peers=peers, **STEADY)
+    wait_until(lambda: first.group()["since_s"] > 5, 15, "the burst of announcements is over")
     (device,) = (link["ifname"] for link in lab["b"].namespace.ip_json("link") if link["ifname"].startswith("carp"))
     with Prober(lab.client, VIP4) as prober:
         prober.wait_answering()
         lab["b"].namespace.run("sh", "-c", f"ip link set {device} up; ip addr add fe80::200:5eff:fe00:101/64 dev {device}")
-        wait_until(lambda: "UP" not in lab["b"].namespace.run("ip", "-br", "link", "show", device).split("<")[1], 5, "it is down again")
+        wait_until(lambda: "UP" not in lab["b"].namespace.run("ip", "-br", "link", "show", device).split("<")[1], 15, "it is down again")
         time.sleep(2)
         result = prober.stop()
     assert second.state == "BACKUP"

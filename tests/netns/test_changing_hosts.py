@@ -11,7 +11,7 @@ import pytest
 
 from lab.capture import Capture
 from lab.namespace import LabError, wait_until
-from lab.sidecar import CALM, VIP4, VIP6, Sidecar, group, start_cluster, wait_master, wait_single_master
+from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master, wait_single_master
 
 pytestmark = [pytest.mark.needs("netns", "ip", "ping"), pytest.mark.slow]
 
@@ -28,9 +28,8 @@ def wait_warning(member, words):
     return member.wait_for(lambda status: words in " ".join(status["warnings"]), f"warns: {words}")
 
 
-@pytest.mark.acceptance
 def test_a_group_goes_on_with_the_bridge_that_its_interface_joins(lab):
-    members = start_cluster(lab, virtual_mac=False)
+    members = start_cluster(lab, virtual_mac=False, **STEADY)
     for member in members:
         own = f"{member.host.address()}/24"
         member.host.namespace.ip(
@@ -46,7 +45,7 @@ def test_a_group_goes_on_with_the_bridge_that_its_interface_joins(lab):
 
 
 def test_the_device_has_the_mtu_of_its_card_and_a_foreign_address_on_it_is_reported(lab):
-    (member,) = start_cluster(lab, 1)
+    (member,) = start_cluster(lab, 1, **STEADY)
     host = member.host.namespace
     host.ip("link set eth0 mtu 9000", "addr add 10.77.0.150/24 dev carp1-2")
     wait_until(lambda: "mtu 9000" in host.run("ip", "link", "show", "carp1-2"), 15, "the device follows")
@@ -56,15 +55,15 @@ def test_the_device_has_the_mtu_of_its_card_and_a_foreign_address_on_it_is_repor
 
 
 def test_a_link_local_address_answers(lab):
-    start_cluster(lab, 1, addresses=[VIP6, "fe80::10"])
+    start_cluster(lab, 1, addresses=[VIP6, "fe80::10"], **STEADY)
     wait_reached(lab, "fe80::10%eth0")
 
 
 def test_the_first_announcement_has_the_router_flag_if_forwarding_was_just_turned_on(lab):
-    master, backup = start_cluster(lab, virtual_mac=False, addresses=[VIP6], **CALM)
+    master, backup = start_cluster(lab, virtual_mac=False, addresses=[VIP6], **STEADY)
     with Capture(lab.client.namespace, "eth0") as wire:
         backup.host.namespace.sysctl("net.ipv6.conf.all.forwarding", 1)
-        master.request("handover")
+        hand_over(master, backup)
 
         def flags():
             sent = [frame for frame in wire.frames() if frame.source_mac == backup.host.port().mac]
@@ -74,26 +73,25 @@ def test_the_first_announcement_has_the_router_flag_if_forwarding_was_just_turne
 
 
 def test_a_host_that_would_not_answer_knows_it_as_a_backup_and_hands_over_as_a_master(lab):
-    first, second, third = start_cluster(lab, 3, addresses=[VIP4, VIP6])
+    first, second = start_cluster(lab, addresses=[VIP4, VIP6], **STEADY)
     second.host.namespace.sysctl("net.ipv6.conf.carp1-2.disable_ipv6", 1)
     shown = wait_warning(second, "disable_ipv6 is 1")
     assert (shown["state"], [reason["name"] for reason in shown["demotion"]["reasons"]]) == ("BACKUP", ["host"])
-    first.host.namespace.sysctl("net.ipv4.conf.all.arp_ignore", 2)
-    wait_warning(first, "arp_ignore is 2")
-    wait_master(third, first, second)
-    wait_reached(lab)
-
     second.host.namespace.sysctl("net.ipv6.conf.carp1-2.disable_ipv6", 0)
     second.request("undemote")
     assert second.group()["demotion"]["reasons"] == []
 
+    first.host.namespace.sysctl("net.ipv4.conf.all.arp_ignore", 2)
+    wait_warning(first, "arp_ignore is 2")
+    wait_master(second, first)
+    wait_reached(lab)
 
-@pytest.mark.parametrize("owner_is_first", [True, False])
-@pytest.mark.acceptance
+
+@pytest.mark.parametrize("owner_is_first", [pytest.param(True, marks=pytest.mark.acceptance), False])
 def test_no_member_takes_the_own_address_of_another_one(lab, owner_is_first):
     own = lab["a"].address()
     addresses = [own] if owner_is_first else [own, VIP4]
-    owner, other = (Sidecar(lab, lab[name], [group(addresses=addresses, **CALM)]) for name in "ab")
+    owner, other = (Sidecar(lab, lab[name], [group(addresses=addresses, **STEADY)]) for name in "ab")
     if owner_is_first:
         owner.start()
         other.start()
@@ -124,7 +122,7 @@ runpy.run_module("carp_sidecar", run_name="__main__")
 
 
 def test_an_error_in_one_group_hands_over_that_group_alone(lab):
-    groups, flag = [group(**CALM), group("db", 2, addresses=["10.77.0.102"], **CALM)], lab.directory / "fault"
+    groups, flag = [group(**STEADY), group("db", 2, addresses=["10.77.0.102"], **STEADY)], lab.directory / "fault"
     faulty = Sidecar(lab, lab["a"], groups).start(under=[sys.executable, "-c", FAULTY, str(flag)])
     faulty.wait_state("MASTER")
     before = faulty.pid, faulty.wait_state("MASTER", name="db")["transitions"]
@@ -152,15 +150,15 @@ def test_an_error_in_a_sync_group_stops_its_groups_alone(lab):
 
 
 def test_the_device_of_a_killed_master_goes_down_if_its_group_cannot_start(lab):
-    (member,) = start_cluster(lab, 1)
+    (member,) = start_cluster(lab, 1, **STEADY)
     member.kill_all()
-    member.configure([group(advert_interface="missing")])
+    member.configure([group(advert_interface="missing", **STEADY)])
     member.start()
-    wait_until(lambda: "carp1-2" not in member.host.namespace.run("ip", "link", "show", "up"), 10, "the virtual MAC is silent")
+    wait_until(lambda: "carp1-2" not in member.host.namespace.run("ip", "link", "show", "up"), 15, "the virtual MAC is silent")
 
 
 def test_a_master_without_a_route_to_its_clients_gives_way(lab):
-    first, second = start_cluster(lab, **CALM)
+    first, second = start_cluster(lab, **STEADY)
     first.host.namespace.ip("addr del 10.77.0.1/24 dev eth0")
     wait_warning(first, "no IPv4 address and no route")
     wait_master(second, first)
@@ -185,7 +183,7 @@ runpy.run_module("carp_sidecar", run_name="__main__")
 
 def test_an_address_whose_report_was_filtered_out_is_found_without_blaming_another_program(lab):
     """On a busy host, a renewal can overtake the report of a new IPv6 address."""
-    member = Sidecar(lab, lab["a"], [group(addresses=[VIP6], **CALM)]).start(under=[sys.executable, "-c", OVERTAKEN])
+    member = Sidecar(lab, lab["a"], [group(addresses=[VIP6], **STEADY)]).start(under=[sys.executable, "-c", OVERTAKEN])
     assert member.wait_state("MASTER")["warnings"] == []
     assert "by another program" not in member.log()
 

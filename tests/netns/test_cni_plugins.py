@@ -8,7 +8,7 @@ from ipaddress import ip_address
 import pytest
 
 from lab.namespace import wait_until
-from lab.sidecar import CALM, VIP4, VIP6, Sidecar, group
+from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
@@ -16,7 +16,7 @@ CALICO = "link add vxlan.calico type bridge"
 
 
 def dual_stack(**fields):
-    return group(addresses=[VIP4, VIP6], **CALM, **fields)
+    return group(addresses=[VIP4, VIP6], **STEADY, **fields)
 
 
 def first_found(host):
@@ -36,7 +36,7 @@ def signposts(host):
     return [link["ifname"] for link in host.namespace.ip_json("link") if link["ifname"].startswith("carp0-")]
 
 
-@pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+@pytest.mark.parametrize("mac", ["Virtual", pytest.param("Interface", marks=pytest.mark.acceptance)])
 @pytest.mark.slow
 def test_calico_finds_on_a_master_what_it_finds_without_kubecarp(lab, mac):
     host = lab["a"]

@@ -18,6 +18,7 @@ def test_all_next_hops_of_all_tables_are_gateways_but_not_those_of_groups():
         host.sysctl("net.ipv4.nexthop_compat_mode", 0)
         host.ip(
             "route add default nexthop via 10.77.0.253 nexthop via 10.77.0.254",
+            "route add 0.0.0.0/1 via 10.77.0.250",
             "route add default via 10.77.0.252 table 1000",
             "route add 0.0.0.0/0 via inet6 fd77::f0 dev eth0 table 101",
             "route add default via 10.77.0.251 table 102 proto 112",

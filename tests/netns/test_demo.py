@@ -65,6 +65,7 @@ def test_every_step_passes(left: Path) -> None:
     assert re.search(r"^ +\d+\.\d{3} s  b       BACKUP -> MASTER: the master bowed out$", done.stdout, re.MULTILINE)
 
 
+@pytest.mark.slow
 def test_interrupted_it_leaves_nothing(left: Path) -> None:
     """Played as for an ordinary user."""
     interfaces = socket.if_nameindex()

@@ -8,7 +8,7 @@ import pytest
 
 from lab.network import Lab
 from lab.prober import Prober
-from lab.sidecar import ENVIRONMENT, PROGRAM, VIP4, start_cluster
+from lab.sidecar import ENVIRONMENT, PROGRAM, STEADY, VIP4, start_cluster
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft")]
 
@@ -35,11 +35,11 @@ def police(lab: Lab, *rules: str) -> None:
 @pytest.mark.slow
 def test_a_healthy_network_has_no_problem(lab: Lab) -> None:
     """A group that runs there and its clients notice nothing, and its own adverts are no problem."""
-    members = start_cluster(lab, 2)
-    with Prober(lab.client, VIP4) as prober:
+    members = start_cluster(lab, 2, **STEADY)
+    with Prober(lab.client, VIP4, every_ms=10) as prober:
         prober.wait_answering()
         assert examine(lab, "--vhid=1", names="abc") == []
-        assert prober.stop().lost == 0
+        assert prober.stop().unanswered == 0
     assert [member.group()["transitions"] for member in members] == [2, 1]
     assert [member.group()["address_conflicts"] for member in members] == [0, 0]
 

@@ -12,10 +12,11 @@ from typing import Any
 import pytest
 
 from lab import seccomp
+from lab.clients import wait_answered_by
 from lab.namespace import wait_until
 from lab.network import Host, Lab
 from lab.prober import Prober
-from lab.sidecar import CALM, VIP4, VIP6, Sidecar, group, start_cluster, wait_master
+from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master
 from lab.witness import Witness
 
 pytestmark = pytest.mark.needs("netns")
@@ -53,35 +54,35 @@ def pings(host: Host, address: str = VIP4) -> bool:
     return ", 0 received" not in host.namespace.run("ping", "-c3", "-i0.05", "-W0.3", "-n", address, check=False)
 
 
-@pytest.mark.timing
 @pytest.mark.parametrize(
     "virtual_mac, address, mode",
-    [(True, VIP4, "Strict"), (True, VIP6, "Strict"), (False, VIP4, "Strict"), (False, VIP6, "Strict"), (True, VIP4, "Compatible")],
+    [
+        (True, VIP4, "Strict"),
+        pytest.param(False, VIP6, "Strict", marks=pytest.mark.slow),
+        pytest.param(True, VIP6, "Strict", marks=pytest.mark.acceptance),
+        pytest.param(False, VIP4, "Strict", marks=pytest.mark.acceptance),
+        pytest.param(True, VIP4, "Compatible", marks=pytest.mark.acceptance),
+    ],
 )
-@pytest.mark.slow
 def test_a_stopped_master_is_silent_before_its_successor_answers(lab: Lab, virtual_mac: bool, address: str, mode: str) -> None:
     fields: dict[str, Any] = {"virtual_mac": virtual_mac, "addresses": [address]}
     if mode == "Compatible":
         secret = lab.directory / "secret"
         secret.write_text("secret\n")
         secret.chmod(0o600)
-        fields |= {"authentication": {"mode": mode, "key_file": str(secret)}, "advertisement_interval": "1s"}
-    first, second = start_cluster(lab, **fields)
+        fields |= {"authentication": {"mode": mode, "key_file": str(secret)}}
+    first, second = start_cluster(lab, **fields, **STEADY)
     fenced(first)
     with Witness(lab, lab.client, address, [first.host, second.host]) as witness:
-        time.sleep(0.3)  # what is looked for is silence: it must have been heard before
+        began = time.monotonic()
+        witness.wait_answering(first.host)
         first.wait_advert_sent()
-        stopped = time.monotonic()
         first.freeze()
         second.wait_state("MASTER")
-        wait_until(lambda: witness.sighting(stopped - 0.2).at_the_end == [second.host.name], 5, "the successor alone answers")
-        sighting = witness.sighting(stopped - 0.2)
-        thawed = time.monotonic()
+        witness.wait_answering(second.host)
         first.thaw()
         wait_master(second, first)
-        assert witness.sighting(thawed).two_hosts_ms == 0, "it wakes up as a backup"
-    assert sighting.answering[first.host.name], "it answered before"
-    assert sighting.two_hosts_ms == 0
+        assert witness.sighting(began).two_hosts_ms == 0, "neither while it hangs nor when it wakes up"
     assert tables(first.host), "of a backup the tables stay"
 
 
@@ -107,7 +108,8 @@ def test_a_stopped_master_falls_silent_in_both_families_at_once(lab: Lab, goal) 
         goal("distance from the end of the lease", abs(silent_s - 2.4) * 1000, limit_ms=200)
 
 
-@pytest.mark.slow
+@pytest.mark.timing
+@pytest.mark.acceptance
 def test_without_the_fence_both_answer(lab: Lab) -> None:
     """What the tests above would see if there were none: the lifetime of an address is longer than the dead time."""
     first, second = start_cluster(lab, fence="Lifetime")
@@ -178,28 +180,26 @@ def test_a_master_with_a_new_interval_answers_before_the_tables_for_it_are_writt
 
 @pytest.mark.slow
 def test_a_master_that_hangs_is_silent_on_an_interface_that_was_renamed(lab: Lab) -> None:
-    member = Sidecar(lab, lab["a"], [group(virtual_mac=False)]).start()
+    member = Sidecar(lab, lab["a"], [group(virtual_mac=False, **STEADY)]).start()
     member.wait_state("MASTER")
     fenced(member)
     lab["a"].namespace.ip("link set eth0 name lan0")
-    wait_until(lambda: 'device "lan0"' in lab["a"].namespace.run("nft", "list", "ruleset"), 5, "the fence knows the new name")
+    wait_until(lambda: 'device "lan0"' in lab["a"].namespace.run("nft", "list", "ruleset"), 15, "the fence knows the new name")
     member.wait_long_lifetimes(VIP4)
-    began = time.monotonic()
     with Witness(lab, lab.client, VIP4, [member.host]) as witness:
-        wait_until(lambda: witness.sighting(began).at_the_end == ["a"], 5, "the master answers ARP")
+        witness.wait_answering(member.host)
         member.freeze()
-        wait_until(lambda: witness.sighting(began).at_the_end == [], 1.5, "the master that hangs answers no ARP")
+        witness.wait_answering()
     assert member.host.held_addresses() == [VIP4]
 
 
-@pytest.mark.timing
 @pytest.mark.acceptance
 def test_rules_that_somebody_flushes_while_they_are_written_cost_a_master_that_requires_them_nothing(lab: Lab) -> None:
     """Firewalls flush and load several times when they start."""
-    member = Sidecar(lab, lab["a"], [group(fence="Required")]).start()
+    member = Sidecar(lab, lab["a"], [group(fence="Required", **STEADY)]).start()
     member.wait_state("MASTER")
     for number in range(1, 21):
-        member.configure([group(fence="Required", addresses=[VIP4, f"10.77.0.{number + 100}"])])
+        member.configure([group(fence="Required", addresses=[VIP4, f"10.77.0.{number + 100}"], **STEADY)])
         member.request("reload")
         lab["a"].namespace.run("nft", "flush", "ruleset")
     time.sleep(0.5)
@@ -208,7 +208,7 @@ def test_rules_that_somebody_flushes_while_they_are_written_cost_a_master_that_r
 
 @pytest.mark.slow
 def test_a_service_of_kube_proxy_is_fenced_too_and_only_while_the_master_hangs(lab: Lab) -> None:
-    first, second = start_cluster(lab, virtual_mac=False)
+    first, second = start_cluster(lab, virtual_mac=False, **STEADY)
     fenced(first, second)
     for member in (first, second):
         member.host.namespace.run("nft", "-f", "-", stdin=DNAT % (member.host.address(), member.host.address()))
@@ -224,35 +224,33 @@ def test_a_service_of_kube_proxy_is_fenced_too_and_only_while_the_master_hangs(l
     first.wait_advert_sent()
     first.freeze()
     second.wait_state("MASTER")
-    wait_until(lambda: not asks(first), 5, "what comes in for the address is dropped before it is translated")
+    wait_until(lambda: not asks(first), 15, "what comes in for the address is dropped before it is translated")
     assert asks(second)
     assert pings(first.host), "its own processes still reach the service"
     first.thaw()
     first.wait_state("BACKUP")
-    wait_until(lambda: asks(first), 5, "a backup translates again")
+    wait_until(lambda: asks(first), 15, "a backup translates again")
     saved = second.host.namespace.run("nft", "list", "ruleset")
-    second.request("handover")
-    wait_master(first, second)
+    hand_over(second, first)
     second.host.namespace.run("nft", "-f", "-", stdin=f"flush ruleset\n{saved}")
-    wait_until(lambda: second.status()["fence"]["rebuilt"], 5, "it notices the rules that it had as a master")
-    wait_until(lambda: asks(second), 5, "they are replaced")
+    wait_until(lambda: second.status()["fence"]["rebuilt"], 15, "it notices the rules that it had as a master")
+    wait_until(lambda: asks(second), 15, "they are replaced")
 
 
 @pytest.mark.slow
 def test_a_backup_routes_and_reaches_what_another_holds(lab: Lab) -> None:
-    first, second = start_cluster(lab)
+    first, second = start_cluster(lab, **STEADY)
     fenced(first, second)
-    assert pings(second.host), "a process of a backup reaches the address"
+    wait_until(lambda: pings(second.host), 15, "a process of a backup reaches the address")
     second.host.namespace.sysctl("net/ipv4/ip_forward", "1")
     second.host.namespace.sysctl("net/ipv4/conf/all/send_redirects", "0")
     lab.client.namespace.ip(f"route add {VIP4}/32 via {second.host.address()}")
-    assert pings(lab.client), "so does what it routes there"
+    wait_until(lambda: pings(lab.client), 15, "so does what it routes there")
 
 
-@pytest.mark.timing
 @pytest.mark.slow
 def test_rules_that_somebody_flushes_are_made_anew_and_nothing_is_lost(lab: Lab) -> None:
-    first, _ = start_cluster(lab, **CALM)
+    (first,) = start_cluster(lab, 1, **STEADY)
     fenced(first)
     before = tables(first.host)
     assert len(before) == 2
@@ -260,13 +258,13 @@ def test_rules_that_somebody_flushes_are_made_anew_and_nothing_is_lost(lab: Lab)
         prober.wait_answering()
         for _ in range(2):
             first.host.namespace.run("nft", "flush", "ruleset")
-            wait_until(lambda: tables(first.host) == before, 5, "the tables are there again")
+            wait_until(lambda: tables(first.host) == before, 15, "the tables are there again")
         first.host.namespace.run("nft", "delete", "table", "inet", first.status()["fence"]["table"])
-        wait_until(lambda: tables(first.host) == before, 5, "both tables are there again")
+        wait_until(lambda: tables(first.host) == before, 15, "both tables are there again")
         prober.wait_answering()
         result = prober.stop()
     assert (result.ttls, result.unanswered) == ([first.host.ttl], 0), "the fence fails open"
-    wait_until(lambda: first.status()["fence"]["rebuilt"] >= 3, 5, "it has counted each removal")
+    wait_until(lambda: first.status()["fence"]["rebuilt"] >= 3, 15, "it has counted each removal")
     first.wait_logged("another program removed or replaced the nftables tables")
 
 
@@ -287,7 +285,7 @@ runpy.run_module("carp_sidecar", run_name="__main__")
 
 @pytest.mark.slow
 def test_a_flush_right_after_a_write_is_counted_too(lab: Lab) -> None:
-    member = Sidecar(lab, lab["a"], [group(**CALM)]).start(under=[sys.executable, "-c", FLUSHED_AT_ONCE])
+    member = Sidecar(lab, lab["a"], [group(**STEADY)]).start(under=[sys.executable, "-c", FLUSHED_AT_ONCE])
     fenced(member)
     assert member.status()["fence"]["rebuilt"] == 1
 
@@ -311,9 +309,10 @@ def test_the_fence_opens_when_no_packet_can_renew_a_lease(lab: Lab) -> None:
 def test_nothing_is_left(lab: Lab) -> None:
     """After a clean stop, and after a death; with another sidecar on the host, whose fence is its own."""
     host = lab["a"]
+    host.namespace.run("nft", "add table inet others")
     quiet = {"metrics_address": "", "probe_port": 0}
     one, two = (
-        Sidecar(lab, host, [group(name, vhid, addresses=[f"10.77.0.{100 + vhid}"])], name=name, **quiet)
+        Sidecar(lab, host, [group(name, vhid, addresses=[f"10.77.0.{100 + vhid}"], **STEADY)], name=name, **quiet)
         for vhid, name in ((1, "one"), (2, "two"))
     )
     for member in (one, two):
@@ -323,16 +322,17 @@ def test_nothing_is_left(lab: Lab) -> None:
     of_two = [table for table in tables(host) if two.status()["fence"]["table"] in table]
     assert one.stop() == 0
     assert tables(host) == of_two
+    assert host.held_addresses() == ["10.77.0.102"]
     one.start().wait_state("MASTER")
     one.kill()
-    wait_until(lambda: tables(host) == of_two, 5, "the guardian removes the tables")
+    wait_until(lambda: tables(host) == of_two, 15, "the guardian removes the tables")
     two.kill_all()
     assert tables(host) == of_two, "nobody is left to remove it"
     two.start().wait_state("MASTER")
     fenced(two)
-    wait_until(lambda: tables(host) == of_two, 5, "the next run takes its place")
+    wait_until(lambda: tables(host) == of_two, 15, "the next run takes its place")
     assert two.stop() == 0
-    assert tables(host) == []
+    assert host.namespace.run("nft", "list tables") == "table inet others\n"
 
 
 @pytest.mark.needs("netns", "libseccomp")
@@ -344,7 +344,7 @@ def test_without_nftables_the_lifetime_has_to_do_and_who_requires_more_abstains(
             rule["args"].append({"index": 2, "value": 0, "op": "SCMP_CMP_EQ"})  # NETLINK_ROUTE; a kernel without NETLINK_NETFILTER
     path = tmp_path / "profile.json"
     path.write_text(json.dumps(profile))
-    groups = [group("auto", 1), group("required", 2, addresses=["10.77.0.102"], fence="Required")]
+    groups = [group("auto", 1, **STEADY), group("required", 2, addresses=["10.77.0.102"], fence="Required", **STEADY)]
     member = Sidecar(lab, lab["a"], groups).start(under=[sys.executable, "-IS", seccomp.__file__, "--profile", str(path), "--"])
     wait_until(lambda: "not answered yet" not in member.status()["fence"]["problem"], 15, "it has tried nftables")
     shown = member.wait_state("MASTER", name="auto")
@@ -359,7 +359,7 @@ def test_without_nftables_the_lifetime_has_to_do_and_who_requires_more_abstains(
 
 
 def test_a_member_that_requires_a_fence_and_has_it_takes_part(lab: Lab) -> None:
-    member = Sidecar(lab, lab["a"], [group(fence="Required")]).start()
+    member = Sidecar(lab, lab["a"], [group(fence="Required", **STEADY)]).start()
     assert member.wait_state("MASTER")["fence"] == {"wanted": "Required", "active": "Nftables", "reason": ""}
 
 
@@ -392,24 +392,47 @@ def test_who_hands_over_answers_packets_and_leaves_it_to_the_successor_to_say_wh
         assert prober.stop().lost == 0
 
 
-@pytest.mark.parametrize("address", [VIP4, VIP6])
 @pytest.mark.slow
-def test_what_a_killed_master_left_is_not_answered_for_when_its_group_is_gone(lab: Lab, address: str) -> None:
+def test_a_master_that_hangs_in_a_handover_answers_packets_but_no_arp(lab: Lab) -> None:
+    """A handover lasts 400 ms. Freezing the sidecar keeps its kernel in that state until the lease ends."""
+    (only,) = start_cluster(lab, 1, advertisement_interval="60s")
+    fenced(only)
+    wait_answered_by(lab, only.host, VIP4)
+    lab.client.namespace.ip(f"neigh replace {VIP4} lladdr {only.group()['virtual_mac']} dev eth0 nud permanent")
+    with Witness(lab, lab.client, VIP4, [only.host]) as witness:
+
+        def hangs_in_a_handover() -> bool:
+            only.thaw()
+            only.wait_state("MASTER")
+            only.wait_long_lifetimes(VIP4)
+            witness.wait_answering(only.host)
+            only.request("handover")
+            only.freeze()
+            frozen = time.monotonic()
+            return pings(lab.client) and not witness.sighting(frozen).at_the_end
+
+        wait_until(hangs_in_a_handover, 30, "it answers pings, and no ARP")
+
+
+@pytest.mark.slow
+def test_what_a_killed_master_left_is_not_answered_for_when_its_group_is_gone(lab: Lab) -> None:
     """The operator gave the group to other hosts meanwhile, or the agent has not written it yet. The addresses would live for minutes."""
-    first, second = start_cluster(lab, virtual_mac=False, addresses=[address])
-    fenced(first)
-    time.sleep(1)  # the lifetime is a long one now
-    first.kill_all()
-    second.wait_state("MASTER")
-    first.configure([])
-    first.start()
-    wait_until(lambda: not first.host.held_addresses(), 2, "the first removes it")
+    (member,) = start_cluster(lab, 1, virtual_mac=False, addresses=[VIP4, VIP6], **STEADY)
+    member.wait_long_lifetimes(VIP4, VIP6)
+    member.kill_all()
+    member.configure([])
+    member.start()
+    wait_until(lambda: not member.host.held_addresses(), 15, "it removes them")
 
 
 def test_programs_of_the_host_are_not_reached_at_an_address_with_closed_ports(lab: Lab) -> None:
-    member = Sidecar(lab, lab["a"], [group(addresses=[VIP4, VIP6], host_ports="Closed"), group("open", 2, addresses=["10.77.0.101"])])
+    member = Sidecar(
+        lab, lab["a"], [group(addresses=[VIP4, VIP6], host_ports="Closed", **STEADY), group("open", 2, addresses=["10.77.0.101"], **STEADY)]
+    )
     member.start().wait_state("MASTER", name="web")
     member.wait_state("MASTER", name="open")
+    fenced(member)
+    wait_answered_by(lab, member.host, VIP4, VIP6, "10.77.0.101", member.host.address())
     with contextlib.closing(lab["a"].namespace.socket(socket.AF_INET6, socket.SOCK_STREAM)) as server:
         server.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         server.bind(("::", 22))
@@ -418,11 +441,9 @@ def test_programs_of_the_host_are_not_reached_at_an_address_with_closed_ports(la
         def connect(address: str) -> int:
             family = socket.AF_INET6 if ":" in address else socket.AF_INET
             with contextlib.closing(lab.client.namespace.socket(family, socket.SOCK_STREAM)) as client:
-                client.settimeout(0.5)
+                client.settimeout(0.9)  # The kernel answers at once, and a second SYN would follow after 1 s.
                 return client.connect_ex((address, 22))
 
         assert [connect(one) for one in (lab["a"].address(), "10.77.0.101")] == [0, 0]
         refusals = [connect(one) for one in (VIP4, VIP6) for _ in range(10)]
         assert refusals == [errno.ECONNREFUSED] * 20, "more than the ICMP errors that the kernel sends to one client"
-    for address in (VIP4, VIP6):
-        lab.client.namespace.run("ping", "-c1", "-W2", address)

@@ -8,7 +8,7 @@ import pytest
 from lab.documentation import code_blocks
 from lab.namespace import wait_until
 from lab.network import Host, Lab
-from lab.sidecar import VIP4, Sidecar, group
+from lab.sidecar import STEADY, VIP4, Sidecar, group
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
@@ -34,7 +34,7 @@ NODE_PORT = "table ip nat { chain services { type nat hook prerouting priority d
 
 def connects(client: Host, address: str, port: int) -> bool:
     try:
-        client.namespace.call(lambda: socket.create_connection((address, port), timeout=0.5).close())
+        client.namespace.call(lambda: socket.create_connection((address, port), timeout=2).close())
     except OSError:
         return False
     return True
@@ -43,9 +43,9 @@ def connects(client: Host, address: str, port: int) -> bool:
 @pytest.fixture
 def master(lab: Lab) -> Host:
     """A host with the address, and programs that listen on ports 22 and 80."""
-    Sidecar(lab, lab["a"], [group()]).start().wait_state("MASTER")
+    Sidecar(lab, lab["a"], [group(**STEADY)]).start().wait_state("MASTER")
     lab["a"].namespace.start([sys.executable, "-c", SERVERS, "22", "80"], lab.directory / "servers.log")
-    wait_until(lambda: connects(lab.client, VIP4, 80), 10, "the address answers")
+    wait_until(lambda: connects(lab.client, VIP4, 80), 15, "the address answers")
     return lab["a"]
 
 

@@ -14,7 +14,7 @@ import pytest
 from lab.documentation import code_blocks
 from lab.namespace import wait_until
 from lab.network import Host, Lab, Segment
-from lab.sidecar import Sidecar
+from lab.sidecar import STEADY, Sidecar, hand_over
 
 pytestmark = pytest.mark.needs("netns", "conntrackd", "conntrack")
 
@@ -39,7 +39,7 @@ def firewall() -> str:
 class Gateway:
     """One of the two, set up as the README of the example says."""
 
-    def __init__(self, lab: Lab, number: int, inside: Segment, outside: Segment, *, own_address: bool = True) -> None:
+    def __init__(self, lab: Lab, number: int, inside: Segment, outside: Segment, *, own_address: bool = True, **fields: str) -> None:
         self.host = lab.host(f"gateway-{number}")
         lab.plug_in(self.host, inside, "eth0", f"10.0.0.{number + 1}/24")
         lab.plug_in(self.host, outside, "eth1", *([f"203.0.113.{number + 1}/24"] if own_address else []))
@@ -66,6 +66,7 @@ class Gateway:
         groups[0]["hook"] = [str(hook)]
         for group in groups:
             del group["authentication"]
+            group.update(fields)
         self.sidecar = Sidecar(lab, self.host, groups).start()
 
     @property
@@ -142,14 +143,16 @@ def serve(server: socket.socket) -> None:
 
 @pytest.fixture
 def network(request: pytest.FixtureRequest) -> Iterator[tuple[Lab, Gateway, Gateway, Host]]:
-    """Both gateways, the first of them master, and a host behind them. With False, they have no public address of their own."""
-    own_address = getattr(request, "param", True)
+    """Both gateways, the first of them master, and a host behind them. The parameter has options for ``Gateway``."""
+    options = getattr(request, "param", {})
     with Lab() as lab:
         inside, outside = lab.segment("inside"), lab.segment("outside")
         provider, client = lab.host("provider"), lab.host("client")
         lab.plug_in(provider, outside, "eth0", f"{SERVER[0]}/24")
         lab.plug_in(client, inside, "eth0", "10.0.0.50/24")
-        first, second = (Gateway(lab, number, inside, outside, own_address=own_address) for number in (1, 2))
+        first = Gateway(lab, 1, inside, outside, **options)
+        wait_until(lambda: first.addresses == [INSIDE, OUTSIDE], 20, "the first gateway serves", every_s=0.1)
+        second = Gateway(lab, 2, inside, outside, **options)
         client.namespace.ip(f"route add default via {INSIDE}")
         with provider.namespace.socket(socket.AF_INET, socket.SOCK_STREAM) as server:
             server.bind(SERVER)
@@ -165,13 +168,13 @@ def moved(source: Gateway, target: Gateway) -> None:
     wait_until(lambda: target.addresses == [INSIDE, OUTSIDE] and not source.addresses, 10, f"{target.host.name} has both addresses")
 
 
-@pytest.mark.parametrize("network", [True, False], ids=["own-addresses", "one-public-address"], indirect=True)
-@pytest.mark.slow
+@pytest.mark.acceptance
+@pytest.mark.parametrize("network", [{}, {"own_address": False}], ids=["own-addresses", "one-public-address"], indirect=True)
 def test_a_connection_outlives_its_gateway(network: tuple[Lab, Gateway, Gateway, Host], goal) -> None:
     lab, first, second, client = network
     with contextlib.closing(Conversation(client)) as conversation:
         assert conversation.peer == OUTSIDE
-        first.sidecar.cli("handover", "inside")
+        hand_over(first.sidecar, second.sidecar, "inside")
         moved(first, second)
         goal("pause at a handover", conversation.wait_working_ms(), limit_ms=300)
         lab.kill(second.host)
@@ -179,7 +182,8 @@ def test_a_connection_outlives_its_gateway(network: tuple[Lab, Gateway, Gateway,
         goal("pause at a failover", conversation.wait_working_ms(), limit_ms=2000)
 
 
-@pytest.mark.acceptance
+@pytest.mark.slow
+@pytest.mark.parametrize("network", [STEADY], ids=["steady"], indirect=True)
 def test_a_gateway_that_was_rebooted_learns_the_connections(network: tuple[Lab, Gateway, Gateway, Host], goal) -> None:
     _, first, second, client = network
     with contextlib.closing(Conversation(client)) as conversation:
@@ -187,7 +191,7 @@ def test_a_gateway_that_was_rebooted_learns_the_connections(network: tuple[Lab, 
         wait_until(
             lambda: "ESTABLISHED" in second.host.namespace.run("conntrack", "-L", "-p", "tcp"), 10, "the other gateway has sent them"
         )
-        first.sidecar.cli("handover", "inside")
+        hand_over(first.sidecar, second.sidecar, "inside")
         moved(first, second)
         goal("pause at a handover", conversation.wait_working_ms(), limit_ms=300)
 

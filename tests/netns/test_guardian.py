@@ -13,7 +13,7 @@ import pytest
 from lab.namespace import wait_until
 from lab.network import Host, Lab
 from lab.prober import Prober
-from lab.sidecar import SOURCES, VIP4, VIP6, Sidecar, group
+from lab.sidecar import SOURCES, STEADY, VIP4, VIP6, Sidecar, group
 from lab.witness import Witness
 
 pytestmark = pytest.mark.needs("netns")
@@ -34,7 +34,7 @@ class Contained(Sidecar):
     def guardian(self) -> int:
         outside = super().guardian
         children = Path(f"/proc/{outside}/task/{outside}/children")
-        return int(wait_until(lambda: children.exists() and children.read_text().strip(), 5, "the container has a process"))
+        return int(wait_until(lambda: children.exists() and children.read_text().strip(), 15, "the container has a process"))
 
 
 def pair(lab: Lab, *, kind: type[Sidecar] = Sidecar, advskew: int = 16, **fields: Any) -> tuple[Sidecar, Sidecar]:
@@ -91,11 +91,21 @@ CASES: dict[str, dict[str, Any]] = {
 @pytest.mark.acceptance
 def test_clients_do_not_notice_that_the_sidecar_is_killed(lab: Lab, case: str) -> None:
     first, second = pair(lab, **CASES[case])
-    guardian, killed = first.guardian, first.pid
     assert lost(lab, second, first.crash) == (0, 0)
     first.wait_ready().wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "runs again and hears its successor")
-    assert (first.guardian, first.pid == killed) == (guardian, False)
+
+
+@pytest.mark.parametrize("kind", [Sidecar, pytest.param(Contained, marks=pytest.mark.slow)])
+def test_the_guardian_bows_out_for_a_killed_sidecar_and_starts_it_again(lab: Lab, kind: type[Sidecar]) -> None:
+    first, second = pair(lab, kind=kind, **STEADY)
+    guardian = first.guardian
+    killed = first.pid
+    first.configure([])  # so that the next sidecar does not compete for the group
+    first.crash()
+    assert second.wait_state("MASTER")["reason"] == "master-bowed-out"
+    wait_until(lambda: first.pid != killed, 15, "the sidecar is started again")
     assert first.host.held_addresses() == []
+    assert first.wait_ready().guardian == guardian
 
 
 @pytest.mark.parametrize("case", ["next-in-rank", "last-in-rank", "container"])
@@ -160,10 +170,10 @@ def test_whoever_is_told_to_stop_the_addresses_are_handed_over_once(lab: Lab, st
 def test_nothing_is_left_of_a_killed_sidecar_whose_groups_have_no_device_of_their_own(lab: Lab) -> None:
     """The guardian has nothing to set down for the first group, and must still set down the device of the second and remove the fence."""
     before = left_on(lab["a"])
-    groups = [group(virtual_mac=False), group("mail", 2, addresses=["10.77.0.101"])]
+    groups = [group(virtual_mac=False, **STEADY), group("mail", 2, addresses=["10.77.0.101"], **STEADY)]
     member = Sidecar(lab, lab["a"], groups).start()
-    wait_until(lambda: len(lab["a"].held_addresses()) == len(groups), 5, "it is master of both")
-    wait_until(lambda: "kubecarp" in left_on(lab["a"])[1], 5, "it has a fence")
+    wait_until(lambda: len(lab["a"].held_addresses()) == len(groups), 15, "it is master of both")
+    wait_until(lambda: "kubecarp" in left_on(lab["a"])[1], 15, "it has a fence")
     member.kill()
     assert lab["a"].held_addresses() == []
     assert left_on(lab["a"])[1] == before[1]

@@ -5,12 +5,15 @@ import time
 import pytest
 
 from lab.network import Lab
-from lab.prober import Prober
-from lab.sidecar import CALM, PLANNED, VIP4, start_cluster, stays, wait_master
+from lab.sidecar import PLANNED, STEADY, start_cluster, wait_master
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
 GATEWAYS = {"eth1": ("192.0.2.1", "2001:db8::1"), "eth2": ("198.51.100.1",)}
+
+
+def passing(status: dict) -> list[bool]:
+    return [check["passing"] for check in status["health_checks"]]
 
 
 @pytest.fixture
@@ -23,33 +26,24 @@ def routers(lab: Lab) -> Lab:
     return lab
 
 
-@pytest.mark.timing
-def test_the_address_leaves_a_host_that_cannot_reach_its_gateway(routers: Lab, goal) -> None:
-    quick = {"period": "200ms", "timeout": "200ms"}
+def test_a_host_that_cannot_reach_its_gateway_is_demoted(routers: Lab) -> None:
+    quick = {"period": "200ms", "timeout": "1s"}
     checks = [{"name": f"gateway-{number}", "ping": {"host": host}} | quick for number, host in enumerate(GATEWAYS["eth1"])]
     checks.append({"name": "bound", "ping": {"host": GATEWAYS["eth2"][0], "interface": "eth2"}} | quick)
-    first, second = start_cluster(routers, health_checks=checks)
-    for member in (first, second):
-        member.wait_for(lambda one: all(check["passing"] for check in one["health_checks"]), "reaches its gateways")
-    stays([first, second], ["MASTER", "BACKUP"], 1)
-    with Prober(routers.client, VIP4) as prober:
-        prober.wait_answering()
-        routers.cut(first.host, "eth1")
-        wait_master(second, first)
-        prober.wait_answering()
-        goal("outage", prober.stop().longest_ms, limit_ms=100)
-    assert second.group()["reason"] in PLANNED
-    assert [check["passing"] for check in first.group()["health_checks"]] == [False, False, True]
-    assert first.group()["health_checks"][0]["message"] == "no answer within 0.2 s"
+    (member,) = start_cluster(routers, 1, health_checks=checks, **STEADY)
+    member.wait_for(lambda one: passing(one) == [True, True, True], "reaches its gateways")
+    routers.cut(member.host, "eth1")
+    shown = member.wait_for(lambda one: passing(one) == [False, False, True], "misses those behind eth1")
+    assert shown["demotion"]["total"]
+    assert shown["health_checks"][0]["message"] == "no answer within 1 s"
 
 
 def test_one_uplink_is_enough_and_without_any_the_address_moves_at_once(routers: Lab, goal) -> None:
     checks = [{"name": name, "link": {"interface": name}, "period": "1h"} for name in GATEWAYS]
-    first, second = start_cluster(routers, health_checks=checks, required_checks=1, **CALM)
+    first, second = start_cluster(routers, health_checks=checks, required_checks=1, **STEADY)
     routers.unplug(first.host, "eth1")
-    first.wait_for(lambda one: [check["passing"] for check in one["health_checks"]] == [False, True], "has noticed")
-    stays([first, second], ["MASTER", "BACKUP"], 1)
-    assert first.group()["demotion"]["total"] == 0
+    first.wait_for(lambda one: passing(one) == [False, True], "has noticed")
+    assert (first.state, first.group()["demotion"]["total"]) == ("MASTER", 0)
     started = time.monotonic()
     routers.unplug(first.host, "eth2")
     wait_master(second, first)

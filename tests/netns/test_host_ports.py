@@ -11,7 +11,7 @@ import pytest
 from carp_sidecar.kernel.host_ports import read_host_ports
 from lab.namespace import wait_until
 from lab.pod import FedSidecar, document
-from lab.sidecar import CALM, VIP4, VIP6, Sidecar, group
+from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group
 
 PORTMAP = "/usr/lib/cni/portmap"
 pytestmark = pytest.mark.needs("netns", "nft", "iptables", PORTMAP)
@@ -118,7 +118,7 @@ def node(lab):
 
 
 def start_master(lab, *groups):
-    member = Sidecar(lab, lab["a"], groups or [group(addresses=[VIP4, VIP6], host_ports="Closed", **CALM)]).start()
+    member = Sidecar(lab, lab["a"], groups or [group(addresses=[VIP4, VIP6], host_ports="Closed", **STEADY)]).start()
     member.wait_state("MASTER", name="web")
     return member
 

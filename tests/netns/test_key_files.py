@@ -37,11 +37,13 @@ def check(lab: Lab, key: str, mode: int, mount: str = "ro", owner: int = 0) -> s
     return lab["a"].namespace.run(*command, check=False)
 
 
-@pytest.mark.parametrize("mode", [0o444, 0o440, 0o400])
-@pytest.mark.parametrize("key", ['key_file = "carp"', f'key = "{KEY}"'], ids=["file", "text"])
+@pytest.mark.parametrize(
+    "key, mode", [('key_file = "carp"', 0o444), ('key_file = "carp"', 0o440), (f'key = "{KEY}"', 0o444)], ids=["file", "group", "text"]
+)
 def test_a_key_on_a_read_only_mount_is_taken_as_it_is(lab: Lab, mode: int, key: str) -> None:
-    assert "web" in check(lab, key, mode)
-    assert "problem" not in check(lab, key, mode)
+    said = check(lab, key, mode)
+    assert "web" in said
+    assert "problem" not in said
 
 
 def test_where_the_mode_can_be_changed_it_has_to_be(lab: Lab) -> None:

@@ -110,7 +110,7 @@ def settings(host: Host) -> list[str]:
     return [host.namespace.run("cat", f"/proc/sys/net/ipv4/conf/eth0/{name}").strip() for name in ("arp_ignore", "arp_announce")]
 
 
-def test_both_fail_over_and_neither_disturbs_the_other(nodes: Lab) -> None:
+def test_both_fail_over_and_neither_disturbs_the_other(nodes: Lab, goal) -> None:
     static: list[Sidecar] = [pod.start() for pod in static_pods(nodes)]
     wait_single_master(static)
     assert not any(one.group()["health_checks"][0]["passing"] for one in static), "the address is there before any API server"
@@ -131,7 +131,7 @@ def test_both_fail_over_and_neither_disturbs_the_other(nodes: Lab) -> None:
     seen = clients.stop()
     assert seen[WEB].macs == {MACS[WEB]}
     assert seen[CONTROL_PLANE].macs <= {MACS[CONTROL_PLANE], *(host.port().mac for host in nodes.members())}, "the first was alone"
-    assert {address: result.longest_ms for address, result in seen.items() if result.longest_ms > 100} == {}
+    goal("longest outage", max(result.longest_ms for result in seen.values()), limit_ms=100)
 
     for metrics in (10112, 10115):
         assert control_plane.host.namespace.call(lambda port: urlopen(f"http://127.0.0.1:{port}/healthz", timeout=5).status, metrics) == 200

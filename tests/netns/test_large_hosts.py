@@ -7,7 +7,7 @@ import pytest
 
 from lab import sidecar
 from lab.namespace import wait_until
-from lab.sidecar import CALM, Sidecar, group
+from lab.sidecar import CALM, STEADY, Sidecar, group
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
@@ -49,7 +49,7 @@ def calls(member, name):
 
 def many(number, **fields):
     return [
-        group(f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}"], virtual_mac=False, **CALM | fields) for vhid in range(1, number + 1)
+        group(f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}"], virtual_mac=False, **STEADY | fields) for vhid in range(1, number + 1)
     ]
 
 
@@ -72,9 +72,9 @@ def add_interfaces(host, *names):
 @pytest.mark.acceptance
 def test_a_reload_and_a_burst_of_reports_that_outlast_the_dead_time_move_no_group(lab, count):
     count("group.GroupRunner.reconfigure", "group.GroupRunner.host_changed", takes_s=0.05)
-    member = start_master(lab, many(36))
+    member = start_master(lab, many(36, **CALM))
     before = of_all(member, "transitions")
-    member.configure(many(36, priority=200))
+    member.configure(many(36, priority=200, **CALM))
     member.request("reload")
     assert calls(member, "reconfigure") == 36
     lab["a"].namespace.ip(*(f"addr add 10.78.{number}.1/24 dev eth0" for number in range(30)))
@@ -86,13 +86,14 @@ def test_a_reload_and_a_burst_of_reports_that_outlast_the_dead_time_move_no_grou
 def test_a_change_reaches_only_the_groups_that_it_concerns(lab, count):
     count("group.GroupRunner.host_changed", "group.GroupRunner.address_removed")
     add_interfaces(lab["a"], "other")
-    member = start_master(lab, [*many(5), group(interface="other", addresses=["10.78.0.9"], virtual_mac=False, **CALM)])
+    member = start_master(lab, [*many(5), group(interface="other", addresses=["10.78.0.9"], virtual_mac=False, **STEADY)])
     before = calls(member, "host_changed")
     add_interfaces(lab["a"], "pod1", "pod2")
     lab["a"].namespace.ip("addr add 10.244.0.1/24 dev pod1", "link del pod2")
     assert calls(member, "host_changed") == before
     member.wait_state("MASTER")
     lab["a"].namespace.ip("addr add 10.78.0.1/24 dev other", "addr del 10.77.0.101/32 dev eth0")
+    wait_until(lambda: calls(member, "address_removed"), 15, "it has seen the last change")
     assert (calls(member, "host_changed"), calls(member, "address_removed")) == (before + 1, 1)
 
 
@@ -104,8 +105,8 @@ def test_adverts_cost_a_sync_group_nothing_and_answers_reach_only_groups_that_as
         "group.wire.Wire.ask_host",
         "group.GroupRunner.receive_probe_answer",
     )
-    master = start_master(lab, many(16, sync_group="gateway"))
-    backup = Sidecar(lab, lab["b"], many(16, sync_group="gateway", priority=100)).start()
+    master = start_master(lab, many(16, sync_group="gateway", **CALM))
+    backup = Sidecar(lab, lab["b"], many(16, sync_group="gateway", priority=100, **CALM)).start()
     wait_until(lambda: all(of_all(backup, "master")), 30, "it follows", every_s=0.1)
     before, sent = calls(master, "_update") - calls(master, "update"), master.group()["adverts"]["sent"]
     master.wait_for(lambda entry: entry["adverts"]["sent"] >= sent + 4, "advertises")
@@ -126,7 +127,7 @@ def test_interfaces_that_do_not_fit_are_refused_and_the_others_run(lab):
 def test_names_and_descriptions_that_are_not_utf_8_disturb_nothing(lab):
     host, odd = lab["a"].namespace, os.fsdecode(b"B\xfcro")
     host.run("ip", "link", "set", "eth0", "alias", odd)
-    member = start_master(lab, [group(**CALM)])
+    member = start_master(lab, [group(**STEADY)])
     host.run("ip", "link", "add", odd, "link", "eth0", "type", "macvlan")
     host.run("ip", "link", "set", odd, "alias", odd, "up")
     host.run("ip", "addr", "add", "10.77.0.50/24", "dev", odd)

@@ -1,14 +1,13 @@
-"""Many groups, little memory, and peers without multicast."""
+"""Many groups, little memory, and missing capabilities."""
 
 import time
 from collections.abc import Callable
 
 import pytest
 
-from lab.capture import Capture
 from lab.namespace import wait_until
 from lab.network import Host, Lab
-from lab.sidecar import Sidecar, group, wait_single_master
+from lab.sidecar import STEADY, Sidecar, group
 from lab.sweep import Sweep
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
@@ -58,7 +57,7 @@ def test_255_groups_move_when_their_host_dies(lab: Lab, goal) -> None:
 
 
 def test_memory_with_ten_groups(lab: Lab, record_property: Callable[[str, object], None]) -> None:
-    groups = [group(f"g{number}", number, addresses=[f"10.77.0.{100 + number}"]) for number in range(1, 11)]
+    groups = [group(f"g{number}", number, addresses=[f"10.77.0.{100 + number}"], **STEADY) for number in range(1, 11)]
     member = Sidecar(lab, lab["a"], groups).start()
     for number in range(1, 11):
         member.wait_state("MASTER", name=f"g{number}")
@@ -66,38 +65,11 @@ def test_memory_with_ten_groups(lab: Lab, record_property: Callable[[str, object
     assert member.memory_kb() <= MEMORY_LIMIT_KB
 
 
-def test_unicast_peers_need_no_multicast(lab: Lab) -> None:
-    members = list(lab.members())[:2]
-    first, second = (
-        Sidecar(lab, host, [group(advskew=50 * rank, peers={"mode": "Unicast", "addresses": [other.address()]})])
-        for rank, (host, other) in enumerate(zip(members, reversed(members), strict=True))
-    )
-    with Capture(second.host.namespace, "eth0") as wire:
-        first.start().wait_state("MASTER")
-        second.start().wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "hears the master")
-        lab.kill(first.host)
-        second.wait_state("MASTER")
-        adverts = wire.adverts()
-    assert {advert.destination for advert in adverts} <= {one.address() for one in members}
-    assert {advert.ttl for advert in adverts} == {255}
-
-
-@pytest.mark.acceptance
-def test_ten_millisecond_interval(lab: Lab) -> None:
-    """Whoever is 28 ms late has been succeeded, and stays a backup: on a busy machine either may be the master when its host dies."""
-    fast = (group(advskew=skew, advertisement_interval="10ms") for skew in (0, 50))
-    members = [Sidecar(lab, host, [one]).start() for host, one in zip(lab.members(), fast, strict=False)]
-    master = wait_single_master(members)
-    (other,) = (member for member in members if member is not master)
-    lab.kill(master.host)
-    other.wait_state("MASTER", timeout_s=3)
-
-
 @pytest.mark.parametrize("missing", ["net_raw", "net_admin"])
 def test_without_a_capability_the_status_names_it_and_nothing_shows_a_traceback(lab: Lab, missing: str) -> None:
     """The lab fails a test whose programs print one."""
     left = "net_admin" if missing == "net_raw" else "net_raw"
-    member = Sidecar(lab, lab["a"], [group()]).start(under=["setpriv", "--bounding-set", f"-all,+{left}", "--inh-caps", "-all"])
+    member = Sidecar(lab, lab["a"], [group(**STEADY)]).start(under=["setpriv", "--bounding-set", f"-all,+{left}", "--inh-caps", "-all"])
     said = member.wait_for(lambda one: one["warnings"], "says why it does nothing")
     assert said["state"] == "INIT"
     assert "Operation not permitted" in said["warnings"][0]

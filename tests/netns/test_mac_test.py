@@ -89,11 +89,15 @@ def test_the_search_goes_on_while_the_first_member_is_silent(lab, obstacle):
     assert obstacle(Members(lab["b"], lab.client)) == ""
 
 
+@pytest.mark.timing
+@pytest.mark.acceptance
 def test_a_sidecar_that_is_busy_for_longer_than_a_round_loses_no_answer(lab, obstacle):
     answer_probes(lab, lab["b"])
     assert obstacle(Members(lab["b"]), turn_s=0.06) == ""
 
 
+@pytest.mark.timing
+@pytest.mark.acceptance
 def test_a_filter_is_found_if_the_gateway_names_itself_as_the_target_of_its_answer(lab, obstacle):
     add_router(lab)
     answer_probes(lab, lab["router"], target=ROUTER, only_from=lab["a"].port().mac)

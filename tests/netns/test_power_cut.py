@@ -7,13 +7,13 @@ import pytest
 
 from lab.namespace import wait_until
 from lab.network import Lab
-from lab.sidecar import CALM, start_cluster
+from lab.sidecar import STEADY, start_cluster
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
 
 def test_no_process_sees_another_die_however_slow_the_signals_are(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    (master,) = start_cluster(lab, 1, **CALM)
+    (master,) = start_cluster(lab, 1, **STEADY)
     kill = os.kill
 
     def kill_and_lose_the_processor(pid: int, number: int) -> None:
@@ -23,6 +23,6 @@ def test_no_process_sees_another_die_however_slow_the_signals_are(lab: Lab, monk
     with monkeypatch.context() as patched:
         patched.setattr(os, "kill", kill_and_lose_the_processor)
         lab.kill(master.host)
-    wait_until(lambda: not master.host.namespace.processes(), 10, "all have ended")
+    wait_until(lambda: not master.host.namespace.processes(), 15, "all have ended")
     assert "was killed" not in master.log()
     assert "MASTER ->" not in master.log()

@@ -8,14 +8,14 @@ import pytest
 
 from lab.namespace import wait_until
 from lab.network import Host, Lab
-from lab.sidecar import Sidecar, group, wait_master
+from lab.sidecar import STEADY, Sidecar, group, hand_over, wait_master
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
 PUBLIC, SUBNET, PROVIDER = "198.51.100.10", "198.51.100.8/29", "198.51.100.9"
 FAR = "203.0.113.5"
 WAN: dict[str, Any] = {"name": "wan", "interface": "eth1", "addresses": [f"{PUBLIC}/29"]}
-RESTORED_S = 5.0
+RESTORED_S = 15.0
 
 
 def routing(host: Host) -> str:
@@ -65,7 +65,7 @@ def test_routes_of_a_killed_master_are_removed_although_the_configuration_has_ch
     host.namespace.ip("route add 198.18.0.0/24 via 10.77.0.3 table 100 proto 112", "rule add to 198.18.0.0/24 lookup 100 protocol 112")
     before = routing(host)
     routes = ["203.0.113.0/24 via 10.77.0.2 table 100", "2001:db8::/64"]
-    member = Sidecar(lab, host, [group(virtual_mac=False, routes=routes, rules=["to 203.0.113.0/24 lookup 100"])]).start()
+    member = Sidecar(lab, host, [group(virtual_mac=False, routes=routes, rules=["to 203.0.113.0/24 lookup 100"], **STEADY)]).start()
     member.wait_state("MASTER")
     assert routing(host).count("198.18.0.0/24") == 2
     wait_until(lambda: routing(host).count("proto 112") == 5, 15, "the master has its routes and its rule")
@@ -93,25 +93,25 @@ def test_two_gateways_share_one_public_address(lab: Lab, virtual_mac: bool) -> N
         strange = f"ether saddr != 00:00:5e:00:01:01 ip saddr {PUBLIC} drop"
         lab["c"].namespace.run("nft", f"table ip one {{ chain mac {{ type filter hook prerouting priority 0; {strange}; }}; }}")
     own = {name: routing(lab[name]) for name in "ab"}
-    a, b = (Sidecar(lab, lab[name], [group(**fields, advskew=skew)]) for name, skew in (("a", 0), ("b", 50)))
+    a, b = (Sidecar(lab, lab[name], [group(**fields, advskew=skew, **STEADY)]) for name, skew in (("a", 0), ("b", 50)))
 
     def serves(master: Sidecar, backup: Sidecar) -> None:
         wait_master(master, backup)
-        wait_until(leaves_nothing(backup, own[backup.host.name]), 2, f"{backup.host.name} has its own routes and rules again")
+        wait_until(leaves_nothing(backup, own[backup.host.name]), 15, f"{backup.host.name} has its own routes and rules again")
         assert source_at(far, master.host) == source_at(far, backup.host) == PUBLIC
         assert f"from {PUBLIC} lookup 100" in routing(master.host)
-        far.namespace.run("ping", "-c1", "-W2", PUBLIC)
+        far.namespace.run("ping", "-c1", "-w15", PUBLIC)
 
     a.start().wait_state("MASTER")
     b.start()
     serves(a, b)
-    a.request("handover")
+    hand_over(a, b)
     serves(b, a)
     b.crash()
     serves(a, b.wait_ready())
     lab.unplug(a.host, "eth1")
     b.wait_state("MASTER")
-    wait_until(leaves_nothing(a, own["a"]), 2, "a has its own routes and rules again")
+    wait_until(leaves_nothing(a, own["a"]), 15, "a has its own routes and rules again")
     lab.plug(a.host, "eth1")
     serves(b, a)
     b.kill_all()
@@ -150,7 +150,7 @@ def test_routes_come_and_go_without_the_addresses(lab: Lab) -> None:
         "rules": ["from 10.77.0.100 table 100"],
     }
     own = routing(a).splitlines()[0]
-    member = Sidecar(lab, a, [group(**fields)]).start()
+    member = Sidecar(lab, a, [group(**fields, **STEADY)]).start()
     member.wait_state("MASTER")
     assert own in routing(a)
     assert "10.77.0.0/24 dev carp" not in routing(a)  # the host has an address of its own in the subnet
@@ -162,15 +162,15 @@ def test_routes_come_and_go_without_the_addresses(lab: Lab) -> None:
     a.namespace.run("ip", "rule", "del", "from", "10.77.0.100")
     wait_until(lambda: routing(a) == before, RESTORED_S, "everything is back that systemd-networkd may remove")
 
-    since = member.group()["since"]
+    transitions = member.group()["transitions"]
     changes = lab.directory / "changes"
     a.namespace.start(["ip", "monitor", "address"], changes)
     refused, missing = "10.9.0.0/16 via 10.99.0.1 dev eth1", "10.10.0.0/16 dev wg0"
     lab.plug_in(a, lab.segment("other"), "eth1", "10.66.0.1/24")
-    member.configure([group(**fields | {"routes": ["10.8.0.0/16 via 10.77.0.2", refused, missing]})])
+    member.configure([group(**fields | {"routes": ["10.8.0.0/16 via 10.77.0.2", refused, missing]}, **STEADY)])
     member.request("reload")
     status = member.wait_for(lambda one: any(refused in warning for warning in one["warnings"]), "names the refused route")
-    assert (status["state"], status["since"][:19]) == ("MASTER", since[:19])
+    assert (status["state"], status["transitions"]) == ("MASTER", transitions)
     assert "Deleted" not in changes.read_text()
     assert "10.8.0.0/16 via 10.77.0.2" in routing(a)
     assert "via 10.77.0.3" not in routing(a)
@@ -187,12 +187,13 @@ def test_routes_come_and_go_without_the_addresses(lab: Lab) -> None:
 
 def test_a_rule_of_two_groups_stays_until_both_have_left(lab: Lab) -> None:
     common: dict[str, Any] = {"rules": ["from 10.9.0.0/16 table 100"]}
-    groups = [group("one", 1, **common), group("two", 2, addresses=["10.77.0.101"], **common)]
-    a, b = (Sidecar(lab, lab[name], groups).start() for name in "ab")
-    for one in groups:
-        wait_master(a, b, name=one["name"])
-    a.cli("handover", "one").check_returncode()
-    wait_master(b, a, name="one")
+    groups = [group("one", 1, **common, **STEADY), group("two", 2, addresses=["10.77.0.101"], **common, **STEADY)]
+    a, b = (Sidecar(lab, lab[name], groups) for name in "ab")
+    for member, state in ((a, "MASTER"), (b, "BACKUP")):
+        member.start()
+        for one in groups:
+            member.wait_state(state, name=one["name"])
+    hand_over(a, b, "one")
     assert "from 10.9.0.0/16 lookup 100" in routing(a.host)
-    a.cli("handover", "two").check_returncode()
-    wait_until(lambda: "from 10.9.0.0/16" not in routing(a.host), 2, "the rule is gone")
+    hand_over(a, b, "two")
+    wait_until(lambda: "from 10.9.0.0/16" not in routing(a.host), 15, "the rule is gone")

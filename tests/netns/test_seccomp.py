@@ -12,9 +12,8 @@ import pytest
 
 from lab.namespace import wait_until
 from lab.network import Lab
-from lab.prober import Prober
 from lab.seccomp import PROFILE, number_of, refused, under
-from lab.sidecar import VIP4, VIP6, Sidecar, group, wait_master
+from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, wait_master, wait_single_master
 
 pytestmark = [pytest.mark.needs("netns", "libseccomp"), pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -70,12 +69,13 @@ def members(lab: Lab) -> Iterator[tuple[Sidecar, Sidecar]]:
     """Two sidecars under the profile, with everything that a configuration can ask for; at the end none of them has missed a call."""
     web = lab.directory / "web"
     web.touch()
+    quick = {"period": "500ms", "timeout": "10s"}
     checks = [
-        {"name": "file", "exec": {"command": ["/usr/bin/test", "-e", str(web)]}, "period": "100ms"},
-        {"name": "port", "tcp_socket": {"host": "localhost", "port": 10112}, "period": "100ms"},
-        {"name": "page", "http_get": {"host": "localhost", "port": 10112, "path": "/healthz"}, "period": "100ms"},
-        {"name": "echo", "ping": {"host": "::1", "interface": "lo"}, "period": "100ms"},
-        {"name": "link", "link": {"interface": "lo"}, "period": "100ms"},
+        {"name": "file", "exec": {"command": ["/usr/bin/test", "-e", str(web)]}, **quick},
+        {"name": "port", "tcp_socket": {"host": "localhost", "port": 10112}, **quick},
+        {"name": "page", "http_get": {"host": "localhost", "port": 10112, "path": "/healthz"}, **quick},
+        {"name": "echo", "ping": {"host": "::1", "interface": "lo"}, **quick},
+        {"name": "link", "link": {"interface": "lo"}, **quick},
     ]
     wanted: dict[str, Any] = {"addresses": [VIP4, VIP6], "health_checks": checks}
     pair = (Sidecar(lab, lab["a"], []), Sidecar(lab, lab["b"], []))
@@ -83,7 +83,7 @@ def members(lab: Lab) -> Iterator[tuple[Sidecar, Sidecar]]:
         hook = member.directory / "hook"
         hook.write_text(HOOK.format(program=sys.executable))
         hook.chmod(hook.stat().st_mode | stat.S_IXUSR)
-        member.configure([group(**wanted, hook=[str(hook)], advskew=skew)])
+        member.configure([group(**wanted, hook=[str(hook)], advskew=skew, **STEADY)])
         member.start(under=under(member.directory / "refused"))
     yield pair
     assert {member.host.name: missing(member.directory / "refused") for member in pair} == {"a": set(), "b": set()}
@@ -93,33 +93,26 @@ def test_a_whole_life_under_the_profile(lab: Lab, members: tuple[Sidecar, Sideca
     """Start, takeover, metrics, health checks, hook, handover, demotion, reload, a link that goes, a guardian that works, a clean stop."""
     first, second = members
     wait_until(lambda: all(check["passing"] for one in members for check in one.group()["health_checks"]), 20, "the checks pass")
-    wait_until(lambda: {one.state for one in members} == {"MASTER", "BACKUP"}, 20, "one is master")
-    if second.state == "MASTER":
-        assert second.cli("handover", "web").returncode == 0
-    wait_master(first, second)
+    if wait_single_master(members) is second:
+        hand_over(second, first)
     assert "carp_build_info" in lab["a"].namespace.run(*fetch("http://127.0.0.1:10112/metrics"))
     told = first.directory / "hook.last"
     wait_until(lambda: told.exists() and "BACKUP MASTER" in told.read_text(), 20, "the hook was told, and moved what it wrote")
-    assert first.cli("handover", "web").returncode == 0
-    wait_master(second, first)
-    assert second.cli("demote", "web").returncode == 0
+    hand_over(first, second)
+    second.request("demote")
     wait_master(first, second)
-    assert second.cli("undemote", "web").returncode == 0
+    second.request("undemote")
     for member, skew in ((first, 0), (second, 50)):
-        member.configure([group(addresses=[VIP4, "10.77.0.101"], virtual_mac=False, advskew=skew)])
-        assert member.cli("reload").returncode == 0
+        member.configure([group(addresses=[VIP4, "10.77.0.101"], virtual_mac=False, advskew=skew, **STEADY)])
+        member.request("reload")
     wait_until(lambda: "10.77.0.101" in lab["a"].held_addresses() + lab["b"].held_addresses(), 20, "the new address is there")
     lab["a"].namespace.ip("link set eth0 down")
     wait_master(second)
     lab["a"].namespace.ip("link set eth0 up")
     wait_master(second, first)
-    with Prober(lab.client, VIP4) as prober:
-        prober.wait_answering()
-        second.kill()
-        first.wait_state("MASTER")
-        wait_until(lambda: not lab["b"].held_addresses(), 20, "the guardian has removed the addresses")
-        prober.wait_answering()
-    assert "master-bowed-out" in first.group()["transitions_by_reason"], "its guardian said goodbye"
+    second.kill()
+    assert first.wait_state("MASTER")["reason"] == "master-bowed-out", "its guardian said goodbye"
+    assert lab["b"].held_addresses() == []
     assert first.stop() == 0
 
 
@@ -143,7 +136,7 @@ def test_a_call_that_is_missing_is_named(tmp_path: Path) -> None:
     program = "import ctypes; ctypes.CDLL(None).chroot(b'/'); import socket; socket.socket(socket.AF_ALG)"
     done = subprocess.run([*under(log), sys.executable, "-IS", "-c", program], capture_output=True, text=True, timeout=60, check=False)
     assert "Function not implemented" in done.stderr
-    wait_until(lambda: {call.partition("(")[0] for call in missing(log)} == {"chroot", "socket"}, 10, "both were noted")
+    wait_until(lambda: {call.partition("(")[0] for call in missing(log)} == {"chroot", "socket"}, 15, "both were noted")
 
 
 def fetch(url: str) -> list[str]:

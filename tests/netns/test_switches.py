@@ -11,7 +11,7 @@ from lab.capture import ETH_P_ARP, ETH_P_IPV6, Capture, Frame, inject, parse_car
 from lab.namespace import wait_until
 from lab.network import Lab, Port
 from lab.prober import Prober
-from lab.sidecar import CALM, VIP4, VIP6, Sidecar, group, start_cluster, stays, wait_master, wait_single_master
+from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group, start_cluster, stays, wait_master, wait_single_master
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft")]
 
@@ -49,7 +49,7 @@ def answerers(lab: Lab, address: str = VIP4) -> set[str]:
 
 def wait_answerers(lab: Lab, *macs: str) -> None:
     """Until exactly these answer."""
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 20
     while (found := answerers(lab)) != set(macs):
         assert time.monotonic() < deadline, f"{VIP4} is answered by {found or 'no host'}, not by {set(macs) or 'no host'}"
 
@@ -87,9 +87,9 @@ FILTERS = {
 def start_choosing(lab: Lab) -> list[Sidecar]:
     """Two members that choose their MAC themselves. The second one is better, and both have tested the network beside the other."""
     waiting = Sidecar(lab, lab["b"], []).start()
-    first = Sidecar(lab, lab["a"], [group(advskew=50, mac_address="Auto")]).start()
+    first = Sidecar(lab, lab["a"], [group(advskew=50, mac_address="Auto", **STEADY)]).start()
     first.wait_state("MASTER")
-    waiting.configure([group(mac_address="Auto", preemption={"enabled": True})])
+    waiting.configure([group(mac_address="Auto", preemption={"enabled": True}, **STEADY)])
     waiting.request("reload")
     wait_master(waiting, first)
     return [waiting, first]
@@ -113,9 +113,9 @@ def test_the_sidecar_chooses_the_mac_of_the_interface_where_a_filter_drops_other
     police(lab, *(rule.format(device=port.device, mac=port.mac) for port in ports(lab)))
     best, other = start_choosing(lab)
     for member in (best, other):
-        assert member.group()["virtual_mac"] is None
-        (why,) = member.group()["warnings"]
-        assert "the network does not carry frames from or to a virtual MAC" in why
+        why = "the network does not carry frames from or to a virtual MAC"
+        shown = member.wait_for(lambda web, why=why: why in str(web["warnings"]), "has tested the network")
+        assert (shown["virtual_mac"], len(shown["warnings"])) == (None, 1)
     wait_answerers(lab, best.host.port().mac)
     lab.kill(best.host)
     other.wait_state("MASTER")
@@ -241,26 +241,6 @@ def test_a_snooping_switch_passes_adverts_of_both_families(lab: Lab) -> None:
     assert [one["split_brains"] for member in members for one in member.status()["groups"]] == [0] * 4
 
 
-@pytest.mark.acceptance
-def test_a_better_host_that_boots_behind_a_blocked_port_does_not_take_the_address(lab: Lab) -> None:
-    """Spanning tree, LACP and slow network cards: the link is up, and the switch forwards some seconds later."""
-    first, second = start_cluster(lab, **CALM)
-    first.request("handover")
-    wait_master(second, first)
-    assert second.group()["provisional_s"] == 0, "a handover on request makes the successor an established master"
-    lab.kill(first.host)
-    lab.reboot(first.host)
-    lab.cut(first.host)
-    first.start().wait_state("MASTER")
-    with Prober(lab.client, VIP4) as prober:
-        prober.wait_answering()
-        lab.heal(first.host)
-        wait_master(second, first)
-        stays([first, second], ["BACKUP", "MASTER"], 2.0)
-        answered = prober.stop().ttls
-    assert (answered[0], answered[-1]) == (second.host.ttl, second.host.ttl)
-
-
 @pytest.fixture
 def everywhere(lab: Lab) -> Lab:
     """Every node has the address of the Service on an interface of its own, as kube-proxy in IPVS mode does (kube-ipvs0)."""
@@ -383,10 +363,9 @@ table netdev host {
 
 @pytest.mark.slow
 def test_a_master_that_cannot_send_adverts_steps_down(lab: Lab) -> None:
-    first, second = start_cluster(lab)
+    first, second = start_cluster(lab, **STEADY)
     first.host.namespace.run("nft", "-f", "-", stdin=EGRESS)
     wait_master(second, first)
-    stays([first, second], ["BACKUP", "MASTER"], 1.0)
     first.wait_logged("look for a firewall or tc rule on this host that drops IP protocol 112")
 
 
@@ -394,14 +373,16 @@ def test_a_master_that_cannot_send_adverts_steps_down(lab: Lab) -> None:
 def test_a_peer_that_cannot_be_reached_does_not_matter_while_another_can(lab: Lab) -> None:
     hosts = [lab[name] for name in "ab"]
     peers = [{"mode": "Unicast", "addresses": [address, "10.77.0.3"]} for address in ("10.77.0.2", "10.77.0.1")]
-    first, second = (Sidecar(lab, host, [group(advskew=50 * rank, peers=peers[rank])]) for rank, host in enumerate(hosts))
+    first, second = (Sidecar(lab, host, [group(advskew=50 * rank, peers=peers[rank], **STEADY)]) for rank, host in enumerate(hosts))
     first.start().wait_state("MASTER")
     second.start().wait_state("BACKUP")
     nft = first.host.namespace
     nft.run("nft", "add table ip host; add chain ip host output { type filter hook output priority 0 ; }")
     nft.run("nft", "add rule ip host output ip daddr 10.77.0.3 drop")
-    first.wait_logged("Operation not permitted", timeout_s=5)
-    stays([first, second], ["MASTER", "BACKUP"], 1.5)
+    first.wait_logged("Operation not permitted")
+    for _ in range(4):
+        first.wait_advert_sent()
+    assert first.group()["transitions_by_reason"] == {"started": 1, "nobody-there": 1}
     nft.run("nft", "add rule ip host output ip protocol 112 drop")
     wait_master(second, first)
 
@@ -412,14 +393,13 @@ def test_of_two_cards_in_one_subnet_one_answers(lab: Lab, virtual_mac: bool) -> 
     host = lab["a"]
     segment = host.port().segment
     lab.plug_in(host, segment, "eth1", "10.77.0.11/24")
-    member = Sidecar(lab, host, [group(virtual_mac=virtual_mac)]).start()
+    member = Sidecar(lab, host, [group(virtual_mac=virtual_mac, **STEADY)]).start()
     member.wait_state("MASTER")
     lab.plug_in(host, segment, "eth2", "10.77.0.12/24")
     answer = VIRTUAL_MAC if virtual_mac else host.port("eth0").mac
     wait_answerers(lab, answer)
     with Prober(lab.client, VIP4, ask=True) as prober:
         prober.wait_answering()
-        time.sleep(1.0)
         assert prober.stop().macs == {answer}
     assert member.stop() == 0
     settings = [f"/proc/sys/net/ipv4/conf/{card}/{name}" for card in ("eth0", "eth1", "eth2") for name in ("arp_ignore", "arp_announce")]

@@ -5,12 +5,12 @@ import json
 import pytest
 
 from lab.namespace import wait_until
-from lab.sidecar import VIP4, Sidecar, group
+from lab.sidecar import STEADY, VIP4, Sidecar, group
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
 
 VIRTUAL_MAC = "00:00:5e:00:01:01"
-AUTO = {key: value for key, value in group().items() if key != "mac_address"}
+AUTO = {key: value for key, value in group(**STEADY).items() if key != "mac_address"}
 FORMAT_2 = {"sender_id": 7, "epoch": 3, "demotions": {"web": 5}}
 FORMAT_1 = FORMAT_2 | {"members": ["10.77.0.2"]}
 
@@ -72,28 +72,29 @@ def test_old_spellings_work_and_are_reported_in_log_and_status(lab):
     assert member.wait_state("MASTER")["virtual_mac"] == VIRTUAL_MAC
     member.wait_logged("virtual_mac: is an old spelling")
     assert 'write mac_address = "Virtual"' in member.cli("status").stdout
-    member.configure([group(suspicion=False)])
+    member.configure([group(suspicion=False, **STEADY)])
     (notice,) = member.request("reload")["notices"]
     assert 'write detection = "DeadTime"' in notice
     member.wait_logged("suspicion: is an old spelling")
 
 
 def test_a_tested_virtual_mac_stays_until_the_configuration_names_a_mac(lab):
-    other = Sidecar(lab, lab["b"], []).start()
     member = Sidecar(lab, lab["a"], [AUTO]).start()
     member.wait_state("MASTER")
+    other = Sidecar(lab, lab["b"], [AUTO | {"advskew": 50}]).start()
+    member.wait_for(lambda web: web["virtual_mac"], "has tested the network")
     other.stop()
     cut_power(lab, member)
     assert member.start().wait_state("MASTER")["virtual_mac"] == VIRTUAL_MAC
     for choice in ("Interface", "Auto"):
-        member.configure([group(mac_address=choice)])
+        member.configure([group(mac_address=choice, **STEADY)])
         member.request("reload")
         assert member.wait_state("MASTER")["virtual_mac"] is None
     assert "no other member was there" in member.group()["warnings"][0]
 
 
 def test_the_arp_table_of_211f64c_is_removed_and_its_device_is_taken_over(lab):
-    member, host = Sidecar(lab, lab["a"], [group()]).start(), lab["a"].namespace
+    member, host = Sidecar(lab, lab["a"], [group(**STEADY)]).start(), lab["a"].namespace
     member.wait_state("MASTER")
     table = f"table arp {member.status()['fence']['table']}"
     rules = f"{table} {{ chain sent {{ type filter hook output priority 0; arp saddr ip {VIP4} drop; }}; }}"
@@ -113,6 +114,6 @@ def test_the_arp_table_of_211f64c_is_removed_and_its_device_is_taken_over(lab):
 @pytest.mark.parametrize("description", ["kubecarp: uplink", "kubecarp:/var/lib/kubecarp:0,0:web"])
 def test_the_description_of_an_interface_is_no_mark(lab, description):
     lab["a"].namespace.run("ip", "link", "set", "eth0", "alias", description)
-    by_subnet = group()
+    by_subnet = group(**STEADY)
     del by_subnet["interface"]
     assert Sidecar(lab, lab["a"], [by_subnet]).start().wait_state("MASTER")["interface"] == "eth0"

@@ -9,7 +9,7 @@ from carp_agent.carpnode import CarpNode
 from carp_agent.document import Settings, encode, render_untrusted
 from lab.network import Lab
 from lab.pod import FedSidecar
-from lab.sidecar import KEY
+from lab.sidecar import KEY, STEADY
 from unit.agent.fake_api import group
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root"), pytest.mark.slow]
@@ -21,7 +21,7 @@ def entry(name: str, number: int, **fields: Any) -> dict[str, Any]:
     """A group of a CarpNode."""
     authentication = {"mode": "Strict", "owner": "uid", "sign": "key-1"}
     wanted = {"addresses": [f"10.77.0.{100 + number}"], "interface": "eth0", "authentication": authentication, "version": f"v{number}"}
-    return group(name, vhid=number, **wanted | fields)
+    return group(name, vhid=number, advertisementInterval=STEADY["advertisement_interval"], **wanted | fields)
 
 
 def written(generation: int, *entries: dict[str, Any]) -> str:
@@ -65,7 +65,7 @@ def test_a_sidecar_that_starts_from_such_a_file_runs_the_others(lab: Lab) -> Non
 
 
 def test_programs_of_a_group_run_only_where_the_node_allows_them(lab: Lab) -> None:
-    check = {"name": "disk", "exec": {"command": ["/bin/sh", "-c", "echo > /run/kubecarp/ran"]}, "period": "50ms"}
+    check = {"name": "disk", "exec": {"command": ["/bin/sh", "-c", "echo > /run/kubecarp/ran"]}, "period": "500ms"}
     members = [FedSidecar(lab, lab["a"]).start(), FedSidecar(lab, lab["b"], options=["--allow-exec"]).start()]
     for member in members:
         assert member.agent("reload", written(1, entry("web", 1, healthChecks=[check])))["ok"]

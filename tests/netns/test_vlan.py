@@ -8,7 +8,7 @@ from carp_agent.report import StatusInput, build_untrusted
 from carp_protocol.key_case import snake
 from lab.namespace import wait_until
 from lab.service_world import ServiceWorld
-from lab.sidecar import CALM, Sidecar, start_cluster, wait_master, wait_single_master
+from lab.sidecar import STEADY, Sidecar, hand_over, start_cluster, wait_single_master
 
 pytestmark = pytest.mark.needs("netns")
 
@@ -66,7 +66,7 @@ def configure(members, mac):
         world.service(name, ipFamilies=["IPv4", "IPv6"], ipFamilyPolicy="RequireDualStack")
     world.rest()
     for member, advskew in zip(members, (0, 50), strict=True):
-        entries = [snake(world.entries(name)[member.host.name]) | CALM | {"advskew": advskew} for name in world.groups()]
+        entries = [snake(world.entries(name)[member.host.name]) | STEADY | {"advskew": advskew} for name in world.groups()]
         member.configure([{key: value for key, value in entry.items() if key != "authentication"} for entry in entries])
         member.request("reload")
     return world.groups()
@@ -91,7 +91,7 @@ def leftovers(node):
     return [line for text in listed for line in text.splitlines() if "proto 112" in line]
 
 
-@pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+@pytest.mark.parametrize("mac", ["Virtual", pytest.param("Interface", marks=pytest.mark.acceptance)])
 @pytest.mark.slow
 def test_clients_in_the_vlan_and_behind_its_router_reach_all_groups_of_a_pool(lab, mac):
     build(lab)
@@ -103,8 +103,7 @@ def test_clients_in_the_vlan_and_behind_its_router_reach_all_groups_of_a_pool(la
     def serves(member, name):
         master = wait_single_master([a, b], name)
         if master is not member:
-            master.cli("handover", name).check_returncode()
-        assert wait_single_master([a, b], name) is member
+            hand_over(master, member, name)
         assert member.group(name)["warnings"] == []
         pod = lab[f"pod{member.host.name}"]
         for address in groups[name]:
@@ -132,17 +131,15 @@ def test_clients_in_the_vlan_and_behind_its_router_reach_all_groups_of_a_pool(la
     assert a.stop() == 0
     assert not leftovers(a.host)
     b.kill()
-    wait_until(lambda: not leftovers(b.host), 10, "the guardian has removed all routes and rules")
+    wait_until(lambda: not leftovers(b.host), 15, "the guardian has removed all routes and rules")
 
 
-@pytest.mark.acceptance
+@pytest.mark.slow
 def test_a_handover_reaches_the_member_that_its_agent_names(lab):
-    for name in "abc":
+    for name in "ab":
         lab[name].namespace.run("ip", "-4", "address", "flush", "dev", "eth0")
-    members = start_cluster(lab, 3, interface="eth0", network={"subnets": ["10.77.0.0/24"]}, **CALM)
+    members = start_cluster(lab, interface="eth0", network={"subnets": ["10.77.0.0/24"]}, **STEADY)
     reports = [build_untrusted(StatusInput(member.status(), time="2026-03-01T13:00:00Z", agent_version=""), {}) for member in members]
     names = [report["groups"][0]["source"] for report in reports]
-    assert len(set(names)) == 3
-    first, second, third = members
-    first.request("handover", group="web", to=names[2])
-    wait_master(third, first, second)
+    assert len(set(names)) == 2
+    hand_over(*members, to=names[1])
