@@ -23,11 +23,16 @@ EXAMPLE = Path(__file__).parents[2] / "examples" / "kubeadm"
 CONTROL_PLANE, WEB = "10.0.0.10", "10.0.0.100"
 MACS = {CONTROL_PLANE: "00:00:5e:00:01:fa", WEB: "00:00:5e:00:01:01"}
 API_SERVER = """
-import http.server, ssl, sys
+import http.server, ssl, sys, threading
 class Hardened(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(401)
         self.end_headers()
+class Etcd(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+threading.Thread(target=http.server.ThreadingHTTPServer(("127.0.0.1", 2381), Etcd).serve_forever, daemon=True).start()
 server = http.server.ThreadingHTTPServer(("0.0.0.0", 6443), Hardened)
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 context.load_cert_chain(*sys.argv[1:])
