@@ -6,6 +6,7 @@ import json
 import socket
 import sys
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -288,6 +289,29 @@ def test_a_flush_right_after_a_write_is_counted_too(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group(**STEADY)]).start(under=[sys.executable, "-c", FLUSHED_AT_ONCE])
     fenced(member)
     assert member.status()["fence"]["rebuilt"] == 1
+
+
+SLOW_WRITE = """
+import runpy, sys, time
+from carp_sidecar.kernel.nft import Tables
+sound = Tables.build
+def build(self, groups, masters):
+    time.sleep(1 if groups else 0)
+    return sound(self, groups, masters)
+Tables.build = build
+sys.argv = sys.argv[3:]
+runpy.run_module("carp_sidecar", run_name="__main__")
+"""
+"""The sidecar, with a write of the tables that takes longer than its first election."""
+
+
+@pytest.mark.slow
+def test_a_master_that_took_over_while_the_tables_were_written_has_a_lease_that_ends(lab: Lab) -> None:
+    """It must not have the endless lease of a backup until its next advert, because it may hang before that."""
+    member = Sidecar(lab, lab["a"], [group(advertisement_interval="60s")]).start(under=[sys.executable, "-c", SLOW_WRITE])
+    member.wait_state("MASTER")
+    listing = partial(member.host.namespace.run, "nft", "list", "ruleset")
+    wait_until(lambda: "expires 2m" in listing(), 15, "its lease ends within 150 s", every_s=0.1)
 
 
 @pytest.mark.acceptance

@@ -257,6 +257,8 @@ class Fence:
         self._edition = _NO_GROUP | int.from_bytes(os.urandom(3))
         for name in masters - self._masters:  # the new tables do not know that these addresses were removed meanwhile
             self.release(name)
+        for name in self._masters - masters:  # these took over meanwhile, and have a backup's endless lease
+            self.renew(name)
 
         # A packet takes a lease with the new number. If that appears, these tables are in the kernel, and our packets reach them.
         sent = self._send(self._edition, OPEN)
