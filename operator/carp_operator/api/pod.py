@@ -1,6 +1,6 @@
 """Pods and their entries in EndpointSlices as typed values: what the operator needs to mark the pods of a silent host."""
 
-__all__ = ["MARK_REASON", "Endpoint", "Pod", "ServicePort", "read_endpoints", "read_local_services", "read_pod"]
+__all__ = ["MARK_REASON", "Endpoint", "Pod", "ServicePort", "read_endpoints", "read_local_services", "read_pod", "read_unready_services"]
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -33,6 +33,8 @@ class ServicePort(NamedTuple):
     service: str
     address_type: str
     port: str
+    hostname: str = ""
+    """Set for the DNS name of single pods, such as db-0.db. Such a name has no port."""
 
 
 class Endpoint(NamedTuple):
@@ -70,7 +72,15 @@ def read_endpoints(body: Mapping[str, Any]) -> Iterator[Endpoint]:
     for port in body.get("ports") or [{}]:  # A headless Service needs no port.
         service_port = ServicePort(metadata["namespace"], service, body["addressType"], port.get("name") or "")
         for entry in ready:
-            yield Endpoint(service_port, (entry.get("targetRef") or {}).get("uid", ""), entry.get("nodeName") or "")
+            yield _endpoint(service_port, entry)
+    for entry in ready:
+        if hostname := entry.get("hostname"):
+            name = ServicePort(metadata["namespace"], service, body["addressType"], "", hostname)
+            yield _endpoint(name, entry)
+
+
+def _endpoint(port: ServicePort, entry: Mapping[str, Any]) -> Endpoint:
+    return Endpoint(port, (entry.get("targetRef") or {}).get("uid", ""), entry.get("nodeName") or "")
 
 
 def read_local_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
@@ -78,6 +88,13 @@ def read_local_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[s
     for body in bodies:
         spec = body.get("spec") or {}
         if "Local" in (spec.get("internalTrafficPolicy"), spec.get("externalTrafficPolicy")):
+            yield body["metadata"]["namespace"], body["metadata"]["name"]
+
+
+def read_unready_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
+    """The namespace and the name of each Service whose pods stay in DNS while they are not ready."""
+    for body in bodies:
+        if (body.get("spec") or {}).get("publishNotReadyAddresses"):
             yield body["metadata"]["namespace"], body["metadata"]["name"]
 
 

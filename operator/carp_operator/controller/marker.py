@@ -15,9 +15,10 @@ import random
 import socket
 import time
 from collections.abc import AsyncIterator
+from typing import NamedTuple
 
 from carp_operator.api.group import format_time
-from carp_operator.api.pod import MARK_REASON, Endpoint, Pod, read_endpoints, read_local_services, read_pod
+from carp_operator.api.pod import MARK_REASON, Endpoint, Pod, read_endpoints, read_local_services, read_pod, read_unready_services
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.bodies import event_body
@@ -37,6 +38,13 @@ _CATCH_UP_S = 1.0
 _AFTER_A_BUG_S = 60.0
 
 _log = logging.getLogger(__name__)
+
+
+class _Services(NamedTuple):
+    """The Services that ``choose_pods`` treats specially, by namespace and name."""
+
+    local: set[tuple[str, str]]
+    unready: set[tuple[str, str]]
 
 
 @contextlib.asynccontextmanager
@@ -107,14 +115,14 @@ class _Marker:
 
     async def _attempt(self, verdict: Verdict) -> None:
         began_s = time.monotonic()
-        pods, endpoints, local_services = await asyncio.gather(self._pods_on(verdict.host), self._endpoints(), self._local_services())
+        pods, endpoints, services = await asyncio.gather(self._pods_on(verdict.host), self._endpoints(), self._services())
         if time.monotonic() - began_s > _HUNG_S:
             await asyncio.sleep(_CATCH_UP_S)
         jury = self._watch.jury()
         # While we were reading, the host may have come back, or the reports of the nodes may have stopped arriving.
         if jury is None or not self._still_holds(verdict.host):
             return
-        choice = choose_pods(pods, endpoints, self._silences.living_hosts(jury, time.monotonic()), local_services)
+        choice = choose_pods(pods, endpoints, self._silences.living_hosts(jury, time.monotonic()), services.local, services.unready)
         settled = self._silences.settled_pods(verdict)
         # A pod is marked once in a silence, whichever replica did it. If it is ready again later, its kubelet is alive.
         settled.update(pod.uid for pod in pods if pod.is_marked)
@@ -140,8 +148,12 @@ class _Marker:
                 endpoints += read_endpoints(body)
         return endpoints
 
-    async def _local_services(self) -> set[tuple[str, str]]:
-        return {service async for page in self._api.pages(paths.services()) for service in read_local_services(page["items"])}
+    async def _services(self) -> _Services:
+        services = _Services(set(), set())
+        async for page in self._api.pages(paths.services()):
+            services.local.update(read_local_services(page["items"]))
+            services.unready.update(read_unready_services(page["items"]))
+        return services
 
     async def _mark(self, host: str, pod: Pod, settled: set[str]) -> bool:
         """Whether this write has marked the pod."""

@@ -5,7 +5,7 @@ __all__ = ["Choice", "choose_pods", "tell_marks"]
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
-from carp_operator.api.pod import Endpoint, Pod
+from carp_operator.api.pod import Endpoint, Pod, ServicePort
 from carp_operator.api.reasons import EventReason
 
 from .events import Event
@@ -21,23 +21,33 @@ class Choice(NamedTuple):
 
 
 def choose_pods(
-    pods: Iterable[Pod], endpoints: Collection[Endpoint], living_hosts: Collection[str], local_services: Collection[tuple[str, str]]
+    pods: Iterable[Pod],
+    endpoints: Collection[Endpoint],
+    living_hosts: Collection[str],
+    local_services: Collection[tuple[str, str]],
+    unready_services: Collection[tuple[str, str]] = (),
 ) -> Choice:
     """``pods`` are those of the silent host, and ``endpoints`` those of the whole cluster.
 
     ``local_services`` have a traffic policy Local, with which a node drops connections rather than use a pod on another node.
+    ``unready_services`` have ``publishNotReadyAddresses``, so a mark leaves the names of their pods in DNS.
     """
     # kubecarp's own pods stay ready, because a DaemonSet that is being upgraded would replace one that is not, out of turn.
     candidates = {pod.uid: pod for pod in pods if pod.is_ready and not pod.opts_out and not pod.is_ours}
     here = [endpoint for endpoint in endpoints if endpoint.pod_uid in candidates]
     served_elsewhere = {endpoint.port for endpoint in endpoints if _is_elsewhere(endpoint, candidates, living_hosts)}
     in_services = {endpoint.pod_uid for endpoint in here}
-    needed = {endpoint.pod_uid for endpoint in here if endpoint.port not in served_elsewhere}
+    at_risk = [endpoint for endpoint in here if not _is_lasting_name(endpoint.port, unready_services)]
+    needed = {endpoint.pod_uid for endpoint in at_risk if endpoint.port not in served_elsewhere}
     needed |= {endpoint.pod_uid for endpoint in here if (endpoint.port.namespace, endpoint.port.service) in local_services}
     return Choice(
         to_mark=[candidates[uid] for uid in sorted(in_services - needed)],
         needed=[candidates[uid] for uid in sorted(needed)],
     )
+
+
+def _is_lasting_name(port: ServicePort, unready_services: Collection[tuple[str, str]]) -> bool:
+    return bool(port.hostname) and (port.namespace, port.service) in unready_services
 
 
 def _is_elsewhere(endpoint: Endpoint, pods_here: Collection[str], living_hosts: Collection[str]) -> bool:

@@ -7,7 +7,7 @@ import pytest
 
 from carp_operator.api.group import format_time
 from carp_operator.api.node import read_carp_node
-from carp_operator.api.pod import read_endpoints, read_local_services, read_pod
+from carp_operator.api.pod import read_endpoints, read_local_services, read_pod, read_unready_services
 from carp_operator.controller import marker
 from carp_operator.metrics import Metrics
 from carp_operator.plan.marks import choose_pods
@@ -201,6 +201,7 @@ def endpoints(*entries, service="web", namespace="default", family="IPv4", port=
 
 
 HERE, THERE = entry("here", "silent"), entry("there", "living")
+DB_0 = {"hostname": "db-0"}
 
 
 @pytest.mark.parametrize(
@@ -221,6 +222,8 @@ HERE, THERE = entry("here", "silent"), entry("there", "living")
         pytest.param(endpoints(HERE, THERE) + endpoints(HERE, family="IPv6"), "needed", id="alone in IPv6"),
         pytest.param(endpoints(HERE, THERE) + endpoints(HERE, port="admin"), "needed", id="alone at a port"),
         pytest.param(endpoints(HERE) + endpoints(THERE, namespace="other"), "needed", id="a namesake of its Service"),
+        pytest.param(endpoints(HERE | DB_0, THERE | {"hostname": "db-1"}), "needed", id="alone behind its DNS name"),
+        pytest.param(endpoints(HERE | DB_0, THERE | DB_0), "marked", id="another pod has the same DNS name"),
         pytest.param(endpoints(THERE), "left", id="in no Service"),
         pytest.param(endpoints(entry("former", "silent"), THERE), "left", id="the slice has a former pod"),
     ],
@@ -254,6 +257,14 @@ def test_pods_on_other_nodes_cannot_stand_in_with_the_policy_local(namespace, na
     local = set(read_local_services([{"metadata": {"namespace": namespace, "name": name}, "spec": spec}]))
     expected = ([here], []) if is_marked else ([], [here])
     assert choose_pods([here], endpoints(HERE, THERE), {"living"}, local) == expected
+
+
+@pytest.mark.parametrize("publishes", [True, False])
+def test_a_pod_is_marked_if_its_name_stays_in_dns(publishes):
+    here = pod("here")
+    service = {"metadata": {"namespace": "default", "name": "web"}, "spec": {"publishNotReadyAddresses": publishes}}
+    choice = choose_pods([here], endpoints(HERE | DB_0, THERE), {"living"}, (), set(read_unready_services([service])))
+    assert choice.to_mark == ([here] if publishes else [])
 
 
 class LaggingApi:
