@@ -95,11 +95,11 @@ class _Term:
     async def work(self) -> None:
         """Until the API server refuses what it needs: ApiError or WatchError. Raises what a bug raises."""
         await check_definitions(self._api, services=self._services)
-        if self._services:
-            await learn_api_servers(self._api, self.cache)
         await _until_one_ends(self._reconcile(), *(one.run() for one in self.watches))
 
     async def _reconcile(self) -> None:
+        if self._services:
+            await learn_api_servers(self._api, self.cache)
         # A plan before the first lists would take "not seen yet" for "gone", and remove groups from their nodes.
         for one in self.watches:
             await one.has_listed.wait()

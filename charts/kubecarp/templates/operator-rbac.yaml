@@ -94,6 +94,38 @@ subjects:
   - kind: ServiceAccount
     name: {{ include "kubecarp.operatorServiceAccount" . | quote }}
     namespace: {{ .Release.Namespace | quote }}
+{{- if .Values.loadBalancer.enabled }}
+---
+# kubeadm publishes the address of the control plane in this ConfigMap. No Service may get that address.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: kube-public
+  labels:
+    {{- $labels | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [cluster-info]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: kube-public
+  labels:
+    {{- $labels | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ $name }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "kubecarp.operatorServiceAccount" . | quote }}
+    namespace: {{ .Release.Namespace | quote }}
+{{- end }}
 ---
 # The keys of the groups, and the Lease of the election, in the namespace of the release and nowhere else.
 apiVersion: rbac.authorization.k8s.io/v1

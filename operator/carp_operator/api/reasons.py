@@ -168,6 +168,8 @@ class ServiceReason(StrEnum):
     """The Service works, but a Service with the same text in kubecarp.io/share has another address."""
     REQUEST_IGNORED = "RequestIgnored"
     """The Service works, but not where its externalIPs or an annotation of Cilium or MetalLB ask for."""
+    CONTROL_PLANE_ADDRESS = "ControlPlaneAddress"
+    """The Service works, but its address may be that of the control plane."""
 
 
 class SpreadReason(StrEnum):

@@ -6,10 +6,11 @@ Needs to read CarpGroups and CarpNodes. Nodes, Events, pods and the operator's l
 __all__ = ["DEFAULT_NAMESPACE", "Cluster", "Requests"]
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import Any, Protocol
 
+from carp_operator.api.control_plane import parse_endpoint, read_cluster_info
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import format_time, parse_time
 from carp_operator.api.names import ASSIGNED_CONDITION, LEASE_NAME
@@ -19,7 +20,7 @@ from carp_operator.api.reasons import EventReason, ServiceReason
 from carp_operator.api.service import Service, read_service
 from carp_operator.kube import paths
 
-from .snapshot import EventSeen, GroupSeen, OperatorSeen, Snapshot, read_event, read_operator, see_group
+from .snapshot import ControlPlaneSeen, EventSeen, GroupSeen, OperatorSeen, Snapshot, read_event, read_operator, see_group
 from .stuck_pods import PART_OF_KUBECARP, Obstacle, find_obstacles, read_workload
 from .text import unknown
 
@@ -31,6 +32,8 @@ _EVENTS_NAMESPACE = "default"
 """Where Events about cluster-scoped objects are."""
 _FORBIDDEN, _NOT_FOUND = 403, 404
 _OPERATORS = f"{PART_OF_KUBECARP},app.kubernetes.io/component=operator"
+_STATIC_PODS = "app.kubernetes.io/name=kubecarp"
+_MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _LOG_LINES = 20_000
 """A group writes a few lines for each failover."""
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
@@ -84,9 +87,10 @@ class Cluster:
         carp_nodes = self.carp_nodes()
         is_calm = not any(node.detour.avoided for node in carp_nodes.values())
         operator = self.operator()
+        nodes = self.nodes()
         return Snapshot(
             groups=tuple(groups),
-            nodes=self.nodes(),
+            nodes=nodes,
             carp_nodes=carp_nodes,
             operator=operator,
             uninstalled=bool(groups) and self._is_uninstalled(operator),
@@ -94,7 +98,21 @@ class Cluster:
             pools=tuple(self.pools(optional=True)),
             marks=() if is_calm else tuple(self.marks()),
             obstacles=tuple(self.obstacles()),
+            control_plane=self._control_plane(groups, nodes or {}),
         )
+
+    def _control_plane(self, groups: Iterable[GroupSeen], nodes: Mapping[str, Node]) -> ControlPlaneSeen | None:
+        pods = self._visible(paths.pods("kube-system"), labels=_STATIC_PODS)
+        mirrors = [pod for pod in pods if _MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})]
+        static_pods = {pod["spec"]["nodeName"]: pod["metadata"]["name"] for pod in mirrors}
+        endpoint = read_cluster_info(self._optional(paths.cluster_info(), _NOT_FOUND, _FORBIDDEN) or {})
+        if endpoint is None and static_pods:  # Only kubeadm writes cluster-info.
+            endpoint = parse_endpoint(self._api.server)
+        of_nodes = {host for node in nodes.values() for host in (node.name, *node.addresses)}
+        of_groups = {address for group in groups for address in group.addresses}
+        if endpoint is None or (endpoint.host in of_nodes | of_groups and not static_pods):
+            return None
+        return ControlPlaneSeen(endpoint, static_pods)
 
     def groups(self) -> dict[str, GroupSeen]:
         return {group.name: group for group in map(see_group, self._ours(paths.carp_groups()))}

@@ -33,7 +33,7 @@ def as_text(document: object, output: str) -> str:
 
 def status_document(verdict: Verdict, snapshot: Snapshot) -> Json:
     """The whole picture."""
-    return {
+    document: Json = {
         "healthy": verdict.healthy,
         "headline": verdict.headline,
         "groups": [group_document(group, verdict.group_findings[group.name], snapshot.services_of(group)) for group in verdict.groups],
@@ -44,6 +44,9 @@ def status_document(verdict: Verdict, snapshot: Snapshot) -> Json:
         "operator": {"findings": _findings(verdict.operator_findings)},
         "protections": _protections(find_protections(snapshot)),
     }
+    if control_plane := snapshot.control_plane:
+        document["controlPlane"] = control_plane.endpoint._asdict() | {"staticPods": dict(control_plane.static_pods)}
+    return document
 
 
 def _protections(protections: Protections) -> Json:

@@ -1,4 +1,4 @@
-"""``kubectl carp drain``: what would move where, and which connections still need the node. Changes nothing."""
+"""``kubectl carp drain``: what would move where, and which connections still need the node. Only --move changes something."""
 
 __all__ = ["command"]
 
@@ -16,6 +16,7 @@ from carp_operator.api.node import CarpNode, DetourReport
 from carp_operator.plan.avoided_hosts import find_avoided
 
 from .arguments import complete_nodes
+from .control_plane import StaticSidecar, drain_note
 from .documents import as_text
 from .drain_plan import Drain, Move, simulate
 from .findings import judge
@@ -26,21 +27,26 @@ from .text import clean, count, listed, unknown
 from .waiting import Patience
 
 _TIMEOUT_S = 300
+_MOVE_S = 30
+"""A handover takes less than a second, unless no other member can serve."""
 _IS_IT_ON = "is the Helm value detour.enabled on?"
 _NOBODY = "*** NO CANDIDATE ***"
 
 _HELP = """Shows what would happen to each address if you drained a node and it went down: where the address is now, which node would take
 it over, and whether it would be lost. It is also lost if the next node cannot serve, for example without a ready pod of a Service with
-the policy Local. The exit code is 1 then, and also if the operator is silent, because the state is then old. Nothing is changed.
+the policy Local. The exit code is 1 then, and also if the operator is silent, because the state is then old. Only --move changes something.
 
 To drain the node, use `kubectl drain`. A cordoned node hands its addresses and its shares of spread addresses over, but it still carries
 the connections to Services that were open then. --wait returns when these have ended, or with exit code 1 after --timeout.
+
+A drain does not move the address of the control plane. If a static pod of kubecarp on the node has it, --move hands it over.
 
 \b
 examples:
   kubectl carp drain --simulate node-a
   kubectl carp drain --simulate node-a && kubectl drain node-a --ignore-daemonsets
   kubectl cordon node-a && kubectl carp drain --wait node-a
+  kubectl carp drain --move cp-1
 """
 
 
@@ -48,13 +54,14 @@ examples:
 @click.argument("node", metavar="NODE", shell_complete=complete_nodes)
 @click.option("--simulate", "simulated", is_flag=True, help="show what would move where")
 @click.option("--wait", is_flag=True, help="first wait until no open connection to a Service needs the node")
+@click.option("--move", is_flag=True, help="first hand over the address of the control plane, if the node has it")
 @timeout_option(_TIMEOUT_S)
 @output_option("table", "json", "yaml")
 @for_cluster()
 @click.pass_obj
-def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout: float, output: str) -> int:
+def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout: float, output: str, move: bool = False) -> int:
     """The command."""
-    if not (simulated or wait):
+    if not (simulated or wait or move):
         raise click.UsageError(
             f"this only shows what would happen: add --simulate or --wait. To drain the node use `kubectl drain {shell_word(node)}`"
         )
@@ -65,6 +72,8 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
     known = {*(snapshot.nodes or ()), *snapshot.carp_nodes, *(member.node for group in verdict.groups for member in group.members)}
     if node not in known:
         raise OperatorError(unknown("node", node, sorted(known)))
+    if move:
+        _move(session, snapshot, node, min(timeout, _MOVE_S))
     if wait:
         _refuse_futile_wait(snapshot, node)
         _wait(session, screen, node, timeout)
@@ -77,16 +86,27 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
     for warning in session.cluster.handover_warnings():
         click.echo(f"note: {clean(warning)}", err=True)
     drain = simulate(node, verdict.groups, snapshot)
+    control_plane = drain_note(session, snapshot, node)
     if output == "table":
-        screen.show(*_picture(drain))
+        screen.show(*_picture(drain, control_plane))
         if left:
             screen.say(f"{_carried(node, left)}; `kubectl carp drain --wait {shell_word(node)}` waits for the last one", "yellow")
         elif wait:
             screen.say(f"no open connection needs {node}")
     else:
-        write_document(as_text(_document(drain) | {"olderConnections": left}, output))
+        note = {"controlPlane": control_plane} if control_plane else {}
+        write_document(as_text(_document(drain) | {"olderConnections": left} | note, output))
     # If the operator is silent, the statuses are old. Then the simulation cannot promise that a drain is safe.
     return FAILED if drain.lost or verdict.operator_findings else DONE
+
+
+def _move(session: Session, snapshot: Snapshot, node: str, timeout_s: float) -> None:
+    """Raises OperatorError."""
+    pod = snapshot.control_plane.static_pods.get(node) if snapshot.control_plane else None
+    if pod is None:
+        raise OperatorError(f"you see no static pod of kubecarp on {node}; with systemd, run `carp-sidecar handover GROUP` there")
+    StaticSidecar(session, pod).hand_over(timeout_s)
+    click.echo(f"note: {node} does not have the address of the control plane now", err=True)
 
 
 def _detour(node: CarpNode | None) -> DetourReport:
@@ -127,8 +147,11 @@ def _wait(session: Session, screen: Screen, node: str, timeout_s: float) -> None
     raise OperatorError(f"after {timeout_s:g} s, {obstacle}")
 
 
-def _picture(drain: Drain) -> Iterator[RenderableType]:
-    yield Text(clean(_headline(drain)), style=_headline_style(drain))
+def _picture(drain: Drain, control_plane: str) -> Iterator[RenderableType]:
+    if drain.moves or drain.shares or not control_plane:
+        yield Text(clean(_headline(drain)), style=_headline_style(drain))
+    if control_plane:
+        yield Text(clean(control_plane), style="yellow")
     if drain.moves:
         yield Text()
         yield prose(("ADDRESS", "GROUP", "CURRENT", "", "SUCCESSOR", "NOTE"), (_row(drain.node, move) for move in drain.moves))

@@ -19,7 +19,7 @@ from .text import unknown
 from .waiting import Patience
 
 _TIMEOUT_S = 15
-_UNSOLVED = (ServiceReason.ADDRESS_IN_USE, ServiceReason.SHARING_CONFLICT, ServiceReason.NOT_SHARED)
+_UNSOLVED = (ServiceReason.ADDRESS_IN_USE, ServiceReason.SHARING_CONFLICT, ServiceReason.NOT_SHARED, ServiceReason.CONTROL_PLANE_ADDRESS)
 """A Service that has one of these reasons afterwards has not got what the user wanted."""
 
 _HELP = """Gives Services another address: one of a CarpPool that is for them, if their own is not.

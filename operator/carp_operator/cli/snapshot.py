@@ -3,12 +3,24 @@
 A status is what the operator last wrote. ``Snapshot`` holds what the nodes report beside it, so that a view can show where the two differ.
 """
 
-__all__ = ["ConditionSeen", "EventSeen", "GroupSeen", "MemberSeen", "OperatorSeen", "Snapshot", "read_event", "read_operator", "see_group"]
+__all__ = [
+    "ConditionSeen",
+    "ControlPlaneSeen",
+    "EventSeen",
+    "GroupSeen",
+    "MemberSeen",
+    "OperatorSeen",
+    "Snapshot",
+    "read_event",
+    "read_operator",
+    "see_group",
+]
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+from carp_operator.api.control_plane import ApiEndpoint
 from carp_operator.api.errors import BadObject
 from carp_operator.api.group import parse_time
 from carp_operator.api.names import ENDPOINT_CHECK, MARKS_PODS_ANNOTATION, POOL_LABEL
@@ -154,6 +166,15 @@ class OperatorSeen:
     marks_pods: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class ControlPlaneSeen:
+    """The address of the control plane, if it is that of no node and of no CarpGroup."""
+
+    endpoint: ApiEndpoint
+    static_pods: Mapping[str, str]
+    """The static pods of kubecarp, by node."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
     """Everything at one moment."""
@@ -174,6 +195,7 @@ class Snapshot:
     """The Events about marked pods, the oldest first. They are read only while a host is avoided."""
     obstacles: tuple[Obstacle, ...] = ()
     """What keeps pods of kubecarp from starting."""
+    control_plane: ControlPlaneSeen | None = None
 
     def group(self, name: str) -> GroupSeen | None:
         return next((group for group in self.groups if group.name == name), None)

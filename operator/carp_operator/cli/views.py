@@ -12,7 +12,7 @@ from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import ConditionType, SpreadReason
 
 from .findings import Finding, Level, Verdict, worst
-from .protections import Protections, find_protections
+from .protections import find_protections
 from .snapshot import GroupSeen, Snapshot
 from .terminal import Rows, rows, sentences, styled
 from .text import age, clean, listed
@@ -36,7 +36,7 @@ def status_picture(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bo
         picture += [Text(), sentences(said)]
     if verdict.node_findings:
         picture += [Text(), *_nodes(verdict, snapshot)]
-    return picture + _asides(verdict, find_protections(snapshot))
+    return picture + _asides(verdict, snapshot)
 
 
 def addresses(group: GroupSeen, *, wide: bool = False) -> str:
@@ -130,7 +130,7 @@ def _state(node: Node, carp_node: CarpNode | None) -> str:
     return f"{state}{cordoned}{silent}"
 
 
-def _asides(verdict: Verdict, protections: Protections) -> list[RenderableType]:
+def _asides(verdict: Verdict, snapshot: Snapshot) -> list[RenderableType]:
     """What explains the picture without being part of it."""
     lines = []
     if verdict.wrong_groups:
@@ -139,6 +139,11 @@ def _asides(verdict: Verdict, protections: Protections) -> list[RenderableType]:
         lines.append(f"no agent has ever reported from {listed(verdict.unreported)}: no group runs there")
     if "nodes" in verdict.hidden:
         lines.append("you may not list Nodes: their state is not shown")
+    if control_plane := snapshot.control_plane:
+        nodes = listed(sorted(control_plane.static_pods))
+        server = f"static pods of kubecarp run on {nodes}" if nodes else "no static pod of kubecarp serves it"
+        lines.append(f"the control plane has the address {control_plane.endpoint}; {server}")
+    protections = find_protections(snapshot)
     if protections.is_relevant:
         lines.append(protections.line)
     return [Text(), *(Text(clean(line), style="dim") for line in lines)] if lines else []

@@ -23,9 +23,11 @@ from carp_operator.api.names import CONTROLLER, GROUP, VERSION
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.session import open_session
+from carp_operator.plan.world import Changes
 
 from . import handlers
 from .cache import Cache, Kind
+from .control_plane import find_api_servers, find_control_plane
 from .handlers import CONNECT_TIMEOUT_S, RECONNECT_S, SECRET_FIELDS, SERVER_TIMEOUT_S
 
 GROUPS = {"carpgroups": Kind.GROUP, "carpnodes": Kind.CARP_NODE, "nodes": Kind.NODE, "secrets": Kind.SECRET}
@@ -262,12 +264,11 @@ async def relist(api: Api, cache: Cache, namespace: str, *, services: bool = Fal
 
 
 async def learn_api_servers(api: Api, cache: Cache) -> None:
-    """Read the addresses of the API servers, as far as they enter them and the operator may read that. ApiError."""
-    try:
-        endpoint_slice = await asyncio.to_thread(api.get, paths.api_servers())
-    except ApiError as error:
-        if error.status not in {HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND}:
-            raise
-        endpoint_slice = {}
-    endpoints = endpoint_slice.get("endpoints") or ()
-    cache.world.api_servers = tuple(address for endpoint in endpoints for address in endpoint["addresses"])
+    """Read the addresses of the API servers and of the control plane. Raises ApiError."""
+    world = cache.world
+    api_servers = await find_api_servers(api)
+    control_plane = await find_control_plane(api, world.control_plane)
+    if (api_servers, control_plane) != (world.api_servers, world.control_plane):
+        world.api_servers = api_servers
+        world.control_plane = control_plane
+        cache.give_back(Changes(services=True))

@@ -12,7 +12,7 @@ import re
 import socket
 import ssl
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Any
@@ -100,12 +100,18 @@ class Api:
             raise ApiError(0, "NoConfiguration", f"the proxy {configuration.proxy} cannot be used: {error}") from error
         self._client = DynamicClient(client, discoverer=_no_discovery)  # type: ignore[no-untyped-call]
         pools = client.rest_client.pool_manager
-        https_pool = _with_own_contexts(pools.pool_classes_by_scheme["https"], configuration)
+        https_pool = _with_own_contexts(pools.pool_classes_by_scheme["https"], configuration, self._note_certificate)
         pools.pool_classes_by_scheme = pools.pool_classes_by_scheme | {"https": https_pool}
         self.proxy = str(pools.proxy) if pools.proxy else None
         self.server: str = configuration.host
         self.ahead_s = 0.0
         """How far the clock of the API server was ahead of ours at its last answer."""
+        self.certified_hosts: tuple[str, ...] = ()
+        """The addresses and DNS names in the certificate of the API server that answered last."""
+
+    def _note_certificate(self, certificate: Mapping[str, Any]) -> None:
+        names = certificate.get("subjectAltName", ())
+        self.certified_hosts = tuple(host for kind, host in names if kind in {"DNS", "IP Address"})
 
     def get(self, path: str) -> Json:
         found: Json = self.request("GET", path)
@@ -323,8 +329,12 @@ def trusting(configuration: Configuration) -> ssl.SSLContext:
     return context
 
 
-def _with_own_contexts(pool: type[urllib3.HTTPSConnectionPool], configuration: Configuration) -> type[urllib3.HTTPSConnectionPool]:
+def _with_own_contexts(
+    pool: type[urllib3.HTTPSConnectionPool], configuration: Configuration, connected: Callable[[Json], None]
+) -> type[urllib3.HTTPSConnectionPool]:
     """The same kind of pool, but each of its connections gets a new context from ``trusting``.
+
+    ``connected`` gets the certificate of the server after each handshake.
 
     urllib3 loads the certificates into the context whenever it connects. If two threads do that to one context, OpenSSL frees memory twice.
     """
@@ -333,6 +343,7 @@ def _with_own_contexts(pool: type[urllib3.HTTPSConnectionPool], configuration: C
         def connect(self) -> None:
             self.ssl_context = trusting(configuration)
             super().connect()
+            connected(self.sock.getpeercert() or {})
 
     return type(pool.__name__, (pool,), {"ConnectionCls": HTTPSConnection})  # Both names are in the messages of urllib3.
 

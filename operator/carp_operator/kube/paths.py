@@ -1,9 +1,9 @@
 """Where objects are on the API server."""
 
 __all__ = [
-    "all_pods", "api_servers", "carp_group", "carp_groups", "carp_node", "carp_nodes", "carp_pool", "carp_pools", "config_maps",
-    "daemon_sets", "deployments", "endpoint_slices", "events", "gateway_classes", "host_endpoints", "ingress_classes", "lease", "leases",
-    "namespaces", "nodes", "pods", "secret", "secrets", "service", "services",
+    "all_pods", "api_servers", "carp_group", "carp_groups", "carp_node", "carp_nodes", "carp_pool", "carp_pools", "cluster_info",
+    "config_maps", "daemon_sets", "deployments", "endpoint_slices", "events", "gateway_classes", "host_endpoints", "ingress_classes",
+    "lease", "leases", "namespaces", "nodes", "pods", "secret", "secrets", "service", "services",
 ]  # fmt: skip
 
 from carp_operator.api.names import GROUP, VERSION
@@ -67,6 +67,11 @@ def carp_pool(name: str) -> str:
 def api_servers() -> str:
     """Where the API servers enter their own addresses."""
     return "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
+
+
+def cluster_info() -> str:
+    """Where kubeadm publishes the endpoint of the control plane."""
+    return "/api/v1/namespaces/kube-public/configmaps/cluster-info"
 
 
 def services() -> str:

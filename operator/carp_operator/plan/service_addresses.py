@@ -136,6 +136,8 @@ class _Steps:
         return missed
 
     def _give_back(self, service: Service, address: Address) -> None:
+        if address in self._register.pools.withdrawn:
+            return
         is_needed = address.version in service.versions and address.version not in self._register.given(service)
         if is_needed and all(may_stay_together(service, user) for user in self._register.users.get(address, ())):
             self._register.give(service, address)

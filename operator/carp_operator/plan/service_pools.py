@@ -35,6 +35,10 @@ class Pools:
     records: Records = field(default_factory=Records)
     host_ports: Mapping[Address, Mapping[tuple[str, int], str]] = field(default_factory=dict)
     """The hostPorts that answer at each address of a group with ``hostPorts: Open``, with a node that has each."""
+    control_plane: frozenset[Address] = frozenset()
+    """The reserved addresses that the control plane has or may have."""
+    withdrawn: frozenset[Address] = frozenset()
+    """Those that it certainly has. A Service loses such an address, and so does its group."""
 
     def __post_init__(self) -> None:
         self.pools = sorted(self.pools, key=lambda pool: (pool.created, pool.uid, pool.name))

@@ -170,4 +170,8 @@ class Register:
                 return Waiting(ServiceReason.SHARING_CONFLICT, sentence)
         if clash := self.external_clash(address, service):
             return Waiting(ServiceReason.SHARING_CONFLICT, f"{clash}; remove it there, or {way_out}")
+        if address in self.pools.control_plane:
+            fault = "the certificate or a DNS name of the API server has this address too"
+            sentence = f"{fault}; if it is the address of the control plane, {way_out}"
+            return Waiting(ServiceReason.CONTROL_PLANE_ADDRESS, sentence)
         return None

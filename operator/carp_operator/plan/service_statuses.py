@@ -15,7 +15,7 @@ from .service_addresses import Address, Assignment, Waiting
 
 Json = dict[str, Any]
 
-_HARMLESS = (ServiceReason.NOT_SHARED, ServiceReason.REQUEST_IGNORED)
+_HARMLESS = (ServiceReason.NOT_SHARED, ServiceReason.REQUEST_IGNORED, ServiceReason.CONTROL_PLANE_ADDRESS)
 """With these remarks the Service works, so its condition is true."""
 
 

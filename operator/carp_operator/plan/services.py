@@ -19,6 +19,7 @@ from carp_protocol.config import HostPorts
 from .events import Event
 from .pool_status import pool_statuses
 from .service_addresses import Address, Assignment, Pools, Waiting, assign
+from .service_control_plane import closed_addresses
 from .service_groups import Layout, Place, PlannedGroup, endpoint_port_of, place
 from .service_ownership import own_addresses, own_groups
 from .service_records import Record, Records, record_text
@@ -109,6 +110,8 @@ class ServicePlanner:
         # Then each address gets its group.
         trial = Trial(world, subnets)
         places = _kept(records, stored) | _wanted(ours, pools)
+        for address in pools.withdrawn:
+            places.pop(address, None)
         layout = place(places, made, world, subnets, trial)
         self._needed = [group for name, group in made.items() if name in layout.groups]
         wishes = Wishes(ours, places, world.pools, made)
@@ -128,7 +131,7 @@ class ServicePlanner:
 
         # Without a pool, no user can expect an address from us, so no Service gets a reminder.
         left_alone = [one for one in services if one.key not in assignments] if world.pools else []
-        events = (*_warnings(writes), *self._remind(left_alone, now), *self._tell_masters(running, services, writes))
+        events = (*_warnings(writes, pools), *self._remind(left_alone, now), *self._tell_masters(running, services, writes))
         return ServicePlan(
             groups=tuple(groups),
             empty_groups=tuple(group for name, group in stored.items() if name not in layout.groups),
@@ -190,16 +193,22 @@ class ServicePlanner:
 
     def _pools(self, world: World, made: Mapping[str, CarpGroup], subnets: Subnets, records: Records) -> Pools:
         in_use = _in_use(world, subnets)
+        closed = closed_addresses(world.control_plane, world.services.values())
+        withdrawn = closed - world.control_plane.likely
+        certified = dict.fromkeys(closed, "in the certificate or a DNS name of the API server")
+        published = dict.fromkeys(withdrawn, "the address of the control plane")
         return Pools(
             pools=list(world.pools.values()),
             networks=subnets.ranges,
-            reserved=_of_other_groups(world, made) | in_use,
+            reserved=certified | published | _of_other_groups(world, made) | in_use,
             made=own_addresses(world, made, in_use),
             former=self._former,
             has_reports=any(node.interfaces for node in world.carp_nodes.values()),
             of_hosts=subnets.reserved,
             records=records,
             host_ports=_open_host_ports(world, made.values()),
+            control_plane=closed,
+            withdrawn=withdrawn,
         )
 
     def _remember(self, assignments: Mapping[str, Assignment]) -> None:
@@ -337,8 +346,24 @@ def _refused(layout: Layout, stored: Mapping[str, CarpGroup], trial: Trial, serv
     return found
 
 
-def _warnings(writes: Iterable[ServiceWrite]) -> list[Event]:
-    return [event for write in writes if (event := _refusal(write) or _lost_address(write))]
+def _warnings(writes: Iterable[ServiceWrite], pools: Pools) -> list[Event]:
+    found = (_withdrawal(write, pools.withdrawn) or _refusal(write) or _lost_address(write) for write in writes)
+    return [event for event in found if event]
+
+
+def _withdrawal(write: ServiceWrite, withdrawn: Container[Address]) -> Event | None:
+    """An Event for a Service that loses the address of the control plane."""
+    service = write.service
+    lost = [address for address in service.addresses if address in withdrawn]
+    if write.condition is None or not lost:
+        return None
+    note = f"it loses {_names(lost)}, which is the address of the control plane"
+    if write.addresses:
+        note += f", and has {_names(write.addresses)} now; update its clients and DNS records"
+    else:
+        note += f"; {write.condition['message']}"
+    when = write.condition["lastTransitionTime"]
+    return _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, "AssignAddress", note, when)
 
 
 def _refusal(write: ServiceWrite) -> Event | None:

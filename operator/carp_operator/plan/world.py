@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from carp_operator.api.control_plane import ControlPlane
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Interface, Node
 from carp_operator.api.pool import CarpPool
@@ -101,6 +102,7 @@ class World:
     last_vhid: int = 255
     unserved: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     """The condition kubecarp.io/Unserved of each Service that has it, by namespace/name."""
+    control_plane: ControlPlane = field(default_factory=ControlPlane)
 
     def entry(self, group: CarpGroup, node: str) -> Mapping[str, Any] | None:
         """What the node's CarpNode holds of the group; what is left of an earlier group of its name is not of it."""

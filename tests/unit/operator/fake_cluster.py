@@ -109,6 +109,8 @@ class FakeApi:
         self._check(path)
         if fields.startswith("metadata.name="):
             return [body for place, body in self.objects.items() if place == f"{path}/{fields.partition('=')[2]}"], 1
+        if path == paths.pods("kube-system") and "name=kubecarp" in labels:
+            return [body for place, body in self.objects.items() if place.startswith(path)], 1
         if path == paths.services():
             return copy.deepcopy([one for one in self.objects.values() if one["kind"] == "Service"]), 1
         if "part-of=kubecarp" in labels and "component in" not in labels:
@@ -185,6 +187,8 @@ def _path(body: Json) -> str:
     name = body["metadata"]["name"]
     if body["kind"] == "Service":
         return paths.service(body["metadata"]["namespace"], name)
+    if name == "cluster-info":
+        return paths.cluster_info()
     namespace = body["metadata"].get("namespace", "")
     folders = {
         "CarpGroup": paths.carp_groups(),

@@ -1,0 +1,59 @@
+"""What a cluster reveals about the address of its control plane, whichever program serves it.
+
+No object names that address on every distribution. kubeadm publishes it in the ConfigMap
+``cluster-info``, and everywhere it has to be in the certificate of the API server.
+"""
+
+__all__ = ["ApiEndpoint", "ControlPlane", "parse_endpoint", "read_cluster_info"]
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address
+from typing import Any, NamedTuple
+from urllib.parse import urlsplit
+
+_HTTPS_PORT = 443
+_SERVER = re.compile(r"""\bserver"?: *["']?(https://[^\s"',}]+)""")
+"""The ConfigMap has a kubeconfig with one cluster, as YAML or JSON."""
+
+
+class ApiEndpoint(NamedTuple):
+    """Where nodes and users reach the API. The host is an address or a DNS name."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ControlPlane:
+    """The addresses that no pool hands out, because the control plane has them or may have them."""
+
+    address: IPv4Address | IPv6Address | None = None
+    """The address in ``cluster-info``. A Service that has it must leave it."""
+    likely: frozenset[IPv4Address | IPv6Address] = frozenset()
+    """Addresses from the certificate and from DNS. They may be outdated, or come from a wildcard
+    record, so a Service that has one only gets a warning."""
+    port: int = 6443
+
+    @property
+    def addresses(self) -> frozenset[IPv4Address | IPv6Address]:
+        return self.likely | {self.address} if self.address else self.likely
+
+
+def parse_endpoint(url: str) -> ApiEndpoint | None:
+    """The host and the port of a URL, or None if it has no valid ones."""
+    try:
+        parts = urlsplit(url)
+        return ApiEndpoint(parts.hostname, parts.port or _HTTPS_PORT) if parts.hostname else None
+    except ValueError:
+        return None
+
+
+def read_cluster_info(body: Mapping[str, Any]) -> ApiEndpoint | None:
+    """The endpoint in the ConfigMap ``cluster-info``, or None if it names none."""
+    found = _SERVER.search((body.get("data") or {}).get("kubeconfig", ""))
+    return parse_endpoint(found[1]) if found else None

@@ -1,0 +1,67 @@
+"""Finds the addresses of the API servers and of the control plane, which no Service may get."""
+
+__all__ = ["find_api_servers", "find_control_plane"]
+
+import asyncio
+import socket
+from http import HTTPStatus
+
+from carp_operator.api.control_plane import ControlPlane, read_cluster_info
+from carp_operator.api.group import read_addresses
+from carp_operator.kube import paths
+from carp_operator.kube.api import Api, ApiError, Json
+
+_RESOLVE_S = 2.0
+"""A new leader waits for the answer, and the name server may have died with the former leader."""
+_MOST_NAMES = 4
+"""Each lookup occupies a thread that the requests need too."""
+
+
+async def find_api_servers(api: Api) -> tuple[str, ...]:
+    """The API servers' own addresses. Raises ApiError."""
+    endpoints = (await _get_optional(api, paths.api_servers())).get("endpoints") or ()
+    return tuple(address for endpoint in endpoints for address in endpoint["addresses"])
+
+
+async def find_control_plane(api: Api, before: ControlPlane) -> ControlPlane:
+    """The addresses that the cluster reveals now. Raises ApiError."""
+    endpoint = read_cluster_info(await _get_optional(api, paths.cluster_info()))
+    hosts = list(dict.fromkeys([*([endpoint.host] if endpoint else []), *api.certified_hosts]))
+    likely = set(read_addresses(hosts))
+    names = [host for host in hosts if _is_external_name(host)][:_MOST_NAMES]
+    for resolved in await asyncio.gather(*map(_resolve, names)):
+        # While the name server does not answer, the addresses of its last answer stay reserved.
+        likely.update(before.likely if resolved is None else read_addresses(resolved))
+    if endpoint is None:
+        return ControlPlane(likely=frozenset(likely))
+    address = next(iter(read_addresses([endpoint.host])), None)
+    return ControlPlane(address=address, likely=frozenset(likely - {address}), port=endpoint.port)
+
+
+def _is_external_name(host: str) -> bool:
+    """Whether it is a full DNS name, and not one of the Service ``kubernetes``."""
+    is_name = "." in host and "*" not in host and not read_addresses([host])
+    return is_name and not host.startswith("kubernetes.default")
+
+
+async def _resolve(name: str) -> list[str] | None:
+    """The addresses of a name, or None if the name server did not answer."""
+    absolute = f"{name.removesuffix('.')}."  # The search domains of a pod could match a wildcard.
+    try:
+        async with asyncio.timeout(_RESOLVE_S):
+            found = await asyncio.get_running_loop().getaddrinfo(absolute, None)
+    except socket.gaierror as error:
+        return None if error.errno == socket.EAI_AGAIN else []
+    except (OSError, UnicodeError):
+        return None
+    return [str(address[0]) for *_, address in found]
+
+
+async def _get_optional(api: Api, path: str) -> Json:
+    """The object, or an empty one if it does not exist or the operator may not read it."""
+    try:
+        return await asyncio.to_thread(api.get, path)
+    except ApiError as error:
+        if error.status not in {HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND}:
+            raise
+        return {}

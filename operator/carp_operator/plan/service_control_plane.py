@@ -1,0 +1,29 @@
+"""Decides which addresses of the control plane are closed to Services. No IO.
+
+A pool's group refuses every port that no Service has, so a Service at that address cuts off the
+API. The exception is a Service through which the API is reached: it has to keep its address.
+"""
+
+__all__ = ["closed_addresses"]
+
+from collections.abc import Iterable
+
+from carp_operator.api.control_plane import ControlPlane
+from carp_operator.api.group import read_addresses
+from carp_operator.api.service import Service
+
+from .service_pools import Address
+
+
+def closed_addresses(control_plane: ControlPlane, services: Iterable[Service]) -> frozenset[Address]:
+    """The addresses of the control plane, except those at which a Service leads to the API."""
+    closed = set(control_plane.addresses)
+    for service in services:
+        is_kubernetes = service.key == "default/kubernetes"
+        if not (is_kubernetes or ("TCP", control_plane.port) in service.ports):
+            continue
+        closed.difference_update(service.addresses)
+        # An administrator must be able to create such a Service again, but other users must not.
+        if is_kubernetes or service.namespace == "kube-system":
+            closed.difference_update(read_addresses(service.requests))
+    return frozenset(closed)

@@ -1,0 +1,165 @@
+"""No pool hands out the address of the control plane."""
+
+import socket
+from ipaddress import ip_address
+
+import pytest
+
+from carp_operator.api.control_plane import ControlPlane
+from carp_operator.controller.cache import Cache, Kind
+from carp_operator.controller.watch import learn_api_servers
+from carp_operator.kube import paths
+from carp_operator.kube.api import ApiError
+from lab.service_world import ServiceWorld
+
+ADDRESS = "10.77.0.200"
+OTHER = "10.77.0.201"
+PUBLISHED = ControlPlane(address=ip_address(ADDRESS))
+CERTIFIED = ControlPlane(likely=frozenset({ip_address(ADDRESS)}))
+ASKS = {"kubecarp.io/addresses": ADDRESS}
+
+
+@pytest.fixture
+def cluster():
+    made = ServiceWorld()
+    made.pool("lan", ADDRESS)
+    return made
+
+
+def upgrade(cluster, control_plane):
+    """A new operator finds what one has left that did not know the control plane."""
+    cluster.rest()
+    assert cluster.serving(ADDRESS)
+    cluster.begin()
+    cluster.cache.world.control_plane = control_plane
+    cluster.told.clear()
+
+
+@pytest.mark.parametrize("control_plane", [PUBLISHED, CERTIFIED])
+def test_a_new_service_does_not_get_it(cluster, control_plane):
+    cluster.cache.world.control_plane = control_plane
+    cluster.service("any")
+    cluster.service("asks", annotations=ASKS, ports=[{"port": 6443}])
+    cluster.rest()
+    assert (cluster.said("any")[0], cluster.said("asks")[0]) == ("PoolExhausted", "AddressTaken")
+    assert not cluster.serving(ADDRESS)
+
+
+@pytest.mark.parametrize("nodes_are_ready", [True, False], ids=["ready nodes", "kubelets cut off"])
+def test_a_service_that_has_it_gets_another_and_is_told_once(cluster, nodes_are_ready):
+    cluster.service("shop")
+    upgrade(cluster, PUBLISHED)
+    cluster.pool("lan", ADDRESS, OTHER)
+    for name, node in list(cluster.objects[Kind.NODE].items()):
+        conditions = [{"type": "Ready", "status": str(nodes_are_ready)}]
+        cluster.write_status(Kind.NODE, name, node["status"] | {"conditions": conditions})
+    cluster.rest()
+    assert not cluster.serving(ADDRESS)
+    assert ADDRESS not in cluster.addresses("shop")
+    (told,) = [note for _, note in cluster.told if ADDRESS in note]
+    assert told.startswith(f"it loses {ADDRESS}, which is the address of the control plane")
+    if nodes_are_ready:
+        assert cluster.addresses("shop") == [OTHER]
+
+
+def test_the_other_addresses_of_its_group_stay(cluster):
+    cluster.pool("lan", f"{ADDRESS}-10.77.0.205")
+    names = "abcdef"
+    for name in names:
+        cluster.service(name)
+    upgrade(cluster, PUBLISHED)
+    before = {name: cluster.addresses(name) for name in names}
+    cluster.rest()
+    assert not cluster.serving(ADDRESS)
+    for name, (address,) in before.items():
+        assert cluster.addresses(name) == ([] if address == ADDRESS else [address])
+        assert address == ADDRESS or cluster.serving(address)
+
+
+def test_a_service_loses_it_although_it_asks_for_it(cluster):
+    cluster.service("shop", annotations=ASKS)
+    upgrade(cluster, PUBLISHED)
+    cluster.rest()
+    assert not cluster.serving(ADDRESS)
+    assert cluster.said("shop") == ("AddressTaken", f"{ADDRESS} is the address of the control plane; ask for another address")
+
+
+def test_an_address_of_the_certificate_stays_until_a_user_moves_the_service(cluster):
+    cluster.service("shop")
+    upgrade(cluster, CERTIFIED)
+    cluster.pool("lan", ADDRESS, OTHER)
+    cluster.rest()
+    assert (cluster.addresses("shop"), cluster.said("shop")[0]) == ([ADDRESS], "ControlPlaneAddress")
+    assert any("kubectl carp reassign default/shop" in note for _, note in cluster.told)
+    cluster.reassign("shop")
+    cluster.rest()
+    assert (cluster.addresses("shop"), cluster.serving(ADDRESS)) == ([OTHER], [])
+
+
+@pytest.mark.parametrize("control_plane", [PUBLISHED, CERTIFIED])
+def test_a_service_that_leads_to_the_api_keeps_it(cluster, control_plane):
+    cluster.service("api", ports=[{"port": 6443}])
+    upgrade(cluster, control_plane)
+    cluster.rest()
+    assert cluster.said("api") == ("Assigned", ADDRESS)
+
+
+def test_an_administrator_can_create_a_service_for_the_api(cluster):
+    cluster.cache.world.control_plane = PUBLISHED
+    cluster.put(Kind.NAMESPACE, {"metadata": {"name": "kube-system"}})
+    metadata = {"name": "api", "namespace": "kube-system", "annotations": ASKS}
+    cluster.put(Kind.SERVICE, {"metadata": metadata, "spec": {"type": "LoadBalancer", "ports": [{"port": 6443}]}})
+    assert [write.spec["addresses"] for write in cluster.plan_services().groups] == [[ADDRESS]]
+
+
+class Api:
+    """Has ``cluster-info`` with this server, or refuses it."""
+
+    def __init__(self, server="", certified_hosts=()):
+        self._server = server
+        self.certified_hosts = certified_hosts
+
+    def get(self, path):
+        if path != paths.cluster_info() or not self._server:
+            raise ApiError(403, "Forbidden", "forbidden")
+        return {"data": {"kubeconfig": f"clusters:\n- cluster:\n    server: {self._server}\n  name: ''\n"}}
+
+
+@pytest.fixture
+def names(monkeypatch):
+    """The answers of a name server."""
+    answers = {"api.example.org.": ADDRESS}
+
+    def getaddrinfo(name, *_):
+        if name not in answers:
+            raise socket.gaierror(socket.EAI_AGAIN, "no answer")
+        return [(0, 0, 0, "", (answers[name], 0))]
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+    return answers
+
+
+@pytest.mark.parametrize(
+    "api, found",
+    [
+        (Api(f"https://{ADDRESS}:6443", (ADDRESS,)), PUBLISHED),
+        (Api("https://[fd77::10]"), ControlPlane(address=ip_address("fd77::10"), port=443)),
+        (Api("https://api.example.org:6443"), CERTIFIED),
+        (Api("", ("cp-1", "kubernetes.default.svc", ADDRESS)), CERTIFIED),
+        (Api("", ("api.example.org",)), CERTIFIED),
+        (Api("https://[broken:port"), ControlPlane()),
+    ],
+)
+async def test_where_the_operator_finds_it(names, api, found):
+    cache = Cache()
+    await learn_api_servers(api, cache)
+    assert cache.world.control_plane == found
+    assert cache.take_changes().services == (found != ControlPlane())
+
+
+async def test_it_stays_reserved_while_the_name_server_is_down(names):
+    cache = Cache()
+    for _ in range(2):
+        await learn_api_servers(Api("https://api.example.org:6443"), cache)
+        assert cache.world.control_plane == CERTIFIED
+        names.clear()
