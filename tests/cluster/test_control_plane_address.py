@@ -32,7 +32,7 @@ UP_S = 120.0
 DETECTED_MS = 1500
 """Half a second on a quiet machine; here two API servers have just been started."""
 CHECKED_S = 5.0
-"""The health check of the example asks every two seconds: until then its node stays demoted, and takes over later than it can."""
+"""The health check of the example asks every second: until then its node stays demoted, and takes over later than it can."""
 API_AWAY_S = 10.0
 """kubectl gives up on each try after 2 s and is tried again."""
 
@@ -61,6 +61,7 @@ def render(cluster: RealCluster, folder: Path) -> Path:
     """The commands of the example, for these nodes and this address."""
     group = yaml.safe_load((EXAMPLE / "carpgroup.yaml").read_text())
     group["spec"]["addresses"] = [API_ADDRESS]
+    del group["spec"]["healthChecks"][1:]  # These nodes have no etcd of their own.
     (folder / "carpgroup.yaml").write_text(yaml.safe_dump(group))
     nodes = [{"name": name, "addresses": [f"{cluster[name].address}/24@eth0"]} for name in CONTROL_PLANES]
     (folder / "nodes.yaml").write_text(yaml.safe_dump_all(nodes))
