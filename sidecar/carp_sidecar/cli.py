@@ -31,8 +31,9 @@ _DESCRIPTION = """\
 Moves virtual IP addresses between Linux hosts. The hosts elect the master of each
 address with CARP, and another host takes over when the master dies.
 
-`run` is the daemon. The other commands ask or direct a daemon that runs on this
-host, through its control socket."""
+`run` is the daemon. `status`, `watch`, `handover`, `demote`, `undemote`, `resign`
+and `reload` use the control socket of the daemon on this host. The other commands
+need no daemon."""
 
 _EPILOG = f"""\
 exit codes:
@@ -226,9 +227,14 @@ def _add_client_commands(commands: _Commands) -> None:
     handover.add_argument("--force", action="store_true", help="also to a host that cannot serve, which then has 30 s to recover")
     handover.add_argument("--no-wait", action="store_true", help="do not wait for the successor")
     demote = _add(
-        commands, "demote", "lower the rank of this host, or exclude it from the election",
-        "Lowers the rank of this host in a group, so that a better host takes over. This lasts until you\n"
-        "run `undemote`, even if the host restarts.",
+        commands, "demote", "move the addresses off this host until `undemote`",
+        "Demotes this host in a group, and prints which addresses will move. The demotion lasts until you\n"
+        "run `undemote`, even if the host restarts.\n\n"
+        "AMOUNT is not subtracted from the priority. In Strict mode, the least demoted member that can\n"
+        "serve becomes master, and priorities count only between equally demoted members. So even\n"
+        "`demote web 1` moves the addresses from a host with priority 255 to one with priority 100.\n\n"
+        "In Compatible mode, AMOUNT is added to the advskew, up to 240. Another member takes over if it\n"
+        "has a lower advskew then, and preemption. The dialect OpenBSD compares demotions first instead.",
         output=("table", "json"),
     )  # fmt: skip
     _add(
@@ -255,7 +261,7 @@ def _add_client_commands(commands: _Commands) -> None:
     for name in ("handover", "demote", "undemote", "resign"):
         commands.choices[name].add_argument("group", metavar="GROUP", help="a group, or '*' for all")
     how_much = demote.add_mutually_exclusive_group()
-    how_much.add_argument("amount", nargs="?", type=_amount, metavar="AMOUNT", help="1 to 254 (default: 128)")
+    how_much.add_argument("amount", nargs="?", type=_amount, metavar="AMOUNT", help="the demotion, 1 to 254 (default: 128)")
     how_much.add_argument("--exclude", action="store_true", help="leave the election altogether")
     for name in ("status", "watch", "handover", "demote", "undemote", "resign", "reload"):
         text = f"the control socket of the daemon (default: {DEFAULT_CONTROL_SOCKET})"

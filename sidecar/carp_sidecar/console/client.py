@@ -5,6 +5,7 @@ Blocking and single-threaded; knows the control socket's language, not how its a
 
 __all__ = ["Client", "CommandFailed", "act", "handover", "reload", "status", "watch"]
 
+import contextlib
 import os
 import shutil
 import sys
@@ -18,6 +19,7 @@ from carp_common.output import json_text, printable
 from carp_protocol.errors import CarpError
 from carp_protocol.reason import Reason
 from carp_sidecar.console import views
+from carp_sidecar.console.demotion_effects import demotion_effects
 from carp_sidecar.console.tables import cut
 
 _ANSWER_S = 5.0
@@ -132,7 +134,24 @@ def act(arguments: Namespace) -> int:
     fields: dict[str, Any] = {"command": arguments.command, "group": arguments.group}
     if arguments.command == "demote":
         fields |= {"amount": arguments.amount, "exclude": arguments.exclude or None}
-    return _finish(arguments, fields, {"demote": "demoted", "undemote": "not demoted by hand any more", "resign": "resigned"})
+        if arguments.output != "json":
+            return _demote(arguments, fields)
+    return _finish(arguments, fields, {"undemote": "not demoted by hand any more", "resign": "resigned"})
+
+
+def _demote(arguments: Namespace, fields: dict[str, Any]) -> int:
+    """Demote this host, and print which addresses will move."""
+    before = _groups_if_known(arguments.socket)
+    code = _finish(arguments, fields, {"demote": "demoted"})
+    _print(*demotion_effects(arguments.group, before, _groups_if_known(arguments.socket)))
+    return code
+
+
+def _groups_if_known(path: str) -> dict[str, dict[str, Any]]:
+    """The status only explains a demotion, so an error here must not make the command fail."""
+    with contextlib.suppress(CommandFailed), Client(path) as client:
+        return _groups(client, "*")
+    return {}
 
 
 def reload(arguments: Namespace) -> int:

@@ -1,0 +1,56 @@
+"""Describes which addresses a demotion moves, from the status before and after it. No IO.
+
+The other members make the decision, and this host does not know everything about them. So each
+sentence names the condition under which the addresses move.
+"""
+
+__all__ = ["demotion_effects"]
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from carp_protocol.election import DEMOTED_ADVSKEW
+
+_Group = Mapping[str, Any]
+_MOST_ADDRESSES = 3
+
+
+def demotion_effects(named: str, before: Mapping[str, _Group], after: Mapping[str, _Group]) -> Iterator[str]:
+    """Yield a line for each demoted group of which this host was the master.
+
+    ``named`` is the group of the command, or ``*``. A sync group demotes further groups with it.
+    """
+    for name, old in before.items():
+        new = after.get(name)
+        if old["state"] != "MASTER" or new is None:
+            continue
+        if named in (name, "*") or new["demotion"] != old["demotion"]:
+            yield f"{name}: {_effect(new)}"
+
+
+def _effect(group: _Group) -> str:
+    addresses = _list_addresses(group)
+    total = group["demotion"]["total"]
+    master = group["master"]
+    if master and not master["local"]:
+        verb = "has" if len(group["addresses"]) == 1 else "have"
+        return f"{addresses} {verb} moved to {master['source']}"
+    if group["demotion"]["excluded"]:
+        return f"{addresses} will move to another member, and no host will answer if there is none"
+    is_less_demoted = f"is demoted by less than {total}"
+    if group["mode"] == "Compatible":
+        advskew = max(group["advskew"], min(DEMOTED_ADVSKEW, group["advskew"] + total))
+        return (
+            f"{addresses} will move if another member has preemption and an advskew below {advskew}"
+            f" (with the dialect OpenBSD: if it {is_less_demoted})"
+        )
+    if any(peer["demotion"] < total for peer in group["peers"]):
+        return f"{addresses} will move to a member that can serve and {is_less_demoted}, whatever its priority"
+    return f"{addresses} will probably stay here, because this host knows no member that {is_less_demoted}"
+
+
+def _list_addresses(group: _Group) -> str:
+    addresses = [entry["address"] for entry in group["addresses"]]
+    shown = ", ".join(addresses[:_MOST_ADDRESSES])
+    more = len(addresses) - _MOST_ADDRESSES
+    return f"{shown} and {more} more" if more > 0 else shown
