@@ -130,7 +130,7 @@ def test_the_name_of_a_folder_stays_text(name, tmp_path, capsys):
     folder = tmp_path / name
     folder.mkdir()
     (folder / "main").write_text("include part\n")
-    (folder / "part").write_text(INSTANCE + "unknown\n}")
+    (folder / "part").write_text(INSTANCE + "priority 100\nunknown\n}")
     assert main(["import", str(folder / "main")]) == 1
     out, err = capsys.readouterr()
     assert list(tomllib.loads(out)) == ["group"]

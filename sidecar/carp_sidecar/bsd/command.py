@@ -10,9 +10,9 @@ from carp_common.output import printable
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.bsd.documents import Documents, for_host, for_kubernetes
 from carp_sidecar.bsd.formats import read_host
-from carp_sidecar.bsd.host import Host, System
+from carp_sidecar.bsd.host import Host, System, Vhid
 from carp_sidecar.bsd.translation import translate
-from carp_sidecar.importer.output import write_configuration, write_list, write_secret
+from carp_sidecar.importer.output import tie_remark, write_configuration, write_list, write_secret
 
 _USUAL_FOLDER = PurePath("/etc/kubecarp")
 _NO_SYSCTL = "Preemption is off, because no file sets net.inet.carp.preempt. If that host sets it, give its sysctl.conf too"
@@ -41,6 +41,8 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
     documents, host = convert(texts, joins=arguments.join, kubernetes=arguments.kubernetes, folder=as_named)
     vhids = [vhid for vhid in host.vhids.values() if not vhid.is_left_out]
     remarks = [_NO_SYSCTL] if host.preempts is None and any(vhid.system is not System.UCARP for vhid in vhids) else []
+    if not (arguments.join or arguments.kubernetes):  # These choose an advskew that differs from that of the host.
+        remarks += [_tie_remark(vhid) for vhid in vhids if vhid.system is System.UCARP and "advskew" not in vhid.numbers]
     if folder:
         for name, content in documents.secrets.items():
             write_secret(folder / name, content)
@@ -49,6 +51,11 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
         host.leave(vhids[0].lines.get("pass", vhids[0].line), "pass", _NOT_WRITTEN)
     write_configuration(documents.text, arguments.output)
     return write_list(host.left, remarks)
+
+
+def _tie_remark(vhid: Vhid) -> str:
+    """Pairs of ucarp often set no advskew at all. On a BSD, only the preferred host omits it."""
+    return tie_remark(f"VHID {vhid.numbers['vhid']}", "advskew", 0)
 
 
 def _password_folder(arguments: Namespace) -> tuple[Path | None, PurePath]:

@@ -14,6 +14,7 @@ from carp_sidecar.bsd.host import UNKNOWN, Host, Unreadable
 from carp_sidecar.bsd.interface_file import read_interface_file
 from carp_sidecar.bsd.rc_conf import read_rc_conf
 from carp_sidecar.bsd.shell import Command, Variable
+from carp_sidecar.bsd.units import read_units
 from carp_sidecar.importer.lines import Line
 
 _MAX_TEXT = MB
@@ -27,6 +28,7 @@ class Format(Enum):
 
     ENCRYPTED = r"^---- BEGIN config\.xml ----"
     FIREWALL = r"\A\s*+<[?!A-Za-z]"
+    UNIT = r"\A(?!#!)(?s:.*?)" + _LINE + r"\[Service\]"
     DEBIAN = _LINE + r"(?:ucarp[-_][a-z]++[ \t]++[^\s=]|iface[ \t]++\S++[ \t]++inet)"
     RC_CONF = _LINE + r"(?:export[ \t]++)?(?:(?:ipv6_)?ifconfig_\w++|cloned_interfaces|ucarp_(?:enable|addr))="
     UCARP = _LINE + r"(?![#;]).*?(?<![\w.-])ucarp[\"']?[ \t]++[-\\$]"
@@ -47,8 +49,12 @@ def read_host(texts: Mapping[str, str]) -> Host:
     host = Host()
     rc_variables: dict[str, Variable] = {}
     vip_files: dict[str, str] = {}
+    kinds = {file: recognize(text) for file, text in texts.items()}
+    read_by_systemd = _read_units(texts, kinds, host)
     for file, original in texts.items():
-        kind = recognize(original)
+        if file in read_by_systemd:
+            continue
+        kind = kinds[file]
         if kind is Format.ENCRYPTED:
             raise Unreadable(file, 'is an encrypted backup; download the configuration again without "Encrypt this configuration file"')
         if kind is Format.FIREWALL:
@@ -71,6 +77,18 @@ def read_host(texts: Mapping[str, str]) -> Host:
     return host
 
 
+def _read_units(texts: Mapping[str, str], kinds: Mapping[str, Format | None], host: Host) -> set[str]:
+    """Returns the files that systemd reads. A unit comes first, because only it shows that a file with variables is no script."""
+
+    def texts_of(*wanted: Format) -> dict[str, str]:
+        return {file: _checked(file, text, host) for file, text in texts.items() if kinds[file] in wanted}
+
+    units = texts_of(Format.UNIT)
+    if not units:
+        return set()
+    return {*units, *read_units(units, texts_of(Format.VARIABLES, Format.VIP_FILE), host)}
+
+
 def _checked(file: str, text: str, host: Host) -> str:
     """The text with ``UNKNOWN`` for each gap of a template."""
     if len(text) > _MAX_TEXT:
@@ -88,17 +106,9 @@ def _read_sysctls(file: str, text: str, host: Host) -> None:
 
 
 def _read_script(file: str, text: str, variables: dict[str, Variable], host: Host) -> None:
-    if re.search(r"^\[Service\]", text, re.MULTILINE):  # With these changes, a shell reads a unit of systemd as systemd does.
-        text = re.sub(r"^[ \t]*+(?:Exec\w+=[-@+!:]*|(?!Environment=)[A-Z]\w+=.*|;.*)", "", text, flags=re.MULTILINE)
-        text = re.sub(r"^Environment=(.*)", _as_assignments, text, flags=re.MULTILINE).replace("%i", UNKNOWN)
     for command in shell.read_script(file, text, variables, replaced=lambda old, new: _report_replaced(old, new, host)):
         ucarp.read_command(command, host)
         _report_command(command, host)
-
-
-def _as_assignments(environment: re.Match[str]) -> str:
-    """systemd allows quotes around the name too."""
-    return re.sub(r"""(?<!\S)(["'])(\w+=)""", r"\2\1", environment[1])
 
 
 def _report_replaced(old: Variable, new: Variable, host: Host) -> None:

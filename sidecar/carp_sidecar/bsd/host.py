@@ -56,6 +56,8 @@ class Vhid:
     lines: dict[str, Line] = field(default_factory=dict)
     """Where each setting was made."""
     is_left_out: bool = False
+    own_address: Address | None = None
+    """The source address of ucarp's adverts."""
 
 
 class Host:

@@ -68,6 +68,7 @@ def translate(host: Host) -> list[Member]:
     members = []
     owners: dict[object, Vhid] = {}
     names: Counter[str] = Counter()
+    unusable = _unusable_addresses(host)
     for vhid in sorted(host.vhids.values(), key=lambda vhid: vhid.line):
         addresses = _addresses(vhid, host)
         if not vhid.is_left_out:
@@ -75,6 +76,7 @@ def translate(host: Host) -> list[Member]:
         if vhid.is_left_out:
             continue
         _report_network(vhid, addresses, host)
+        _report_unusable(vhid, addresses, unusable, host)
         preempts = vhid.preempts if vhid.system is System.UCARP else bool(host.preempts)
         members.append(Member(vhid, _name(vhid, names), addresses, _advskew(vhid, host), _advbase(vhid, host), preempts, _key(vhid, host)))
     _join_sync_groups(members, host)
@@ -122,6 +124,21 @@ def _report_network(vhid: Vhid, addresses: list[Address], host: Host) -> None:
         host.leave(vhid.line, "interface", why)
     if vhid.system is System.NETBSD and any(address.version == 6 for address in addresses):
         host.leave(vhid.line, "inet6", "NetBSD rejects the IPv6 adverts of other systems. Stop it before you start this group")
+
+
+def _unusable_addresses(host: Host) -> dict[IPv4Address | IPv6Address, str]:
+    """The addresses that cannot move between hosts, each with a phrase that says what it is."""
+    own = [address for addresses in host.own_addresses.values() for address in addresses]
+    subnets = [address.network for address in own if address.version == 4 and address.network.num_addresses > 2]
+    own += [vhid.own_address for vhid in host.vhids.values() if vhid.own_address]
+    broadcasts = {subnet.broadcast_address: f"the broadcast address of {subnet}" for subnet in subnets}
+    return broadcasts | {address.ip: "that host's own address" for address in own}
+
+
+def _report_unusable(vhid: Vhid, addresses: list[Address], unusable: dict[IPv4Address | IPv6Address, str], host: Host) -> None:
+    for address in addresses:
+        if what := unusable.get(address.ip):
+            host.leave(vhid.line, "address", f"{address.ip} is {what}, so it cannot move. Choose a free address on all members")
 
 
 def _name(vhid: Vhid, names: Counter[str]) -> str:

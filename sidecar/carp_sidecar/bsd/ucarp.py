@@ -3,11 +3,12 @@
 __all__ = ["read_command", "read_debian", "read_rc_variables", "read_vip_file"]
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 
 from carp_sidecar.bsd import shell
-from carp_sidecar.bsd.host import UNKNOWN, UNKNOWN_VALUE, Host, System, Vhid
+from carp_sidecar.bsd.host import UNKNOWN, UNKNOWN_VALUE, Host, System, Vhid, read_address
+from carp_sidecar.bsd.ifupdown import Stanza, read_stanzas
 from carp_sidecar.bsd.shell import Command, Variable
 from carp_sidecar.importer.lines import Line
 
@@ -34,7 +35,9 @@ _NOT_TRANSLATED = {
     "ignoreifstate": "The group leaves the election without a carrier. If a direct cable joins the hosts, set ignore_carrier",
     _STRANGE: f"The line has a word that is no option of ucarp, or that {UNKNOWN_VALUE}. Check the group",
 }
-_DEBIAN_NAMES = {"vid": "vhid", "vip": "addr", "password": "pass", "master": "preempt"}
+_DEBIAN_OPTIONS = {"ucarp-vid": "vhid", "ucarp-vip": "addr", "ucarp-password": "pass", "ucarp-master": "preempt"} | {
+    f"ucarp-{name}": name for name in ("advskew", "advbase", "deadratio", "nomcast", "xparam", "upscript", "downscript")
+}
 _DEBIAN_COMMANDS = ("up", "pre-up", "post-up", "down", "pre-down", "post-down")
 _RED_HAT_NAMES = {
     "ID": "vhid", "BIND_INTERFACE": "interface", "SOURCE_ADDRESS": "srcip", "VIP_ADDRESS": "addr", "PASSWORD": "pass",
@@ -62,7 +65,8 @@ def read_vip_file(file: str, variables: Mapping[str, Variable], host: Host) -> N
     if number := re.search(r"vip-([0-9]+)\.conf", PurePath(file).name):
         options.setdefault("vhid", (line, number[1]))
     if more := variables.get("OPTIONS"):
-        options |= _parse(more.line, more.value.split())
+        options |= _parse(more.line, [UNKNOWN] if more.is_conditional else more.value.split())
+    _report_split_password(options, host)
     _add(line, options, host)
 
 
@@ -76,65 +80,64 @@ def read_rc_variables(variables: Mapping[str, Variable], host: Host) -> None:
     if (enable := variables.get("ucarp_enable")) and enable.value.lower() in ("no", "false", "off", "0"):
         host.leave(enable.line, "ucarp_enable", "That host does not start ucarp. Remove the group if it is not in use")
     if (preempt := variables.get("ucarp_preempt")) and preempt.value.lower() in ("yes", "true", "on", "1"):
-        options["preempt"] = preempt.line, ""
+        options["preempt"] = preempt.line, UNKNOWN if preempt.is_conditional else ""
+    _report_split_password(options, host)
     _add(line, options, host)
 
 
 def read_debian(file: str, text: str, host: Host) -> None:
-    """``/etc/network/interfaces``. ifupdown passes each value as it is, with its quotes."""
+    """``/etc/network/interfaces``, from which the script ``if-up.d/ucarp`` builds a command line."""
+    stanzas = read_stanzas(file, text, host)
     of_master = []
-    for interface, entries in _stanzas(file, text):
-        for line, keyword, _ in entries:
-            if keyword in ("source", "source-directory"):
-                host.leave(line, keyword, "The other files are not read. If they have settings of ucarp, give them too")
-        if ":ucarp" in interface:  # The master brings this stanza up. It can be judged only when all virtual addresses are known.
-            of_master += entries
+    for stanza in stanzas:
+        if ":ucarp" in stanza.interface:  # The master brings this stanza up. It can be judged only when all virtual addresses are known.
+            of_master.append(stanza)
             continue
-        options: _Options = {}
-        for line, keyword, value in entries:
-            if keyword.startswith("ucarp-"):
-                options |= _debian_option(line, keyword.removeprefix("ucarp-"), value)
-            elif keyword in _DEBIAN_COMMANDS:  # Such a command may start ucarp itself.
+        if "/" in stanza.address:
+            host.add_own_addresses(stanza.interface, stanza.line, [stanza.address])
+        for line, keyword, value in stanza.entries:
+            if keyword in _DEBIAN_COMMANDS:  # Such a command may start ucarp itself.
                 read_command(Command(line, shell.split(line, value)), host)
-        if options:
-            first_line = min(line for line, _ in options.values())
-            _add(first_line, options | {"interface": (first_line, interface)}, host)
-    _report_master_stanzas(of_master, host)
+        _read_debian_options(stanza, host)
+    _read_master_stanzas(of_master, host)
 
 
-def _debian_option(line: Line, debian_name: str, value: str) -> _Options:
-    """The option for a line ``ucarp-NAME VALUE``. There is none for a flag that the value turns off."""
-    name = _DEBIAN_NAMES.get(debian_name, debian_name)
-    if name not in _LONG_NAMES:
-        return {_STRANGE: (line, value)}
-    is_off = name in _FLAGS.values() and re.match(r"no|off|false|0|$", value)
-    return {} if is_off else {name: (line, value)}
+def _read_debian_options(stanza: Stanza, host: Host) -> None:
+    """Debian's script puts each value on the command line without quotes.
+
+    So an option gets the first word of its value. ucarp ignores the other words, such as a comment, unless they are options themselves.
+    """
+    options: _Options = {}
+    for keyword, (line, value) in stanza.options.items():
+        name = _DEBIAN_OPTIONS.get(keyword, "")
+        if not name and keyword.startswith("ucarp-"):
+            shown = keyword if keyword.removeprefix("ucarp-") in _LONG_NAMES else _STRANGE  # Any other word may be a password.
+            host.leave(line, shown, "Debian's script ignores this option, so it is left out. Check whether the group needs it")
+        elif name in _FLAGS.values():
+            if not re.match(r"no|off|false|0|$", value):
+                options[name] = line, UNKNOWN if UNKNOWN in value else ""
+        elif name and value:
+            options |= _parse(line, [f"--{name}", *re.split(r"[ \t\n]+", value)], allows_operands=True)
+    if not options:
+        return
+    first_line = min(line for line, _ in options.values())
+    if not stanza.address:
+        host.leave(first_line, "iface", "It has no `address`, so Debian's script cannot start ucarp. Check whether the group should run")
+    _add(first_line, {"interface": (first_line, stanza.interface), "srcip": (first_line, stanza.address)} | options, host)
 
 
-def _report_master_stanzas(entries: list[tuple[Line, str, str]], host: Host) -> None:
+def _read_master_stanzas(stanzas: list[Stanza], host: Host) -> None:
     """Debian's script brings up ``eth0:ucarp`` on the master. So clients use the address of that stanza, whatever ``ucarp-vip`` says."""
+    with_prefix = {address.ip: address for stanza in stanzas if (address := read_address(stanza.address))}
+    for vhid in host.vhids.values():
+        vhid.addresses = [with_prefix.get(address.ip, address) for address in vhid.addresses]
     shared = {str(address.ip) for vhid in host.vhids.values() for address in vhid.addresses}
-    for line, keyword, value in entries:
-        if keyword == "address" and value.partition("/")[0] not in shared:
+    for line, keyword, value in (entry for stanza in stanzas for entry in stanza.entries):
+        if keyword == "address" and re.split(r"[/\s]", value)[0] not in shared:
             why = "The master gets this address, but it is no ucarp-vip. Give it a group of its own when ucarp has stopped"
             host.leave(line, keyword, why)
         elif keyword in (*_DEBIAN_COMMANDS, "gateway"):
             host.leave(line, keyword, "A route of the master belongs in `routes`, and a command in a `hook`")
-
-
-def _stanzas(file: str, text: str) -> Iterator[tuple[str, list[tuple[Line, str, str]]]]:
-    """The interface of each ``iface``, and line, keyword and value of its options."""
-    interface, number = "", 1
-    entries: list[tuple[Line, str, str]] = []
-    for found in re.finditer(r"[ \t]*+#.*\n?|(?:\\\n|.)*+\n?", text):
-        keyword, value = [*found[0].replace("\\\n", "").strip().split(maxsplit=1), "", ""][:2]
-        if keyword == "iface":
-            yield interface, entries
-            interface, entries = re.split(r"\s", value)[0], []
-        else:
-            entries.append((Line(file, number, ""), keyword.lower().replace("_", "-"), value))
-        number += found[0].count("\n")
-    yield interface, entries
 
 
 def _from_variables(variables: Mapping[str, Variable], names: Mapping[str, str]) -> _Options:
@@ -142,8 +145,18 @@ def _from_variables(variables: Mapping[str, Variable], names: Mapping[str, str])
     return {option: (one.line, UNKNOWN if one.is_conditional else one.value) for option, one in found if one and one.value}
 
 
-def _parse(line: Line, words: Iterable[str]) -> _Options:
-    """As ``getopt_long`` does: a long option may be shortened, and short ones may share a hyphen."""
+def _report_split_password(options: _Options, host: Host) -> None:
+    """For variables that a script of the distribution reads. We do not see whether that script quotes them."""
+    if "pass" in options and len(options["pass"][1].split()) > 1:
+        why = "It has a space, so the script that starts ucarp may pass only its first word. Check the command line of ucarp there"
+        host.leave(options["pass"][0], "pass", why)
+
+
+def _parse(line: Line, words: Iterable[str], *, allows_operands: bool = False) -> _Options:
+    """As ``getopt_long`` does: a long option may be shortened, and short ones may share a hyphen.
+
+    ucarp ignores a word that is no option. We report it as a likely mistake, unless ``allows_operands`` is set.
+    """
     options: _Options = {}
     rest = iter(words)
     for word in rest:
@@ -158,7 +171,7 @@ def _parse(line: Line, words: Iterable[str]) -> _Options:
             if short["option"]:
                 value = short["value"] or next(rest, "")
                 options[_WITH_VALUE[short["option"]]] = line, value
-        else:
+        elif not allows_operands or word.startswith("-") or UNKNOWN in word:
             options[_STRANGE] = line, ""
     return options
 
@@ -191,6 +204,10 @@ def _apply(name: str, line: Line, value: str, vhid: Vhid, host: Host) -> None:
             host.leave(line, name, f"ucarp reads a number with a leading zero as octal, so it is {number}. Compare that with its adverts")
     elif name == "addr":
         host.add_address(vhid, line, value)
+    elif name == "srcip":
+        vhid.own_address = read_address(value)
+    elif name == "preempt" and UNKNOWN in value:
+        host.leave(line, name, f"It {UNKNOWN_VALUE}. Check the preemption of the group")
     elif name == "pass":
         host.set_password(vhid, line, value)
     elif name == "passfile":

@@ -1,6 +1,6 @@
 """What an import writes: the new configuration, files with passwords, and the list of what it left out."""
 
-__all__ = ["write_configuration", "write_list", "write_secret"]
+__all__ = ["tie_remark", "write_configuration", "write_list", "write_secret"]
 
 import itertools
 import sys
@@ -38,6 +38,14 @@ def write_secret(path: Path, content: bytes) -> None:
         replace_file(path, content)
     except OSError as error:
         raise ConfigError([Problem(str(path), f"cannot be written: {error.strerror}")]) from error
+
+
+def tie_remark(name: str, setting: str, default: int) -> str:
+    """The remark for a group whose file leaves its rank at the default, as the files of the other hosts may do too."""
+    return (
+        f"{name} has the default {setting} {default}. If another member has the same, they still elect one master, "
+        f"but maybe another one than before. To choose it, give each host its own {setting}"
+    )
 
 
 def write_list(left: Collection[tuple[Line, str, str]], remarks: Iterable[str]) -> int:

@@ -11,6 +11,8 @@ def complete(instance: Instance) -> None:
         instance.version = 3
     if instance.starts_as_master and "priority" not in instance.lines:
         instance.priority = OWNER
+    elif "priority" not in instance.lines:
+        instance.report.default_priorities[instance.name] = instance.priority
     if instance.version == 2 and instance.interval_s % 1:
         instance.interval_s = max(1, int(instance.interval_s + 0.5))
         instance.leave("advert_int", f"keepalived rounds it to {instance.interval_s} s in VRRP 2. You may shorten advertisement_interval")
@@ -18,6 +20,7 @@ def complete(instance: Instance) -> None:
     _complete_accept(instance)
     _track_needed_links(instance)
     _report_unusable(instance)
+    _report_peers(instance)
 
 
 def _complete_preemption(instance: Instance) -> None:
@@ -61,6 +64,16 @@ def _track_needed_links(instance: Instance) -> None:
     if not instance.tracks_carrier and watched - {instance.interface}:
         why = "keepalived still watches the other interfaces of the addresses, but ignore_carrier covers them too. Add checks with link"
         instance.leave("dont_track_primary", why)
+
+
+def _report_peers(instance: Instance) -> None:
+    """Report addresses at which the members cannot reach each other."""
+    if set(instance.peers) == {instance.source}:
+        instance.leave("unicast_peer", "The only peer is this host, so the group uses multicast. Write the other hosts into `peers`")
+    virtual = {str(address.value.ip) for address in instance.addresses.values()}
+    for keyword, addresses in (("unicast_src_ip", [instance.source]), ("unicast_peer", instance.peers)):
+        for address in virtual.intersection(addresses):
+            instance.leave(keyword, f"{address} is a virtual address, which a backup does not have. Use the own address of each host")
 
 
 def _report_unusable(instance: Instance) -> None:

@@ -23,6 +23,8 @@ class Report:
         """Line, keyword, and a sentence that says what to do."""
         self.unneeded: dict[str, None] = {}
         """Keywords that kubecarp does without, each once."""
+        self.default_priorities: dict[str, int] = {}
+        """The instances that set no priority, by name. Those of the other hosts may have the same."""
 
     def leave(self, line: Line, keyword: str, why: str) -> None:
         """A statement that is not translated, or that has another effect than it seems to have."""

@@ -1,0 +1,90 @@
+"""Splits Debian's ``/etc/network/interfaces`` into stanzas, by the rules of ifupdown. No IO."""
+
+__all__ = ["Entry", "Stanza", "read_stanzas"]
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from carp_sidecar.bsd.host import Host, Unreadable
+from carp_sidecar.importer.lines import Line
+
+_MAX_INHERITED = 100
+"""Entries of a template. Each stanza gets a copy, so a small file could otherwise fill the memory."""
+
+
+class Entry(NamedTuple):
+    """One line. Its value keeps quotes and ``#``, because ifupdown gives them no meaning there."""
+
+    line: Line
+    keyword: str
+    value: str
+
+
+@dataclass
+class Stanza:
+    """An ``iface`` with its entries. Those that it inherits come first."""
+
+    line: Line
+    interface: str
+    entries: list[Entry] = field(default_factory=list)
+
+    @property
+    def options(self) -> dict[str, tuple[Line, str]]:
+        """Line and value by keyword, as scripts get them. ifupdown joins the values of a repeated keyword."""
+        repeated: dict[str, list[Entry]] = {}
+        for entry in self.entries:
+            repeated.setdefault(entry.keyword, []).append(entry)
+        return {keyword: (entries[0].line, "\n".join(one.value for one in entries).strip()) for keyword, entries in repeated.items()}
+
+    @property
+    def address(self) -> str:
+        """The address, with its netmask or prefix length if the stanza has one. It may be empty."""
+        first_words = {keyword: value.split()[0] for keyword, (_, value) in self.options.items() if value}
+        address = first_words.get("address", "")
+        if address and "/" not in address and "netmask" in first_words:
+            return f"{address}/{first_words['netmask']}"
+        return address
+
+
+def read_stanzas(file: str, text: str, host: Host) -> list[Stanza]:
+    """The stanzas without those that are only templates. Lists references to other files in ``host``. Raises Unreadable."""
+    stanzas: list[Stanza] = []
+    by_name: dict[str, Stanza] = {}
+    templates = set()
+    for entry in _entries(file, text):
+        if entry.keyword in ("source", "source-directory"):
+            host.leave(entry.line, entry.keyword, "The other files are not read. If they have settings of ucarp, give them too")
+        elif entry.keyword == "iface" and entry.value:
+            interface, *words = entry.value.split()
+            stanza = Stanza(entry.line, interface)
+            if "inherits" in words[:-1]:
+                template = words[words.index("inherits") + 1]
+                templates.add(template)
+                _inherit(stanza, by_name.get(template), host)
+            stanzas.append(stanza)
+            by_name.setdefault(interface, stanza)
+        elif stanzas:
+            stanzas[-1].entries.append(entry)
+    return [stanza for stanza in stanzas if stanza.address or stanza.interface not in templates]
+
+
+def _inherit(stanza: Stanza, template: Stanza | None, host: Host) -> None:
+    if template is None:
+        host.leave(stanza.line, "inherits", "The template is not above it in this file. If it has settings of ucarp, copy them here")
+    elif len(template.entries) > _MAX_INHERITED:
+        raise Unreadable(stanza.line.place, f"inherits more than {_MAX_INHERITED} lines; copy the settings of ucarp into the stanza")
+    else:
+        stanza.entries += template.entries
+
+
+def _entries(file: str, text: str) -> Iterator[Entry]:
+    """A backslash continues any line but a comment."""
+    number = 1
+    for found in re.finditer(r"[ \t]*+#.*\n?|(?:\\\n|.)*+\n?", text):
+        keyword, value = [*found[0].replace("\\\n", "").strip().split(maxsplit=1), "", ""][:2]
+        if keyword and not keyword.startswith("#"):
+            # Scripts get each option as a variable, in whose name neither case nor the kind of dash counts.
+            yield Entry(Line(file, number, ""), keyword.lower().replace("_", "-"), value)
+        number += found[0].count("\n")

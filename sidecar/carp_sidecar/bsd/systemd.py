@@ -1,0 +1,200 @@
+"""Finds the commands that a systemd unit starts, by the rules of systemd. No IO.
+
+A unit looks like a shell script, but no shell reads it. ``&``, ``|`` and ``#`` are ordinary
+characters, backslashes work as in C even between single quotes, ``%`` begins a specifier, and all
+variables apply to all commands wherever they are set. See systemd.syntax(7) and systemd.service(5).
+"""
+
+__all__ = ["Unit", "read_environment_file"]
+
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import PurePath
+from typing import NamedTuple
+
+from carp_sidecar.bsd import shell
+from carp_sidecar.bsd.host import UNKNOWN, Host, Unreadable
+from carp_sidecar.bsd.shell import Command, Variable
+from carp_sidecar.importer.lines import Line
+
+_STARTING = ("ExecStartPre", "ExecStart", "ExecStartPost")
+_NAMESPACES = ("NetworkNamespacePath", "JoinsNamespaceOf")
+_SHELLS = ("sh", "bash", "dash")
+_MAX_COMMANDS = 300
+_MAX_EXPANDED = 1024 * 1024
+"""Characters that variables may add to the commands of one unit."""
+
+_QUOTED = r"""'(?:\\.|[^'\\])*+'|"(?:\\.|[^"\\])*+\""""
+_WORD = re.compile(rf"""(?:{_QUOTED}|\\.?|[^ \t\n'"\\])++|(?P<open_quote>['"])""", re.DOTALL)
+_ESCAPE = re.compile(r"""\\(?:x[0-9a-fA-F]{2}|[0-3][0-7]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)""", re.DOTALL)
+_ESCAPED_LETTERS = dict(zip("abfnrtvs\\\"'", "\a\b\f\n\r\t\v \\\"'", strict=True))
+_NAME = r"[A-Za-z_][A-Za-z0-9_]*+"
+_ASSIGNMENT = re.compile(
+    rf"""^[ \t]*+(?P<name>{_NAME})[ \t]*+=[ \t]*+
+    (?P<quoted>(?:(?:'[^']*+'|"(?:\\.|[^"\\])*+")[ \t]*+)*+)
+    (?P<rest>(?:\\.|[^\n\\])*+)""",
+    re.MULTILINE | re.DOTALL | re.VERBOSE,
+)
+
+
+class _Setting(NamedTuple):
+    line: Line
+    value: str
+
+
+class Unit:
+    """The section ``[Service]`` of a unit and its drop-ins."""
+
+    def __init__(self) -> None:
+        self._settings: dict[str, list[_Setting]] = {}
+        self._ignored: list[Line] = []
+        self._expanded = 0
+
+    def read(self, file: str, text: str) -> None:
+        """Add the settings of the unit file or of a drop-in. An empty value resets a setting."""
+        section = ""
+        for line, content in _logical_lines(file, text):
+            key, has_value, value = (part.strip(" \t") for part in content.partition("="))
+            if content.startswith("["):
+                section = content
+            elif section != "[Service]":
+                continue
+            elif not has_value or not key.isidentifier():
+                self._ignored.append(line)
+            elif value:
+                self._settings.setdefault(key, []).append(_Setting(line, value))
+            else:
+                self._settings.pop(key, None)
+
+    @property
+    def environment_files(self) -> dict[str, Line]:
+        """The name of each ``EnvironmentFile`` without its folder, in the order of the unit."""
+        return {PurePath(value).name: line for line, value in self._settings.get("EnvironmentFile", ())}
+
+    def commands(self, from_files: Mapping[str, Variable]) -> Iterator[Command]:
+        """Yield the commands that start the service. Raises Unreadable.
+
+        ``from_files`` has the variables of the environment files, which override ``Environment``.
+        """
+        variables = {**self._environment(), **from_files}
+        written = [command for key in _STARTING for setting in self._settings.get(key, ()) for command in _split_commands(setting)]
+        if len(written) > _MAX_COMMANDS:
+            raise Unreadable(written[-1].line.place, f"the unit has more than {_MAX_COMMANDS} commands; import it in parts")
+        for line, (first, *words) in written:
+            program = first.lstrip("-@:+!")
+            prefixes = first.removesuffix(program)
+            arguments = words[1:] if "@" in prefixes else words  # With @, the next word only names the process.
+            if ":" not in prefixes:
+                arguments = [field for word in arguments for field in self._expand(word, line, variables)]
+            yield from _through_shell(Command(line, [program, *arguments]), variables)
+
+    def report(self, host: Host) -> None:
+        """List the lines that have another effect on ucarp than they seem to have, or one that is not translated."""
+        for line in self._ignored:
+            host.leave(line, "line", "systemd ignores it. If it should continue the line above, let that end in a backslash")
+        for key in _NAMESPACES:
+            for line, _ in self._settings.get(key, ()):
+                host.leave(line, key, "Write it into a drop-in of carp-sidecar.service")
+
+    def _environment(self) -> dict[str, Variable]:
+        variables = {}
+        for line, value in self._settings.get("Environment", ()):
+            for word in _split_words(line, value):
+                name, _, content = _resolve_specifiers(_unquote(word)).partition("=")
+                variables[name] = Variable(line, content)
+        return variables
+
+    def _expand(self, word: str, line: Line, variables: Mapping[str, Variable]) -> list[str]:
+        """``$NAME`` counts only as a whole word, and is split. ``${NAME}`` counts anywhere, and is not."""
+
+        def value_of(name: str) -> str:
+            # systemd would take an empty text, but the variable may be in a file that we were not given.
+            value = variables[name].value if name in variables else UNKNOWN
+            self._expanded += len(value)
+            if self._expanded > _MAX_EXPANDED:
+                raise Unreadable(line.place, "the variables expand to more than 1 MB; look for one that is used very often")
+            return value
+
+        if re.match(r"\$[^${]", word):
+            return [_unquote(field) for field in _split_words(line, value_of(word[1:]))]
+        return [re.sub(r"\$\$|\$\{([^${}]*+)\}", lambda use: "$" if use[0] == "$$" else value_of(use[1]), word)]
+
+
+def read_environment_file(file: str, text: str) -> dict[str, Variable]:
+    """The variables of an ``EnvironmentFile``. It has no expansions, and no comments after a value."""
+    variables = {}
+    number = 1
+    position = 0
+    for found in _ASSIGNMENT.finditer(text):
+        number += text.count("\n", position, found.start())
+        position = found.start()
+        pieces = re.findall(r"""'([^']*+)'|"((?:\\.|[^"\\])*+)\"""", found["quoted"], re.DOTALL)
+        quoted = "".join(single + re.sub(r'\\(?:\n|([$`"\\]))', r"\1", double) for single, double in pieces)
+        rest = re.sub(r"\\(?:\n|(.))", r"\1", found["rest"].rstrip(" \t"))
+        variables[found["name"]] = Variable(Line(file, number, ""), quoted + rest)
+    return variables
+
+
+def _logical_lines(file: str, text: str) -> Iterator[tuple[Line, str]]:
+    """Join continued lines. A comment between them is skipped, and does not end the line."""
+    parts: list[str] = []
+    first = 1
+    for number, line in enumerate([*text.split("\n"), ""], 1):
+        if line.lstrip(" \t").startswith(("#", ";")):
+            continue
+        if not parts:
+            first = number
+        backslashes = len(line) - len(line.rstrip("\\"))
+        if backslashes % 2:
+            parts.append(line[:-1])
+            continue
+        if content := " ".join([*parts, line]).strip(" \t"):
+            yield Line(file, first, ""), content
+        parts = []
+
+
+def _split_commands(setting: _Setting) -> list[Command]:
+    """A semicolon that is a word of its own separates commands."""
+    commands = [Command(setting.line, [])]
+    for word in _split_words(setting.line, setting.value):
+        if word == ";":
+            commands.append(Command(setting.line, []))
+        else:
+            commands[-1].words.append(";" if word == "\\;" else _resolve_specifiers(_unquote(word)))
+    return [command for command in commands if command.words]
+
+
+def _split_words(line: Line, text: str) -> Iterator[str]:
+    for found in _WORD.finditer(text):
+        if found["open_quote"]:
+            raise Unreadable(line.place, "has a quote that is never closed; close it")
+        yield found[0]
+
+
+def _unquote(word: str) -> str:
+    without_quotes = re.sub(rf"\\.|({_QUOTED})", lambda part: part[0][1:-1] if part[1] else part[0], word, flags=re.DOTALL)
+    return _ESCAPE.sub(_unescape, without_quotes)
+
+
+def _unescape(escape: re.Match[str]) -> str:
+    """systemd keeps an escape that it does not know."""
+    code = escape[0][1:]
+    if len(code) == 1:
+        return _ESCAPED_LETTERS.get(code, escape[0])
+    number = int(code, 8) if code[0].isdigit() else int(code[1:], 16)
+    return chr(number) if number < 128 else UNKNOWN  # A larger number may be a single byte, which is no text.
+
+
+def _resolve_specifiers(word: str) -> str:
+    """Specifiers such as ``%i`` stand for facts about the host or the instance, which the file lacks."""
+    return re.sub(r"%[%A-Za-z0-9]", lambda found: "%" if found[0] == "%%" else UNKNOWN, word)
+
+
+def _through_shell(command: Command, variables: Mapping[str, Variable]) -> Iterator[Command]:
+    """The commands of the script if this is ``sh -c SCRIPT``, and otherwise the command itself."""
+    line, (program, *arguments) = command
+    if PurePath(program).name in _SHELLS and len(arguments) > 1 and re.fullmatch(r"-[a-z]*c[a-z]?", arguments[0]):
+        for inner in shell.read_script(line.file, arguments[1], dict(variables), replaced=lambda _old, _new: None):
+            yield Command(line, inner.words)
+    else:
+        yield command

@@ -1,0 +1,59 @@
+"""Reads ucarp's settings from the systemd units among the files, with their drop-ins and environment files. No IO."""
+
+__all__ = ["read_units"]
+
+from collections.abc import Mapping
+from pathlib import PurePath
+
+from carp_sidecar.bsd import ucarp
+from carp_sidecar.bsd.host import Host
+from carp_sidecar.bsd.shell import Variable
+from carp_sidecar.bsd.systemd import Unit, read_environment_file
+
+
+def read_units(units: Mapping[str, str], others: Mapping[str, str], host: Host) -> set[str]:
+    """Add the ucarp processes that ``units`` start. Raises Unreadable.
+
+    ``others`` are the files that could be environment files. Returns those that were used as such.
+    """
+    used: set[str] = set()
+    for unit in _with_drop_ins(units):
+        files = _find_environment_files(unit, others)
+        variables: dict[str, Variable] = {}
+        for file in files.values():
+            variables |= read_environment_file(file, others[file])
+        known = len(host.vhids)
+        for command in unit.commands(variables):
+            ucarp.read_command(command, host)
+        added = list(host.vhids.values())[known:]
+        if not added:
+            continue
+        unit.report(host)
+        for name, line in unit.environment_files.items():
+            if name not in files:
+                host.leave(line, "EnvironmentFile", "The other file is not read. If it has settings of ucarp, give it too")
+        if not all(vhid.is_left_out for vhid in added):  # Otherwise the files may still describe a VHID by themselves.
+            used.update(files.values())
+    return used
+
+
+def _with_drop_ins(texts: Mapping[str, str]) -> list[Unit]:
+    """A file ``*.conf`` belongs to the unit that its folder names, or else to the first one."""
+    drop_ins = sorted((file for file in texts if file.endswith(".conf")), key=lambda file: PurePath(file).name)
+    units = {file: Unit() for file in texts if file not in drop_ins}
+    for file, unit in units.items():
+        unit.read(file, texts[file])
+    by_folder = {f"{PurePath(file).name}.d": unit for file, unit in units.items()}
+    all_units = list(units.values()) or [Unit()]
+    for file in drop_ins:
+        by_folder.get(PurePath(file).parent.name, all_units[0]).read(file, texts[file])
+    return all_units
+
+
+def _find_environment_files(unit: Unit, others: Mapping[str, str]) -> dict[str, str]:
+    """The given file for each name in the unit. A single file counts even if the user has renamed it."""
+    names = list(unit.environment_files)
+    if len(names) == len(others) == 1:
+        return {names[0]: next(iter(others))}
+    by_name = {PurePath(file).name: file for file in others}
+    return {name: by_name[name] for name in names if name in by_name}
