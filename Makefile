@@ -5,7 +5,7 @@ PY     := $(VENV)/bin/python
 RUN    := $(PY) tests/run.py
 PROVIDE := PYTHONPATH=tests $(PY) -m lab.programs
 # The layers that need nothing but Python, those that need a kernel, and those that need Kubernetes.
-PURE_LAYERS := unit simulation $(notdir $(wildcard tests/virtual))
+PURE_LAYERS := unit simulation virtual
 HOST_LAYERS := fuzz netns interop
 KUBE_LAYERS := api chart cluster
 CNI_OPTIONS := --cni="$(CNI)" --cni-folder="$(CNI_FOLDER)"
@@ -55,6 +55,7 @@ test: $(VENV)/.all programs ## run these and real sidecars beside ucarp and keep
 	@$(RUN) --part quick static $(PURE_LAYERS) $(HOST_LAYERS)
 
 test-slow: $(VENV)/.all programs ## run the slow tests of the same layers
+	@tests/setup.sh programs cc
 	@$(RUN) --part slow $(PURE_LAYERS) $(HOST_LAYERS)
 
 test-kubernetes: $(VENV)/.all programs cluster-programs ## run the tests that need a real API server or cluster (without micromamba, the first run builds Kubernetes)
@@ -156,7 +157,7 @@ clean: ## remove everything that the other commands made here
 	@find operator sidecar tests tools -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
 
 programs:
-	@tests/setup.sh programs ip unshare tc ping tcpdump nft ps mkfs.ext4 systemd ucarp keepalived conntrackd conntrack iptables /usr/lib/cni/portmap
+	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 systemd ucarp keepalived conntrackd conntrack iptables /usr/lib/cni/portmap
 
 cluster-programs:
 	@tests/setup.sh programs prometheus lua5.1 buildah mmdebstrap catatonit containerd runc /usr/lib/cni/bridge iptables ipset

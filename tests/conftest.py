@@ -7,18 +7,20 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Generator
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from lab.machine import NEW as NEW_MACHINE
 from lab.programs import CONTROL_PLANE, NO_TRAEFIK, PROGRAMS, find, provide_traefik
 
-settings.register_profile("default", derandomize=True, database=None, deadline=None, max_examples=100, print_blob=True)
-settings.register_profile(
-    "fuzz", max_examples=10_000, deadline=None, print_blob=True, stateful_step_count=100, suppress_health_check=[HealthCheck.too_slow]
-)
+# Deadlines and the check for slow generators look at the wall clock, so a busy machine would fail them.
+_UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
+settings.register_profile("default", _UNTIMED, derandomize=True, database=None, max_examples=100)
+settings.register_profile("fuzz", _UNTIMED, derandomize=False, max_examples=10_000, stateful_step_count=100)
 settings.load_profile("default")
 
 # Debian leaves the sbin folders, where ucarp, keepalived and nft are, out of the PATH of an ordinary user.
@@ -26,6 +28,12 @@ os.environ["PATH"] = os.pathsep.join((os.environ.get("PATH", os.defpath), "/usr/
 
 # The background of a shell ignores it, and every program that a test starts would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+SETTINGS_OF_THE_USER = (
+    "COLUMNS", "LINES", "NO_COLOR", "FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE", "KUBECONFIG", "KUBERNETES_SERVICE_HOST",
+    "KUBERNETES_SERVICE_PORT", "NODE_NAME", "NODE_IP", "NOTIFY_SOCKET", "JOURNAL_STREAM",
+)  # fmt: skip
+"""Variables that change what our programs do. A test that needs one sets it."""
 
 NEW_NETWORK = ["unshare", "--net", "--uts", "sh", "-c", "echo 64 >/proc/sys/net/ipv4/ip_default_ttl"]
 """Some containers may create network namespaces, but not change their settings."""
@@ -78,9 +86,28 @@ def _no_machines() -> str:
     return "machines with mounts of their own need root" if done.returncode or os.geteuid() else ""
 
 
-def pytest_collection_finish():
-    """The modules and tests that are loaded by now stay to the end, so the garbage collector need not search them again and again."""
-    gc.freeze()
+def pytest_sessionstart():
+    """Give the tests the same environment, time zone, umask and examples on every machine."""
+    for name in SETTINGS_OF_THE_USER:
+        os.environ.pop(name, None)
+    os.environ["TZ"] = "UTC"
+    time.tzset()
+    os.umask(0o022)
+    if settings().derandomize:
+        # hypothesis also draws the constants that it finds in all loaded modules. Its examples would then
+        # depend on which tests a worker has run before, and each worker would parse the whole project.
+        providers._get_local_constants = lambda: providers._local_constants
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Modules and tests stay to the end, so the garbage collector need not search them again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -123,6 +123,7 @@ def run_layers(layers: list[str], part: str) -> list[Row]:
     """Run the layers in their order, and the static checks beside the first one."""
     # The tests start a thousand programs, and without byte code each start would compile them again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    os.environ["LC_ALL"] = "C.UTF-8"  # Tests read files in UTF-8, and the English output of programs.
     try:
         with ThreadPoolExecutor() as threads:
             checks = {name: threads.submit(run_check, command) for name, command in STATIC.items() if "static" in layers}
@@ -173,16 +174,18 @@ def run_layer(name: str, part: str = "all") -> Row:
     heading(row.name)
     started = time.monotonic()
     limit_s = LIMIT_S if part in ("quick", "slow") else ACCEPTANCE_LIMIT_S
+    if LAYERS[name].per_processor > 1 and not (ROOT / "tests" / name / "__pycache__").exists():
+        collect(name)  # In a new checkout, every worker would otherwise compile the same modules.
     for options in LAYERS[name].runs(PARTS[part]):
         run_pytest(name, row, options, limit_s)
-    if not row.durations and not row.failures and not has_tests(name):
+    if not row.durations and not row.failures and not collect(name):
         row.failures.append(f"there are no tests in tests/{name}")
     row.seconds = time.monotonic() - started
     return row
 
 
-def has_tests(name: str) -> bool:
-    """Whether pytest finds a test in any part of a layer."""
+def collect(name: str) -> bool:
+    """Load all parts of a layer, and return whether there is a test in it."""
     command = [sys.executable, "-m", "pytest", "--collect-only", f"tests/{name}"]
     return subprocess.run(command, cwd=ROOT, capture_output=True, timeout=LIMIT_S, check=False).returncode == PASSED
 

@@ -11,6 +11,7 @@ set -eu
 
 PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 export PATH
+export PIP_DISABLE_PIP_VERSION_CHECK=1
 
 say() { echo "setup: $*" >&2; }
 
@@ -27,6 +28,7 @@ install_packages() {
 package_of() {
     case $1 in
         /usr/lib/cni/*) echo containernetworking-plugins ;;
+        cc) echo gcc libc6-dev linux-libc-dev ;;
         ip | tc) echo iproute2 ;;
         unshare) echo util-linux ;;
         ping) echo iputils-ping ;;
@@ -94,8 +96,14 @@ install_python_packages() {
     venv=$1
     shift
     say "installing Python packages from requirements.lock into $venv"
-    "$venv/bin/python" tools/closure.py "$@" >"$venv/wanted.lock"
-    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r "$venv/wanted.lock"
+    downloads=$(mktemp -d)
+    trap 'rm -rf "$downloads"' EXIT
+    "$venv/bin/python" tools/closure.py "$@" >"$downloads/wanted"
+    # pip spends most of its time reading the lists of the index, so four of them share the packages.
+    awk -v folder="$downloads" '/^[a-z0-9]/ { entry++ } { print >(folder "/" entry % 4 ".lock") }' "$downloads/wanted"
+    printf '%s\0' "$downloads"/*.lock |
+        xargs -0 -n 1 -P 4 "$venv/bin/python" -m pip download --quiet --no-deps --require-hashes --dest "$downloads/files" -r
+    "$venv/bin/python" -m pip install --quiet --no-deps --no-compile "$downloads"/files/*
 }
 
 # What root has made here belongs to the owner of the checkout, who can go on without sudo.
@@ -155,7 +163,7 @@ case $1 in
     all)
         make_venv "$2"
         install_python_packages "$2" operator dev
-        "$2/bin/python" -m pip install --quiet --disable-pip-version-check --no-build-isolation --no-deps --editable .
+        "$2/bin/python" -m pip install --quiet --no-build-isolation --no-deps --editable .
         touch "$2/.base" "$2/.all"
         give_to_owner
         ;;

@@ -9,7 +9,7 @@ from bench.segment import LAN
 from bench.simulation import living_master, power_cut
 
 
-@pytest.mark.parametrize("seed", [0, 1])
+@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.acceptance)])
 @pytest.mark.slow
 def test_every_group_changes_its_master_once_when_half_of_the_hosts_die(seed: int) -> None:
     cut = power_cut(60, 0.2, seed, nodes=40)
@@ -21,7 +21,7 @@ def test_every_group_changes_its_master_once_when_half_of_the_hosts_die(seed: in
 
 
 @pytest.mark.parametrize("suspicion", [False, True])
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_the_formula_of_false_failovers_is_right_where_they_are_frequent(suspicion: bool) -> None:
     seen = living_master(0.2, replace(LAN, loss=0.2), 30_000, suspicion=suspicion)["per_advert"]
     assert seen == pytest.approx(false_per_advert(0.2, suspicion=suspicion), rel=0.25)

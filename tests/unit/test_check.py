@@ -11,13 +11,15 @@ from pathlib import Path
 import pytest
 
 from carp_protocol.config import Exec, GroupConfig, HealthCheck, SidecarConfig
-from carp_sidecar.check.addresses import doubtful_addresses
+from carp_sidecar.check.addresses import doubtful_addresses, read_links
 from carp_sidecar.check.programs import program_obstacles
 from carp_sidecar.check.service import start_obstacles
 from carp_sidecar.cli import main
 from carp_sidecar.keepalived.command import convert
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.runtime.sandbox import HOMES, SHIPPED, TEMPORARY, Sandbox, paths_in, read_sandbox
+
+pytestmark = pytest.mark.usefixtures("fake_root")
 
 CONFIG = '[[group]]\nname = "web"\nvhid = 200\naddresses = ["198.51.100.10"]\nauthentication = { key_file = "key" }\n'
 UNIT = Path(__file__).resolve().parents[2] / "examples/systemd/carp-sidecar.service"
@@ -46,7 +48,7 @@ def test_what_a_drop_in_allows_is_no_obstacle():
 
 
 def state_obstacles(folder, sandbox):
-    """Who may write where on this machine does not count."""
+    """Who owns the fake root does not count."""
     problems = start_obstacles(SidecarConfig(state_dir=folder), [], replace(sandbox, obeys_permissions=False))
     return [problem.message for problem in problems]
 
@@ -76,12 +78,11 @@ def test_what_a_drop_in_makes_read_only_is_an_obstacle(drop_in, folder, read_onl
     assert list(start_obstacles(SidecarConfig(), [], read_sandbox(drop_in))) == [], "the default folders stay writable"
 
 
-def test_a_read_only_folder_inside_a_writable_one_is_an_obstacle(tmp_path):
-    old = tmp_path / "old"
-    old.mkdir()
-    sandbox = read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": str(tmp_path), "ReadOnlyPaths": str(old)})
-    (said,) = state_obstacles(f"{old}/carp", sandbox)
-    assert f"makes {old} read-only" in said
+def test_a_read_only_folder_inside_a_writable_one_is_an_obstacle(fake_root):
+    (fake_root / "srv/old").mkdir()
+    sandbox = read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": "/srv", "ReadOnlyPaths": "/srv/old"})
+    (said,) = state_obstacles("/srv/old/carp", sandbox)
+    assert "makes /srv/old read-only" in said
     assert list(start_obstacles(SidecarConfig(), [], sandbox)) == [], "the default folders stay writable"
 
 
@@ -355,7 +356,9 @@ def test_the_advice_for_a_missing_key_is_to_copy_it(config, capsys):
     assert 'copy the key of the other members; only if none has one, make one with "(umask 077; ' in capsys.readouterr().out
 
 
-def test_check_reads_the_addresses_of_this_host(config, capsys):
+def test_check_reads_the_addresses_of_this_host(config, capsys, monkeypatch):
+    assert read_links().named("lo")
+    monkeypatch.setattr("carp_sidecar.check.command.read_links", Links)
     assert main(["check", "--config", str(config)]) == 0
     assert "no interface of this host is in the subnet of 198.51.100.10; the group would wait" in capsys.readouterr().err
 

@@ -361,8 +361,7 @@ def config(tmp_path: Path) -> Path:
     return path
 
 
-def test_check_shows_what_would_run(config, capsys, monkeypatch):
-    monkeypatch.setattr("carp_sidecar.check.command.read_links", lambda: None)  # The subnets of this machine do not matter here.
+def test_check_shows_what_would_run(config, capsys):
     assert main(["check", str(config)]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("GROUP")

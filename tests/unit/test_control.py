@@ -282,6 +282,7 @@ async def test_a_client_that_waits_for_its_answer_keeps_its_place(tmp_path, monk
         assert "are connected already" in (await busy.ask(command="reload"))["problems"][0]
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_a_silent_client_is_dropped_and_a_watcher_is_not(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(control, "_IDLE_S", 0.1)
     path, daemon = tmp_path / "control.sock", FakeDaemon()

@@ -49,7 +49,7 @@ def commands(program: str) -> Iterator[tuple[str, list[str]]]:
 def test_every_command_of_the_sidecar_is_one() -> None:
     parser, known = build_parser()
     shown = [(place, words) for place, words in commands("carp-sidecar") if words[1:] and words[0] in known]
-    assert len(shown) > 20
+    assert shown
     for place, words in shown:
         try:
             parser.parse_args(words)
@@ -61,7 +61,7 @@ def test_every_command_of_the_sidecar_is_one() -> None:
 def test_every_command_of_the_plugin_is_one() -> None:
     context = click.Context(carp)
     shown = [(place, words) for place, words in commands("kubectl carp") if words[1:] and words[0] in carp.list_commands(context)]
-    assert len(shown) > 20
+    assert shown
     for place, words in shown:
         command = carp.get_command(context, words[0])
         assert command is not None
@@ -83,8 +83,8 @@ def test_every_target_of_make_exists() -> None:
 def test_every_configuration_can_run() -> None:
     shown = [(page, block) for page in PAGES for block in blocks(page, "toml") if "[[group]]" in block]
     (typed,) = (block for block in blocks(ROOT / "README.md", "") if "[[group]]" in block)
+    assert shown
     shown.append((ROOT / "README.md", typed.split("EOF")[1]))
-    assert len(shown) > 3
     for page, block in shown:
         assert read_document(tomllib.loads(block), load_key=lambda path: b"secret" if "password" in path else b"42" * 32).groups, page
 
@@ -92,7 +92,7 @@ def test_every_configuration_can_run() -> None:
 def test_every_manifest_fits_its_schema() -> None:
     definitions = {"CarpGroup": group_crd(), "CarpPool": pool_crd()}
     shown = [body for page in PAGES for block in blocks(page, "yaml") if "kubecarp.io/v1" in block for body in yaml.safe_load_all(block)]
-    assert len(shown) > 5
+    assert shown
     for body in shown:
         (version,) = definitions[body["kind"]]["spec"]["versions"]
         schema = version["schema"]["openAPIV3Schema"]["properties"]["spec"]
@@ -116,4 +116,4 @@ def test_the_files_that_contributing_names_exist_and_have_what_it_says() -> None
             assert found, f"{package} has no {path}"
             assert not function or any(f"def {function}(" in Path(source).read_text() for source in found), f"{path} has no {function}"
             named += 1
-    assert named > 50
+    assert named

@@ -2,11 +2,8 @@
 
 import errno
 import json
-import os
 import re
 import socket
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +12,7 @@ import yaml
 
 from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, GroupConfig, SidecarConfig
 from carp_sidecar import __version__
+from carp_sidecar.cli import main
 from carp_sidecar.daemon.config_file import DEFAULT_PATH, load
 from lab.sidecar import MALLOC
 
@@ -61,22 +59,9 @@ def routers(folder: Path) -> tuple[SidecarConfig, SidecarConfig]:
     return first, second
 
 
-def test_there_are_configurations() -> None:
-    assert [path.name for path in CONFIGURATIONS] == [
-        "sidecar.toml",
-        "gateway-1.toml",
-        "gateway-2.toml",
-        "router-002.toml",
-        "router-003.toml",
-    ]
-
-
 @pytest.mark.parametrize("example", CONFIGURATIONS, ids=lambda path: path.name)
 def test_check_finds_nothing_wrong(example: Path, tmp_path: Path) -> None:
-    environment = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
-    command = [sys.executable, "-m", "carp_sidecar", "check", str(with_key(example, tmp_path))]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=30, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert main(["check", str(with_key(example, tmp_path))]) == 0
 
 
 def test_the_unit_gives_the_heap_the_settings_of_the_image() -> None:

@@ -36,6 +36,8 @@ from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.timers import IdleQueue, Timers
 from unit.fake_daemon import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 STATE_DIR = "/var/lib/kubecarp"
 ETH0 = Link(index=2, name="eth0", mac="02:00:00:00:00:01", up=True, running=True)
 OWN = Address(index=2, address="10.77.0.1", prefix=24, family=4)

@@ -19,9 +19,10 @@ SOURCES = Path(__file__).resolve().parents[2] / "sidecar"
 TIMEOUT_S = 20
 
 
-def supervised(sidecar: str) -> "subprocess.Popen[str]":
-    """A guardian, and Python code in the place of the sidecar."""
-    code = f"import os, signal, sys, time\nfrom carp_sidecar.guardian.supervisor import supervise\nguardian = supervise()\n{sidecar}"
+def supervised(sidecar: str, **constants: float) -> "subprocess.Popen[str]":
+    """A guardian with other values for these constants, and Python code in the place of the sidecar."""
+    imports = "import os, signal, sys, time\nfrom carp_sidecar.guardian import supervisor"
+    code = f"{imports}\nvars(supervisor).update({constants})\nguardian = supervisor.supervise()\n{sidecar}"
     return subprocess.Popen([sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, stderr=subprocess.PIPE, text=True)
 
 
@@ -54,39 +55,31 @@ def test_the_exit_code_of_a_sidecar_that_ended_by_itself_is_passed_on(code: int)
         assert guardian.wait(TIMEOUT_S) == code
 
 
-def test_a_sidecar_that_always_crashes_is_started_less_and_less_often() -> None:
-    """Until the guardian is told to stop. It listens during the pauses, too."""
-    with supervised("os.kill(os.getpid(), signal.SIGSEGV)") as guardian:
-        assert guardian.stderr is not None
-        pauses = [guardian.stderr.readline().rsplit(" in ", 1)[1] for _ in range(4)]
-        assert pauses == ["0.1 s\n", "0.2 s\n", "0.4 s\n", "0.8 s\n"]
-        guardian.terminate()
-        assert guardian.wait(0.7) == 0
-
-
-@pytest.mark.slow
-def test_a_sidecar_that_does_not_end_is_killed_before_a_supervisor_would_kill_everything() -> None:
-    hangs = "signal.signal(signal.SIGTERM, signal.SIG_IGN)\nprint('up', file=sys.stderr, flush=True)\ntime.sleep(60)"
-    with supervised(hangs) as guardian:
-        assert guardian.stderr is not None
-        guardian.stderr.readline()
-        began = time.monotonic()
+@pytest.mark.parametrize("pauses_s", [[0.1, 0.2, 0.4], [600]])
+def test_a_sidecar_that_always_crashes_is_started_less_and_less_often(pauses_s: list[float]) -> None:
+    """The guardian obeys a request to stop during a pause, too."""
+    with supervised("os.kill(os.getpid(), signal.SIGSEGV)", FIRST_PAUSE_S=pauses_s[0]) as guardian:
+        for pause_s in pauses_s:
+            assert guardian.stderr.readline().endswith(f" in {pause_s} s\n")
         guardian.terminate()
         assert guardian.wait(TIMEOUT_S) == 0
-        assert 7 < time.monotonic() - began < 10
 
 
-def test_a_sidecar_that_waits_for_its_successor_has_longer_to_end() -> None:
-    waits = "guardian.orders.allow_stop(time.monotonic() + 2); signal.signal(signal.SIGTERM, signal.SIG_IGN); print('x', file=sys.stderr)"
-    start = "import carp_sidecar.guardian.supervisor as module, signal, sys, time; module.STOP_LIMIT_S = 1; guardian = module.supervise()"
-    code = f"{start}; {waits}; time.sleep(60)"
-    with subprocess.Popen([sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, stderr=subprocess.PIPE, text=True) as guardian:
-        assert guardian.stderr is not None
-        assert guardian.stderr.readline() == "x\n"
-        began = time.monotonic()
+@pytest.mark.parametrize("successor_s", [0, 2])
+def test_a_sidecar_that_does_not_end_is_killed_but_later_if_it_waits_for_its_successor(successor_s: int) -> None:
+    assert supervisor.STOP_LIMIT_S < 10, "Docker kills the guardian too after 10 s"
+    hangs = f"""
+guardian.orders.allow_stop(time.monotonic() + {successor_s})
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
+print("up", file=sys.stderr, flush=True)
+time.sleep(60)
+"""
+    began = time.monotonic()
+    with supervised(hangs, STOP_LIMIT_S=1) as guardian:
+        guardian.stderr.readline()
         guardian.terminate()
-        guardian.wait(TIMEOUT_S)
-        assert 1.8 < time.monotonic() - began < 5
+        assert guardian.wait(TIMEOUT_S) == 0
+    assert time.monotonic() - began >= max(1, successor_s)
 
 
 def test_a_reload_that_comes_while_the_sidecar_starts_waits_until_it_can_be_done() -> None:

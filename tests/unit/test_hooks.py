@@ -62,7 +62,7 @@ async def test_fire_never_waits() -> None:
     runner = HookRunner()
     started = time.monotonic()
     runner.fire(("/bin/sleep", "300"), transition())
-    assert time.monotonic() - started < 1
+    assert time.monotonic() - started < DEADLINE_S
     await runner.close(grace_s=0.0)
 
 

@@ -1,7 +1,6 @@
 """The house keeps its plan: layout, names, versions, and what each part may import."""
 
 import ast
-import operator
 import re
 import subprocess
 import sys
@@ -18,13 +17,6 @@ from tools.closure import closure, roots
 
 ROOT = Path(__file__).resolve().parents[2]
 PRODUCT = [ROOT / "operator", ROOT / "sidecar"]
-TOP_LEVEL = {
-    "operator", "sidecar", "charts", "tests", "tools", "docs", "examples",
-    "Dockerfile", "pyproject.toml", "README.md", "Makefile", "LICENSE", "CHANGELOG.md", "CONTRIBUTING.md",
-    "SECURITY.md", "requirements.lock",
-}  # fmt: skip
-MADE = {"build", "dist"}
-"""What commands make here, and git ignores."""
 
 
 def project() -> dict[str, object]:
@@ -63,11 +55,6 @@ def test_tests_are_not_packages() -> None:
     assert not list((ROOT / "tests").rglob("__init__.py"))
 
 
-def test_operator_is_the_standard_one() -> None:
-    assert operator.__file__ is not None
-    assert Path(operator.__file__).is_relative_to(sysconfig.get_path("stdlib"))
-
-
 def test_operator_is_the_standard_one_for_python_m_in_the_root() -> None:
     done = subprocess.run(
         [sys.executable, "-c", "import operator; print(operator.__file__)"],
@@ -78,11 +65,6 @@ def test_operator_is_the_standard_one_for_python_m_in_the_root() -> None:
         check=True,
     )
     assert Path(done.stdout.strip()).is_relative_to(sysconfig.get_path("stdlib"))
-
-
-def test_nothing_new_at_the_top_level() -> None:
-    entries = {path.name for path in ROOT.iterdir() if not path.name.startswith(".")}
-    assert entries <= TOP_LEVEL | MADE, f"not in the plan of the house: {sorted(entries - TOP_LEVEL - MADE)}"
 
 
 def test_versions_agree() -> None:

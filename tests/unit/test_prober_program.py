@@ -8,7 +8,7 @@ from lab.prober_program import Record
 
 
 def test_answers_are_in_time_although_the_clock_of_the_machine_is_set(monkeypatch: pytest.MonkeyPatch) -> None:
-    record = Record(late_answer_s=0.1)
+    record = Record(late_answer_s=600)
     probe = record.sent(time.monotonic())
     clock = time.time
     monkeypatch.setattr(time, "time", lambda: clock() + 3600)

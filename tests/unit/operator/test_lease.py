@@ -11,6 +11,7 @@ import pytest
 from carp_operator.kube import lease as lease_module
 from carp_operator.kube.api import Json
 from carp_operator.kube.lease import Lease
+from unit.fake_daemon import until
 
 RENEW_S = 0.2
 
@@ -37,7 +38,7 @@ class SlowApi:
 @pytest.fixture
 def api(monkeypatch: pytest.MonkeyPatch) -> SlowApi:
     monkeypatch.setattr(lease_module, "RENEW_S", RENEW_S)
-    monkeypatch.setattr(lease_module, "DURATION_S", 3 * RENEW_S)
+    monkeypatch.setattr(lease_module, "DURATION_S", 600)
     return SlowApi()
 
 
@@ -45,7 +46,8 @@ def of(api: Any) -> Lease:
     return Lease(api, "kubecarp", "one")
 
 
-async def test_a_holder_whose_renewal_hangs_stops_before_others_begin(api: SlowApi) -> None:
+async def test_a_holder_whose_renewal_hangs_stops_before_others_begin(api: SlowApi, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lease_module, "DURATION_S", 3 * RENEW_S)
     lease = of(api)
     await lease.acquire()
     api.answers.clear()
@@ -79,16 +81,19 @@ async def test_writes_that_occupy_every_thread_do_not_cost_the_lease(api: SlowAp
     writing = asyncio.create_task(asyncio.to_thread(done.wait, 30))
     lease = of(api)
     await asyncio.wait_for(lease.acquire(), 10)
-    with pytest.raises(TimeoutError):
-        await asyncio.wait_for(lease.hold(), 5 * RENEW_S)
+    holding = asyncio.create_task(lease.hold())
+    for _ in range(2):
+        api.waiting.clear()
+        await until(api.waiting.is_set)
+    assert not writing.done()
+    assert holding.cancel()
     done.set()
     await writing
 
 
-async def test_who_finds_another_holder_stops_at_once(api: SlowApi, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_who_finds_another_holder_stops_at_once(api: SlowApi) -> None:
     """As after a pause of the whole process: both would give the same free VHID to new groups."""
-    monkeypatch.setattr(lease_module, "DURATION_S", 100 * RENEW_S)
     lease = of(api)
     await lease.acquire()
     api.held["spec"]["holderIdentity"] = "two"
-    await asyncio.wait_for(lease.hold(), 10 * RENEW_S)
+    await asyncio.wait_for(lease.hold(), 20)

@@ -15,7 +15,7 @@ from carp_operator.kube import lease as lease_module
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.metrics import Metrics
 
-DEADLINE_S = 10.0
+DEADLINE_S = 30.0
 ENOUGH = 4
 
 
@@ -82,7 +82,7 @@ def api(monkeypatch: pytest.MonkeyPatch) -> HalfApi:
     monkeypatch.setattr(program, "Watches", Watches)
     monkeypatch.setattr(program, "_RETRY_S", (0.01, 0.01))
     monkeypatch.setattr(lease_module, "RENEW_S", 0.02)
-    monkeypatch.setattr(lease_module, "DURATION_S", 1.5)
+    monkeypatch.setattr(lease_module, "DURATION_S", 600)
     return HalfApi()
 
 

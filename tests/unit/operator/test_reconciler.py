@@ -21,7 +21,7 @@ from lab.manifests import carp_group
 from lab.objects import node
 
 Json = dict[str, Any]
-DEADLINE_S = 10.0
+DEADLINE_S = 30.0
 
 
 class PickyApi:

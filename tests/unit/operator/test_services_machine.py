@@ -10,9 +10,10 @@ from ipaddress import ip_address
 from itertools import islice
 from typing import Any
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule, run_state_machine_as_test
 
 from carp_operator.controller.cache import Kind
 from lab.service_world import ServiceWorld
@@ -190,5 +191,7 @@ class Services(RuleBasedStateMachine):
         assert not (waiting and any(int(address.rpartition(".")[2]) <= last for address in free)), f"{waiting} wait, and {free} are free"
 
 
-TestServices = Services.TestCase
-TestServices.settings = settings(max_examples=settings().max_examples // 2, stateful_step_count=30)
+@pytest.mark.parametrize("percent", [8, pytest.param(50, marks=pytest.mark.slow)])
+def test_no_address_is_doubled_lost_or_changed(percent: int) -> None:
+    examples = settings().max_examples * percent // 100
+    run_state_machine_as_test(Services, settings=settings(max_examples=examples, stateful_step_count=30))

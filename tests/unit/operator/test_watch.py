@@ -18,7 +18,7 @@ from carp_operator.controller.watch import WatchError, Watches
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.session import open_session
 
-ENDS_S = 10.0
+ENDS_S = 30.0
 """kopf needs some seconds to stop."""
 
 

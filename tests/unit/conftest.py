@@ -1,0 +1,70 @@
+"""Keeps the machine out of the unit tests: its user's files, its systemd, its interfaces and its clock."""
+
+import asyncio
+import os
+import sysconfig
+from pathlib import Path
+
+import pytest
+
+_PROXIES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
+_FAKE_FOLDERS = ("etc", "home", "root", "run", "srv", "usr/bin", "usr/lib", "usr/share", "var/cache", "var/lib", "var/tmp")
+_FAKE_FILES = {"etc/passwd": 0o644, "usr/bin/cat": 0o755, "usr/bin/sh": 0o755}
+
+
+@pytest.fixture(autouse=True)
+def _plain_machine(monkeypatch):
+    """There is no ~/.kube and no proxy, and `check` finds neither an installed unit nor interfaces."""
+    monkeypatch.setenv("HOME", "/nonexistent")
+    for name in _PROXIES:
+        monkeypatch.delenv(name, raising=False)
+        monkeypatch.delenv(name.upper(), raising=False)
+    monkeypatch.setattr("carp_sidecar.check.unit._show", dict)
+    monkeypatch.setattr("carp_sidecar.check.command.read_links", lambda: None)
+
+
+@pytest.fixture
+def fake_root(tmp_path_factory, monkeypatch):
+    """A small system of its own for code that asks what is at a path. Returns the folder that stands for /.
+
+    Only the test's temporary folder, /proc and the Python code stay as they are.
+    """
+    root = tmp_path_factory.mktemp("root")
+    for folder in _FAKE_FOLDERS:
+        (root / folder).mkdir(parents=True)
+    for file, mode in _FAKE_FILES.items():
+        (root / file).touch(mode)
+    (root / "bin").symlink_to("usr/bin")
+    temporary = tmp_path_factory.getbasetemp()
+    real = (temporary, "/proc", Path(__file__).parents[2], sysconfig.get_path("stdlib"), sysconfig.get_path("purelib"))
+
+    def redirected(function):
+        def call(path, *arguments, **options):
+            if isinstance(path, str | Path) and Path(path).is_absolute():
+                is_real = temporary.is_relative_to(path) or any(Path(path).is_relative_to(folder) for folder in real)
+                path = path if is_real else f"{root}{path}"
+            return function(path, *arguments, **options)
+
+        return call
+
+    for name in ("stat", "lstat", "readlink", "access"):
+        monkeypatch.setattr(os, name, redirected(getattr(os, name)))
+    return root
+
+
+@pytest.fixture
+async def virtual_time(monkeypatch):
+    """The event loop jumps to its next timer instead of waiting. This is for tests without threads and processes."""
+    loop = asyncio.get_running_loop()
+    select = loop._selector.select
+    now = loop.time()
+
+    def jump(timeout):
+        nonlocal now
+        events = select(None if timeout is None else 0)
+        if timeout and not events:
+            now += timeout
+        return events
+
+    monkeypatch.setattr(loop, "time", lambda: now)
+    monkeypatch.setattr(loop._selector, "select", jump)
