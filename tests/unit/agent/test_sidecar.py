@@ -74,12 +74,12 @@ def test_no_sidecar(tmp_path: Path) -> None:
         sidecar.reload("/" + "x" * 200)
 
 
-def test_a_change_is_told_at_once(fake: FakeSidecar, listener: Listener) -> None:
+def test_a_change_is_told_without_a_poll(fake: FakeSidecar, listener: Listener, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("carp_agent.poll_schedule._POLL_S", 600)
+    monkeypatch.setattr("carp_agent.poll_schedule._LONGEST_POLL_S", 600)
     listener.start()
-    began = time.monotonic()
     fake.become(state="MASTER")
     wait_for(lambda: listener.states[-1] == "MASTER")
-    assert time.monotonic() - began < 1.0
     wait_for(lambda: len(listener.updates) >= 3, "a second look, for what a change does not tell")
 
 
