@@ -1,10 +1,8 @@
 """The HTTPS client against a real server: rotation, dead and slow connections, bounds, and what it never tells."""
 
-import ctypes
 import json
 import socket
 import ssl
-import struct
 import sys
 import threading
 import time
@@ -346,18 +344,17 @@ def test_an_error_of_tls_is_named_without_a_place_in_the_source():
     assert _phrase(error) == "WRONG_VERSION_NUMBER"
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="needs the socket filters of Linux")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs IP_MINTTL of Linux")
 def test_a_request_takes_a_new_connection_if_the_host_of_the_kept_one_has_died(tmp_path):
     """A report about a dead node is urgent, and that node may have had the API server of this connection."""
-    return_nothing = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # BPF: ret #0
-    so_attach_filter = 26
+    ip_minttl = 21  # The kernel drops packets with a lower TTL. Unlike a socket filter, this needs no privilege.
     is_dead, has_ended = threading.Event(), threading.Event()
 
     def handle(connection, number):
         read_request(connection)
         connection.sendall(answer(json.dumps({"connection": number}).encode()))
         if number == 0:
-            connection.setsockopt(socket.SOL_SOCKET, so_attach_filter, struct.pack("HP", 1, ctypes.addressof(return_nothing)))
+            connection.setsockopt(socket.IPPROTO_IP, ip_minttl, 255)
             is_dead.set()
             has_ended.wait(2 * kubeapi.APPLY_TIMEOUT_S)
 
