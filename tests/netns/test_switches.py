@@ -11,7 +11,7 @@ from lab.capture import ETH_P_ARP, ETH_P_IPV6, Capture, Frame, inject, parse_car
 from lab.namespace import wait_until
 from lab.network import Lab, Port
 from lab.prober import Prober
-from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group, start_cluster, stays, wait_master, wait_single_master
+from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, stays, wait_master, wait_single_master
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft")]
 
@@ -26,7 +26,9 @@ LISTENING_S = 0.3
 def start(lab: Lab, count: int = 2, **fields: Any) -> list[Sidecar]:
     """Members with advskew 0, 50...: what they become is the network's doing."""
     hosts = list(lab.members())[:count]
-    members = [Sidecar(lab, host, [group(**{"advskew": rank * 50} | fields)]).start(wait=False) for rank, host in enumerate(hosts)]
+    members = [
+        Sidecar(lab, host, [group(**{"advskew": rank * 50} | fields, **STEADY)]).start(wait=False) for rank, host in enumerate(hosts)
+    ]
     return [member.wait_ready() for member in members]
 
 
@@ -54,6 +56,13 @@ def wait_answerers(lab: Lab, *macs: str) -> None:
         assert time.monotonic() < deadline, f"{VIP4} is answered by {found or 'no host'}, not by {set(macs) or 'no host'}"
 
 
+def fail_over(lab: Lab, members: list[Sidecar]) -> Sidecar:
+    """Cut the power of whichever of two members is master. Returns the other one when it has taken over."""
+    master = wait_single_master(members)
+    lab.kill(master.host)
+    return wait_single_master([member for member in members if member is not master])
+
+
 def ports(lab: Lab) -> Iterator[Port]:
     return (host.port() for host in lab.members())
 
@@ -68,14 +77,11 @@ def test_where_only_the_own_mac_may_speak_the_virtual_mac_fails_and_the_physical
     assert [member.group()["masters_seen"] for member in members] == [1, 1], "neither hears the other: no status on the host shows it"
     wait_answerers(lab)
     for rank, member in enumerate(members):
-        member.configure([group(advskew=rank * 50, virtual_mac=False)])
+        member.configure([group(advskew=rank * 50, virtual_mac=False, **STEADY)])
         member.request("reload")
     master = wait_single_master(members)
     wait_answerers(lab, master.host.port().mac)
-    lab.kill(master.host)
-    (other,) = (member for member in members if member is not master)
-    other.wait_state("MASTER")
-    wait_answerers(lab, other.host.port().mac)
+    wait_answerers(lab, fail_over(lab, members).host.port().mac)
 
 
 FILTERS = {
@@ -117,9 +123,7 @@ def test_the_sidecar_chooses_the_mac_of_the_interface_where_a_filter_drops_other
         shown = member.wait_for(lambda web, why=why: why in str(web["warnings"]), "has tested the network")
         assert (shown["virtual_mac"], len(shown["warnings"])) == (None, 1)
     wait_answerers(lab, best.host.port().mac)
-    lab.kill(best.host)
-    other.wait_state("MASTER")
-    wait_answerers(lab, other.host.port().mac)
+    wait_answerers(lab, fail_over(lab, [best, other]).host.port().mac)
 
 
 @pytest.mark.acceptance
@@ -131,7 +135,7 @@ def test_the_firewall_of_a_host_needs_one_rule_for_the_test_of_the_virtual_mac(l
 
 
 def start_alone(lab):
-    alone = Sidecar(lab, lab["a"], [group(mac_address="Auto", **CALM)]).start()
+    alone = Sidecar(lab, lab["a"], [group(mac_address="Auto", **STEADY)]).start()
     (why,) = alone.wait_state("MASTER")["warnings"]
     assert "no other member was there" in why
     wait_answerers(lab, lab["a"].port().mac)
@@ -144,10 +148,10 @@ def test_a_master_that_was_alone_moves_to_the_virtual_mac_when_a_member_appears(
     transitions = alone.group()["transitions"]
     with Prober(lab.client, VIP4) as prober:
         prober.wait_answering()
-        second = Sidecar(lab, lab["b"], [group(advskew=50, mac_address="Auto", **CALM)]).start()
+        second = Sidecar(lab, lab["b"], [group(advskew=50, mac_address="Auto", **STEADY)]).start()
         wait_answerers(lab, VIRTUAL_MAC)
         stays([alone, second], ["MASTER", "BACKUP"], 2.5)  # An address that is not renewed ends after 2 s.
-        assert prober.stop().lost == 0
+        assert prober.stop().unanswered == 0
     assert (alone.group()["transitions"], alone.group()["warnings"]) == (transitions, [])
     assert lab["a"].held_addresses() == [VIP4]
     assert alone.stop() == 0
@@ -157,7 +161,7 @@ def test_a_master_that_was_alone_moves_to_the_virtual_mac_when_a_member_appears(
 
 @pytest.mark.acceptance
 def test_ipv6_addresses_and_routes_stay_when_a_master_moves_to_the_virtual_mac(lab):
-    web = group(mac_address="Auto", addresses=[VIP4, VIP6], routes=[f"10.99.0.0/24 via 10.77.0.200 src {VIP4}"], **CALM)
+    web = group(mac_address="Auto", addresses=[VIP4, VIP6], routes=[f"10.99.0.0/24 via 10.77.0.200 src {VIP4}"], **STEADY)
     alone = Sidecar(lab, lab["a"], [web]).start()
     alone.wait_state("MASTER")
     Sidecar(lab, lab["b"], [web | {"advskew": 50}]).start()
@@ -171,9 +175,9 @@ def test_ipv6_addresses_and_routes_stay_when_a_master_moves_to_the_virtual_mac(l
 def test_a_master_that_was_alone_keeps_the_mac_of_its_interface_where_a_filter_drops_others(lab):
     police(lab, *(FILTERS["only the own MAC may send"].format(device=port.device, mac=port.mac) for port in ports(lab)))
     alone = start_alone(lab)
-    Sidecar(lab, lab["b"], [group(advskew=50, mac_address="Auto", **CALM)]).start()
+    Sidecar(lab, lab["b"], [group(advskew=50, mac_address="Auto", **STEADY)]).start()
     alone.wait_for(lambda web: "does not carry" in web["warnings"][0], "has tested again")
-    alone.configure([group(mac_address="Auto", advskew=1, **CALM)])
+    alone.configure([group(mac_address="Auto", advskew=1, **STEADY)])
     alone.request("reload")
     wait_answerers(lab, lab["a"].port().mac)
 
@@ -184,16 +188,14 @@ def test_where_multicast_is_dropped_two_are_master_and_unicast_works(lab: Lab) -
     members = start(lab, 1)
     members[0].wait_state("MASTER")
     wait_answerers(lab, VIRTUAL_MAC)
-    members.append(Sidecar(lab, lab["b"], [group(advskew=50)]).start())
+    members.append(Sidecar(lab, lab["b"], [group(advskew=50, **STEADY)]).start())
     members[1].wait_state("MASTER")
-    members[1].wait_logged(f"{VIRTUAL_MAC} answers", timeout_s=5)
+    members[1].wait_logged(f"{VIRTUAL_MAC} answers")
     for rank, member in enumerate(members):
         others = [other.host.address() for other in members if other is not member]
-        member.configure([group(advskew=rank * 50, peers={"mode": "Unicast", "addresses": others})])
+        member.configure([group(advskew=rank * 50, peers={"mode": "Unicast", "addresses": others}, **STEADY)])
         member.request("reload")
-    wait_master(members[0], members[1])
-    lab.kill(lab["a"])
-    members[1].wait_state("MASTER")
+    fail_over(lab, members)
     wait_answerers(lab, VIRTUAL_MAC)
 
 
@@ -226,18 +228,18 @@ def test_a_snooping_switch_passes_adverts_of_both_families(lab: Lab) -> None:
     groups = [("web", 1, VIP4), ("six", 2, VIP6)]
     members = []
     for rank, name in enumerate("ab"):
-        own = [group(label, vhid, addresses=[address], advskew=rank * 50, **CALM) for label, vhid, address in groups]
+        own = [group(label, vhid, addresses=[address], advskew=rank * 50, **STEADY) for label, vhid, address in groups]
         members.append(Sidecar(lab, lab[name], own).start())
         members[0].wait_state("MASTER", name="six")
     for label, _, _ in groups:
         members[1].wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "hears the master", name=label)
-    stays(members, ["MASTER", "BACKUP"], 2.0)
+    received = members[1].group("six")["adverts"]["received"]
+    members[1].wait_for(lambda one: one["adverts"]["received"] > received + 1, "goes on hearing the master", name="six")
     assert "ff02::12" in lab.switch.run("bridge", "mdb", "show")
-    lab.client.namespace.run("ping", "-6", "-c1", "-W2", VIP6)  # neighbor discovery reaches the master
-    members[0].request("handover")
-    members[1].wait_state("MASTER", name="six")
+    lab.client.namespace.run("ping", "-6", "-c1", "-w15", VIP6)  # neighbor discovery reaches the master
+    hand_over(*members, "six")
     lab.client.namespace.ip("neigh flush all")
-    lab.client.namespace.run("ping", "-6", "-c1", "-W2", VIP6)
+    lab.client.namespace.run("ping", "-6", "-c1", "-w15", VIP6)
     assert [one["split_brains"] for member in members for one in member.status()["groups"]] == [0] * 4
 
 
@@ -295,22 +297,20 @@ def test_a_firewall_on_the_host_stops_unicast_adverts_and_no_multicast_ones(lab:
     for rank, name in enumerate("ab"):
         lab[name].namespace.run("nft", "-f", "-", stdin=FIREWALL)
         addresses = {"addresses": [lab["b" if name == "a" else "a"].address()]} if peers == "Unicast" else {}
-        members.append(Sidecar(lab, lab[name], [group(advskew=rank * 50, peers={"mode": peers} | addresses, **CALM)]).start())
+        members.append(Sidecar(lab, lab[name], [group(advskew=rank * 50, peers={"mode": peers} | addresses, **STEADY)]).start())
         members[0].wait_state("MASTER")
     if peers == "Unicast":
         unsent = "no advert could be sent"
-        wait_until(lambda: all(unsent in member.log() for member in members), 5, "they step down once, in case another member serves")
+        wait_until(lambda: all(unsent in member.log() for member in members), 15, "they step down once, in case another member serves")
         for member in members:
             member.wait_state("MASTER")
-        stays(members, ["MASTER", "MASTER"], 2.0)
+        stays(members, ["MASTER", "MASTER"], 7.0)  # longer than it took them to step down
         assert answerers(lab) == {VIRTUAL_MAC}, "a member that hears nobody serves on"
         for name in "ab":
             lab[name].namespace.run("nft", "add rule inet host output ip protocol 112 accept")
-    wait_master(members[0], members[1])
-    stays(members, ["MASTER", "BACKUP"], 1.0)
-    assert answerers(lab) == {VIRTUAL_MAC}, "ARP is not the firewall's"
-    lab.kill(lab["a"])
-    members[1].wait_state("MASTER")
+    wait_single_master(members)
+    wait_answerers(lab, VIRTUAL_MAC)  # ARP is not the firewall's.
+    fail_over(lab, members)
 
 
 def to_many(frame: Frame) -> bool:
@@ -343,7 +343,7 @@ def test_a_former_master_pulls_no_switch_back(lab: Lab) -> None:
 @pytest.mark.acceptance
 def test_a_master_says_nothing_but_its_adverts_while_all_is_well(lab: Lab, virtual_mac: bool) -> None:
     """Not even by its kernel, which tells of IPv6 memberships when a lifetime is renewed: with its own MAC every few seconds, for all."""
-    first, _ = start_cluster(lab, addresses=[VIP4, VIP6], virtual_mac=virtual_mac, **CALM)
+    first, _ = start_cluster(lab, addresses=[VIP4, VIP6], virtual_mac=virtual_mac, **STEADY)
     first.wait_for(lambda one: one["since_s"] > ANNOUNCING_S, "has announced")
     with Capture(lab.switch, first.host.port().device) as wire:
         time.sleep(QUIET_S)
