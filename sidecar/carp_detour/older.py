@@ -15,6 +15,7 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import is_replaced
 from carp_detour.kernel import call_rules, ring_rules, segments, tickles
 from carp_detour.kernel.features import Feature, Features
+from carp_detour.kernel.leases import fingerprint
 from carp_detour.kernel.older_count import OlderCount
 from carp_detour.kernel.uplink import Uplink, address_changes, find_uplink, local_addresses
 from carp_detour.part import RENEW_S
@@ -23,7 +24,6 @@ from carp_detour.plan.ring import Ring, cut_off, handover_warnings, ring_of
 from carp_detour.plan.slots import offers_of
 from carp_detour.plan.verdicts import Verdicts
 
-_REWRITE_S = ring_rules.LEASE_S / 10
 _LISTEN_S = 0.9
 """The first rules wait this long for all claims and trials. Rules that skip a claimant would reset its older connections."""
 _CLOSE_S = 5.0
@@ -171,7 +171,8 @@ class _Table:
         self._written: tuple[Ring, Uplink, claims.Claims] | None = None
         self._netfilter, self._size = netfilter, size
         self._table = ring_rules.TABLES[size]
-        self._begin_at = self._rewrite_at = math.inf
+        self._fingerprint: list[bytes] = []
+        self._begin_at = math.inf
         self._rehearse_at = 0.0
 
     def exists(self) -> bool:
@@ -185,7 +186,7 @@ class _Table:
             self._netfilter.commit(self._table.remove())
 
     def keep(self, ring: Ring | None, claimed: claims.Claims, addresses: list[tuple[int, bytes]], now: float) -> None:
-        """Write the rules if they differ, are gone, or need a new lease. Without a ring, remove them."""
+        """Write the rules if they differ or are gone, and otherwise renew their leases. Without a ring, remove them."""
         if ring is None:
             self.remove()
             return
@@ -196,21 +197,23 @@ class _Table:
         if now < self._begin_at:
             return
         before = self.ring
-        self._write(ring, find_uplink(ring.own, addresses), claimed, now)
+        self._write(ring, find_uplink(ring.own, addresses), claimed)
         if before:
             self._wake_clients(cut_off(before, ring), addresses)
         if ring.neighbor and now >= self._rehearse_at:
             self._rehearse(ring, ring.neighbor, now)
 
-    def _write(self, ring: Ring, uplink: Uplink, claimed: claims.Claims, now: float) -> None:
+    def _write(self, ring: Ring, uplink: Uplink, claimed: claims.Claims) -> None:
         wanted = ring, uplink, claimed
-        if wanted == self._written and now <= self._rewrite_at and self.exists():
+        if wanted == self._written and fingerprint(self._netfilter, self._table) == self._fingerprint:
+            ring_rules.LEASES[self._size].renew(self._netfilter, [self._size])
+            if ring.awaited:
+                ring_rules.AWAITING[self._size].renew(self._netfilter, [self._size])
             return
         self._netfilter.commit(ring_rules.build(ring, uplink, claimed, self.features.copier()))
         self.ring = ring
         self._written = wanted
-        # An awaited address has a short lease, so that its packets are not dropped for long if this process hangs.
-        self._rewrite_at = now + (RENEW_S / 2 if ring.awaited else _REWRITE_S)
+        self._fingerprint = fingerprint(self._netfilter, self._table)
 
     def _wake_clients(self, cut: frozenset[bytes], addresses: list[tuple[int, bytes]]) -> None:
         """Only the master wakes them. It would take the reply to another node's tickle for the sign that a client has got its answer."""

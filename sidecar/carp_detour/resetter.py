@@ -13,12 +13,13 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import tickles
 from carp_detour.kernel import waiting_rules as rules
 from carp_detour.kernel.features import Feature, Features
+from carp_detour.kernel.leases import fingerprint
 from carp_detour.plan.translation import Target
 from carp_detour.plan.verdicts import Verdicts
 from carp_detour.translator import Translator, connections_to
 
 _LOOK_AGAIN_S = 60.0
-"""A host can be dead for days. When the last of its connections has ended, the lease needs no more transactions."""
+"""A host can be dead for days. When conntrack has dropped the last of its connections, the lease may end."""
 
 
 class Resetter:
@@ -71,27 +72,30 @@ class _Table:
         self._doomed: dict[bytes, conntrack.Connection] = {}
         """Those that have not been reset yet."""
         self._look_at = 0.0
+        self._fingerprint: list[bytes] = []
 
     def keep(self, watched: frozenset[bytes], dead: frozenset[Target]) -> None:
-        exists = self._netfilter.finds(self._table.find())
-        if not exists:
+        found = fingerprint(self._netfilter, self._table)
+        if found != self._fingerprint:
             self._watched, self._dead = frozenset(), None
         if not watched:
-            if exists:
+            if found:
                 self._netfilter.commit(self._table.remove())
             return
         if watched != self._watched:
             self._netfilter.commit(rules.build(self._size, watched))
+            self._fingerprint = fingerprint(self._netfilter, self._table)
             self._watched = watched
         if dead != self._dead or (self._doomed and time.monotonic() > self._look_at):
             self._doom(dead)
         elif self._doomed:
-            self._netfilter.commit(rules.renew(self._size))
+            rules.LEASES[self._size].renew(self._netfilter, [self._size])
             self._forget(tickles.elements(self._netfilter, self._size, rules.ENDED))
 
     def _doom(self, dead: frozenset[Target]) -> None:
         doomed = {rules.key_of(connection): connection for connection in connections_to(self._netfilter, dead)} if dead else {}
-        self._netfilter.commit([*rules.doom(self._size, doomed, 2 * _LOOK_AGAIN_S), *rules.renew(self._size)])
+        if dead != self._dead or not doomed.keys() <= self._doomed.keys():
+            self._netfilter.commit([*rules.doom(self._size, doomed), *rules.renew(self._size)])
         self._dead, self._doomed, self._look_at = dead, doomed, time.monotonic() + _LOOK_AGAIN_S
         if doomed:
             waiting = {key: tickle for key, tickle in tickles.waiting_clients(self._netfilter, self._size).items() if key in doomed}

@@ -3,7 +3,6 @@
 __all__ = ["Spreader"]
 
 import contextlib
-import socket
 from collections import Counter, defaultdict
 from functools import cache, partial
 from itertools import count
@@ -14,6 +13,7 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import slot_rules as rules
 from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.ip_rules import Copier
+from carp_detour.kernel.leases import fingerprint
 from carp_detour.kernel.uplink import find_uplink, local_addresses
 from carp_detour.plan.slots import Offer, Share, offers_of, owners, share_out
 from carp_detour.plan.verdicts import Verdicts
@@ -107,6 +107,7 @@ class _Table:
         self._netfilter, self._size, self._table = netfilter, size, rules.TABLES[size]
         self._in_kernel: _Routes | None = None
         """None if that is unknown: at the start, and after an error."""
+        self._fingerprint: list[bytes] = []
         self._chains: dict[rules.Route, str] = {}
         self._gateways = set[bytes]()
         """The nodes that have a chain for ``TEE``."""
@@ -116,10 +117,11 @@ class _Table:
         """Write what differs, and renew the lease. Raises OSError."""
         before, self._in_kernel = self._in_kernel, None
         if routes:
-            has_table = bool(before) and self._renew()
+            has_table = bool(before) and fingerprint(self._netfilter, self._table) == self._fingerprint
             if not has_table or routes != before:
                 self._write(routes, has_table=has_table)
-                self._renew()
+                self._fingerprint = fingerprint(self._netfilter, self._table)
+            rules.LEASES[self._size].renew(self._netfilter, [self._size])
         elif before != {} and self._netfilter.finds(self._table.find()):
             self._netfilter.commit(self._table.remove())
         self._in_kernel = routes
@@ -149,12 +151,3 @@ class _Table:
         messages += rules.lead(self._size, {key: self._chains[route] for key, route in routes.items()})
         messages += map(self._table.remove_chain, unused.values())
         self._netfilter.commit(messages)
-
-    def _renew(self) -> bool:
-        """Whether the rules stand. They drop the datagram, and the kernel reports that."""
-        with socket.socket(socket.AF_INET if self._size == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as channel:
-            try:
-                channel.sendto(rules.RENEWAL, (self.own, rules.RENEWAL_PORT))
-            except PermissionError:
-                return self._netfilter.finds(self._table.find())  # It may have been a firewall.
-        return False

@@ -11,6 +11,7 @@ from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import translation_rules as rules
 from carp_detour.kernel.forward_mark import forward_mark
+from carp_detour.kernel.leases import fingerprint
 from carp_detour.plan.translation import Plan, Planner, Target, stale_flows
 from carp_detour.plan.verdicts import Verdicts
 
@@ -27,6 +28,7 @@ class Translator:
         self._done = Plan()
         self._in_kernel: tuple[Frontend, ...] | None = None
         """None if that is unknown: at the start, and after an error."""
+        self._fingerprint: list[bytes] = []
 
     @property
     def plan(self) -> Plan:
@@ -61,10 +63,13 @@ class Translator:
 
     def _write(self, frontends: tuple[Frontend, ...]) -> None:
         before, self._in_kernel = self._in_kernel, None
-        if frontends and frontends == before:
-            self._netfilter.commit(rules.renew())
+        if frontends and frontends == before and fingerprint(self._netfilter, rules.TABLE) == self._fingerprint:
+            sizes = {len(frontend.address) for frontend in frontends}
+            for lease in rules.leases():
+                lease.renew(self._netfilter, sizes)
         elif frontends:
             self._netfilter.commit(rules.build(frontends, self._view.node, forward_mark(self._netfilter)))
+            self._fingerprint = fingerprint(self._netfilter, rules.TABLE)
         elif before != ():
             # In two steps, so that a packet that has just been translated is still masqueraded.
             with contextlib.suppress(FileNotFoundError):

@@ -6,21 +6,18 @@ busy. Its disk is the root folder of this host, which it can only read.
 
 __all__ = ["run_python"]
 
-import os
-import re
 import shutil
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from lab.namespace import LabError
-from lab.programs import cache_folder, locked, say
+from lab.debian_packages import unpacked
+from lab.programs import cache_folder, locked
 
 PACKAGES = "linux-image-amd64", "busybox-static"
 DRIVERS = "virtio_pci", "9pnet_virtio", "9p"
 """What the kernel needs to reach its disk. It loads everything else from there."""
-DOWNLOAD_LIMIT_S = 600
 START = "---- started ----"
 _INIT = """#!/bin/busybox sh
 /bin/busybox mount -t devtmpfs none /dev
@@ -37,28 +34,14 @@ echo "$START"
 """
 
 
-def _unpacked() -> Path:
-    """The folder with Debian's newest kernel and busybox, of which nothing is installed."""
-    depends = subprocess.run(["apt-cache", "depends", PACKAGES[0]], capture_output=True, text=True, timeout=60, check=False).stdout
-    if not (image := re.search(r"Depends: (linux-image-\S+)", depends)):
-        raise LabError(f"apt knows no {PACKAGES[0]}; run apt-get update on a Debian machine")
-    kept = cache_folder(image[1])
-    kept.parent.mkdir(parents=True, exist_ok=True)
+def _unpacked(release: int) -> Path:
+    """The folder with the kernel of a Debian release and busybox, of which nothing is installed."""
+    system = unpacked(release, *PACKAGES, with_needs="linux-image-")
+    (modules,) = (system / "lib/modules").iterdir()
     with locked(cache_folder("kernel.lock")):
-        if not kept.exists():
-            say(f"unpacking Debian's {image[1]} (once for each version)")
-            unfinished = kept.with_suffix(".new")
-            shutil.rmtree(unfinished, ignore_errors=True)
-            unfinished.mkdir()
-            for command in (
-                ["apt-get", "download", "-qq", image[1], PACKAGES[1]],
-                ["sh", "-c", 'for one in *.deb; do dpkg -x "$one" .; done'],
-            ):
-                subprocess.run(command, cwd=unfinished, stdout=subprocess.DEVNULL, timeout=DOWNLOAD_LIMIT_S, check=True)
-            (release,) = os.listdir(unfinished / "lib/modules")
-            subprocess.run([unfinished / "bin/busybox", "depmod", "-b", unfinished, release], timeout=DOWNLOAD_LIMIT_S, check=True)
-            unfinished.replace(kept)
-    return kept
+        if not (modules / "modules.dep").exists():
+            subprocess.run([system / "bin/busybox", "depmod", "-b", system, modules.name], timeout=600, check=True)
+    return system
 
 
 def _with_needs(modules: Path, names: Iterable[str]) -> Iterator[Path]:
@@ -94,9 +77,12 @@ def _first_disk(system: Path, folder: Path, command: str) -> Path:
     return archive
 
 
-def run_python(program: Path, folder: Path, python_path: str, limit_s: float, kernel_options: str = "") -> str:
-    """Boot, run ``program`` with this Python as root, and return what it printed. ``folder`` is for files of the boot."""
-    system = _unpacked()
+def run_python(program: Path, folder: Path, python_path: str, limit_s: float, kernel_options: str = "", release: int = 12) -> str:
+    """Boot, run ``program`` with this Python as root, and return what it printed. ``folder`` is for files of the boot.
+
+    Debian 12 has Linux 6.1, and Debian 11 has 5.10.
+    """
+    system = _unpacked(release)
     paths = f"PATH=/usr/sbin:/usr/bin:/sbin:/bin TMPDIR=/run PYTHONDONTWRITEBYTECODE=1 PYTHONPATH={python_path}"
     archive = _first_disk(system, folder, f"exec env {paths} {sys.executable} {program}")
     (kernel,) = (system / "boot").glob("vmlinuz-*")

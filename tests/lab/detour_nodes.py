@@ -8,6 +8,7 @@ import contextlib
 import selectors
 import socket
 import threading
+import time
 
 from carp_common.detour_view import Host, View
 from carp_detour.departure import DEPARTURE_FILE
@@ -62,6 +63,8 @@ class Nodes(contextlib.ExitStack):
         self._kernel_lacks = kernel_lacks or {}
         self.lab, self.names = lab, names
         self.view, self.detours = {}, {}
+        self._downloads = {}
+        """The pod's end of each download, by the port of its client."""
         self.pods_paused = threading.Lock()
         """While a test holds this lock, the kernels of the pods acknowledge requests, but no pod answers."""
         self._selector, self._stop = self.enter_context(selectors.DefaultSelector()), threading.Event()
@@ -109,6 +112,9 @@ class Nodes(contextlib.ExitStack):
     def _answer(self, connection, name):
         with contextlib.suppress(OSError):
             if request := connection.recv(100):
+                if request.startswith(b"download "):
+                    self._downloads[int(request.split()[1])] = self.enter_context(self._selector.unregister(connection).fileobj)
+                    return
                 answers = {b"large": bytes(LARGE), b"think": b"", b"client": connection.getpeername()[0].removeprefix("::ffff:").encode()}
                 connection.sendall(answers.get(request, name.encode()))
                 if request == b"hold":
@@ -177,6 +183,24 @@ class Nodes(contextlib.ExitStack):
         connection.bind(("", port))
         connection.connect((address, 80))
         return connection
+
+    def download(self, connections, seconds):
+        """Lets the pods send a stream to these clients, and read it. When this returns, the pods pause, but they have not finished."""
+        by_port = {connection.getsockname()[1]: connection for connection in connections}
+        for port in by_port.keys() - self._downloads.keys():
+            by_port[port].send(b"download %d" % port)
+        wait_until(lambda: by_port.keys() <= self._downloads.keys(), WAIT_S, "the pods have the requests")
+        for _ in range(round(seconds / 0.1)):
+            time.sleep(0.1)
+            for port, connection in by_port.items():
+                self._downloads[port].send(b"data")
+                assert connection.recv(100) == b"data"
+
+    def end_download(self, connection):
+        """The pod closes the connection first, and then the client."""
+        self._downloads.pop(connection.getsockname()[1]).close()
+        assert connection.recv(1) == b""
+        connection.close()
 
     def uses_tee(self, name, table):
         """In both IP versions. The usual listing shows the target as ``dup to``."""

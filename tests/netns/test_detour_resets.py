@@ -2,6 +2,7 @@
 
 import socket
 import time
+from functools import partial
 
 import pytest
 
@@ -151,3 +152,24 @@ def test_only_a_host_that_comes_back_without_its_rules_stays_avoided_and_loses_i
         assert {ask(service.connect(VIP4)) for _ in range(40)} == {"a", "c"}
         idle.send(b"?")
         assert_reset(idle)
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("policy", ["Cluster", "spread"])
+def test_a_download_from_a_dead_pod_is_reset_and_one_that_has_ended_leaves_nothing_behind(policy):
+    with running(Setup(2, policy)) as service:
+        service.lab.client.namespace.run("nft", STRICT_FIREWALL)
+        download, ended, idle = connections_to(service, "b", 3)
+        service.download([download, ended], seconds=2)
+        port = ended.getsockname()[1]
+        service.end_download(ended)
+        waiting = partial(service.lab["a"].namespace.run, "nft", "list set ip kubecarp-waiting unanswered")
+        wait_until(lambda: f" {port} " not in waiting(), WAIT_S, "the closed connection is forgotten", 0.2)
+        service.download([download], seconds=2)
+        service.lab.cut(service.lab["b"])
+        assert_reset(download)
+
+        service.lab.heal(service.lab["b"])
+        service.detours["a"].wait_avoided()
+        service.wait_ready()
+        assert ask(idle) == "b"

@@ -210,26 +210,15 @@ def test_a_udp_flow_leaves_a_pod_that_is_deleted_while_we_translate(node):
 
 @pytest.mark.acceptance
 def test_the_rules_expire_come_back_and_are_removed_by_a_successor(node, monkeypatch):
+    monkeypatch.setattr(translation_rules, "LEASE_S", 2)
     node.update(frontends())
-    with monkeypatch.context() as patch:
-        patch.setattr(translation_rules, "LEASE_S", 0.1)
-        node.namespace.call(node.translator.renew)
-    wait_until(lambda: node.ask(VIP[4])[0] == "b", WAIT_S, "the lease ends", every_s=0.05)
+    wait_until(lambda: node.ask(VIP[4])[0] == node.ask(VIP[6])[0] == "b", WAIT_S, "the lease ends", every_s=0.2)
     node.namespace.call(node.translator.renew)
-    assert node.ask(VIP[4])[0] == "c"
+    assert node.ask(VIP[4])[0] == node.ask(VIP[6])[0] == "c"
     node.namespace.call(Translator().close, None)
     assert not node.has_table()
-    with pytest.raises(FileNotFoundError):
-        node.namespace.call(node.translator.renew)
-    node.update(frontends())
+    node.namespace.call(node.translator.renew)
     assert node.ask(VIP[4])[0] == "c"
-
-
-@pytest.mark.slow
-def test_a_ruleset_that_was_saved_meanwhile_can_be_loaded(node):
-    node.update([*frontends({4: VIP[4]}, sources=(ip_network("10.77.0.192/27"),)), *frontends(CLUSTER_IP, "abc", external=False)])
-    node.lab["c"].namespace.run("nft", "-f", "-", stdin=node.namespace.run("nft", "list", "ruleset"))
-    assert "10.77.0.3 . 8083" in node.lab["c"].namespace.run("nft", "list", "ruleset")
 
 
 @pytest.mark.acceptance

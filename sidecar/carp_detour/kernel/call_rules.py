@@ -23,6 +23,7 @@ __all__ = ["BOTH_WAYS", "HAS_CLAIMS", "ON_LINK_TTL", "answer_calls", "hooks", "i
 import socket
 import struct
 from collections.abc import Iterable, Iterator
+from functools import partial
 from ipaddress import ip_address
 
 from carp_common.kernel import nft_encoding as nft
@@ -57,12 +58,13 @@ def hooks(table: nft.Table) -> list[bytes]:
 def make_calls(table: nft.Table, own: bytes, sources: Iterable[bytes], heard_s: float) -> Iterator[bytes]:
     """Replaces the rules that this node needs to ask others. The table needs the ``hooks``, and the sets ``own`` and ``sources``."""
     size = len(own)
+    sources = sorted(sources)
     yield table.set("heard", ip.VERSIONS[size].address, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_HEARD)
     yield table.set("stuck", ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=16)
     yield from map(table.flush_chain, ("replied", "rehearsing", "calling"))
     yield from _rehearse(table)
     yield from _send(table, own, sources)
-    yield from _receive(table, size, heard_s)
+    yield from _receive(table, size, sources, heard_s)
 
 
 def _rehearse(table: nft.Table) -> Iterator[bytes]:
@@ -101,7 +103,7 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
     yield table.rule("calling", is_trial, is_stuck, ip.DROP)
     # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own meta protocol @stuck drop
     yield table.rule("calling", is_reply_to_trial, is_stuck, ip.DROP)
-    for source in sorted(sources):
+    for source in sources:
         # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources ip saddr SOURCE
         #      meta priority set 0:7 @th,64,32 set SOURCE ip saddr set 192.0.0.8 accept
         yield table.rule("calling", is_trial, nft.match(version.source(), source), go_first, _hide_source(source), ip.ACCEPT)
@@ -112,11 +114,12 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
     yield table.rule("calling", is_reply, _has(_WORD_AT, ANSWER), is_from_us, go_first)
 
 
-def _receive(table: nft.Table, size: int, heard_s: float) -> Iterator[bytes]:
+def _receive(table: nft.Table, size: int, sources: Iterable[bytes], heard_s: float) -> Iterator[bytes]:
     version = ip.VERSIONS[size]
-    is_for_us = version.destination() + nft.lookup("sources")
-    # nft: icmp type echo-reply ip saddr 192.0.0.8 ip daddr @sources ip saddr set @th,64,32
-    yield table.rule("replied", version.is_icmp(version.echo_reply), _is_foreign(size), is_for_us, _restore_source(size))
+    is_foreign_reply = version.is_icmp(version.echo_reply) + _is_foreign(size)
+    for source in sources:
+        # nft: icmp type echo-reply ip saddr 192.0.0.8 ip daddr SOURCE @nh,96,64 set @th,64,64 ip daddr set SOURCE
+        yield table.rule("replied", is_foreign_reply, nft.match(version.destination(), source), _restore_source(source))
     # A call that our rules have just answered has the answer too. So a node is heard while either of the two detours runs.
     is_answered = ip.is_protocol(version.icmp) + _has(_WORD_AT, ANSWER) + version.destination() + nft.lookup("own")
     # nft: meta l4proto icmp @th,192,32 ANSWER ip daddr @own update @heard { ip saddr timeout TIME }
@@ -145,8 +148,8 @@ def answer_calls(table: nft.Table, own: bytes, *, is_strict: bool, claims: Claim
         #      fib saddr oif != 0 fib saddr . iif oif 0 drop
         yield table.rule("called", is_trial, ip.has_route(ip.FIB_SOURCE), ip.has_route(ip.FIB_SOURCE | ip.FIB_IIF, exists=False), ip.DROP)
     # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
-    #      ip saddr set @th,64,32 @th,192,32 set ANSWER
-    yield table.rule("called", is_trial, _restore_source(size), answer)
+    #      @nh,96,64 set @th,64,64 ip daddr set OWN @th,192,32 set ANSWER
+    yield table.rule("called", is_trial, _restore_source(own), answer)
 
 
 def _has(offset: int, data: bytes) -> bytes:
@@ -162,8 +165,17 @@ def _hide_source(source: bytes) -> bytes:
     return ip.constant(source) + _store(_SOURCE_AT, size) + ip.constant(_FOREIGN[size]) + ip.VERSIONS[size].store_source()
 
 
-def _restore_source(size: int) -> bytes:
-    return nft.payload(nft.TRANSPORT_HEADER, _SOURCE_AT, size) + ip.VERSIONS[size].store_source()
+def _restore_source(destination: bytes) -> bytes:
+    """Copies the real source from the data to the header of a packet that has this destination.
+
+    ``nft`` 1.1 refuses a saved rule that assigns raw bytes to exactly one address, and new kernels do not write half of an address.
+    So the copy is four bytes too long, and the destination that follows in the header is written again.
+    """
+    size = len(destination)
+    version = ip.VERSIONS[size]
+    store = partial(ip.store, nft.NETWORK_HEADER, checksum_at=version.checksum_at, in_pseudo_header=True)
+    copy = nft.payload(nft.TRANSPORT_HEADER, _SOURCE_AT, size + 4) + store(version.source_at, size + 4)
+    return copy + ip.constant(destination) + store(version.source_at + size, size)
 
 
 def _write(offset: int, data: bytes) -> bytes:

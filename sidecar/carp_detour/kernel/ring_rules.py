@@ -20,7 +20,7 @@ A copy leaves the node, and enters the next one through its network card. So it 
 Nor is a packet of one of our pods, because its copy would pass by the pod's NetworkPolicies.
 """
 
-__all__ = ["LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]
+__all__ = ["AWAITING", "LEASES", "LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]
 
 import socket
 import struct
@@ -30,6 +30,7 @@ from typing import NamedTuple
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.kernel import call_rules
 from carp_detour.kernel import ip_rules as ip
+from carp_detour.kernel.leases import Lease
 from carp_detour.kernel.translation_rules import POD_LINKS, encode_key
 from carp_detour.kernel.uplink import Uplink
 from carp_detour.plan.claims import EVERYTHING, Claims
@@ -38,12 +39,13 @@ from carp_detour.plan.ring import Ring
 TABLES = {size: nft.Table(version.family, "kubecarp-older") for size, version in ip.VERSIONS.items()}
 LEASE_S = 600
 """The rules work this long without the process, because the next pod may have to pull its image."""
+LEASES = {size: Lease(table, "lease", LEASE_S, b"carp-rng") for size, table in TABLES.items()}
 _SHORTEST_HEARD_S, _HEARD_S_PER_NODE = 2.0, 0.1
 """Meanwhile the kernel skips a claimant by itself that it has not heard for so long. In a larger cluster, calls are rarer."""
 _FALLBACKS = 3
 """It can skip so many in a row."""
-_AWAITED_S = 2.5
-"""The process renews this every second."""
+AWAITING = {size: Lease(table, "awaiting", 2.5, b"carp-awt") for size, table in TABLES.items()}
+"""This lease is short, so that the packets of an awaited address are not dropped for long if the process hangs."""
 
 _ROUND_TTL, _LAST_COUNTED_TTL = 232, 132
 ROUND_TTLS = range(_LAST_COUNTED_TTL - 3, _ROUND_TTL + 1)
@@ -84,7 +86,11 @@ def build(ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Co
     messages += map(table.chain, ("service", "unknown", "virtual", "nowhere", "given-up"))
     messages += _addresses(table, size, "services", ring.services)
     messages += _addresses(table, size, "routed", ring.routed)
-    messages += _addresses(table, size, "awaited", ring.awaited, _AWAITED_S)
+    messages += _addresses(table, size, "awaited", ring.awaited)
+    for lease in (LEASES[size], AWAITING[size]):
+        messages += lease.create() + lease.grant([size])
+    # nft: meta protocol != @lease accept
+    messages.append(table.rule("called", LEASES[size].holds(inverted=True), ip.ACCEPT))
     messages += call_rules.answer_calls(table, ring.own, is_strict=uplink.is_strict, claims=claims)
     messages += _ways(table, version, ring, copier)
     messages += _recognize(table, version, ring)
@@ -94,10 +100,11 @@ def build(ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Co
     return messages
 
 
-def _addresses(table: nft.Table, size: int, name: str, addresses: Iterable[bytes], lasts_s: float = LEASE_S) -> Iterator[bytes]:
+def _addresses(table: nft.Table, size: int, name: str, addresses: Iterable[bytes]) -> Iterator[bytes]:
+    # No element has a timeout. But the set outlasts an upgrade, and a rollback too, so its flags cannot change.
     yield table.set(name, ip.VERSIONS[size].address, flags=nft.TIMEOUT)
     yield table.flush_set(name)
-    yield from table.elements(name, [nft.element(address, lasts_ms=round(1000 * lasts_s)) for address in sorted(addresses)])
+    yield from table.elements(name, [nft.element(address) for address in sorted(addresses)])
 
 
 def _recognize(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[bytes]:
@@ -110,6 +117,8 @@ def _recognize(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[by
     is_service_port = version.frontend() + nft.lookup("ports") if ring.ports else b""
     # nft: ct state invalid,new ip daddr @services goto service
     yield table.rule("received", ip.is_new_or_invalid(), version.destination(), nft.lookup("services"), nft.goto("service"))
+    # nft: meta protocol != @lease accept
+    yield table.rule("service", LEASES[version.address.size].holds(inverted=True), ip.ACCEPT)
     # nft: ct status confirmed accept
     yield table.rule("service", ip.is_confirmed(), ip.ACCEPT)
     # nft: iif "lo" accept
@@ -183,8 +192,8 @@ def _end_round(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Cop
             # nft: ip daddr ADDRESS ip ttl set 32 dup to ADDRESS drop
             yield table.rule("nowhere", is_for_address, version.set_ttl(RETURN_TTL), ip.copy_to(address, copier), ip.DROP)
 
-    # nft: ip daddr @awaited drop
-    yield table.rule("given-up", version.destination(), nft.lookup("awaited"), ip.DROP)
+    # nft: ip daddr @awaited meta protocol @awaiting drop
+    yield table.rule("given-up", version.destination(), nft.lookup("awaited"), AWAITING[version.address.size].holds(), ip.DROP)
     # If this node routes the packet to the master, no further round may begin there.
     # nft: ip ttl set 32 accept
     yield table.rule("given-up", version.set_ttl(RETURN_TTL), ip.ACCEPT)

@@ -12,9 +12,8 @@ All addresses with the same owners share a chain. It has the table of slots, wit
 with ``TEE``, that table leads to a chain for each owner instead of to its address.
 """
 
-__all__ = ["LEASE_S", "RENEWAL", "RENEWAL_PORT", "TABLES", "Route", "add_chain", "add_gateway", "begin", "lead"]
+__all__ = ["LEASES", "LEASE_S", "RENEWAL", "RENEWAL_PORT", "TABLES", "Route", "add_chain", "add_gateway", "begin", "lead"]
 
-import socket
 import struct
 from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache
@@ -23,18 +22,18 @@ from typing import NamedTuple
 from carp_common.detour_view import SLOTS, FrontendKey
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.kernel import ip_rules as ip
+from carp_detour.kernel.leases import RENEWAL_PORT, Lease
 from carp_detour.kernel.ring_rules import RETURN_TTL, ROUND_TTLS
 from carp_detour.kernel.translation_rules import encode_key
 
 TABLES = {size: nft.Table(version.family, "kubecarp-slots") for size, version in ip.VERSIONS.items()}
 LEASE_S = 5.0
 """Without the process, a dead owner would keep its slots, so the master serves alone then."""
-RENEWAL, RENEWAL_PORT = b"kubecarp", 9
-"""A datagram to this node renews the lease. A transaction each second would make kube-proxy read its own rules again and again."""
+RENEWAL = b"kubecarp"
+LEASES = {size: Lease(table, "lease", LEASE_S, RENEWAL) for size, table in TABLES.items()}
 
 _PASSED_TTL = ROUND_TTLS.stop
-_BEFORE_RING, _FIRST = -165, -500
-_UDP_DATA_AT = 8
+_BEFORE_RING = -165
 _SEED = 0xCA7B
 """Without a seed, each kernel would choose its own."""
 
@@ -57,15 +56,14 @@ def begin(size: int) -> list[bytes]:
     return [
         *table.remove(),
         table.create(),
-        table.set("lease", ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=16),
+        *LEASES[size].create(),
         table.set("frontends", version.address.then(nft.PROTOCOL).then(nft.PORT), nft.VERDICT),
         *_received(table, version),
-        *_renewal(table),
     ]
 
 
 def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
-    has_lease = ip.LOAD_ETHER_TYPE + nft.lookup("lease")
+    has_lease = LEASES[version.address.size].holds()
     yield table.base_chain("received", nft.PRE_ROUTING, _BEFORE_RING)
     yield table.chain("unknown")
     # nft: ct state invalid,new meta protocol @lease fib daddr . iif type local goto unknown
@@ -78,15 +76,6 @@ def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     yield table.rule("unknown", version.has_ttl(ROUND_TTLS.start - 1, ip.GREATER), version.has_ttl(_PASSED_TTL, ip.AT_MOST), ip.ACCEPT)
     # nft: ip daddr . meta l4proto . th dport vmap @frontends
     yield table.rule("unknown", version.frontend(), nft.lookup("frontends", into=nft.VERDICT_REGISTER))
-
-
-def _renewal(table: nft.Table) -> Iterator[bytes]:
-    is_udp = ip.is_protocol(socket.IPPROTO_UDP)
-    is_renewal = nft.match(ip.load_port(ip.DESTINATION_PORT_AT), RENEWAL_PORT.to_bytes(2))
-    is_renewal += nft.match(nft.payload(nft.TRANSPORT_HEADER, _UDP_DATA_AT, len(RENEWAL)), RENEWAL) + ip.is_local()
-    yield table.base_chain("sent", nft.LOCAL_OUT, _FIRST)
-    # nft: udp dport 9 @th,64,64 RENEWAL fib daddr type local update @lease { meta protocol timeout 5s } drop
-    yield table.rule("sent", is_udp, is_renewal, ip.LOAD_ETHER_TYPE, ip.remember("lease", LEASE_S), ip.DROP)
 
 
 def add_chain(size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier.DUP) -> Iterator[bytes]:

@@ -20,17 +20,20 @@ from carp_detour.kernel.segments import Segment
 _REPEAT_S = 0.6
 """A tickle may be lost, or come before another node is ready to reset. Linux replies to only one in half a second."""
 
-_NUMBERS = struct.Struct("!II")
 _PORTS = struct.Struct("!H2xH2x")
 
 
 def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
     """The tickle for each client with an address of this size, by ``waiting_rules.key_of``. Raises OSError."""
-    by_ports = {} if size == 4 else elements(netfilter, size, waiting_rules.NUMBERS)
+    waiting = elements(netfilter, size, waiting_rules.WAITING)
+    sequence_numbers = elements(netfilter, size, waiting_rules.NUMBERS)
+    ack_numbers = elements(netfilter, size, waiting_rules.ACK_NUMBERS)
     tickles = {}
-    for key, value in elements(netfilter, size, waiting_rules.WAITING).items():
+    for key in waiting:
         client, client_port, service, port = struct.unpack(f"!{size}sH2x{size}sH2x", key)
-        sent, received = _NUMBERS.unpack_from(value or by_ports.get(_PORTS.pack(client_port, port), bytes(_NUMBERS.size)))
+        map_key = key if size == 4 else _PORTS.pack(client_port, port)
+        sent = int.from_bytes(sequence_numbers.get(map_key, b""))
+        received = int.from_bytes(ack_numbers.get(map_key, b""))
         # With numbers that the client has used, the tickle passes the firewalls that follow the connection.
         tickles[key] = Segment(service, port, client, client_port, sequence=(received - 1) % 2**32, acknowledged=sent)
     return tickles

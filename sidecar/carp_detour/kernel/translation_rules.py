@@ -16,7 +16,7 @@ its key, and ``nft`` could not load a ruleset again that somebody has saved with
 In the rules below, KEY is ``ip daddr . meta l4proto . th dport``.
 """
 
-__all__ = ["LEASE_S", "POD_LINKS", "TABLE", "build", "encode_key", "end_lease", "renew"]
+__all__ = ["LEASE_S", "POD_LINKS", "TABLE", "build", "encode_key", "end_lease", "leases", "renew"]
 
 import struct
 from collections.abc import Iterator, Sequence
@@ -27,10 +27,10 @@ from carp_common.detour_view import Frontend, FrontendKey
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.nft_encoding import element, expression, goto, lookup, match, number
 from carp_detour.kernel import ip_rules as ip
+from carp_detour.kernel.leases import Lease
 
 TABLE = nft.Table(nft.INET, "kubecarp-pods")
 LEASE_S = 5.0
-_LEASE, _MASQUERADE_LEASE = "lease", "masquerade-lease"
 _BEFORE_PROXY, _AFTER_PROXY = -110, 110
 POD_LINKS = (b"veth", b"bridge", b"netkit", b"openvswitch")
 _PORT, _NUMBER = struct.Struct("!H2x"), struct.Struct("=I")
@@ -110,30 +110,36 @@ def _translate(family: _Family, frontends: Sequence[Frontend], node: str, forwar
         yield from _masquerade_internal(family, internal, node)
 
 
+def leases() -> tuple[Lease, Lease]:
+    """Returns the leases for translating and for masquerading.
+
+    The second one is longer, so that a packet that was translated in the last moment is still masqueraded.
+    """
+    return Lease(TABLE, "lease", LEASE_S, b"carp-pod"), Lease(TABLE, "masquerade-lease", LEASE_S + 1, b"carp-msq")
+
+
 def renew() -> list[bytes]:
-    """The second lease is longer, so that a packet that was translated in the last moment is still masqueraded."""
-    messages = []
-    for name, lasts_s in ((_LEASE, LEASE_S), (_MASQUERADE_LEASE, LEASE_S + 1)):
-        elements = [element(bytes([family.code]), lasts_ms=round(1000 * lasts_s)) for family in _FAMILIES]
-        messages += [TABLE.flush_set(name), *TABLE.elements(name, elements)]
-    return messages
+    """Returns the messages that start both leases."""
+    return [message for lease in leases() for message in lease.grant(ip.VERSIONS)]
 
 
 def end_lease() -> list[bytes]:
-    return [TABLE.flush_set(_LEASE)]
+    translating, _ = leases()
+    return translating.grant([])
 
 
 def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
-    for name in (_LEASE, _MASQUERADE_LEASE):
-        yield TABLE.set(name, nft.FAMILY, flags=nft.TIMEOUT)
+    translating, masquerading = leases()
+    yield from translating.create()
+    yield from masquerading.create()
     for chain, hook, priority, lease in (
-        ("received", nft.PRE_ROUTING, _BEFORE_PROXY, _LEASE),
-        ("sent", nft.LOCAL_OUT, _BEFORE_PROXY, _LEASE),
-        ("leaving", nft.POST_ROUTING, _AFTER_PROXY, _MASQUERADE_LEASE),
+        ("received", nft.PRE_ROUTING, _BEFORE_PROXY, translating),
+        ("sent", nft.LOCAL_OUT, _BEFORE_PROXY, translating),
+        ("leaving", nft.POST_ROUTING, _AFTER_PROXY, masquerading),
     ):
         yield TABLE.base_chain(chain, hook, priority, kind="nat")
-        # nft: meta nfproto != @LEASE accept
-        yield TABLE.rule(chain, nft.meta(nft.META_NFPROTO), lookup(lease, inverted=True), ip.ACCEPT)
+        # nft: meta protocol != @LEASE accept
+        yield TABLE.rule(chain, lease.holds(inverted=True), ip.ACCEPT)
     # nft: ct status ! dnat accept
     yield TABLE.rule("leaving", ip.is_untranslated(), ip.ACCEPT)
     yield TABLE.chain("external")

@@ -3,19 +3,29 @@
 A client *waits* from its request until the answer. A master does not see the answers of connections that it passes on. There it takes the
 client's acknowledgement for the sign, unless that replies to a tickle (``tickles``).
 
-    waiting   the connections whose clients wait, each with the sequence numbers of one of its packets
-    numbers   IPv6 has those numbers here, by the two ports alone. ``nft`` 1.0.6 cannot load a saved rule that fills a map with a longer key
-    tickled   the connections that this node has just sent a tickle
-    doomed    the connections to dead pods. If their client waits, its next packet gets a reset. An idle one is left alone
-    ended     those that have just got their reset
+A client also waits while it *downloads*: it acknowledges twice within two seconds, more than a second after its last request.
 
-An idle connection leaves ``waiting`` by a short timeout. To delete and add it for each request would fill one bucket of the kernel's hash
-table with dead entries, which are collected only once a second.
+    unanswered         the connections whose clients wait
+    sequence-numbers   the sequence number of a packet of each of them
+    ack-numbers        the number that the same packet acknowledged
+    asked              the connections that had a request, or began or ended, within the last second
+    acked              those whose client has acknowledged something else within the last two seconds
+    tickled            the connections that this node has just sent a tickle
+    doomed             the connections to dead pods. If their client waits, its next packet gets a reset. An idle one is left alone
+    ended              those that have just got their reset
+
+An idle connection leaves ``unanswered`` by a short timeout. To delete and add it for each request would fill one bucket of the kernel's
+hash table with dead entries, which are collected only once a second.
+
+One map could replace the first three, but old kernels and saved rulesets rule that out. Before Linux 6.5, a rule cannot test whether a map
+has a key. ``nft`` 1.1 loads a rule that stores a sequence number only if the map has the type ``mark``, which has room for one number.
+``nft`` 1.0.6 cannot load a rule that fills a map whose key has IPv6 addresses, so there the key has only the two ports.
 
 In the rules below, CLIENT is ``ip saddr . tcp sport . ip daddr . tcp dport``, and TRACKED the same from ``ct original``.
+WAIT(KEY, TIME) stands for ``update @unanswered { KEY timeout TIME }`` and the same for both maps.
 """
 
-__all__ = ["ENDED", "LEASE_S", "NUMBERS", "TABLES", "WAITING", "build", "doom", "key_of", "renew"]
+__all__ = ["ACK_NUMBERS", "ENDED", "LEASES", "LEASE_S", "NUMBERS", "TABLES", "WAITING", "build", "doom", "key_of", "renew"]
 
 import socket
 import struct
@@ -26,23 +36,34 @@ from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.conntrack import Connection
 from carp_detour.kernel import ip_rules as ip
 from carp_detour.kernel import segments
+from carp_detour.kernel.leases import Lease
 
 TABLES = {size: nft.Table(version.family, "kubecarp-waiting") for size, version in ip.VERSIONS.items()}
-WAITING, NUMBERS, ENDED = "waiting", "numbers", "ended"
+# A table outlasts a process that is killed, and the kernel refuses to give a set another type.
+# So the names "waiting", "numbers" and "lease" of version 0.3.0 are not used again.
+WAITING = "unanswered"
+NUMBERS = "sequence-numbers"
+ACK_NUMBERS = "ack-numbers"
+ENDED = "ended"
 LEASE_S = 5.0
 """Without the process, nothing would end the resets when the host is back."""
+LEASES = {size: Lease(table, "resetting", LEASE_S, b"carp-rst") for size, table in TABLES.items()}
 _LONGEST_WAIT_S = 600.0
 _IDLE_S = 0.7
 """Shorter than the shortest ``resetAfter``."""
 _TICKLED_S = 1.0
+_ASKED_S = 1.0
+"""Acknowledgements in this time belong to a short answer, after which the client is idle."""
+_ACKED_S = 2.0
+"""Keep-alives are rarer."""
 _MOST_WAITING, _MOST_DOOMED = 1 << 16, 1 << 20
 _BEFORE_SLOTS = -170
 _PORT = struct.Struct("!H2x")
 _IS_TCP = ip.is_protocol(socket.IPPROTO_TCP)
 _LONGEST_HEADERS = {4: (2, 20 + 60), 16: (4, 60)}
 """Where the IP header has its length, and what that is at most for a segment without data."""
-_NUMBERS_AT, _NUMBERS = 4, nft.ADDRESS6
-"""Both sequence numbers need 8 bytes. Of the types that ``nft`` accepts for them, only this one is large enough."""
+_NUMBERS_AT = {NUMBERS: 4, ACK_NUMBERS: 8}
+"""Where the TCP header has the value of each map."""
 _CT_DIRECTION, _CT_SOURCE_PORT, _CT_DESTINATION_PORT = 1, 11, 12
 _CT_SOURCE, _CT_DESTINATION = {4: 19, 16: 21}, {4: 20, 16: 22}
 _FREE_REGISTER = 2
@@ -53,19 +74,22 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
     """The messages that watch the clients of these addresses. What the table knows of them stays."""
     table = TABLES[size]
     version = ip.VERSIONS[size]
-    messages = [table.create(), table.flush_rules(), *_sets(table, size), table.flush_set("watched")]
+    messages = [table.create(), table.flush_rules(), *_sets(table, size), *LEASES[size].create(), table.flush_set("watched")]
     messages += table.elements("watched", [nft.element(address) for address in sorted(addresses)])
-    messages += map(table.chain, ("client", "request", "judge"))
+    messages += map(table.chain, ("client", "request", "download", "judge"))
 
     is_from_client = version.destination() + nft.lookup("watched")
     is_reply = nft.match(nft.ct(_CT_DIRECTION), b"\1")
     is_answer = ip.has_tcp_flags(ip.PSH | ip.FIN | ip.RST) + is_reply + _tracked_key(size) + nft.lookup(WAITING)
+    ends_download = ip.has_tcp_flags(ip.FIN) + is_reply + _tracked_key(size) + nft.lookup("acked")
     for chain, hook in (("received", nft.PRE_ROUTING), ("sent", nft.LOCAL_OUT)):
         messages.append(table.base_chain(chain, hook, _BEFORE_SLOTS))
         # nft: meta l4proto tcp ip daddr @watched goto client
         messages.append(table.rule(chain, _IS_TCP, is_from_client, nft.goto("client")))
-        # nft: tcp flags fin,rst,psh ct direction reply TRACKED @waiting update @waiting { TRACKED timeout 700ms : @th,32,128 }
+        # nft: tcp flags fin,rst,psh ct direction reply TRACKED @unanswered WAIT(TRACKED, 700ms)
         messages.append(table.rule(chain, _IS_TCP, is_answer, _note(size, _IDLE_S, is_tracked=True)))
+        # nft: tcp flags fin ct direction reply TRACKED @acked update @asked { TRACKED timeout 1s }
+        messages.append(table.rule(chain, _IS_TCP, ends_download, _tracked_key(size), ip.remember("asked", _ASKED_S)))
 
     messages.append(table.base_chain("waking", nft.LOCAL_OUT, segments.BEFORE_CONNTRACK))
     # nft: meta priority ca7b:0 notrack update @tickled { ip daddr . tcp dport . ip saddr . tcp sport timeout 1s }
@@ -79,61 +103,78 @@ def _sets(table: nft.Table, size: int) -> Iterator[bytes]:
     dynamic = partial(table.set, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_WAITING)
     yield table.set("watched", address)
     yield dynamic("doomed", connection, size=_MOST_DOOMED)
-    yield table.set("lease", ip.ETHER_TYPE, flags=nft.TIMEOUT)
-    yield from (dynamic(name, connection) for name in ("tickled", ENDED))
-    if size == 4:
-        yield dynamic(WAITING, connection, _NUMBERS)
-    else:
-        yield from (dynamic(WAITING, connection), dynamic(NUMBERS, nft.PORT.then(nft.PORT), _NUMBERS))
+    yield from (dynamic(name, connection) for name in (WAITING, "asked", "acked", "tickled", ENDED))
+    yield from (dynamic(name, connection if size == 4 else nft.PORT.then(nft.PORT), nft.MARK) for name in _NUMBERS_AT)
 
 
 def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
     length_at, longest = _LONGEST_HEADERS[size]
     is_long = nft.match(nft.payload(nft.NETWORK_HEADER, length_at, 2), longest.to_bytes(2), ip.GREATER)
+    has_asked = _key(size) + ip.remember("asked", _ASKED_S)
     # A client may use its port again for a living pod.
     # nft: tcp flags syn delete @doomed { CLIENT }
     yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.SYN), _key(size), ip.forget("doomed"))
+    # nft: tcp flags fin,syn update @asked { CLIENT timeout 1s }
+    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.SYN | ip.FIN), has_asked)
     # nft: tcp flags psh goto request
     yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.PSH), nft.goto("request"))
     # nft: ip length > 80 goto request
     yield table.rule("client", is_long, nft.goto("request"))
-    # nft: update @waiting { CLIENT timeout 10m : @th,32,128 }
+    # nft: WAIT(CLIENT, 10m)
     yield table.rule("request", _IS_TCP, _note(size, _LONGEST_WAIT_S))
+    # nft: update @asked { CLIENT timeout 1s }
+    yield table.rule("request", _IS_TCP, has_asked)
     # nft: goto judge
     yield table.rule("request", nft.goto("judge"))  # also if the set is full
 
     # The rest concerns packets without data.
-    # nft: CLIENT != @waiting accept
+    is_unasked = ip.has_tcp_flags(ip.RST, any_of_them=False) + _key(size) + nft.lookup("asked", inverted=True)
+    # nft: tcp flags ! rst CLIENT != @asked CLIENT != @tickled jump download
+    yield table.rule("client", _IS_TCP, is_unasked, nft.lookup("tickled", inverted=True), ip.jump("download"))
+    has_acked = _key(size) + ip.remember("acked", _ACKED_S)
+    # nft: CLIENT @acked update @acked { CLIENT timeout 2s } WAIT(CLIENT, 10m) goto judge
+    yield table.rule("download", _IS_TCP, _key(size), nft.lookup("acked"), has_acked, _note(size, _LONGEST_WAIT_S), nft.goto("judge"))
+    # nft: update @acked { CLIENT timeout 2s }
+    yield table.rule("download", _IS_TCP, has_acked)
+    # nft: CLIENT != @unanswered accept
     yield table.rule("client", _IS_TCP, _key(size), nft.lookup(WAITING, inverted=True), ip.ACCEPT)
-    # nft: tcp flags rst update @waiting { CLIENT timeout 700ms : @th,32,128 }
+    # nft: tcp flags rst WAIT(CLIENT, 700ms)
     yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.RST), _note(size, _IDLE_S))
     is_no_reply_to_tickle = _key(size) + nft.lookup("tickled", inverted=True)
-    # nft: ct state invalid,new CLIENT != @tickled update @waiting { CLIENT timeout 700ms : @th,32,128 }
+    # nft: ct state invalid,new CLIENT != @tickled WAIT(CLIENT, 700ms)
     yield table.rule("client", _IS_TCP, ip.is_new_or_invalid(), is_no_reply_to_tickle, _note(size, _IDLE_S))
     # nft: goto judge
     yield table.rule("client", nft.goto("judge"))
 
 
 def _judge(table: nft.Table, size: int) -> Iterator[bytes]:
-    is_doomed = ip.LOAD_ETHER_TYPE + nft.lookup("lease") + _IS_TCP + _key(size) + nft.lookup("doomed")
-    # nft: meta protocol @lease CLIENT @doomed update @ended { CLIENT timeout 5s }
+    is_doomed = LEASES[size].holds() + _IS_TCP + _key(size) + nft.lookup("doomed")
+    # nft: meta protocol @resetting CLIENT @doomed update @ended { CLIENT timeout 5s }
     yield table.rule("judge", is_doomed, _key(size), ip.remember(ENDED, LEASE_S))
-    # nft: meta protocol @lease CLIENT @doomed reject with tcp reset
+    # nft: meta protocol @resetting CLIENT @doomed reject with tcp reset
     yield table.rule("judge", is_doomed, ip.RESET)
+    # nft: accept
+    yield table.rule("judge", ip.ACCEPT)
 
 
 def _note(size: int, lasts_s: float, *, is_tracked: bool = False) -> bytes:
     """The client waits for so long. ``is_tracked``: the packet is the pod's, so only conntrack knows the client."""
     key = _tracked_key(size) if is_tracked else _key(size)
-    numbers = nft.payload(nft.TRANSPORT_HEADER, _NUMBERS_AT, _NUMBERS.size, _FREE_REGISTER)
-    if size == 4:
-        return key + numbers + ip.remember(WAITING, lasts_s, value_in=_FREE_REGISTER)
+    note = key + ip.remember(WAITING, lasts_s)
+    if size != 4:
+        note += _ports(is_tracked=is_tracked)
+    for name, offset in _NUMBERS_AT.items():
+        note += nft.payload(nft.TRANSPORT_HEADER, offset, nft.MARK.size, _FREE_REGISTER)
+        note += ip.remember(name, lasts_s, value_in=_FREE_REGISTER)
+    return note
+
+
+def _ports(*, is_tracked: bool) -> bytes:
+    """Load the port of the client . that of the Service."""
     first, last = nft.registers(nft.PORT, nft.PORT)
     if is_tracked:
-        ports = nft.ct(_CT_SOURCE_PORT, first, original=True) + nft.ct(_CT_DESTINATION_PORT, last, original=True)
-    else:
-        ports = ip.load_port(ip.SOURCE_PORT_AT, first) + ip.load_port(ip.DESTINATION_PORT_AT, last)
-    return key + ip.remember(WAITING, lasts_s) + ports + numbers + ip.remember(NUMBERS, lasts_s, value_in=_FREE_REGISTER)
+        return nft.ct(_CT_SOURCE_PORT, first, original=True) + nft.ct(_CT_DESTINATION_PORT, last, original=True)
+    return ip.load_port(ip.SOURCE_PORT_AT, first) + ip.load_port(ip.DESTINATION_PORT_AT, last)
 
 
 def _key(size: int, *, is_reversed: bool = False) -> bytes:
@@ -160,13 +201,12 @@ def key_of(connection: Connection) -> bytes:
     return client + _PORT.pack(client_port) + service + _PORT.pack(port)
 
 
-def doom(size: int, keys: Iterable[bytes], lasts_s: float) -> list[bytes]:
-    """From now on, these connections and no others are reset. This needs a lease."""
+def doom(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> list[bytes]:
+    """From now on, these connections and no others are reset, by default as long as the lease holds."""
     elements = [nft.element(key, lasts_ms=round(1000 * lasts_s)) for key in keys]
     return [TABLES[size].flush_set("doomed"), *TABLES[size].elements("doomed", elements)]
 
 
 def renew(size: int) -> list[bytes]:
-    ether_type = 0x0800 if size == 4 else 0x86DD
-    lease = nft.element(ether_type.to_bytes(2), lasts_ms=round(1000 * LEASE_S))
-    return [TABLES[size].flush_set("lease"), *TABLES[size].elements("lease", [lease])]
+    """Returns the messages that start the lease."""
+    return LEASES[size].grant([size])

@@ -1,0 +1,38 @@
+"""Loads every table of the detour, with every kind of rule, into the current network namespace."""
+
+import contextlib
+from ipaddress import ip_network
+
+from carp_common.detour_view import SLOTS, Endpoint, Frontend, packed
+from carp_common.kernel.netfilter import Netfilter
+from carp_detour.kernel import ring_rules, slot_rules, translation_rules, waiting_rules
+from carp_detour.kernel.ip_rules import Copier
+from carp_detour.kernel.uplink import Uplink
+from carp_detour.plan.ring import Ring
+
+PREFIXES = {4: "10.77.0.", 16: "fd77::"}
+
+
+def load_all_tables(copier=Copier.DUP):
+    """Raises OSError if the kernel refuses one."""
+    frontends = []
+    with contextlib.closing(Netfilter()) as netfilter:
+        for size, prefix in PREFIXES.items():
+            lower, own, higher, service, cluster_ip = (packed(f"{prefix}{number}") for number in (1, 2, 3, 100, 101))
+            key = service, 6, 80
+            services = frozenset([service])
+            ring = Ring(own, services, {service: (lower, higher)}, awaited=services, ports=frozenset([key]), sources=frozenset([own]))
+            netfilter.commit(ring_rules.build(ring, Uplink((1,), is_strict=True, picks_up=True), copier=copier))
+
+            route = slot_rules.Route((None, higher), bytes(slot % 2 for slot in range(SLOTS)), by_address=False)
+            gateways = slot_rules.add_gateway(higher) if copier is Copier.TEE else []
+            chain = slot_rules.add_chain(size, "slots-1", route, copier)
+            netfilter.commit([*slot_rules.begin(size), *gateways, *chain, *slot_rules.lead(size, {key: "slots-1"})])
+
+            doomed = waiting_rules.doom(size, [lower + bytes(4) + service + bytes(4)])
+            netfilter.commit([*waiting_rules.build(size, services), *doomed, *waiting_rules.renew(size)])
+
+            pods = Endpoint(own, 80, "a"), Endpoint(higher, 80, "c")
+            frontends.append(Frontend("default/web", *key, pods, sources=(ip_network(f"{prefix}0/24"),)))
+            frontends.append(Frontend("default/dns", cluster_ip, 17, 53, pods, external=False))
+        netfilter.commit(translation_rules.build(frontends, "a", forward_mark=0x4000))

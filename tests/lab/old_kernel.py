@@ -1,0 +1,81 @@
+"""Runs inside ``lab.debian_kernel``: loads all our tables, and checks one reset, one handover and one fence.
+
+It prints one line of JSON for each check, with the problem that it has found.
+"""
+
+import json
+import traceback
+
+from carp_detour.kernel.ip_rules import Copier
+from lab.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
+from lab.detour_setups import Setup, running
+from lab.detour_tables import load_all_tables
+from lab.namespace import wait_until
+from lab.network import Lab
+from lab.sidecar import CALM, VIP4, start_cluster
+
+
+def tables():
+    with Lab() as lab:
+        for copier in Copier:
+            lab.host(copier.name.lower()).namespace.call(load_all_tables, copier)
+
+
+def reset():
+    with running(Setup(2, "Cluster")) as service:
+        # This firewall passes a tickle only if it has the true sequence numbers.
+        service.lab.client.namespace.run(
+            "nft", "table ip strict { chain input { type filter hook input priority 0; ct state invalid drop; }; }"
+        )
+        waiting = next(one for one in (service.connect(VIP4) for _ in range(10)) if ask(one) == "b")
+        waiting.send(b"think")
+        wait_until(lambda: is_acknowledged(waiting), WAIT_S, "the pod has acknowledged the request")
+        service.lab.cut(service.lab["b"])
+        try:
+            outcome = waiting.recv(1)
+        except ConnectionResetError:
+            outcome = "reset"
+        assert outcome == "reset"
+        assert {ask(service.connect(VIP4)) for _ in range(4)} == {"a"}
+        assert not service.detours["a"].status().get("problems")
+
+
+def handover_and_fence():
+    with Lab.simple(2) as lab, Nodes(lab, "ab") as nodes:
+        nodes.sidecars = first, second = start_cluster(lab, addresses=list(ADDRESSES), host_ports="Closed", **CALM)
+        nodes.wait_ring("ab")
+        connections = [nodes.connect(address) for address in ADDRESSES]
+        nodes.hand_over("b")
+        assert [ask(connection) for connection in connections] == ["a", "a"]
+        assert [ask(nodes.connect(address)) for address in ADDRESSES] == ["b", "b"]
+        for member in (first, second):
+            assert member.group()["fence"]["active"] == "Nftables"
+            assert not member.group()["warnings"], member.group()["warnings"]
+            assert not nodes.detours[member.host.name].status().get("problems")
+        print(lab["b"].namespace.run("nft", "list tables"), flush=True)
+
+        def answers():
+            return ", 0 received" not in lab.client.namespace.run("ping", "-c2", "-i0.2", "-W1", VIP4, check=False)
+
+        first.stop()
+        assert answers()
+        second.freeze()
+        wait_until(lambda: not answers(), WAIT_S, "the frozen master is silent")
+        assert VIP4 in lab["b"].namespace.run("ip", "address")
+
+
+CHECKS = tables, reset, handover_and_fence
+
+
+def main():
+    for check in CHECKS:
+        problem = ""
+        try:
+            check()
+        except Exception:  # noqa: BLE001  the next check should run too
+            problem = traceback.format_exc()
+        print(json.dumps({"check": check.__name__, "problem": problem}), flush=True)
+
+
+if __name__ == "__main__":
+    main()
