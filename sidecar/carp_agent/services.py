@@ -1,8 +1,16 @@
 """Reads Nodes, Services and EndpointSlices as kube-proxy does, and joins them into frontends. Pure."""
 
 __all__ = [
-    "Service", "Slice", "frontends", "read_group_untrusted", "read_node_untrusted", "read_service_untrusted", "read_slice_untrusted",
-    "with_hosts", "without_pods",
+    "Service",
+    "Slice",
+    "frontends",
+    "pod_count",
+    "read_group_untrusted",
+    "read_node_untrusted",
+    "read_service_untrusted",
+    "read_slice_untrusted",
+    "with_hosts",
+    "without_pods",
 ]  # fmt: skip
 
 import json
@@ -189,8 +197,13 @@ def with_hosts(frontend: Frontend, owners: Mapping[bytes, str]) -> Frontend:
     return frontend._replace(endpoints=tuple(endpoints))
 
 
+def pod_count(slices: Iterable[Slice]) -> int:
+    """Returns how many endpoints of these slices may get connections."""
+    return sum(len(json.loads(part.pods)) for part in slices)
+
+
 def _is_too_large(service: Service, slices: Iterable[Slice]) -> bool:
-    pods = sum(len(json.loads(part.pods)) for part in slices)
+    pods = pod_count(slices)
     entries = len(service.ports) * sum(pods + len(address.sources) for address in service.addresses)
     return pods > _MOST_PODS or entries > _MOST_ENTRIES
 

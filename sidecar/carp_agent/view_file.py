@@ -23,6 +23,7 @@ from carp_agent.services import (
     Service,
     Slice,
     frontends,
+    pod_count,
     read_group_untrusted,
     read_node_untrusted,
     read_service_untrusted,
@@ -30,12 +31,13 @@ from carp_agent.services import (
     with_hosts,
     without_pods,
 )
-from carp_common.detour_view import REWRITE_S, VIEW_FILE, Host, Spread, View, encode, encode_frontend
+from carp_common.detour_view import API_SERVICE, REWRITE_S, VIEW_FILE, Host, Spread, View, encode, encode_frontend
 from carp_common.logs import Log
 
 _NODES = "/api/v1/nodes", ""
 _SERVICES = "/api/v1/services", "!service.kubernetes.io/service-proxy-name"
 _SLICES = "/apis/discovery.k8s.io/v1/endpointslices", "!service.kubernetes.io/headless"
+_API_SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", "kubernetes.io/service-name=kubernetes"
 _SPREAD_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/spread"
 _PAUSE_S = 0.5
 """Between two versions of the file. kube-proxy waits for 1 s."""
@@ -59,6 +61,8 @@ class _Rendered(NamedTuple):
 
 class ViewFile:
     """It lists the Services at the addresses of kubecarp, and with ``cluster_ips`` all ClusterIPs.
+
+    It always lists the Service ``kubernetes`` if the cluster has several API servers.
 
     It lists all nodes if it has such a Service, and with ``always_probe`` also if it has none.
     """
@@ -84,11 +88,14 @@ class ViewFile:
         self._changed, self._ended = threading.Event(), threading.Event()
         self._services = Collection(connect(), *_SERVICES, read_service_untrusted, self._changed.set)
         self._slices = Collection(connect(), *_SLICES, partial(read_slice_untrusted, node), self._changed.set)
+        self._api_slices = Collection(connect(), *_API_SLICES, partial(read_slice_untrusted, node), self._changed.set)
         self._hosts = Collection(connect(), *_NODES, read_node_untrusted, self._changed.set)
         self._spread = Collection(connect(), *_SPREAD_GROUPS, read_group_untrusted, self._changed.set)
         self._own_groups = frozenset[str]()
-        self._watches_pods = False
-        self._watches_hosts = False
+        self._watched: set[str] = set()
+        """The names of the watches that have begun."""
+        self._covers_api = False
+        """The cluster has had several API servers. This stays true, because the detour is needed most when one has just been dropped."""
         self._lines: dict[tuple[str, Service, tuple[Slice, ...], str], _Rendered] = {}
         """The lines of each Service, by all that they depend on apart from ``_owners``."""
         self._owners: dict[bytes, str] = {}
@@ -109,6 +116,12 @@ class ViewFile:
     def end(self) -> None:
         self._ended.set()
         self._changed.set()
+
+    def _watch(self, what: str, run: Callable[[threading.Event], None]) -> None:
+        """A watch begins only when it is needed, so that other clusters do not pay for it."""
+        if what not in self._watched:
+            self._watched.add(what)
+            self._start(f"the watch of {what}", run)
 
     def _start(self, name: str, run: Callable[[threading.Event], None]) -> None:
         def guarded() -> None:
@@ -172,18 +185,13 @@ class ViewFile:
             return None
         ours = dict(address for service in services.values() for address in service.assigned)
         needs_pods = bool(ours) or self._cluster_ips
-        if not needs_pods and not self._always_probe:
+        slices = self._read_slices(needs_pods=needs_pods, has_api_service=API_SERVICE in services)
+        if slices and not self._covers_api:
+            self._covers_api = pod_count(part for part in slices.values() if part.service == API_SERVICE) > 1
+        if not (needs_pods or self._covers_api or self._always_probe):
             self._lines = {}
             return [encode(View(self._node))]
-        # The watches begin only now, so that a cluster that does not need them does not pay for them.
-        if not self._watches_hosts:
-            self._watches_hosts = True
-            self._start("the watch of Nodes", self._hosts.run)
-        if needs_pods and not self._watches_pods:
-            self._watches_pods = True
-            self._start("the watch of EndpointSlices", self._slices.run)
-            self._start("the watch of CarpGroups", self._spread.run)
-        slices = self._slices.summaries() if needs_pods else {}
+        self._watch("Nodes", self._hosts.run)
         hosts = self._hosts.summaries()
         if slices is None or hosts is None:
             return None
@@ -191,6 +199,16 @@ class ViewFile:
         self._note_owners(with_address)
         head = View(self._node, with_address, addresses=tuple(sorted(ours.values())), spread=self._own_spread())
         return [encode(head), *self._frontends(services, slices, set(ours))]
+
+    def _read_slices(self, *, needs_pods: bool, has_api_service: bool) -> dict[str, Slice] | None:
+        """Returns the EndpointSlices that the view may need, or None until they are listed."""
+        if needs_pods:
+            self._watch("EndpointSlices", self._slices.run)
+            self._watch("CarpGroups", self._spread.run)
+            return self._slices.summaries()
+        if has_api_service:
+            self._watch("the API servers", self._api_slices.run)
+        return {} if self._api_slices.problem else self._api_slices.summaries() or {}
 
     def _note_owners(self, hosts: tuple[Host, ...]) -> None:
         # If a new node has got the address of a lost one, the new one comes last and wins.
@@ -215,16 +233,18 @@ class ViewFile:
         known = self._lines
         self._lines = {}
         for name, whole in sorted(services.items()):
-            addresses = tuple(address for address in whole.addresses if self._is_listed(address, ours))
+            addresses = tuple(address for address in whole.addresses if self._is_listed(name, address, ours))
             if not addresses:
                 continue
             inputs = name, whole._replace(addresses=addresses), tuple(slices_of[name]), zone
             self._lines[inputs] = known.pop(inputs) if inputs in known else self._render_service(*inputs)
         return [rendered.lines for rendered in self._lines.values()]
 
-    def _is_listed(self, address: Address, ours: set[bytes]) -> bool:
-        """The addresses of other load balancers are never listed, and ClusterIPs only on request."""
-        return address.packed in ours if address.external else self._cluster_ips
+    def _is_listed(self, service: str, address: Address, ours: set[bytes]) -> bool:
+        """The addresses of other load balancers are never listed, and most ClusterIPs only on request."""
+        if address.external:
+            return address.packed in ours
+        return self._cluster_ips or (service == API_SERVICE and self._covers_api)
 
     def _render_service(self, name: str, service: Service, parts: tuple[Slice, ...], zone: str) -> _Rendered:
         found = [with_hosts(frontend, self._owners) for frontend in frontends(name, service, parts, self._node, zone)]

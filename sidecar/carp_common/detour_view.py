@@ -5,6 +5,7 @@ It lives only as long as the pod, so writer and reader always have the same vers
 """
 
 __all__ = [
+    "API_SERVICE",
     "PROTOCOLS",
     "REWRITE_S",
     "SLOTS",
@@ -41,6 +42,8 @@ SLOTS = 512
 """Of a spread address. With more of them the shares would be more equal, but each table would take longer to write."""
 REWRITE_S = 30.0
 """The agent writes the file also without a change, to show that it still follows the pods."""
+API_SERVICE = "default/kubernetes"
+"""The Service through which pods reach the API servers."""
 PROTOCOLS = {"TCP": 6, "UDP": 17, "SCTP": 132}
 FrontendKey = tuple[bytes, int, int]
 

@@ -68,7 +68,7 @@ class Prober:
             self.findings = findings
             self._on_change()
             self._calls.forget(findings.named(HostState.DEAD))
-            if not findings.named(HostState.SILENT):
+            if not findings.named(HostState.SILENT, HostState.OUT_OF_REACH):
                 self._neighbors.close()
 
     def _greet(self, view: View) -> None:

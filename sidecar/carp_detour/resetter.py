@@ -16,7 +16,7 @@ from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.leases import fingerprint
 from carp_detour.plan.translation import Target
 from carp_detour.plan.verdicts import Verdicts
-from carp_detour.translator import Translator, connections_to
+from carp_detour.translator import Translator, connections_to, target_of
 
 _LOOK_AGAIN_S = 60.0
 """A host can be dead for days. When conntrack has dropped the last of its connections, the lease may end."""
@@ -45,7 +45,7 @@ class Resetter:
             watched = frozenset(address for address in self._watched if len(address) == size)
             dead = frozenset(target for target in self._translator.plan.reset if target.is_tcp and len(target.address) == size)
             try:
-                table.keep(watched, dead)
+                table.keep(watched, dead, self._translator.plan.watches)
             except OSError as error:
                 cause = table.features.explain(error, Feature.REJECT)
                 problems.append(f"clients of a dead pod are not reset, which needs Linux 5.10 or later: {cause}")
@@ -74,7 +74,8 @@ class _Table:
         self._look_at = 0.0
         self._fingerprint: list[bytes] = []
 
-    def keep(self, watched: frozenset[bytes], dead: frozenset[Target]) -> None:
+    def keep(self, watched: frozenset[bytes], dead: frozenset[Target], watches: frozenset[Target] = frozenset()) -> None:
+        """``watches``: as in the ``Plan``."""
         found = fingerprint(self._netfilter, self._table)
         if found != self._fingerprint:
             self._watched, self._dead = frozenset(), None
@@ -87,20 +88,26 @@ class _Table:
             self._fingerprint = fingerprint(self._netfilter, self._table)
             self._watched = watched
         if dead != self._dead or (self._doomed and time.monotonic() > self._look_at):
-            self._doom(dead)
+            self._doom(dead, watches)
         elif self._doomed:
             rules.LEASES[self._size].renew(self._netfilter, [self._size])
             self._forget(tickles.elements(self._netfilter, self._size, rules.ENDED))
 
-    def _doom(self, dead: frozenset[Target]) -> None:
+    def _doom(self, dead: frozenset[Target], watches: frozenset[Target]) -> None:
         doomed = {rules.key_of(connection): connection for connection in connections_to(self._netfilter, dead)} if dead else {}
         if dead != self._dead or not doomed.keys() <= self._doomed.keys():
             self._netfilter.commit([*rules.doom(self._size, doomed), *rules.renew(self._size)])
         self._dead, self._doomed, self._look_at = dead, doomed, time.monotonic() + _LOOK_AGAIN_S
         if doomed:
+            self._count_as_waiting([key for key, connection in doomed.items() if target_of(connection) in watches])
             waiting = {key: tickle for key, tickle in tickles.waiting_clients(self._netfilter, self._size).items() if key in doomed}
             self._forget(waiting)
             tickles.wake(self._size, list(waiting.values()))
+
+    def _count_as_waiting(self, keys: list[bytes]) -> None:
+        if keys:
+            with contextlib.suppress(OSError):  # The set may be full. Those that are in it still have to be woken.
+                self._netfilter.commit(rules.count_as_waiting(self._size, keys))
 
     def _forget(self, keys: Iterable[bytes]) -> None:
         """Some clients, such as that of NFS, connect again from the same port. The old entry would lead them to the dead pod."""

@@ -173,3 +173,31 @@ def test_a_download_from_a_dead_pod_is_reset_and_one_that_has_ended_leaves_nothi
         service.detours["a"].wait_avoided()
         service.wait_ready()
         assert ask(idle) == "b"
+
+
+@pytest.mark.acceptance
+def test_the_clients_of_the_pod_of_a_dead_spread_master_do_not_wait_for_reset_after():
+    with running(Setup(3, "spread Cluster"), flags=["--reset-after=1m"]) as service:
+        connections = connections_to(service, "a", 20)
+        service.lab.cut(service.lab["a"])
+        service.give_address("b", take_back=False)
+        for connection in connections:
+            connection.send(b"?")
+        for connection in connections:
+            assert_reset(connection)
+
+
+@pytest.mark.acceptance
+def test_the_last_node_serves_with_its_own_pod_when_two_die_together():
+    with running(Setup(3, "Cluster"), flags=["--reset-after=1s"]) as service:
+        waiting = connections_to(service, "b", 1) + connections_to(service, "c", 1)
+        for connection in waiting:
+            wait_for_answer(connection)
+        with service.detours["a"].frozen():
+            service.lab.cut(service.lab["b"])
+            service.lab.cut(service.lab["c"])
+        service.wait("a", isolated=True, translatedServices=1)
+        assert {ask(service.connect(VIP4)) for _ in range(9)} == {"a"}
+        for connection in waiting:
+            assert_reset(connection)
+        assert not service.detours["a"].avoided(), "the operator must not take this for a vote"

@@ -3,13 +3,18 @@
 import contextlib
 import select
 import socket
+import time
 from ipaddress import ip_address, ip_network
 
 import pytest
 
-from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, View
-from carp_common.kernel import conntrack
-from carp_detour.kernel import translation_rules
+from carp_common.detour_view import API_SERVICE, PROTOCOLS, Endpoint, Frontend, View
+from carp_common.kernel import conntrack, nft_encoding
+from carp_common.kernel.netfilter import Netfilter
+from carp_detour import translator
+from carp_detour.kernel import ip_rules, translation_rules
+from carp_detour.kernel.proxy_pods import pods_in_rules
+from carp_detour.plan import translation
 from carp_detour.plan.verdicts import Silences, Verdicts
 from carp_detour.resetter import Resetter
 from carp_detour.translator import Translator
@@ -238,3 +243,69 @@ COMMIT
     node.namespace.run(f"{program}-restore", stdin=rules)
     node.update(frontends())
     assert node.ask(VIP[version])[0] == "c"
+
+
+@pytest.mark.slow
+def test_silent_clients_of_the_kubernetes_api_are_reset_in_pods_and_on_the_node(node):
+    listed = tuple(frontend._replace(service=API_SERVICE) for frontend in frontends(CLUSTER_IP, "bc", external=False))
+    view, certain = View("a", frontends=listed), OVERDUE._replace(certain=DEAD.dead)
+    resetter = Resetter(node.translator)
+    watches = []
+    for origin in ("pod", "a"):
+        for address in CLUSTER_IP.values():
+            watches.append(node.dial(address, origin=origin))
+            assert node.answer(watches[-1])[0] == "b"
+    node.lab.cut(node.lab["b"])
+    node.update(listed, certain)
+    node.namespace.call(resetter.update, view, certain)
+    for watch in watches:
+        with pytest.raises(ConnectionResetError):
+            watch.recv(1)
+    node.namespace.call(resetter.close, None)
+
+
+@pytest.mark.acceptance
+@pytest.mark.needs("iptables")
+@pytest.mark.parametrize("form", ["nftables", "nftables with a map", "iptables-nft", "iptables-legacy"])
+@pytest.mark.parametrize("version, family", [(4, "ip"), (6, "ip6")])
+def test_a_pod_is_found_in_each_form_of_the_rules_of_kube_proxy(lab, form, version, family):
+    node, pod = lab["a"].namespace, PODS["b"][version]
+    target = f"{pod}:8080" if version == 4 else f"[{pod}]:8080"
+    if form.startswith("nftables"):
+        target = f"{family} addr . port to numgen random mod 1 map {{ 0 : {pod} . 8080 }}" if "map" in form else f"to {target}"
+        node.run("nft", f"table {family} kube-proxy {{ chain endpoint {{ meta l4proto tcp dnat {target}; }}; }}")
+    else:
+        program = form.replace("ip", family)
+        if not node.run(program, "-t", "nat", "-S", check=False):
+            pytest.skip(f"this kernel has no tables for {program}")
+        node.run(program, "-t", "nat", "-A", "OUTPUT", "-p", "tcp", "-j", "DNAT", "--to-destination", target)
+    pods = frozenset(ip_address(address).packed for host in "bc" for address in PODS[host].values())
+    with contextlib.closing(Netfilter()) as netfilter:
+        assert node.call(pods_in_rules, netfilter, pods) == {ip_address(pod).packed}
+
+
+@pytest.mark.acceptance
+def test_the_translation_ends_only_when_kube_proxy_has_dropped_the_pod_too(node, monkeypatch):
+    monkeypatch.setattr(translation, "PROXY_LAG_S", 2)
+    monkeypatch.setattr(translator, "_READ_PROXY_S", 0)
+
+    def translates():
+        node.update(frontends(hosts="c"))
+        return node.has_table()
+
+    node.namespace.run("nft", f"table ip kube-proxy {{ chain endpoint {{ dnat to {PODS['b'][4]}; }}; }}")
+    node.update(frontends())
+    ends = time.monotonic() + 2 * translation.PROXY_LAG_S
+    while time.monotonic() < ends:
+        assert translates()
+    assert node.ask(VIP[4])[0] == "c"
+    node.namespace.run("nft", "flush table ip kube-proxy")
+    wait_until(lambda: not translates(), WAIT_S, "the translation ends", 0.1)
+
+
+@pytest.mark.acceptance
+def test_a_kernel_that_cannot_translate_cluster_ips_still_translates_our_addresses(node, monkeypatch):
+    monkeypatch.setattr(ip_rules, "has_route", lambda _: nft_encoding.expression("missing"))
+    node.update([*frontends(), *frontends(CLUSTER_IP, external=False)])
+    assert node.ask(VIP[4])[0] == "c"
+    assert "CONFIG_NFT_FIB_INET" in node.translator.status()["problems"][0]

@@ -25,7 +25,9 @@ In the rules below, CLIENT is ``ip saddr . tcp sport . ip daddr . tcp dport``, a
 WAIT(KEY, TIME) stands for ``update @unanswered { KEY timeout TIME }`` and the same for both maps.
 """
 
-__all__ = ["ACK_NUMBERS", "ENDED", "LEASES", "LEASE_S", "NUMBERS", "TABLES", "WAITING", "build", "doom", "key_of", "renew"]
+__all__ = [
+    "ACK_NUMBERS", "ENDED", "LEASES", "LEASE_S", "NUMBERS", "TABLES", "WAITING", "build", "count_as_waiting", "doom", "key_of", "renew",
+]  # fmt: skip
 
 import socket
 import struct
@@ -205,6 +207,11 @@ def doom(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> list[bytes]:
     """From now on, these connections and no others are reset, by default as long as the lease holds."""
     elements = [nft.element(key, lasts_ms=round(1000 * lasts_s)) for key in keys]
     return [TABLES[size].flush_set("doomed"), *TABLES[size].elements("doomed", elements)]
+
+
+def count_as_waiting(size: int, keys: Iterable[bytes]) -> list[bytes]:
+    """Returns the messages after which these clients wait, although they have asked nothing. Their sequence numbers are unknown."""
+    return list(TABLES[size].elements(WAITING, [nft.element(key, lasts_ms=round(1000 * _LONGEST_WAIT_S)) for key in keys]))
 
 
 def renew(size: int) -> list[bytes]:

@@ -4,8 +4,9 @@ A reply has no room for a list, so each address has one bit. The addresses of a 
 addresses share one, a packet visits a node in vain, and no node counts as their master.
 """
 
-__all__ = ["CLAIMS_BYTES", "EVERYTHING", "Claims", "bit_of", "decode_untrusted", "encode", "of_addresses"]
+__all__ = ["CLAIMS_BYTES", "EVERYTHING", "Claims", "bit_of", "decode_untrusted", "encode", "of_addresses", "unambiguous_bits"]
 
+from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -29,6 +30,12 @@ EVERYTHING = Claims(connections=(1 << _BITS) - 1)
 
 def bit_of(address: bytes) -> int:
     return 1 << int.from_bytes(address[-2:]) % _BITS
+
+
+def unambiguous_bits(addresses: Iterable[bytes]) -> int:
+    """Returns the bits that belong to only one of the addresses. Only such a bit shows of which address a node is master."""
+    uses = Counter(map(bit_of, addresses))
+    return sum(bit for bit, count in uses.items() if count == 1)
 
 
 def of_addresses(connections: Iterable[bytes], master: Iterable[bytes]) -> Claims:

@@ -29,6 +29,8 @@ _NOTICED_S = 2.0
 """By then every node has had a reply of a host that was overdue. Linux repeats an ARP request only once a second."""
 _NEIGHBOR_QUESTIONS = 3
 """At least so many fit into ``resetAfter``."""
+_OUT_OF_REACH_PAUSE_S = 0.5
+"""Only one host that is out of reach gets the second kind of question in this time, because each is a broadcast."""
 _REBOOT_S = 1.0
 """No host starts again in less time, so after a shorter silence it still has its pods."""
 _STEADY_S = 0.3
@@ -62,6 +64,7 @@ class Findings(NamedTuple):
     answers: Answers = Answers()
     silences: Silences = Silences()
     booted: frozenset[str] = frozenset()
+    given_up: frozenset[str] = frozenset()
 
     def named(self, *wanted: HostState) -> frozenset[str]:
         return frozenset(name for name, state in self.states.items() if state in wanted)
@@ -76,6 +79,8 @@ class Findings(NamedTuple):
             answers=self.answers,
             silences=self.silences,
             booted=self.booted,
+            out_of_reach=self.named(HostState.OUT_OF_REACH),
+            given_up=self.given_up,
         )
 
 
@@ -95,6 +100,7 @@ class _Silence:
         self.judge_at = began + _STALL_S
         self.neighbor_questions = 0
         self.neighbor_answered = False
+        self.is_given_up = False
         self.old_pods = pods
         """They may have died with the host, and Kubernetes still lists them."""
         self.has_booted = False
@@ -128,6 +134,7 @@ class Hosts:
         self._watched: dict[str, _Watched] = {}
         self._interval_s = _SHORTEST_INTERVAL_S
         self._ping_at = self._stepped_at = 0.0
+        self._ask_out_of_reach_at = 0.0
         self._has_changed = False
         self.next_step = 0.0
         self.findings = Findings({})
@@ -191,7 +198,7 @@ class Hosts:
         self._watched[address].silence.neighbor_questions += 1
 
     def receive_neighbor_answer(self, address: str, now: float) -> None:
-        if (watched := self._watched.get(address)) and watched.state is HostState.SILENT:
+        if (watched := self._watched.get(address)) and watched.state in (HostState.SILENT, HostState.OUT_OF_REACH):
             watched.silence.neighbor_answered = True
             if now - watched.silence.began < _REBOOT_S:
                 watched.silence.old_pods = frozenset()
@@ -215,6 +222,7 @@ class Hosts:
         self._conclude()  # first, so that a node that is cut off does not ask for all others by broadcast
         silences = self._silences(now)
         questions.neighbors.extend(self._examine_silent_hosts(silences.expired, now))
+        questions.neighbors.extend(self._examine_hosts_out_of_reach(silences, now))
         self._conclude()
         if silences != self.findings.silences:
             self.findings = self.findings._replace(silences=silences)
@@ -231,6 +239,27 @@ class Hosts:
             # A host that often loses pings is avoided late, and still needs time to answer.
             if watched.host.name in expired and now >= watched.silence.judge_at:
                 self._judge(watched)
+
+    def _examine_hosts_out_of_reach(self, silences: Silences, now: float) -> Iterator[str]:
+        """Yields at most one address for the second kind of question. An answer shows that only pings are dropped."""
+        doubtful = []
+        for watched in self._watched.values():
+            silence = watched.silence
+            if watched.state is not HostState.OUT_OF_REACH or silence.is_given_up:
+                continue
+            has_expired = watched.host.name in silences.expired
+            if has_expired and silence.neighbor_answered:
+                self._set(watched, HostState.UNKNOWN)
+            elif has_expired and silence.neighbor_questions > 1:  # The last question may have left just now.
+                silence.is_given_up = True
+                self._has_changed = True
+            elif watched.host.name in silences.overdue and not silence.neighbor_answered:
+                doubtful.append(watched)
+        if doubtful and now >= self._ask_out_of_reach_at:
+            self._ask_out_of_reach_at = now + _OUT_OF_REACH_PAUSE_S
+            chosen = min(doubtful, key=lambda watched: watched.silence.ask_at)
+            chosen.silence.ask_at = now
+            yield chosen.address
 
     def _is_late(self, watched: _Watched, now: float) -> bool:
         """Whether the failure detector wants another ping now."""
@@ -291,8 +320,10 @@ class Hosts:
                 watched.state = HostState.OUT_OF_REACH
         returning = [watched for watched in hosts if watched.state is HostState.RETURNING]
         booted = frozenset(watched.host.name for watched in returning if watched.silence.has_booted)
+        out_of_reach = [watched for watched in hosts if watched.state is HostState.OUT_OF_REACH]
+        given_up = frozenset(watched.host.name for watched in out_of_reach if watched.silence.is_given_up)
         states = {watched.host.name: watched.state for watched in hosts}
         # ``step`` keeps the silences up to date. The answers stay empty here, because the prober adds those of ``plan/calls`` to a copy.
-        findings = Findings(states, is_isolated, silences=self.findings.silences, booted=booted)
+        findings = Findings(states, is_isolated, silences=self.findings.silences, booted=booted, given_up=given_up)
         if findings != self.findings:
             self.findings = findings

@@ -15,7 +15,7 @@ _SENTENCES = {
     HostState.RETURNING: "{} answers again, and stays avoided until its pods can be trusted",
     HostState.ALIVE: "{} is no longer avoided",
     HostState.UNKNOWN: "{} is no longer avoided, because it lives and only ignores pings; allow them between the nodes",
-    HostState.OUT_OF_REACH: "{} is no longer avoided, because most hosts do not answer; check the network of this node",
+    HostState.OUT_OF_REACH: "{} is out of reach like most hosts, so new connections go to the other pods; check the network of this node",
 }
 _SENTENCES_WITHOUT_RULES = {
     HostState.SILENT: "{} does not answer",

@@ -11,7 +11,6 @@ time, with two exceptions that have a limit:
 
 __all__ = ["MOST_HOPS", "Ring", "cut_off", "handover_warnings", "ring_of"]
 
-from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from ipaddress import ip_address
@@ -19,7 +18,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from carp_common.detour_view import PROTOCOLS, FrontendKey, View, packed, size_of
-from carp_detour.plan.claims import Claims, bit_of
+from carp_detour.plan.claims import Claims, bit_of, unambiguous_bits
 from carp_detour.plan.slots import MOST_HOPS, offers_of
 from carp_detour.plan.verdicts import Verdicts
 
@@ -123,9 +122,7 @@ def _tcp_ports(view: View, services: frozenset[bytes]) -> frozenset[FrontendKey]
 def _nodes(view: View, verdicts: Verdicts, size: int) -> list[_Node]:
     """In ascending order of their addresses."""
     claims = verdicts.answers.claims
-    # If two addresses share a bit, a claim does not show of which one the node is master.
-    uses = Counter(bit_of(packed(address)) for address in view.addresses if size_of(address) == size)
-    unambiguous = sum(bit for bit, count in uses.items() if count == 1)
+    unambiguous = unambiguous_bits(packed(address) for address in view.addresses if size_of(address) == size)
     others = {address: name for name, address in view.node_addresses(size).items() if name != view.node and address in claims}
     nodes = []
     for address, name in others.items():

@@ -63,6 +63,10 @@ class Verdicts(NamedTuple):
     silences: Silences = Silences()
     booted: frozenset[str] = frozenset()
     """Those of the returning that have started again, and so have lost all their connections."""
+    out_of_reach: frozenset[str] = frozenset()
+    """They fell silent together with most others. The fault may be here, but their pods are of no use to this node either way."""
+    given_up: frozenset[str] = frozenset()
+    """Those out of reach whose connections may be reset, by the same proof that makes a death certain."""
 
     @property
     def avoided(self) -> frozenset[str]:

@@ -10,7 +10,7 @@ import pytest
 
 from carp_agent import collection, list_watch, view_file
 from carp_agent.errors import ApiError, TooLong
-from carp_common.detour_view import VIEW_FILE, Frontend, Host, View, encode
+from carp_common.detour_view import API_SERVICE, VIEW_FILE, Frontend, Host, View, decode_untrusted, encode
 from carp_common.logs import Log
 from carp_detour import loop
 from lab.endpoint_slices import endpoint, endpoint_slice, service
@@ -89,6 +89,27 @@ def test_on_request_the_nodes_are_probed_although_no_service_has_an_address(api,
     finally:
         writer.end()
     assert (folder / VIEW_FILE).read_bytes() == encode(View("a", (Host("b", ("10.0.0.2",), ready=False),)))
+
+
+@pytest.mark.parametrize("address", ["", "192.0.2.2"])
+def test_the_service_kubernetes_is_listed_once_there_are_several_api_servers(api, tmp_path, address):
+    servers = [{"addresses": [f"10.0.0.{number}"]} for number in (1, 2)]
+    api.nodes = [{"metadata": {"name": "b"}, "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.2"}]}}]
+
+    def hosts_of_servers():
+        frontends = decode_untrusted((tmp_path / VIEW_FILE).read_bytes()).frontends
+        return [pod.host for frontend in frontends if frontend.service == API_SERVICE for pod in frontend.endpoints]
+
+    api.slices = [endpoint_slice("kubernetes", servers[0])]
+    api.others = [service("kubernetes", clusterIPs=["10.96.0.1"])]
+    api.address = address
+    wait_until(lambda: "192.0.2.1" not in (tmp_path / VIEW_FILE).read_text(), 10, "the view has the new Services")
+    assert API_SERVICE not in (tmp_path / VIEW_FILE).read_text()
+    api.slices = [endpoint_slice("kubernetes", *servers)]
+    wait_until(lambda: hosts_of_servers() == ["", "b"], 10, "both servers are listed")
+    assert "10.96.0.9" not in (tmp_path / VIEW_FILE).read_text()
+    api.slices = [endpoint_slice("kubernetes", servers[1])]
+    wait_until(lambda: hosts_of_servers() == ["b"], 10, "the last server stays listed")
 
 
 def test_large_objects_of_others_do_not_make_the_view_old(api, tmp_path):

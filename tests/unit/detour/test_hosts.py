@@ -16,6 +16,7 @@ class Network:
         self.names, self.off, self.filtering, self.without_route = names, set(off), set(), set()
         self.hosts, self.now, self.pings = Hosts(reset_after_s), 0.0, 0
         self.ever_avoided = set()
+        self.neighbor_questions = 0
         self.list()
         self.run(1)
 
@@ -32,6 +33,7 @@ class Network:
             self.now = max(self.now, self.hosts.next_step)
             questions = self.hosts.step(self.now)
             self.pings += len(questions.pings)
+            self.neighbor_questions += len(questions.neighbors)
             self.ever_avoided |= self.hosts.findings.verdicts.avoided
             for name in set(questions.pings) - self.off - self.filtering:
                 self.hosts.receive_echo(name, self.now, has_rules=name not in self.without_rules)
@@ -91,6 +93,26 @@ def test_a_node_that_loses_most_others_suspects_itself():
     assert network.run(1, off="") == {}
     assert not network.hosts.findings.isolated
     assert not network.ever_avoided
+
+
+def test_hosts_that_die_together_are_given_up_after_the_same_time_as_one():
+    network = Network("bc")
+    network.run(2.9, off="bc")
+    assert (network.hosts.findings.verdicts.out_of_reach, network.hosts.findings.verdicts.given_up) == ({"b", "c"}, set())
+    network.run(0.5)
+    assert network.hosts.findings.verdicts.given_up == {"b", "c"}
+    network.run(0.5, off="c")
+    assert network.hosts.findings.verdicts.out_of_reach == network.hosts.findings.verdicts.given_up == {"c"}
+
+
+def test_a_node_that_loses_only_its_pings_goes_back_to_all_pods_and_asks_few_neighbors():
+    network = Network([f"node-{number}" for number in range(20)])
+    network.filtering = set(network.names)
+    for seconds in range(1, 14):
+        network.run(1)
+        assert not network.hosts.findings.verdicts.given_up
+        assert network.neighbor_questions <= 2 * seconds
+    assert set(network.run(1).values()) == {"Unknown"}
 
 
 def test_hosts_that_die_one_after_the_other_are_all_avoided():

@@ -5,9 +5,10 @@ from ipaddress import ip_address
 import pytest
 
 from carp_agent.services import frontends, read_service_untrusted, read_slice_untrusted
-from carp_common.detour_view import View, decode_untrusted, encode
+from carp_common.detour_view import API_SERVICE, Host, Spread, View, decode_untrusted, encode, packed
+from carp_detour.plan import claims
 from carp_detour.plan.translation import PROXY_LAG_S, Plan, Planner
-from carp_detour.plan.verdicts import Silences, Verdicts
+from carp_detour.plan.verdicts import Answers, Silences, Verdicts
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 
 VIP, CLUSTER_IP = "192.0.2.1", "10.96.0.9"
@@ -95,6 +96,56 @@ def test_the_rules_wait_for_kube_proxy_and_the_reset_for_certainty():
     assert translated(planner.plan(view(A, C), DEAD, 1))[VIP] == "ac"
     assert planner.plan(view(A, C), CERTAIN, PROXY_LAG_S) == Plan(retried=first.retried, reset=first.retried)
     assert planner.plan(view(A, B), Verdicts(), 9) == Plan()
+
+
+def test_the_translation_outlasts_a_frozen_watch_and_then_lasts_while_kube_proxy_has_the_pod():
+    planner, pod = Planner(), frozenset([packed("10.0.0.2")])
+    assert not planner.plan(view(A, B), CERTAIN, 0).dropped
+    assert planner.plan(view(A), CERTAIN, 50).dropped == pod
+    planner.proxy_still_uses(pod, 50)
+    planner.proxy_still_uses(frozenset([packed("10.0.0.3")]), 60)
+    assert translated(planner.plan(view(A), CERTAIN, 49 + PROXY_LAG_S))[VIP] == "a"
+    caught_up = planner.plan(view(A), CERTAIN, 50 + PROXY_LAG_S)
+    assert (caught_up.translated, caught_up.dropped) == ((), set())
+
+
+def test_a_node_that_hears_no_other_uses_its_own_pods_if_it_has_any():
+    alone = Verdicts(out_of_reach=frozenset("bc"))
+    plan = Planner().plan(view(A, B, C), alone, 0)
+    assert (translated(plan)[VIP], plan.reset) == ("a", set())
+    given_up = alone._replace(given_up=alone.out_of_reach)
+    assert len(Planner().plan(view(A, B, C), given_up, 0).reset) == 4
+    assert Planner().plan(view(B, C), given_up, 0) == Plan(skipped=(("default/web", "NoOtherPod"),))
+
+
+def test_only_the_silent_clients_of_the_kubernetes_api_are_woken():
+    web = view(A, B)
+    api = web._replace(frontends=tuple(frontend._replace(service=API_SERVICE) for frontend in web.frontends))
+    assert not Planner().plan(web, CERTAIN, 0).watches
+    assert not Planner().plan(api, OVERDUE, 0).watches
+    assert Planner().plan(api, CERTAIN, 0).watches == Planner().plan(web, CERTAIN, 0).reset != set()
+
+
+@pytest.mark.parametrize(
+    "masters, verdicts, changes, is_reset",
+    [
+        pytest.param("bc", OVERDUE, {}, True, id="another node has taken over"),
+        pytest.param("ba", OVERDUE, {}, True, id="this node has taken over"),
+        pytest.param("b", OVERDUE, {}, False, id="no takeover"),
+        pytest.param("ba", DEAD._replace(silences=Silences({"b", "c"}, {"b", "c"})), {}, False, id="this node is cut off"),
+        pytest.param("c", OVERDUE, {}, False, id="it was no master"),
+        pytest.param("bc", DEAD._replace(silences=Silences(DEAD.dead)), {}, False, id="a stall"),
+        pytest.param("bc", OVERDUE, {"spread": (Spread(("192.0.2.7",), ()),)}, False, id="not spread"),
+        pytest.param("ba", OVERDUE, {"addresses": (VIP, "192.0.4.1")}, False, id="two addresses share the bit"),
+    ],
+)
+def test_the_pods_of_a_replaced_master_of_a_spread_address_are_reset_early(masters, verdicts, changes, is_reset):
+    hosts = tuple(Host(name, (f"10.1.0.{number}",)) for number, name in enumerate("abc", 1))
+    spread = view(A, B, C)._replace(hosts=hosts, addresses=(VIP,), spread=(Spread((VIP,), tuple("abc")),))._replace(**changes)
+    held = {host.name: frozenset([packed(VIP)] if host.name in masters else ()) for host in hosts}
+    claimed = {host.addresses[0]: claims.of_addresses((), held[host.name]) for host in hosts[1:]}
+    plan = Planner().plan(spread, verdicts._replace(alive=frozenset("c"), answers=Answers(claims=claimed)), 0, held["a"])
+    assert [target.frontend[0] for target in plan.reset] == ([packed(VIP)] if is_reset else [])
 
 
 def test_nothing_is_reset_unless_the_view_shows_another_pod():
