@@ -9,7 +9,8 @@ Theory of operation
 A member is BACKUP as long as a master advertises. A MASTER has the addresses and sends adverts. Two members never
 negotiate. Each compares the rank in an advert with its own by the same rule, so both come to the same conclusion: the worse
 master steps down, and the better one goes on. In Strict mode, the comparison is a total order (``fitness``, then demotion, then
-advskew, then sender id). carp(4) has no tie-break (CARP.md 3.4). There, a master steps down for its equal, and if both do, chance decides.
+advskew, then sender id). carp(4) has no tie-break (CARP.md 3.4).
+There, ``gives_way`` holds for both of two equal masters, and ``tie`` decides.
 
 A Strict master is provisional for five minutes if no other master was there when it started, or if that one
 fell silent soon after. It may have booted behind a switch port that did not forward yet, or before the hosts that should
@@ -126,17 +127,17 @@ class Demotions:
         """The sum, 0 to 254."""
         self.excluded = False
         """Whether the member is out of the election."""
-        self.fitness = Fitness.ABLE
-        """The worst that one of the reasons implies."""
+        self.ranked_fitness = Fitness.ABLE
+        """The worst that one of the reasons implies. The election compares this."""
 
     def set(self, name: str, amount: int | None, fitness: Fitness = Fitness.ABLE) -> bool:
         """Set or change one, or lift it with 0. Returns whether ``total``, ``excluded`` or ``fitness`` changed by it."""
-        before = (self.total, self.excluded, self.fitness)
+        before = (self.total, self.excluded, self.ranked_fitness)
         if fitness is Fitness.ABLE:
             self._fitness.pop(name, None)
         else:
             self._fitness[name] = fitness
-        self.fitness = worst(self._fitness.values())
+        self.ranked_fitness = worst(self._fitness.values())
         if amount == 0:
             self._amounts.pop(name, None)
         else:
@@ -146,7 +147,12 @@ class Demotions:
             own = min(own, MOST_WHILE_ABLE)
         self.total = min(_MAX_DEMOTION, own + (self._amounts.get(SHARED) or 0))
         self.excluded = None in self._amounts.values()
-        return (self.total, self.excluded, self.fitness) != before
+        return (self.total, self.excluded, self.ranked_fitness) != before
+
+    @property
+    def fitness(self) -> Fitness:
+        """The fitness for the status, whose readers do not know LIMITED."""
+        return Fitness.UNREACHABLE if self.ranked_fitness.is_about_host else self.ranked_fitness
 
     @property
     def own_fitness(self) -> Fitness:
@@ -178,12 +184,14 @@ def own_rank(config: GroupConfig, demotion: int, sender_id: int, fitness: Fitnes
     authentication = config.authentication
     if authentication.mode is Mode.STRICT:
         return Rank(advbase, config.advskew, demotion, sender_id, fitness=fitness)
+    # A member that some clients reach stays one step ahead of one that serves no client.
+    ahead = int(fitness is Fitness.LIMITED)
     if fitness and fitness.is_unable:
         # carp(4) has no field for fitness. With a smaller demotion, this member could still beat a healthy one of low priority.
-        demotion = _MAX_DEMOTION
+        demotion = _MAX_DEMOTION - ahead
     if authentication.dialect is Dialect.OPENBSD:
         return Rank(advbase, config.advskew, demotion, sender_id)
-    demoted = min(DEMOTED_ADVSKEW, config.advskew + demotion) if demotion else 0
+    demoted = min(DEMOTED_ADVSKEW - ahead, config.advskew + demotion) if demotion else 0
     return Rank(advbase, max(config.advskew, demoted))
 
 
@@ -202,7 +210,7 @@ def gives_way(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> bool:
         if only_one_is_provisional and theirs.demotion == mine.demotion:
             return bool(mine.provisional_s)
         return (theirs.demotion, theirs.advskew, theirs.sender_id) < (mine.demotion, mine.advskew, mine.sender_id)
-    # carp(4) has no tie-break, so a master also steps down for its equal.
+    # carp(4) has no tie-break, so this also holds for an equal master.
     not_faster = (mine.advbase, mine.advskew) >= (theirs.advbase, theirs.advskew)
     if not_faster and theirs.demotion <= mine.demotion:
         return True

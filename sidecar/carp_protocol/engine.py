@@ -1,15 +1,15 @@
 """One member of one group: bytes, answers and clock readings in; packets, effects and the next deadline out.
 
 ``carp_sidecar`` does three things after every input, in this order: carry out the effects, send the packets, arm one timer.
-It calls ``handle_timer`` with a time no earlier than that deadline. ``election`` decides, ``timing`` has all durations, and the codecs
-verify packets.
+It calls ``handle_timer`` with a time no earlier than that deadline. ``election``, ``turns`` and ``tie`` decide, ``timing`` has
+the durations, and the codecs verify packets.
 """
 
 __all__ = ["Engine"]
 
 import math
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from .compatible import CompatibleCodec
 from .config import Detection, GroupConfig, Mode
@@ -33,7 +33,7 @@ from .effects import (
     SuccessorReady,
     TakeAddresses,
 )
-from .election import Demotions, Rank, Takeover, as_backup, as_master, may, next_state, own_rank
+from .election import Demotions, Rank, Takeover, as_backup, as_master, gives_way, may, next_state, own_rank
 from .errors import BadPacket
 from .failure_detector import FailureDetector, ProbeAnswer
 from .fitness import Fitness, is_fitter
@@ -43,6 +43,7 @@ from .preemption import FORCED_S, PROVISIONAL_S, Restraint
 from .preparation import Assignment, Preparation
 from .rate_limit import TokenBucket
 from .strict import StrictCodec
+from .tie import TIE_WAIT_S, Tie, TieAction
 from .timing import (
     FOLLOW_UP_S,
     HANDOVER_LIMIT_S,
@@ -54,12 +55,15 @@ from .timing import (
     timing_of,
     widest_rank_delay_s,
 )
+from .turns import Bidding, Vacancy, may_collide
 
 _MULTICAST_TTL = 255  # a multicast advert with less has passed a router: it is not from this segment (CARP.md 1.4, row 3)
 _CONFIGURED = "configuration"
 _ELECTION = (Kind.ADVERT, Kind.SOLICIT, Kind.NOTICE)
 _OPEN_TO_ALL = (Reason.MASTER_BOWED_OUT, Reason.MASTER_DEMOTED)
 """For these reasons every backup takes over, also without preemption."""
+_OVERDUE_INTERVALS = 1.125
+"""After this time without an advert, the other backups begin to look for a dead master."""
 _PENDING_EFFECTS = 1024
 """``carp_sidecar`` takes all effects after every input. The limit is for a caller that does not."""
 _RECORD_TRUSTED_S = 30.0
@@ -86,6 +90,14 @@ class Engine:
         """When this member began to ask the host of ``predecessor``; None: it did not."""
         self.rival: MasterSeen | None = None
         """The last worse master that advertised while this member was master."""
+        self.overlap_ends_at = 0.0
+        """When ``rival`` counts as gone: it has said that it stepped down, or has been silent."""
+        self._is_split_brain_reported = False
+        self.sources: Sequence[str] = ()
+        """The addresses from which this member sends. They break ties in Compatible mode."""
+        self._tie = Tie()
+        self._bidding = Bidding()
+        self._vacancy: Vacancy | None = None
         self.demotions = Demotions()
         self.demotions.is_in_sync_group = bool(config.sync_group)
         self._fitness_counts = True
@@ -166,7 +178,20 @@ class Engine:
         elif message.kind is Kind.NOTICE and message.master_for_s and self.state is State.MASTER:
             # The sender was master too, and has stepped down for this member.
             self._note_overlap(message, origin, now, won=True)
+            self.overlap_ends_at = now
             self._effects.append(Announce())  # Clients may still have the MAC of the loser.
+        elif message.kind is Kind.NOTICE and not message.peer_id:
+            self._receive_bid(message.rank, now)
+
+    def packets_sent(self, now: float) -> None:
+        """Call after the packets of a master have been sent.
+
+        If the process froze between signing and sending, an advert has just left that is no longer
+        true. A successor may step down for it, so a bow-out follows, which makes it take over again.
+        """
+        if self.state is State.MASTER and self._is_stalled(now):
+            self._send_bow_out(now, 0)
+            self._change(Reason.STALLED, now)
 
     def is_signed_untrusted(self, data: bytes, source: str, destination: str) -> bool:
         """Whether one of our keys has signed the packet, which may be a recording. This changes nothing."""
@@ -268,6 +293,7 @@ class Engine:
     def reconfigure(self, config: GroupConfig, now: float) -> None:
         """Go on with other settings and without leaving the state. VHID, interface and mode cannot change this way."""
         resigned = _signed_settings(config) != _signed_settings(self.config)
+        has_new_priority = config.advskew != self.config.advskew
         self._step_down_if_stalled(now)
         could_be_master = self._may_be_master
         self.config = config
@@ -277,6 +303,9 @@ class Engine:
         self._derive()
         if resigned:
             self._codec.reconfigure(config, now)
+        if has_new_priority and self.strict and self.master:
+            # Any packet updates the records by which the other backups decide whether they bid.
+            self._packets.append(self.strict.question(self._rank, now, self.master))
         self._rank_changed(could_be_master, now)
 
     def close(self, now: float, successor_id: int = 0) -> None:
@@ -298,25 +327,30 @@ class Engine:
             if self.state is State.MASTER:
                 self._advertise(now)
             else:
-                self._send_bow_out(now)  # No successor has advertised, so the first one may have been lost.
+                self._send_bow_out(now, self._successor_id)  # No successor has advertised, so the first one may have been lost.
         if self._solicit_at is not None and now >= self._solicit_at:
             self._solicit(now)
         if self._preparation and self.strict and now >= self._preparation.next_timer():
             self._ask_successor(self.strict, self._preparation, now)
         if self._detector and self.state is State.BACKUP:
             self._ask_late_master(self._detector, now)
+        if self.strict and (bid_at := self._bid_at()) is not None and now >= bid_at:
+            self._bid(self.strict, now)
+        if now < self._bidding.not_before:
+            return
         if self._takeover and now >= self._takeover.at:
             self._take_over(self._takeover.reason, self._takeover.noticed_at, now)
         if self._dead_at is not None and now >= self._dead_at:
-            self._master_timed_out(self._dead_at, now)
+            self._master_timed_out(max(self._dead_at, self._bidding.not_before), now)
 
     def next_timer(self) -> float | None:
         """When ``handle_timer`` is due; None: only an input can change anything."""
-        due = self._dead_at if self._advert_at is None else self._advert_at
-        takeover_at = self._takeover.at if self._takeover else None
+        due = self._bid_at()
+        if due is None:
+            due = self._turn_at()
         detector_at = self._detector.next_timer() if self._detector else None
         preparation_at = self._preparation.next_timer() if self._preparation else None
-        for timer in (self._handover_until, self._solicit_at, takeover_at, detector_at, preparation_at):
+        for timer in (self._advert_at, self._handover_until, self._solicit_at, detector_at, preparation_at):
             if timer is not None and (due is None or timer < due):
                 due = timer
         return due
@@ -372,7 +406,7 @@ class Engine:
             self._packets.append(strict.prepare_answer(progress, self._rank, question))
             return
         # The checks of a member with ``prepare`` may pass only after that program has run. So it counts as fit as the master.
-        may_become_fit = self.config.prepare and self._rank.fitness is not Fitness.UNREACHABLE
+        may_become_fit = self.config.prepare and not self.demotions.fitness.is_about_host
         master = question.rank
         if may_become_fit and is_fitter(master.fitness, self._rank.fitness):
             master = master._replace(fitness=self._rank.fitness)
@@ -394,7 +428,7 @@ class Engine:
         self._stop_soliciting()
         if self.state is State.MASTER and not message.rank.is_bow_out:
             self._meet_master(message, origin, now)
-        elif self.state is State.HANDOVER and not message.rank.is_bow_out:
+        elif self.state is State.HANDOVER and not (message.rank.is_bow_out or message.is_delayed):
             self.restraint.succeeded_by(message.rank.demotion, is_synced=bool(self.config.sync_group))
             self._change(Reason.SUCCESSOR_HEARD, now)
         if self.state is State.BACKUP:
@@ -402,13 +436,35 @@ class Engine:
 
     def _meet_master(self, message: Message, origin: Origin, now: float) -> None:
         """Two masters meet. The worse one steps down, and the better one advertises at once."""
-        reason = as_master(self._current_rank(now), message.rank, self.config.authentication.mode, self.config.authentication.dialect)
-        self._note_overlap(message, origin, now, won=reason is None)
-        if reason:
-            self._change(reason, now)
-        elif self._reassertions.take(now):
+        if message.is_delayed:
+            # The sender may have frozen after signing. If it is still master, it answers this advert.
+            self._reassert(now)
+            return
+        mine = self._current_rank(now)
+        rules = self.config.authentication.mode, self.config.authentication.dialect
+        loses = gives_way(mine, message.rank, *rules)
+        action = TieAction.STEP_DOWN if loses else TieAction.STAY
+        if loses and gives_way(message.rank, mine, *rules):
+            rival = _seen(self.rival, message, origin, now)
+            action = self._tie.receive_advert(rival, self.sources, self._own_dead_time_s, now)
+        self._note_overlap(message, origin, now, won=action is not TieAction.STEP_DOWN)
+        if action is TieAction.STEP_DOWN:
+            self._change(Reason.BETTER_MASTER, now)
+        elif action is not TieAction.WAIT:
+            self._reassert(now)
+        if action is TieAction.CHALLENGE:
+            # The random part keeps the next adverts of the two masters from crossing as well.
+            self._advert_at = now + TIE_WAIT_S * (1 + self._random_bits(8) / 256)
+
+    def _reassert(self, now: float) -> None:
+        """Take clients and switches back from another master, and let it know of this one."""
+        if self._reassertions.take(now):
             self._effects.append(Announce())
             self._advertise(now)
+
+    @property
+    def _own_dead_time_s(self) -> float:
+        return self._timing.dead_time_s(self._timing.interval_s)
 
     def _current_rank(self, now: float) -> Rank:
         """The rank for a packet. Only a Strict master adds whether it is provisional."""
@@ -416,18 +472,24 @@ class Engine:
         return self._rank._replace(provisional_s=self.provisional_s(now)) if is_strict_master else self._rank
 
     def _note_overlap(self, message: Message, origin: Origin, now: float, *, won: bool) -> None:
-        """Report a split brain once, and a race if the later master lost it. A Strict loser notifies the winner."""
+        """Report a race if the later master lost it, and a split brain once, also if it began as a race.
+
+        A Strict loser notifies the winner.
+        """
         last_rival = self.rival
         self.rival = _seen(last_rival, message, origin, now)
-        dead_time_s = self._timing.dead_time_s(self._timing.interval_s)
-        is_same_overlap = last_rival and last_rival.source == self.rival.source and now - last_rival.seen_at < dead_time_s
-        if is_same_overlap:
-            return
+        is_same_overlap = last_rival and last_rival.source == self.rival.source and now < self.overlap_ends_at
+        self.overlap_ends_at = now + self._own_dead_time_s
+        if not is_same_overlap:
+            self._is_split_brain_reported = False
         our_s = now - self.since
         their_s = message.master_for_s
         if their_s is None:  # Compatible adverts carry no age, so the winner counts as the later master.
             their_s = math.inf if won else 0.0
         race = min(our_s, their_s) < RACE_S
+        if is_same_overlap and (race or self._is_split_brain_reported):
+            return
+        self._is_split_brain_reported = not race
         they_came_later = their_s < our_s
         loser_came_later = they_came_later if won else not they_came_later
         if race and not loser_came_later:
@@ -443,21 +505,49 @@ class Engine:
         if message.rank.is_bow_out:
             self._receive_bow_out(message, origin, now)
             return
+        was_overtaken = self._review_vacancy(message, now)
         master = _seen(self.master, message, origin, now)
         self._listen(master, message.interval_s, now)
         self.restraint.master_advertised(master.source, master.rank, now)
         self._provisional_until = now + (message.rank.provisional_s or 0)  # Its successor is provisional for as long.
         healthy_s = 0.0 if self.demotions.total else now - self.since
         preempt = self.restraint.may_preempt(self.config.preemption, bool(message.rank.provisional_s), healthy_s, now)
-        if reason := self._reason_to_take_over(message.rank, now, preempt=preempt):
+        if reason := self._reason_to_take_over(message.rank, now, preempt=preempt or was_overtaken):
             # A demoted BSD may have been quicker than a healthy backup. The member that has handed over lets that one go first.
             is_last_resort = self.restraint.handed_over and self.strict is None
             self._plan_takeover(reason, now, 2 * widest_rank_delay_s(self._timing.interval_s) if is_last_resort else None)
         elif not self._has_jumped_the_queue(message.rank):
             self._takeover = None
+            self._bidding = Bidding()
+
+    def _review_vacancy(self, advert: Message, now: float) -> bool:
+        """Return whether this backup may preempt the sender, which got ahead of it in an election."""
+        was_overtaken = False
+        if self._vacancy and self._vacancy.is_settled(now):
+            if self._vacancy.was_filled_by_worse(self._rank, advert, now):
+                was_overtaken = self.restraint.may_correct(self._vacancy.since, now)
+            else:
+                self._vacancy = None
+        is_overdue = self.master and now - self.master.seen_at > _OVERDUE_INTERVALS * advert.interval_s
+        if is_overdue and self._vacancy is None:
+            self._note_vacancy(now)  # If this process stood still, it may have missed an election.
+        return was_overtaken
+
+    def _note_vacancy(self, now: float, chosen_id: int = 0) -> None:
+        """The master that this Strict backup follows has left, or has to."""
+        if not (self.strict and self.master):
+            return
+        since = self.master.seen_at
+        if self._vacancy and not self._vacancy.is_settled(now):
+            # A process that thaws reads old adverts first, which would hide how long it was away.
+            since = self._vacancy.since
+        self._vacancy = Vacancy(since, now, self.master.rank.sender_id, chosen_id)
 
     def _has_jumped_the_queue(self, master: Rank) -> bool:
-        """Whether a worse member took over while this one waited for its turn. The BSDs do not wait, whatever their advskew is."""
+        """Whether a worse Compatible member took over while this one waited for its turn.
+
+        The BSDs do not wait, whatever their advskew is.
+        """
         if self.strict or self.restraint.handed_over or self._takeover is None or self._takeover.reason not in _OPEN_TO_ALL:
             return False
         authentication = self.config.authentication
@@ -484,9 +574,12 @@ class Engine:
         """The master leaves. The successor that it chose goes first, then the others by rank. Bow-outs of others are ignored."""
         if self.master and not self.master.sends_from(origin.source):
             return
+        self._note_vacancy(now, message.peer_id)
         self.master = self._detector = None
         self._provisional_until = now  # The master leaves on purpose, so its successor is not provisional.
         chosen = self.strict is not None and message.peer_id == self.strict.sender_id
+        if chosen:
+            self._bidding = Bidding(is_pending=False)
         behind_s = widest_rank_delay_s(self._timing.interval_s) if message.peer_id else 0.0
         self._plan_takeover(Reason.MASTER_BOWED_OUT, now, 0.0 if chosen else behind_s + self._timing.rank_delay_s(self._rank))
 
@@ -517,9 +610,12 @@ class Engine:
 
     def _step_down_if_stalled(self, now: float) -> None:
         """A master that is this late has a successor. It steps down before it does anything else."""
-        limit_s = 2 * HANDOVER_LIMIT_S if self.state is State.HANDOVER else self._timing.stall_limit_s
-        if self.state.holds_addresses and now - self._advertised_at > limit_s:
+        if self._is_stalled(now):
             self._change(Reason.STALLED, now)
+
+    def _is_stalled(self, now: float) -> bool:
+        limit_s = 2 * HANDOVER_LIMIT_S if self.state is State.HANDOVER else self._timing.stall_limit_s
+        return self.state.holds_addresses and now - self._advertised_at > limit_s
 
     def _advertise(self, now: float, *, again: bool = False) -> None:
         """Send an advert. ``again``: repeat it after 10 ms, because it is news that one lost packet must not delay by an interval."""
@@ -537,6 +633,7 @@ class Engine:
     def _seek(self, now: float) -> None:
         """No master is known. Ask for one, and listen for the dead time in case the answers are lost."""
         self._wait_for_death(self._timing.interval_s, now)
+        self._bidding = Bidding()
         if self.strict and self._may_be_master:
             self._solicits_left = SOLICIT_COUNT
             self._solicit(now)
@@ -592,6 +689,39 @@ class Engine:
         at = now + (self._timing.rank_delay_s(self._rank) if delay_s is None else delay_s)
         if self._may_be_master and (self._takeover is None or at < self._takeover.at):
             self._takeover = Takeover(at, reason, now)
+            if reason is not Reason.PREEMPTED_WORSE:
+                self._note_vacancy(now)
+
+    def _turn_at(self) -> float | None:
+        """When this backup takes over if it receives nothing more."""
+        turn_at = self._dead_at
+        if self._takeover and (turn_at is None or self._takeover.at < turn_at):
+            turn_at = self._takeover.at
+        return None if turn_at is None else max(turn_at, self._bidding.not_before)
+
+    def _bid_at(self) -> float | None:
+        """When this backup decides whether it bids for its turn."""
+        knows_backup = self.strict and len(self.strict.peers) > bool(self.master)
+        may_bid = knows_backup and self._bidding.is_pending and self._may_be_master
+        if not may_bid or (turn_at := self._turn_at()) is None:
+            return None
+        due = self._bidding.due_at(turn_at, self._timing.interval_s)
+        return max(due, min(self._takeover.noticed_at, turn_at)) if self._takeover else due
+
+    def _bid(self, strict: StrictCodec, now: float) -> None:
+        self._bidding.is_pending = False
+        master_id = self._vacancy.former_id if self._vacancy else 0
+        if self.master:
+            master_id = self.master.rank.sender_id
+        if may_collide(self._rank, strict.peers.values(), master_id):
+            self._packets.append(strict.bid(self._rank))
+            self._bidding.sent(self._timing.interval_s, now)
+
+    def _receive_bid(self, bidder: Rank, now: float) -> None:
+        """Let a better backup go first, even if this one has not noticed yet that the master is gone."""
+        is_better = gives_way(self._rank, bidder, Mode.STRICT, self.config.authentication.dialect)
+        if self.state is State.BACKUP and is_better:
+            self._bidding.outbid(self._timing.interval_s, now)
 
     def _take_over(self, reason: Reason, noticed_at: float, now: float) -> None:
         self._takeover, self.noticed_at = None, noticed_at
@@ -616,6 +746,9 @@ class Engine:
         self._effects.append(StateChanged(old, new, reason))
         # No timer outlives its state. The new state sets those that it needs.
         self._takeover = self._detector = self._dead_at = self._advert_at = self._handover_until = self._solicit_at = None
+        self._bidding = Bidding()
+        self._vacancy = None
+        self._tie = Tie()
         if self._preparation:
             self._end_preparation(SuccessorReady(0, "this host is not the master any more"))
         if old.holds_addresses and not new.holds_addresses:
@@ -635,6 +768,7 @@ class Engine:
 
     def _become_master(self, now: float) -> None:
         self.master, self._foreign_owner = None, ""
+        self.overlap_ends_at = now
         self.restraint.became_master()
         self._provisional_until = max(self._provisional_until, self.restraint.doubtful_until(self.reason, now))
         self._effects.append(TakeAddresses())
@@ -654,11 +788,11 @@ class Engine:
     def _send_bow_outs(self, successor_id: int, now: float) -> None:
         """Send it now, and again if no successor advertises. A second one would make carp(4) take over from the successor."""
         self._successor_id = successor_id
-        self._send_bow_out(now)
+        self._send_bow_out(now, successor_id)
         self._advert_at = now + FOLLOW_UP_S if self.strict else None
 
-    def _send_bow_out(self, now: float) -> None:
-        self._send(self._codec.bow_out(self._rank, self._successor_id), now)
+    def _send_bow_out(self, now: float, successor_id: int) -> None:
+        self._send(self._codec.bow_out(self._rank, successor_id), now)
         self._advert_at = None
 
     def _send(self, packet: bytes, now: float) -> None:
@@ -705,7 +839,7 @@ class Engine:
     def _derive(self) -> None:
         """What follows from configuration, demotions and identity: computed when they change, not with every packet."""
         self._may_be_master = self.config.priority > 0 and not self.demotions.excluded
-        fitness = self.demotions.fitness if self._fitness_counts else None
+        fitness = self.demotions.ranked_fitness if self._fitness_counts else None
         self._rank = own_rank(self.config, self.demotions.total, self.strict.sender_id if self.strict else 0, fitness)
         # A carp(4) master of both families sends from two addresses in turn, so neither of them is late when the master is.
         self._uses_detector = self.config.detection is Detection.PROBE and (

@@ -66,5 +66,5 @@ def rank_warnings(config: GroupConfig, master: MasterSeen) -> Iterator[str]:
     elif theirs.advskew == DEMOTED_ADVSKEW > config.advskew and not config.preemption.enabled:
         yield f"{master.source} sends the advskew {DEMOTED_ADVSKEW}, so it is probably demoted: turn preemption on to take over from it"
     elif theirs.advskew == config.advskew:
-        consequence = "so chance decides which of the two is master after a split"
+        consequence = "so the source address or chance decides which of the two is master after a split"
         yield f"{master.source} sends the advskew {theirs.advskew} of this host, {consequence}: give each member its own"

@@ -16,7 +16,7 @@ class Kind(Enum):
     SOLICIT = 2
     """A question: is there a master? Or, with a peer named: is that packet really yours?"""
     NOTICE = 3
-    """The answer of a member that is not master."""
+    """The answer of a member that is not master. Or, with no peer named, its bid (``turns``)."""
     PREPARE = 4
     """A master is about to leave: who would take over? Or, with a peer named: are you ready?"""
     PREPARING = 5
@@ -59,6 +59,8 @@ class Message(NamedTuple):
     challenge: int = 0
     peer_id: int = 0
     generation: int = 0
+    is_delayed: bool = False
+    """This advert was signed long before it was read, so its sender may not be master any more."""
 
 
 class MasterSeen(NamedTuple):

@@ -119,6 +119,16 @@ class Restraint:
             return False
         return config.enabled or (provisional_master and min(healthy_s, now - self.steady_since) >= _HEALTHY_S)
 
+    def may_correct(self, vacant_since: float, now: float) -> bool:
+        """Return whether this member may take over from a worse one that was quicker.
+
+        It would have won had it been on time, so handovers and the preemption settings do not
+        count. A member that has started or changed since then would not have won.
+        """
+        if self.waits_for_first or now < max(self.patient_until, self.refused_until):
+            return False
+        return self.steady_since <= vacant_since
+
     def overlooks_fitness(self, now: float) -> bool:
         """Whether a master that is less fit keeps the addresses for now. A member whose kernel refuses them would serve no better."""
         return now < max(self.forced_until, self.refused_until)

@@ -44,10 +44,15 @@ _KNOWS_PROVISIONAL, _PROVISIONAL_SECONDS = 0x8000, 0x0FFF
 """One bit says that the sender compares provisional masters, twelve hold the seconds. Earlier versions send zeros and ignore both."""
 _FITNESS_SHIFT, _FITNESS_MASK = 12, 0x7
 """The three bits between them hold the fitness of the sender. Earlier versions send 0 and ignore them."""
-_FITNESSES = {fitness.value: fitness for fitness in Fitness}
+_FITNESSES: dict[int, Fitness] = {fitness.value: fitness for fitness in Fitness if fitness is not Fitness.LIMITED}
 _FILLER_LENGTH = 2
 _OWN_ADDRESS = 1
 """The type of an option behind the extension, which its length and an address follow. Earlier versions ignore it."""
+_LIMITED = bytes([2, 2, 0, Fitness.LIMITED.value])
+"""The option that turns the fitness RECOVERING into LIMITED. Version 0.3 ignores it, and so orders
+the members as we do. With an unknown value in the field itself, it would compare only demotions."""
+_DELAYED_INTERVALS = 1.5
+"""A master that holds a signed advert back for less than this has not stepped down meanwhile."""
 
 
 class Extension(NamedTuple):
@@ -73,8 +78,9 @@ class Extension(NamedTuple):
 
     def encode(self) -> bytes:
         provisional = 0 if self.provisional_s is None else _KNOWS_PROVISIONAL | self.provisional_s
-        fitness = self.fitness.value << _FITNESS_SHIFT if self.fitness else 0
-        return _LAYOUT.pack(
+        sent_fitness = Fitness.RECOVERING if self.fitness is Fitness.LIMITED else self.fitness
+        fitness = sent_fitness.value << _FITNESS_SHIFT if sent_fitness else 0
+        fields = _LAYOUT.pack(
             _VERSION,
             self.kind.value,
             provisional | fitness,
@@ -87,6 +93,7 @@ class Extension(NamedTuple):
             self.peer_id,
             self.peer_counter,
         )
+        return fields + _LIMITED if self.fitness is Fitness.LIMITED else fields
 
     @classmethod
     def decode_untrusted(cls, data: bytes) -> "Extension":
@@ -103,6 +110,8 @@ class Extension(NamedTuple):
             raise BadPacket("interval", f"{interval_ms} ms")
         provisional_s = standing & _PROVISIONAL_SECONDS if standing & _KNOWS_PROVISIONAL else None
         fitness = _FITNESSES.get(standing >> _FITNESS_SHIFT & _FITNESS_MASK)
+        if fitness is Fitness.RECOVERING and data.startswith(_LIMITED, _LAYOUT.size):
+            fitness = Fitness.LIMITED
         return cls(kind, interval_ms, *fields)._replace(provisional_s=provisional_s, fitness=fitness)
 
 
@@ -126,6 +135,16 @@ class Peer:
     demotion: int
     generation: int
     fitness: Fitness | None = None
+    last_advert: tuple[float, float] | None = None
+    """For how long it had been master according to its last advert, and when that arrived."""
+
+    def note_advert(self, master_for_s: float, now: float) -> float:
+        """Record an advert, and return how much longer it took to arrive than the one before."""
+        earlier_s, arrived_at = self.last_advert or (master_for_s, now)
+        self.last_advert = master_for_s, now
+        if master_for_s <= earlier_s:  # The sender has become master again since then.
+            return 0.0
+        return (now - arrived_at) - (master_for_s - earlier_s)
 
 
 class StrictCodec:
@@ -185,6 +204,10 @@ class StrictCodec:
     def notice(self, rank: Rank, answer_to: Message, was_master_for_s: float = 0.0) -> bytes:
         """An answer of a member that is not master. After a split brain, it informs the winner for how long the loser was master."""
         return self._encode(Kind.NOTICE, rank, master_for_ms=int(was_master_for_s * 1000), **self._answer(answer_to))
+
+    def bid(self, rank: Rank) -> bytes:
+        """Announce that this backup is about to take over. Version 0.3 only records the sender."""
+        return self._encode(Kind.NOTICE, rank)
 
     def challenge(self, rank: Rank, doubted: Message, now: float) -> list[bytes]:
         """Ask the sender of a doubtful packet whether it is alive, unless it was just asked."""
@@ -247,6 +270,9 @@ class StrictCodec:
         return self._sign(header, extension)
 
     def _sign(self, header: Header, extension: Extension) -> bytes:
+        if self.own_address and extension.fitness is Fitness.LIMITED:
+            # A packet has one option. This member is out of the election, so the address matters more.
+            extension = extension._replace(fitness=Fitness.UNREACHABLE)
         trailer = extension.encode()
         if self.own_address:
             trailer += bytes([_OWN_ADDRESS, len(self.own_address.packed)]) + self.own_address.packed
@@ -289,6 +315,9 @@ class StrictCodec:
         # With the option, the sender objects that a virtual address is its own. A packet without it withdraws the objection.
         if trust is Trust.FRESH and (has_option or self.objections):
             self._note_objection(extension.sender_id, _own_address_untrusted(option), now)
+        delay_s = 0.0
+        if trust is Trust.FRESH and extension.kind is Kind.ADVERT:
+            delay_s = self.peers[extension.sender_id].note_advert(extension.master_for_ms / 1000, now)
         return Message(
             kind=extension.kind,
             trust=trust,
@@ -298,6 +327,7 @@ class StrictCodec:
             challenge=extension.challenge,
             peer_id=extension.peer_id,
             generation=extension.generation,
+            is_delayed=delay_s > _DELAYED_INTERVALS * extension.interval_ms / 1000,
         )
 
     def _judge(self, header: Header, extension: Extension, source: str, now: float) -> Trust:

@@ -1,12 +1,14 @@
-"""FreeBSD and OpenBSD as members of a simulated group. They follow CARP.md, and share no code with our election.
+"""FreeBSD, OpenBSD and ucarp as members of a simulated group. They follow CARP.md, and share no code with our election.
 
 Unlike the kernels, they send in one family, have one dead time, and choose each counter by chance.
 """
 
-__all__ = ["BsdHost", "FreeBsd", "OpenBsd"]
+__all__ = ["BsdHost", "FreeBsd", "OpenBsd", "Ucarp"]
 
 import hashlib
 import hmac
+import math
+import socket
 import struct
 from dataclasses import dataclass
 
@@ -28,6 +30,12 @@ class Bsd:
         self.sent = []
         self.bad_digests = 0
         self.random_bits = random_bits
+
+    def next_timer(self):
+        return self.timer
+
+    def handle_timer(self, now):
+        self.advertise(now)
 
     def link_changed(self, up, now):
         if not up:
@@ -134,6 +142,42 @@ class OpenBsd(Bsd):
         self.link_changed(False, now)
 
 
+class Ucarp(FreeBsd):
+    """It reads its packets once a second, and breaks a tie by the source addresses (CARP.md 3.4, 5)."""
+
+    sources = ()
+
+    def __init__(self, config, random_bits):
+        super().__init__(config, random_bits)
+        self.unread = []
+        self.read_at = math.inf
+
+    def receive_packet(self, data, origin, now):
+        self.unread.append((data, origin))
+        self.read_at = min(self.read_at, math.floor(now) + 1)
+
+    def next_timer(self):
+        return min(self.timer, self.read_at)
+
+    def handle_timer(self, now):
+        if now < self.read_at:
+            self.advertise(now)
+            return
+        self.read_at = math.inf
+        while self.unread:
+            self.read(*self.unread.pop(0), now)
+
+    def read(self, data, origin, now):
+        theirs, mine = (socket.inet_aton(source)[::-1] for source in (origin.source, self.sources[0]))
+        was_master = self.state is State.MASTER
+        is_tie = (data[5], data[2]) == (self.advbase, self.sent_advskew())
+        if was_master and is_tie and mine < theirs:
+            return
+        super().receive_packet(data, origin, now)
+        if was_master and self.state is State.BACKUP:
+            self.sent.append(self.packet(self.advbase, self.sent_advskew()))
+
+
 @dataclass(slots=True)
 class BsdHost(Host):
     """A host of the simulated world whose ``version`` and ``engine`` are a BSD."""
@@ -152,9 +196,9 @@ class BsdHost(Host):
             give(kernel, now)
             if kernel.state is State.MASTER and not self.holds:
                 self.announced_at = now
-            self.holds, self.timer = kernel.state is State.MASTER, kernel.timer
+            self.holds, self.timer = kernel.state is State.MASTER, kernel.next_timer()
             self.outbox += kernel.sent
             kernel.sent.clear()
 
     def tick(self, now):
-        self.feed(Bsd.advertise, now)
+        self.feed(lambda kernel, at: kernel.handle_timer(at), now)

@@ -8,6 +8,7 @@ from typing import Any
 
 from carp_protocol.config import GroupConfig, Mode
 from carp_protocol.effects import State
+from carp_protocol.messages import Origin
 from carp_sidecar.demo.simulated import world
 from carp_sidecar.demo.simulated.host import Host, Violation
 from carp_sidecar.demo.simulated.network import Weather
@@ -36,6 +37,29 @@ class World(world.World):
         """From when to when nobody was."""
         self._overlap_from: float | None = None
         self._gap_from: float | None = self.now
+        self.second_sources: dict[int, str] = {}
+        """The IPv6 addresses of members that send each advert in both families."""
+        self._freezing: int | None = None
+        self._unsent: list[bytes] = []
+
+    def boot(self, *numbers: int, **options: Any) -> None:
+        super().boot(*numbers, **options)
+        for number in numbers or self.hosts:
+            second = [self.second_sources[number]] if number in self.second_sources else []
+            self.engine(number).sources = (self.hosts[number].address, *second)
+
+    def freeze_before_sending(self, number: int) -> list[bytes]:
+        """Stall a master when it has signed its next advert. Returns what it has not sent."""
+        self._freezing = number
+        self.run_until(lambda: self._freezing is None, 5)
+        return self._unsent
+
+    def thaw_and_send(self, number: int, packets: list[bytes]) -> None:
+        """End such a stall. The member sends the packets before it reads anything."""
+        host = self.hosts[number]
+        host.outbox += packets
+        host.waiting.appendleft(lambda engine, now: engine.packets_sent(now))
+        self.wake(number)
 
     def crash(self, number: int, *, host: bool = True) -> None:
         super().crash(number, host=host)
@@ -88,9 +112,20 @@ class World(world.World):
         return max((end - start for start, end in [*self.gaps, *lasting] if start >= since), default=0.0)
 
     def _after(self, host: Host) -> None:
+        if host.number == self._freezing and host.outbox:
+            self._unsent = host.outbox
+            self._freezing = None
+            host.outbox = []
+            host.stalled = True
         super()._after(host)
         self._check_rate(host)
         self._watch()
+
+    def _deliver(self, data: bytes, sender: int, receiver: int) -> None:
+        if source := self.second_sources.get(sender):
+            origin = Origin(source, "ff02::12", 255)
+            self.do(receiver, lambda engine, now: engine.receive_packet(data, origin, now))
+        super()._deliver(data, sender, receiver)
 
     def _check_rate(self, host: Host) -> None:
         while host.sent_at and host.sent_at[0] < self.now - 1:

@@ -6,7 +6,8 @@ from ipaddress import ip_interface, ip_network
 
 import pytest
 
-from carp_protocol.config import PeerMode, Peers
+from carp_protocol.config import MacAddress, PeerMode, Peers
+from carp_protocol.fitness import Fitness
 from carp_protocol.routes import Route
 from carp_sidecar.group.wanted import Host, Wanted, wanted_state
 from unit.test_address_plan import ETH0, STATE_DIR, address, group, link, macvlan, snapshot
@@ -178,3 +179,28 @@ def test_a_port_of_open_vswitch_is_an_obstacle_and_its_bridge_may_answer():
 def test_proxy_arp_for_private_vlans_is_reported_on_a_router(forwards):
     wanted = judge(group(), ETH0, OWN, sysctls={"ipv4/conf/eth0/proxy_arp_pvlan": 1, "ipv4/conf/eth0/forwarding": forwards})
     assert ("net.ipv4.conf.eth0.proxy_arp_pvlan is 1" in str(wanted.notes)) == forwards
+
+
+NO_ARP = {"ipv4/conf/all/arp_ignore": 8}
+NO_IPV6 = {"ipv6/conf/eth0/disable_ipv6": 1}
+
+
+@pytest.mark.parametrize(
+    "addresses, own, trouble, fitness",
+    [
+        (["10.0.0.9"], ["10.0.0.1/24"], {"has_lost_default_route": True}, Fitness.LIMITED),
+        (["10.0.0.9"], ["10.0.0.1/24"], {"sysctls": NO_ARP}, Fitness.UNREACHABLE),
+        (["10.0.0.9"], [], {"lacks_route": True}, Fitness.UNREACHABLE),
+        (["10.0.0.9", "fd00::9"], ["10.0.0.1/24", "fd00::1/64"], {"sysctls": NO_ARP}, Fitness.LIMITED),
+        (["10.0.0.9", "fd00::9"], ["10.0.0.1/24", "fd00::1/64"], {"sysctls": NO_IPV6}, Fitness.LIMITED),
+        (["10.0.0.9", "fd00::9"], ["10.0.0.1/24", "fd00::1/64"], {"sysctls": NO_ARP | NO_IPV6}, Fitness.UNREACHABLE),
+        (["10.0.0.9", "fd00::9"], ["10.0.0.1/24"], {"lacks_route": True}, Fitness.LIMITED),
+        (["10.0.0.9", "fd00::9"], [], {"lacks_route": True}, Fitness.UNREACHABLE),
+    ],
+)
+def test_a_host_is_limited_as_long_as_some_clients_reach_it(addresses, own, trouble, fitness):
+    config = replace(group(*addresses), mac_address=MacAddress.INTERFACE)
+    subnets = "eth0", (ip_network("10.0.0.0/24"), ip_network("fd00::/64"))
+    host = Host(snapshot(ETH0, *map(address, own)), {}, STATE_DIR, last_subnets=subnets)._replace(**trouble)
+    wanted = wanted_state(config, host._replace(sysctls=defaultdict(int, host.sysctls)))
+    assert (wanted.fitness, wanted.demotion) == (fitness, 192)

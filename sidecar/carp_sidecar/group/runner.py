@@ -409,6 +409,7 @@ class GroupRunner:
 
     def _send(self, packets: list[bytes]) -> None:
         error = self.wire.send(packets)
+        self.engine.packets_sent(self._now())
         if self.engine.state is State.MASTER:
             self._lease.sent(error)
 

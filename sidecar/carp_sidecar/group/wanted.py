@@ -7,7 +7,8 @@ A finding has one of three weights:
 
 ``Missing``  The group cannot run here. It hands over and waits.
 obstacle     Clients would not reach some of the addresses here. The member cannot serve, but it stays in the election, because all hosts
-             may have the same obstacle, and some addresses are better than none.
+             may have the same obstacle, and some addresses are better than none. If some clients are still served, the
+             member is LIMITED, which is better than a member whose service is down.
 note         The group works, but a person should know.
 """
 
@@ -59,6 +60,14 @@ class Host(NamedTuple):
         return subnets if name == link.name else ()
 
 
+class _Obstacle(NamedTuple):
+    """Why clients would not reach this host."""
+
+    message: str
+    blocked: tuple[int, ...] = (4, 6)
+    """The address families in which no client at all would reach it."""
+
+
 @dataclass(frozen=True, slots=True)
 class OwnAddress(Missing):
     """The group cannot run because this host has ``address`` as its own. The other members have to learn that."""
@@ -102,10 +111,14 @@ class Wanted:
     """Why the virtual MAC would get no clients here, a phrase. It does not depend on the MAC that the group has now."""
     copies: tuple[str, ...] = ()
     """The addresses of the group that another program has added to ``link``."""
+    serves_some: bool = False
+    """Whether some clients would reach this host in spite of the obstacles."""
 
     @property
     def fitness(self) -> Fitness:
-        return Fitness.UNREACHABLE if self.obstacles else Fitness.ABLE
+        if not self.obstacles:
+            return Fitness.ABLE
+        return Fitness.LIMITED if self.serves_some else Fitness.UNREACHABLE
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -142,7 +155,7 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
     links = host.links
     networks = _ipv4_networks(links, link)
     notes = [*_notes(config, host, link, advert_link, networks)]
-    obstacles = [*_arp_obstacles(config, host, link)]
+    obstacles = [_Obstacle(message, (4,)) for message in _arp_obstacles(config, host, link)]
 
     # A master needs a route for its answers. A subnet of the interface brings one, unless it is lost or has never been there.
     own = own_networks(config, links, link)
@@ -152,23 +165,24 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
     # The routes of a VRF are not in the main table, so that table cannot show that they are missing.
     is_bare = _has(config, 4) and not (networks or link.vrf or _may_bring_route(config))
     needs_route = lost is not None or is_bare
-    obstacles += _route_obstacles(config, host, link, lost, networks, needs_route=needs_route)
+    unrouted = [subnet.version for subnet in subnets if lost and subnet not in own] + [4] * is_bare
+    obstacles += _route_obstacles(config, host, link, lost, networks, unrouted=tuple(unrouted))
 
     # Linux answers ARP on every interface for every address of the host. Only the device with the addresses should.
     silent = [*address_plan.others_in_subnet(links, _neighbors(config, links), config, link.index)]
     if link.is_switch_port:
-        obstacles.append(f"{link.name} is a port of Open vSwitch, which takes all its packets: name the bridge in `interface`")
+        obstacles.append(_Obstacle(f"{link.name} is a port of Open vSwitch, which takes all its packets: name the bridge in `interface`"))
         silent = []  # Only the bridge can answer for the addresses.
     if config.has_virtual_mac:
         silent.append(link)
         if clash := mac_clash(config, links, link):
-            obstacles.append(clash)
+            obstacles.append(_Obstacle(clash))
 
     routes = NO_ROUTES  # Routes name their device, so they wait until that of a virtual MAC has been made.
     device = address_plan.find_device(config, link, links, host.owner)
     if device:
         routes = address_plan.routes_of(config, device.index, link, links)
-        obstacles += _ipv6_obstacles(config, host, device)
+        obstacles += [_Obstacle(message, (6,)) for message in _ipv6_obstacles(config, host, device)]
     if device and config.has_virtual_mac:
         notes += _foreign_addresses(config, links, device)
 
@@ -188,13 +202,14 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
         needs_route=needs_route,
         is_router=_has(config, 6) and bool(host.sysctls[f"ipv6/conf/{link.name}/forwarding"]),
         demotion=_demotion(config, host, obstacles),
-        obstacles=tuple(obstacles),
+        obstacles=tuple(obstacle.message for obstacle in obstacles),
         notes=tuple(notes),
         subnets=subnets,
         lost_subnet=lost,
         spares=_spares(config, links, link, former),
         mac_obstacle=next(silencing, ""),
         copies=tuple(sorted(virtual & on_link)),
+        serves_some=bool(set(families).difference(*(obstacle.blocked for obstacle in obstacles))),
     )
 
 
@@ -208,18 +223,23 @@ def _notes(config: GroupConfig, host: Host, link: Link, advert_link: Link, netwo
 
 
 def _route_obstacles(
-    config: GroupConfig, host: Host, link: Link, lost: Subnet | None, networks: list[IPv4Network], *, needs_route: bool
-) -> Iterator[str]:
-    """Until the sidecar has looked at the routes, a subnet that was lost counts as unreachable, and one that was never there does not."""
+    config: GroupConfig, host: Host, link: Link, lost: Subnet | None, networks: list[IPv4Network], *, unrouted: tuple[int, ...]
+) -> Iterator[_Obstacle]:
+    """Find the missing routes. ``unrouted`` are the address families without a subnet on ``link``.
+
+    Until the sidecar has looked at the routes, a subnet that was lost counts as unreachable, and
+    one that was never there does not.
+    """
     if host.lacks_route is None:
         lacks_route = lost is not None
     else:
         lacks_route = host.lacks_route
-    if needs_route and lacks_route:
-        yield _no_route(link, lost, networks)
+    if unrouted and lacks_route:
+        yield _Obstacle(_no_route(link, lost, networks), unrouted)
     elif host.has_lost_default_route and _has(config, 4):
         remedy = "add it again, or restart the sidecar if it is gone on purpose"
-        yield f"this host has lost its default route, so as a master it could not answer clients behind a router: {remedy}"
+        message = f"this host has lost its default route, so as a master it could not answer clients behind a router: {remedy}"
+        yield _Obstacle(message, blocked=())
 
 
 def _reasons_to_wait(config: GroupConfig, host: Host, link: Link, advert_link: Link) -> Iterator[str]:
@@ -298,7 +318,7 @@ def mac_clash(config: GroupConfig, links: Links, link: Link) -> str:
     return ""
 
 
-def _demotion(config: GroupConfig, host: Host, obstacles: list[str]) -> int | None:
+def _demotion(config: GroupConfig, host: Host, obstacles: list[_Obstacle]) -> int | None:
     if host.taken.issuperset(config.addresses):
         return None
     return _OBSTACLE if obstacles else 0

@@ -75,6 +75,7 @@ class Wire:
         self._encoded_for = inputs
         former = self._templates
         self._templates = make_templates(group.config, plan, wanted.link, wanted.advert_link, group.services.netlink.snapshot)
+        group.engine.sources = self._templates.sources
         if not former or former.announcements.keys() != self._templates.announcements.keys():
             self.interface.watch(self.member, plan.addresses)
         if former:

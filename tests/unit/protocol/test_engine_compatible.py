@@ -67,14 +67,15 @@ def test_a_master_advertises_every_base_plus_skew(dialect: Dialect, advbase: int
 M, B = State.MASTER, State.BACKUP
 RECEPTION = [
     (M, COMMON, False, 100, 0, (1, 0, 0), B, Reason.BETTER_MASTER),
-    (M, COMMON, False, 100, 0, (1, 100, 0), B, Reason.BETTER_MASTER),
+    (M, COMMON, False, 100, 0, (1, 100, 0), M, None),
     (M, COMMON, False, 100, 0, (1, 101, 0), M, None),
     (M, COMMON, False, 0, 100, (1, 50, 0), B, Reason.BETTER_MASTER),
-    (M, COMMON, False, 0, 254, (1, 240, 0), B, Reason.BETTER_MASTER),
+    (M, COMMON, False, 0, 254, (1, 239, 0), B, Reason.BETTER_MASTER),
+    (M, COMMON, False, 0, 254, (1, 240, 0), M, None),
     (M, COMMON, False, 0, 254, (1, 241, 0), M, None),
     (M, COMMON, False, 0, 0, (255, 255, 0), M, None),
     (M, OPENBSD, False, 100, 0, (1, 0, 0), B, Reason.BETTER_MASTER),
-    (M, OPENBSD, False, 100, 0, (1, 100, 0), B, Reason.BETTER_MASTER),
+    (M, OPENBSD, False, 100, 0, (1, 100, 0), M, None),
     (M, OPENBSD, False, 100, 0, (1, 0, 1), M, None),
     (M, OPENBSD, False, 0, 2, (1, 200, 1), B, Reason.BETTER_MASTER),
     (M, OPENBSD, False, 0, 2, (1, 200, 2), M, None),
@@ -158,6 +159,9 @@ def test_a_master_that_loses_says_nothing_more() -> None:
     """Rule 7: an extra advert would send an equal peer to BACKUP as well."""
     member = make(advskew=100).become_master()
     member.hear(Peer().says(1, 100))
+    member.packets()
+    member.advance(1)
+    member.hear(Peer().says(1, 100))
     assert member.state() is State.BACKUP
     assert member.packets() == []
     assert ReleaseAddresses() in member.effects()
@@ -218,19 +222,12 @@ def test_demotion_is_said_at_once() -> None:
         assert (header.advskew, header.demotion) == expected
 
 
-def test_equal_masters_that_both_gave_way_find_each_other() -> None:
-    """carp(4) has no tie-break; what parts them is less than one step of advskew."""
-    members = [make(number) for number in (1, 2)]
-    for member in members:
-        member.start()
-    members[0].engine._dead_at = members[1].engine._dead_at
-    for member in members:
-        member.advance(3.1)
-    assert [member.state() for member in members] == [State.MASTER] * 2
+def test_equal_masters_that_do_not_know_their_addresses_end_with_one_master() -> None:
+    members = [Member.make(number, Mode.COMPATIBLE).become_master() for number in (1, 2)]
     talk_crossing(members)
-    assert [member.state() for member in members] == [State.BACKUP] * 2
-    run_together(members, 4)
-    assert sorted(member.state().value for member in members) == ["BACKUP", "MASTER"]
+    assert [member.state() for member in members] == [State.MASTER] * 2
+    run_together(members, 0.5)
+    assert {member.state() for member in members} == {State.MASTER, State.BACKUP}
 
 
 def talk_crossing(members: list[Member]) -> None:

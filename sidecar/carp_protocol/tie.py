@@ -1,0 +1,63 @@
+"""Decides which of two Compatible masters with the same rank steps down (CARP.md 3.4).
+
+A BSD steps down for its equal. If this member did the same, adverts that cross would leave the
+group without a master for a dead time. So this member steps down only for a rival that has
+received its advert and is still master, which a BSD never is. Between members that both stay, the
+lower source address wins, as it does in ucarp.
+"""
+
+__all__ = ["TIE_WAIT_S", "Tie", "TieAction"]
+
+from collections.abc import Sequence
+from enum import Enum
+from ipaddress import ip_address
+
+from .messages import MasterSeen
+
+TIE_WAIT_S = 0.25
+"""A rival's adverts within this time may have been sent before it received ours."""
+
+
+class TieAction(Enum):
+    """What a master does about an advert of an equal master."""
+
+    CHALLENGE = "challenge"
+    """The tie is new. Advertise now, and again soon after ``TIE_WAIT_S``."""
+    WAIT = "wait"
+    STAY = "stay"
+    STEP_DOWN = "step-down"
+
+
+class Tie:
+    """The ties of one master, with any number of rivals."""
+
+    def __init__(self) -> None:
+        self._began_at = 0.0
+        self._over_at = 0.0
+
+    def receive_advert(self, rival: MasterSeen, sources: Sequence[str], dead_time_s: float, now: float) -> TieAction:
+        """Decide about an advert of ``rival``. ``sources`` are the addresses of this member."""
+        is_new = now >= self._over_at
+        self._over_at = now + dead_time_s
+        if is_new:
+            self._began_at = now
+            return TieAction.CHALLENGE
+        if now < self._began_at + TIE_WAIT_S:
+            return TieAction.WAIT
+        return TieAction.STAY if _has_lower_address(sources, rival) else TieAction.STEP_DOWN
+
+
+def _has_lower_address(sources: Sequence[str], rival: MasterSeen) -> bool:
+    """Compare as ucarp does on x86, where the last byte counts most.
+
+    IPv4 decides if both members use it, because the order in IPv6 may be the opposite.
+    """
+    mine = _by_version(sources)
+    theirs = _by_version((rival.source, rival.other_source))
+    common = mine.keys() & theirs.keys()
+    return bool(common) and mine[min(common)] < theirs[min(common)]
+
+
+def _by_version(sources: Sequence[str]) -> dict[int, bytes]:
+    addresses = (ip_address(source) for source in sources if source)
+    return {address.version: address.packed[::-1] for address in addresses}

@@ -1,0 +1,110 @@
+"""How the backups of a Strict group end up with one successor, and with the best one.
+
+Theory of operation
+===================
+
+When the master is gone, each backup waits for its turn, which is later the worse its rank is
+(``timing.rank_delay_s``). The first one takes over, and its advert cancels the turns of the
+others. That fails in two ways.
+
+The turns may be too close together for an advert to arrive in between. A backup that may have
+such a competitor therefore sends a *bid* shortly before its turn. A backup that receives the bid
+of a better member postpones its own turn. Only living members bid, and they bid while they wait
+anyway. So a dead member on record delays no takeover, as it would with a fixed order.
+
+The best backup may also miss its turn, because its process was not scheduled. So each backup
+remembers a *vacancy*, and looks a second later at who has filled it. If that member is worse,
+the backup preempts it. A member that was not a backup at the time knows of no vacancy.
+
+Both only add to the election. If a bid is lost, or a member of version 0.3 sends none, two
+backups take over and the worse one steps down again.
+"""
+
+__all__ = ["Bidding", "Vacancy", "may_collide"]
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from .election import Rank
+from .messages import Message
+from .strict import Peer
+from .timing import widest_rank_delay_s
+
+_SAFE_ADVSKEW_STEP = 16
+"""Turns of members this far apart need no bid. It is 8 ms, and the step that the operator uses."""
+_BID_LEAD_S = 0.048
+"""A bid leaves this long before the turn, if there is time. Most members of a large group never
+send theirs, because a better one has taken over by then."""
+_BID_WAIT_S = 0.016
+"""The least time between a bid and the takeover. Only priorities above 223 wait longer for it."""
+_SETTLE_S = 1.0
+"""After this time, a backup has read the packets that were waiting, and races are decided."""
+_LATE_LIMIT_S = 10.0
+"""A backup that was away for longer than this, and four intervals, counts as one that returns."""
+
+
+def may_collide(mine: Rank, peers: Iterable[Peer], master_id: int) -> bool:
+    """Return whether another backup on record may have its turn at about the same time.
+
+    Backups do not report changes of their demotion, and the turns of demoted members are close
+    together. So a demoted member expects a collision with any other backup.
+    """
+    return any(mine.demotion or abs(peer.advskew - mine.advskew) < _SAFE_ADVSKEW_STEP for peer in peers if peer.sender_id != master_id)
+
+
+@dataclass(slots=True)
+class Bidding:
+    """The bids of one election, as one backup sees them."""
+
+    not_before: float = 0.0
+    """The earliest time at which this member may take over."""
+    is_pending: bool = True
+    """Whether this member still has to decide if it bids."""
+
+    def due_at(self, turn_at: float, interval_s: float) -> float:
+        """Return when the bid for a turn at ``turn_at`` is due."""
+        return max(turn_at - _lead_s(interval_s), self.not_before)
+
+    def sent(self, interval_s: float, now: float) -> None:
+        """Leave time for the bids of the others to arrive."""
+        self.not_before = now + min(_BID_WAIT_S, _lead_s(interval_s))
+
+    def outbid(self, interval_s: float, now: float) -> None:
+        """Wait for the better member that has bid. If it fails, the others bid again."""
+        self.not_before = now + _lead_s(interval_s) + widest_rank_delay_s(interval_s)
+        self.is_pending = True
+
+
+def _lead_s(interval_s: float) -> float:
+    return min(_BID_LEAD_S, interval_s / 2)
+
+
+@dataclass(frozen=True, slots=True)
+class Vacancy:
+    """A moment at which the master left, or may have left while this backup stood still."""
+
+    since: float
+    """When this backup last received a packet of the former master."""
+    noticed_at: float
+    former_id: int
+    chosen_id: int = 0
+    """The successor that the former master named, or 0."""
+
+    def is_settled(self, now: float) -> bool:
+        """Return whether the current master is the result of the election."""
+        return now >= self.noticed_at + _SETTLE_S
+
+    def was_filled_by_worse(self, mine: Rank, advert: Message, now: float) -> bool:
+        """Return whether the sender of ``advert`` is master only because this member was late.
+
+        An equal member keeps the addresses, because a second move would gain nothing.
+        """
+        theirs = advert.rank
+        age_s = now - self.since
+        if theirs.sender_id in (self.former_id, self.chosen_id):
+            return False
+        if age_s > _LATE_LIMIT_S + 4 * advert.interval_s:
+            return False
+        # A member that was master before the vacancy comes from the other side of a partition.
+        is_new = (advert.master_for_s or 0.0) <= age_s + advert.interval_s
+        return is_new and (mine.demotion, mine.advskew) < (theirs.demotion, theirs.advskew)

@@ -1,0 +1,65 @@
+"""Groups whose master leaves, and the record of who took over afterwards."""
+
+__all__ = ["LEAVES", "LOSSLESS", "established", "serves_throughout", "takeovers"]
+
+from carp_protocol.effects import State, StateChanged
+from carp_sidecar.demo.simulated.network import Weather
+from simulation.members import make_config
+from simulation.world import World
+
+LEAVES = {
+    "handover": lambda world, number: world.do(number, lambda engine, now: engine.handover(now)),
+    "stop": lambda world, number: world.do(number, lambda engine, now: engine.close(now)),
+    "exclusion": lambda world, number: world.do(number, _demotion(None)),
+    "demotion": lambda world, number: world.do(number, _demotion(200)),
+    "kill": lambda world, number: world.kill(number),
+    "death": lambda world, number: world.crash(number),
+    "hang": lambda world, number: world.stall(number),
+}
+"""The ways in which a master loses the addresses."""
+LOSSLESS = ("handover", "stop", "exclusion", "demotion", "kill")
+
+_BUSY_LAN = Weather(delay_s=0.001, jitter_s=0.003)
+"""The delays include the time that a real sidecar needs to add the addresses."""
+
+
+def _demotion(amount):
+    return lambda engine, now: engine.set_demotion("manual", amount, now)
+
+
+def established(priorities, seed=0, versions=(), **fields):
+    """A group whose first member has been master for so long that it is not provisional.
+
+    ``versions`` maps the numbers of members to the class of their engine.
+    """
+    fields.setdefault("advertisement_interval_s", 0.2)
+    configs = [make_config(advskew=255 - priority, **fields) for priority in priorities]
+    world = World(configs, seed, _BUSY_LAN)
+    for number, version in dict(versions).items():
+        world.hosts[number].version = version
+    for number in world.hosts:
+        world.boot(number, up_since=-1000.0)
+        world.run(0.3)
+    world.run(1 + seed / 37)
+    assert world.masters() == [1]
+    return world
+
+
+def takeovers(world, since):
+    """The members that became master since then, in order. Each entry is a call of a hook."""
+    found = [
+        (at, number)
+        for number, host in world.hosts.items()
+        for at, effect in host.effects
+        if at >= since and isinstance(effect, StateChanged) and effect.new is State.MASTER
+    ]
+    return [number for _, number in sorted(found)]
+
+
+def serves_throughout(world, seconds):
+    """Let time pass, and return whether a running host had the addresses all the time."""
+    served = True
+    for _ in range(round(seconds / 0.002)):
+        world.run(0.002)
+        served &= any(host.holds and not host.stalled for host in world.hosts.values())
+    return served

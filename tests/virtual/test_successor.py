@@ -1,0 +1,77 @@
+"""Exactly one backup takes over and runs its hook, and it is the right one."""
+
+import pytest
+
+from carp_sidecar.demo.simulated.network import Weather
+from lab.sidecar import VIP4, VIP6, group
+
+LEAVES = {
+    "handover": lambda host: host.request("handover", group="web"),
+    "stop": lambda host: host.begin_stop(),
+    "death": lambda host: host.cut_power(),
+}
+
+
+def master_hooks(world, since):
+    return [host.name for host in world.hosts for state in host.hook_states(since) if state == "MASTER"]
+
+
+@pytest.mark.parametrize("leave", LEAVES)
+@pytest.mark.parametrize("count, best, step", [(3, 155, 0), (5, 155, 0), (3, 154, 1), (5, 0, 1)])
+def test_equal_and_close_priorities_run_one_master_hook(world, best, count, step, leave):
+    hosts = world.add_hosts(count)
+    for place, host in enumerate(hosts):
+        host.configure(group(advskew=best + place * step, hook=["/hook"]))
+    world.start_in_order(*hosts)
+    world.lan.network.weather = Weather(delay_s=0.002, jitter_s=0.0)
+    since = world.now
+    LEAVES[leave](hosts[0])
+    world.run(4)
+    (successor,) = master_hooks(world, since)
+    assert world.masters() == successor
+    assert world.client().outage_s(since) == 0 or leave == "death"
+
+
+@pytest.mark.parametrize("leave", LEAVES)
+@pytest.mark.parametrize("late_s", [0.6, 3.0])
+def test_a_better_backup_that_was_late_takes_the_address_without_loss(world, leave, late_s):
+    a, b, _ = world.start_group(3)
+    b.freeze(late_s)
+    LEAVES[leave](a)
+    world.until(lambda: world.client().server == "c")
+    assert world.watch(late_s + 2) == ["c", "b"]
+    assert world.watch(15) == ["b"]
+
+
+@pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+def test_an_advert_that_was_signed_before_a_freeze_leaves_the_successor_alone(world, mac):
+    a, b = world.start_group(2, mac_address=mac, hook=["/hook"])
+    since = world.now
+    a.freeze_before_next_advert(3)
+    world.run(2)
+    before_thaw = world.now
+    world.run(5)
+    assert b.hook_states(since) == ["MASTER"]
+    assert a.hook_states(since) == ["BACKUP"]
+    assert world.client().outage_s(before_thaw) < 0.001
+
+
+@pytest.mark.parametrize("addresses", [[VIP4], [VIP4, VIP6]])
+@pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+def test_equal_compatible_masters_whose_adverts_cross_leave_one_master(world, mac, addresses):
+    hosts = world.add_hosts(2)
+    for host in hosts:
+        authentication = {"mode": "Compatible", "key_file": host.write_key("secret", "password")}
+        settings = {"advertisement_interval": "1s", "mac_address": mac, "authentication": authentication}
+        host.configure(group(advskew=0, addresses=addresses, **settings))
+    _, b = world.start_in_order(*hosts)
+    world.partition(b)
+    world.run(5)
+    world.partition()
+    since = world.now
+    for host in hosts:  # Both advertise the change at the same instant.
+        host.begin_request("demote", group="web", amount=1)
+    world.run(3)
+    assert world.masters() == "a"
+    assert world.client().server == "a"
+    assert world.client().outage_s(since) < 0.001
