@@ -13,7 +13,7 @@ services:
       - /etc/kubecarp:/etc/kubecarp:ro  # the folder, not the file: an editor replaces a file
       - state:/var/lib/kubecarp
     restart: always
-    stop_grace_period: 10s
+    stop_grace_period: 200s  # only slow hooks and `prepare` need more than a second
     oom_score_adj: -900
     logging:
       options: {max-size: 10m, max-file: "3"}

@@ -1,6 +1,6 @@
 """Runs the programs of a group: its hook on each transition, and ``prepare`` before a planned handover. Slow hooks do not pile up."""
 
-__all__ = ["HookRunner"]
+__all__ = ["HOOK_TIMEOUT_S", "QUEUE_LIMIT_S", "HookRunner"]
 
 import asyncio
 import logging
@@ -12,10 +12,12 @@ from typing import Any, NamedTuple
 from carp_common.logs import log_event
 from carp_sidecar.runtime.subprocesses import Outcome, run_program
 
-_HOOK_TIMEOUT_S = 30.0
+HOOK_TIMEOUT_S = 30.0
 """Seconds after which a hook is killed: long enough to restart a service, short enough not to miss the next transition."""
 _PENDING_PER_GROUP = 4
 """How many transitions wait for a running hook. Further ones are merged into the newest."""
+QUEUE_LIMIT_S = (1 + _PENDING_PER_GROUP) * HOOK_TIMEOUT_S
+"""The longest time that the running hook of a group and those behind it can take."""
 _AT_ONCE = 16
 """How many hooks run at the same time. To start a process takes about a millisecond of the thread that elects."""
 
@@ -31,7 +33,7 @@ class _Job(NamedTuple):
 class HookRunner:
     """The hooks of all groups. Those of one group run one after the other, and the last call is always for the newest transition."""
 
-    def __init__(self, *, timeout_s: float = _HOOK_TIMEOUT_S, on_process: Callable[[str, int], object] = lambda *_: None) -> None:
+    def __init__(self, *, timeout_s: float = HOOK_TIMEOUT_S, on_process: Callable[[str, int], object] = lambda *_: None) -> None:
         """``on_process`` gets a group, and the process id of its hook when it starts, or 0 when it has ended."""
         self._timeout_s = timeout_s
         self._on_process = on_process
@@ -63,12 +65,16 @@ class HookRunner:
         if group not in self._workers:
             self._workers[group] = asyncio.create_task(self._work(group), name=f"hooks of {group}")
 
+    async def wait(self, timeout_s: float) -> bool:
+        """Wait until the hooks that run or are queued have ended. Return whether they have."""
+        if self._workers:
+            await asyncio.wait(list(self._workers.values()), timeout=timeout_s)
+        return not self._workers
+
     async def close(self, *, grace_s: float) -> None:
         """Let hooks finish for at most ``grace_s``, then kill them."""
-        workers = list(self._workers.values())
-        if not workers:
-            return
-        _, late = await asyncio.wait(workers, timeout=grace_s)
+        await self.wait(grace_s)
+        late = list(self._workers.values())
         for worker in late:
             worker.cancel()
         await asyncio.gather(*late, return_exceptions=True)

@@ -32,8 +32,8 @@ LINGER_S = 0.04
 LINGER_UNFENCED_S = 0.002
 """Without a fence, this host answers ARP until they are gone, and each answer takes clients and switches back."""
 STOP_LIMIT_S = 8
-"""A sidecar that has not ended this long after SIGTERM is killed, unless it waits for a successor that prepares. Container runtimes kill
-everything after 10 s."""
+"""A sidecar that has not ended this long after SIGTERM is killed, unless it waits for a successor that prepares, or for
+its hooks. Container runtimes kill everything after 10 s."""
 FIRST_PAUSE_S, LAST_PAUSE_S = 0.1, 10.0
 """Before the sidecar is started again. The pause doubles each time, until a sidecar has lived for 10 s."""
 ORDERS_SIZE = 16 << 20
@@ -123,7 +123,7 @@ class Orders:
         return True
 
     def allow_stop(self, until: float) -> None:
-        """Give the sidecar until then to end (monotonic clock), because it waits for a successor that prepares."""
+        """Give the sidecar until then to end (monotonic clock), because it waits for a successor or a hook."""
         self._memory[-_MOMENT.size :] = _MOMENT.pack(until)
 
     def stop_allowed_s(self) -> int:
