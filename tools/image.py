@@ -7,6 +7,7 @@ buildah's layers stay there too, so a change of our sources does not install eve
 
 __all__ = ["DATE", "KUBECARP", "ROOT", "SOURCES", "ImageError", "cached_archive", "commit_layer", "key_of", "kubecarp_image", "write_tar"]
 
+import gzip
 import hashlib
 import json
 import os
@@ -18,6 +19,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import IO, Any
 
@@ -37,6 +39,10 @@ SOURCES = (
 SLIM = ["doc", "info", "locale", "man"]
 """Folders of /usr/share that Debian's slim images leave empty."""
 BUNDLES = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"]
+
+OCI = "application/vnd.oci.image"
+GZIP_LEVEL = 6
+"""Level 9 takes several times as long, and saves almost nothing."""
 
 KEPT = 3
 """Archives of older sources that are kept: another worktree may want them."""
@@ -105,19 +111,51 @@ def _save(image: str, target: Path) -> None:
     """Write the format that `docker save` has written since Docker 25.
 
     It is an OCI layout with compressed layers. containerd and Podman read index.json; older versions of Docker read manifest.json.
+    buildah could write the layout, but it would compress the unchanged layers again each time.
     """
     with tempfile.TemporaryDirectory(prefix="layout-", dir=target.parent) as folder:
-        layout = Path(folder)
-        _buildah("push", "--quiet", "--format=oci", "--compression-level=9", image, f"oci:{layout}:{image.rpartition(':')[2]}")
-        index = json.loads((layout / "index.json").read_text())
-        descriptor = index["manifests"][0]
-        descriptor["annotations"]["io.containerd.image.name"] = image
-        (layout / "index.json").write_text(json.dumps(index))
-        manifest = json.loads((layout / _blob(descriptor)).read_text())
+        exported = Path(folder) / "exported"
+        layout = Path(folder) / "layout"
+        _buildah("push", "--quiet", "--format=oci", "--disable-compression", image, f"dir:{exported}")
+        manifest = json.loads((exported / "manifest.json").read_text())
+        _add_blob(layout, (exported / _hash(manifest["config"])).read_bytes())
+        with ThreadPoolExecutor() as threads:
+            layers = threads.map(_compressed, [exported / _hash(layer) for layer in manifest["layers"]])
+            manifest["layers"] = [{"mediaType": f"{OCI}.layer.v1.tar+gzip"} | _add_blob(layout, layer) for layer in layers]
+        names = {"org.opencontainers.image.ref.name": image.rpartition(":")[2], "io.containerd.image.name": image}
+        descriptor = {"mediaType": f"{OCI}.manifest.v1+json", "annotations": names} | _add_blob(layout, json.dumps(manifest).encode())
         older = {"Config": _blob(manifest["config"]), "RepoTags": [image], "Layers": [_blob(layer) for layer in manifest["layers"]]}
+        (layout / "oci-layout").write_text(json.dumps({"imageLayoutVersion": "1.0.0"}))
+        (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [descriptor]}))
         (layout / "manifest.json").write_text(json.dumps([older]))
         with target.open("wb") as file:
             write_tar(file, layout)
+
+
+def _compressed(layer: Path) -> bytes:
+    """Compress a layer, or read the result from the cache. The name of the layer's file is the hash of its content."""
+    kept = cache_folder("buildah") / "compressed" / layer.name
+    if kept.exists():
+        return kept.read_bytes()
+    content = gzip.compress(layer.read_bytes(), compresslevel=GZIP_LEVEL, mtime=0)
+    kept.parent.mkdir(exist_ok=True)
+    with tempfile.NamedTemporaryFile(dir=kept.parent, delete=False) as unfinished:
+        unfinished.write(content)
+    Path(unfinished.name).replace(kept)
+    return content
+
+
+def _add_blob(layout: Path, content: bytes) -> dict[str, Any]:
+    """Store a blob in an OCI layout, and return its digest and size."""
+    descriptor = {"digest": f"sha256:{hashlib.sha256(content).hexdigest()}", "size": len(content)}
+    path = layout / _blob(descriptor)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content)
+    return descriptor
+
+
+def _hash(descriptor: dict[str, str]) -> str:
+    return descriptor["digest"].partition(":")[2]
 
 
 def _blob(descriptor: dict[str, Any]) -> str:
