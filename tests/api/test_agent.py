@@ -37,16 +37,16 @@ RECOVERY_S = 10.0
 
 
 @pytest.fixture
-def pair(control_plane: ControlPlane, lab: Lab) -> Iterator[Cluster]:
-    """Nodes a and b: sidecars and agents run, without CarpNodes."""
-    made = Cluster(control_plane, lab, ("a", "b"), operator=False)
+def cluster(control_plane: ControlPlane, lab: Lab) -> Iterator[Cluster]:
+    """Node a, whose sidecar and agent run without a CarpNode."""
+    made = Cluster(control_plane, lab, ("a",), operator=False)
     yield made
     made.close()
 
 
 @pytest.fixture
-def member(pair: Cluster) -> KubeMember:
-    return pair["a"]
+def member(cluster: Cluster) -> KubeMember:
+    return cluster["a"]
 
 
 def figure(metrics: str, name: str) -> float:
@@ -105,8 +105,8 @@ def status_of(pid: int, name: str) -> str:
     return next(line.partition(":")[2].strip() for line in lines if line.startswith(f"{name}:"))
 
 
-def test_from_the_object_to_the_wire_and_back(pair: Cluster, member: KubeMember) -> None:
-    api, sidecar = pair.api, member.sidecar
+def test_from_the_object_to_the_wire_and_back(cluster: Cluster, member: KubeMember) -> None:
+    api, sidecar = cluster.api, member.sidecar
     generation = program(api, "a", entry())
     status = wait_running(api, "a", generation)
     status = wait_state(api, "a", "Master")
@@ -129,16 +129,17 @@ def test_from_the_object_to_the_wire_and_back(pair: Cluster, member: KubeMember)
     assert KEY not in member.agent_log()
 
 
+@pytest.mark.acceptance
 @pytest.mark.timing
-def test_memory_of_a_node(pair: Cluster, member: KubeMember, record_property: Callable[[str, object], None]) -> None:
+def test_memory_of_a_node(cluster: Cluster, member: KubeMember, record_property: Callable[[str, object], None]) -> None:
     member.stop_agent()
     member.start_agent("--detour-folder", "/var/lib/kubecarp/agent")
     detour = [sys.executable, "-m", "carp_detour", "run", f"--folder={member.sidecar.agent_folder}"]
     member.host.namespace.start(detour, member.log_path.with_name("detour.log"), {"PYTHONPATH": str(ROOT / "sidecar")})
-    wait_running(pair.api, "a", program(pair.api, "a", entry()))
-    wait_state(pair.api, "a", "Master")
-    wait_status(pair.api, "a", lambda status: "detour" in status, "has a detour")
-    wait_until(lambda: "serving /metrics" in member.sidecar.log(), 10, "everything is loaded")
+    wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
+    wait_state(cluster.api, "a", "Master")
+    wait_status(cluster.api, "a", lambda status: "detour" in status, "has a detour")
+    wait_until(lambda: "serving /metrics" in member.sidecar.log(), LONG_S, "everything is loaded")
     resident = {pid: int(status_of(pid, "VmRSS").split()[0]) for pid in member.host.namespace.processes()}
     record_property("agent_rss_kb", resident[member.agent_pid])
     node_kb = sum(proportional_kb(pid) for pid in resident)
@@ -162,15 +163,16 @@ def is_since_another_time(past: str, status: Json) -> bool:
     return bool(status["groups"][0]["since"] != past)
 
 
-def test_latency_both_ways(pair: Cluster, member: KubeMember, goal) -> None:
-    api = pair.api
+@pytest.mark.acceptance
+def test_latency_both_ways(cluster: Cluster, member: KubeMember, goal) -> None:
+    api = cluster.api
     wait_running(api, "a", program(api, "a", entry()))
     wait_state(api, "a", "Master")
     down, up = [], []
     for number in range(ROUNDS):
         began = time.time()
         generation = program(api, "a", entry(demotion=number + 1))
-        wait_until(partial(sidecar_runs, member, generation), 10, "the sidecar runs it", every_s=0.001)
+        wait_until(partial(sidecar_runs, member, generation), LONG_S, "the sidecar runs it", every_s=0.001)
         down.append(time.time() - began)
         wait_running(api, "a", generation)
         time.sleep(3.1)  # the limit of reports is for storms: a change now and then is told at once
@@ -185,22 +187,25 @@ def test_latency_both_ways(pair: Cluster, member: KubeMember, goal) -> None:
     goal("from a transition to the object", sorted(up)[ROUNDS // 2] * 1000, limit_ms=500)
 
 
+@pytest.mark.acceptance
 @pytest.mark.timing
-def test_idle_costs_nothing_and_writes_nothing(pair: Cluster, member: KubeMember, record_property: Callable[[str, object], None]) -> None:
-    wait_running(pair.api, "a", program(pair.api, "a", entry()))
-    wait_state(pair.api, "a", "Master")
+def test_idle_costs_nothing_and_writes_nothing(
+    cluster: Cluster, member: KubeMember, record_property: Callable[[str, object], None]
+) -> None:
+    wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
+    wait_state(cluster.api, "a", "Master")
     time.sleep(2.0)
-    before = pair.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"]
+    before = cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"]
     began, used = time.monotonic(), member.agent_cpu_s()
     time.sleep(15.0)
     share = (member.agent_cpu_s() - used) / (time.monotonic() - began)
     record_property("idle_cpu_share", share)
     assert share <= IDLE_CPU_LIMIT
-    assert pair.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"] == before
+    assert cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"] == before
 
 
-def test_a_missing_key_is_told_and_waited_for(pair: Cluster, member: KubeMember) -> None:
-    api = pair.api
+def test_a_missing_key_is_told_and_waited_for(cluster: Cluster, member: KubeMember) -> None:
+    api = cluster.api
     first = program(api, "a", entry())
     wait_running(api, "a", first)
     groups = entry(), entry("uplink", 2, addresses=["10.77.0.101"])
@@ -213,147 +218,155 @@ def test_a_missing_key_is_told_and_waited_for(pair: Cluster, member: KubeMember)
     wait_status(api, "a", lambda one: {group["state"] for group in one["groups"]} == {"Master"}, "is master of both")
 
 
-def test_a_refused_configuration_leaves_what_runs(pair: Cluster, member: KubeMember) -> None:
-    api = pair.api
+def test_a_refused_configuration_leaves_what_runs(cluster: Cluster, member: KubeMember) -> None:
+    api = cluster.api
     program(api, "a", entry())
     wait_state(api, "a", "Master")
     generation = program(api, "a", entry(version="v2", advertisementInterval="1ms"))
     status = wait_status(api, "a", lambda one: one["problems"] and one["observedGeneration"] == generation, "has a problem")
     assert "0.001s is outside 10ms to 60s" in status["problems"][0]
     assert (status["groups"][0]["version"], status["groups"][0]["state"]) == ("v1", "Master")
-    wait_until(lambda: member.config()["group"][0]["version"] == "v1", 10, "a sidecar that starts now finds what is good")
+    wait_until(lambda: member.config()["group"][0]["version"] == "v1", LONG_S, "a sidecar that starts now finds what is good")
     third = program(api, "a", entry(advertisementInterval="100ms"))
     assert "problems" not in wait_running(api, "a", third)
 
 
-def masters(pair: Cluster) -> None:
-    """a is master of web, b its backup, and the API server knows."""
-    program(pair.api, "a", entry())
-    wait_state(pair.api, "a", "Master")
-    program(pair.api, "b", entry(advskew=50))
-    wait_status(pair.api, "b", lambda one: one["groups"][0]["master"]["source"] == "10.77.0.1", "hears the master")
+def calm_entry(**fields: Any) -> Json:
+    """The entry for a group with a backup. At this interval, a busy machine causes no takeover."""
+    return entry(advertisementInterval="1s", **fields)
 
 
-@pytest.mark.parametrize("outage", ["stopped", "hung"])
-def test_a_master_dies_while_the_api_is_away(pair: Cluster, control_plane: ControlPlane, outage: str, goal) -> None:
-    masters(pair)
-    outages = pair["b"].agent_log().count("the API server cannot be used")
+def add_backup(cluster: Cluster) -> None:
+    """Make node a the master of web, and then start node b as its backup. Returns when the API server knows both."""
+    program(cluster.api, "a", calm_entry())
+    backup = cluster.add("b")
+    wait_state(cluster.api, "a", "Master")
+    program(cluster.api, backup.host.name, calm_entry(advskew=50))
+    wait_status(cluster.api, "b", lambda one: one["groups"][0]["master"]["source"] == "10.77.0.1", "hears the master")
+
+
+@pytest.mark.parametrize("outage", [pytest.param("stopped", marks=pytest.mark.acceptance), "hung"])
+def test_a_master_dies_while_the_api_is_away(cluster: Cluster, control_plane: ControlPlane, outage: str, goal) -> None:
+    add_backup(cluster)
+    outages = cluster["b"].agent_log().count("the API server cannot be used")
     control_plane.stop_api() if outage == "stopped" else control_plane.freeze_api()
-    pair.lab.kill(pair["a"].host)
-    pair["b"].sidecar.wait_state("MASTER", 5)
-    since = pair["b"].sidecar.group()["since"]
+    cluster.lab.kill(cluster["a"].host)
+    cluster["b"].sidecar.wait_state("MASTER", LONG_S)
+    since = cluster["b"].sidecar.group()["since"]
     time.sleep(2.0)
     if outage == "stopped":  # looked at now: a server that starts may answer, refuse, and answer
-        found = pair["b"].agent_log().count("the API server cannot be used")
+        found = cluster["b"].agent_log().count("the API server cannot be used")
         assert found == outages + 1, "one line for an outage and not one for each try"
     control_plane.start_api() if outage == "stopped" else control_plane.thaw_api()
     back = time.monotonic()
-    status = wait_state(pair.api, "b", "Master", RECOVERY_S * 2)
+    status = wait_state(cluster.api, "b", "Master", RECOVERY_S + LONG_S)
     goal("from the return of the API server to the status", (time.monotonic() - back) * 1000, limit_ms=RECOVERY_S * 1000)
     told, happened = read_time(status["groups"][0]["since"]), read_time(since)
     assert told is not None
     assert happened is not None
     assert abs(told - happened) < 0.01
     if outage == "stopped":
-        wait_until(lambda: "the API server answers again" in pair["b"].agent_log(), 5, "the end of the outage is logged")
+        wait_until(lambda: "the API server answers again" in cluster["b"].agent_log(), LONG_S, "the end of the outage is logged")
 
 
-def test_an_agent_that_is_killed_and_started_disturbs_nobody(pair: Cluster, member: KubeMember) -> None:
-    masters(pair)
-    before = pair.api.get(CARP_NODE, "a")
+def test_an_agent_that_is_killed_and_started_disturbs_nobody(cluster: Cluster, member: KubeMember) -> None:
+    add_backup(cluster)
+    before = cluster.api.get(CARP_NODE, "a")
     member.kill_agent()
     member.start_agent()
-    wait_until(lambda: member.agent_log().count("the sidecar answers") == 2, 15, "the new agent follows the sidecar")
-    generation = program(pair.api, "a", entry(version="v2", detection="DeadTime"))
-    status = wait_running(pair.api, "a", generation)
+    wait_until(lambda: member.agent_log().count("the sidecar answers") == 2, LONG_S, "the new agent follows the sidecar")
+    generation = program(cluster.api, "a", calm_entry(version="v2", detection="DeadTime"))
+    status = wait_running(cluster.api, "a", generation)
     assert status["groups"][0]["since"] == before["status"]["groups"][0]["since"]
     assert status["groups"][0]["version"] == "v2"
     member.kill_agent()
-    version = pair.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"]
+    version = cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"]
     loaded = member.sidecar.status()["config"]["loaded"]
     member.start_agent()
-    wait_until(lambda: member.agent_log().count("the sidecar answers") == 3, 15, "the new agent follows the sidecar")
+    wait_until(lambda: member.agent_log().count("the sidecar answers") == 3, LONG_S, "the new agent follows the sidecar")
     time.sleep(1.0)
-    assert pair.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"] == version, "nothing changed, so nothing is written"
+    assert cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"] == version, "nothing changed, so nothing is written"
     assert member.sidecar.status()["config"]["loaded"] == loaded, "nor read again"
     assert member.sidecar.group()["transitions"] == status["groups"][0]["transitions"]
 
 
-def test_both_start_without_an_api(pair: Cluster, member: KubeMember, control_plane: ControlPlane) -> None:
-    masters(pair)
+@pytest.mark.acceptance
+def test_both_start_without_an_api(cluster: Cluster, member: KubeMember, control_plane: ControlPlane) -> None:
+    add_backup(cluster)
     control_plane.stop_api()
     member.kill_agent()
     member.sidecar.stop()
-    pair["b"].sidecar.wait_state("MASTER")
+    cluster["b"].sidecar.wait_state("MASTER")
     member.sidecar.start()
     member.start_agent()
     member.sidecar.wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "runs from the file")
     control_plane.start_api()
-    wait_state(pair.api, "a", "Backup", RECOVERY_S * 2)
+    wait_state(cluster.api, "a", "Backup", RECOVERY_S + LONG_S)
 
 
-def test_tokens_are_rotated(pair: Cluster, member: KubeMember, control_plane: ControlPlane) -> None:
-    wait_running(pair.api, "a", program(pair.api, "a", entry()))
-    pair.api.delete("v1/Pod", "node-a", NAMESPACE)  # with it the token that the agent has used goes
+def test_tokens_are_rotated(cluster: Cluster, member: KubeMember, control_plane: ControlPlane) -> None:
+    wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
+    cluster.api.delete("v1/Pod", "node-a", NAMESPACE)  # with it the token that the agent has used goes
     control_plane.add_pod("node-a", NAMESPACE, "a", "kubecarp-agent")
     member.renew_token()
-    wait_running(pair.api, "a", program(pair.api, "a", entry(demotion=1)))
-    wait_running(pair.api, "a", program(pair.api, "a", entry(), entry("uplink", 2, addresses=["10.77.0.101"])))
+    wait_running(cluster.api, "a", program(cluster.api, "a", entry(demotion=1)))
+    wait_running(cluster.api, "a", program(cluster.api, "a", entry(), entry("uplink", 2, addresses=["10.77.0.101"])))
 
 
-def test_a_handover_is_carried_out_once(pair: Cluster, member: KubeMember) -> None:
-    masters(pair)
+def test_a_handover_is_carried_out_once(cluster: Cluster, member: KubeMember) -> None:
+    add_backup(cluster)
     request = {"id": "a1", "to": "10.77.0.2", "requestedAt": write_time(time.time())}
-    program(pair.api, "a", entry(handover=request))
-    wait_state(pair.api, "b", "Master")
-    status = wait_status(pair.api, "a", lambda one: one["groups"][0]["handover"]["id"] == "a1", "has handed over")
+    program(cluster.api, "a", calm_entry(handover=request))
+    wait_state(cluster.api, "b", "Master")
+    status = wait_status(cluster.api, "a", lambda one: one["groups"][0]["handover"]["id"] == "a1", "has handed over")
     assert status["groups"][0]["handover"] == {"id": "a1", "result": "Started"}
     member.kill_agent()
     member.start_agent()
-    program(pair.api, "a", entry(handover=request, demotion=1))
-    program(pair.api, "b", entry(advskew=50, handover=request | {"id": "b2", "to": "10.77.0.9"}))
-    status = wait_status(pair.api, "b", lambda one: one["groups"][0]["handover"], "has answered")
+    program(cluster.api, "a", calm_entry(handover=request, demotion=1))
+    program(cluster.api, "b", calm_entry(advskew=50, handover=request | {"id": "b2", "to": "10.77.0.9"}))
+    status = wait_status(cluster.api, "b", lambda one: one["groups"][0]["handover"], "has answered")
     assert status["groups"][0]["handover"]["result"] == "Refused"
     assert "knows no member 10.77.0.9" in status["groups"][0]["handover"]["message"]
-    assert pair.api.get(CARP_NODE, "b")["status"]["groups"][0]["state"] == "Master"
+    assert cluster.api.get(CARP_NODE, "b")["status"]["groups"][0]["state"] == "Master"
 
 
-def test_a_deleted_object_takes_the_addresses_along(pair: Cluster, member: KubeMember, control_plane: ControlPlane) -> None:
+@pytest.mark.acceptance
+def test_a_deleted_object_takes_the_addresses_along(cluster: Cluster, member: KubeMember, control_plane: ControlPlane) -> None:
     member.kill_agent()
     member.start_agent("--gone-after", "2")
-    wait_running(pair.api, "a", program(pair.api, "a", entry()))
-    wait_state(pair.api, "a", "Master")
-    spec = pair.api.get(CARP_NODE, "a")["spec"]
-    pair.api.delete(CARP_NODE, "a")
-    again = pair.api.apply({"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "a"}, "spec": spec})
-    wait_running(pair.api, "a", again["metadata"]["generation"])
+    wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
+    wait_state(cluster.api, "a", "Master")
+    spec = cluster.api.get(CARP_NODE, "a")["spec"]
+    cluster.api.delete(CARP_NODE, "a")
+    again = cluster.api.apply({"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "a"}, "spec": spec})
+    wait_running(cluster.api, "a", again["metadata"]["generation"])
     assert member.sidecar.group()["transitions"] == 2, "a CarpNode that is put back at once: nothing has happened"
     told = member.agent_log().count("the CarpNode is gone")  # it may have heard of the first end as well
-    pair.api.delete(CARP_NODE, "a")
-    wait_until(lambda: member.agent_log().count("the CarpNode is gone") > told, 10, "the agent has heard it")
+    cluster.api.delete(CARP_NODE, "a")
+    wait_until(lambda: member.agent_log().count("the CarpNode is gone") > told, LONG_S, "the agent has heard it")
     control_plane.stop_api()
-    wait_until(lambda: not member.sidecar.status()["groups"], 10, "no group runs")
+    wait_until(lambda: not member.sidecar.status()["groups"], LONG_S, "no group runs")
     assert not member.host.held_addresses(VIP4)
     assert member.config()["group"] == []
 
 
-def test_the_end_of_a_pod_is_told(pair: Cluster, member: KubeMember) -> None:
-    masters(pair)
+def test_the_end_of_a_pod_is_told(cluster: Cluster, member: KubeMember, goal) -> None:
+    add_backup(cluster)
     member.sidecar.signal(signal.SIGTERM)
     assert member.stop_agent() == 0
     member.sidecar.reap()
-    status = pair.api.get(CARP_NODE, "a")["status"]
+    status = cluster.api.get(CARP_NODE, "a")["status"]
     assert status["sidecar"] == {"running": False}
     assert status["groups"][0]["state"] == "Init"
-    wait_state(pair.api, "b", "Master")
+    wait_state(cluster.api, "b", "Master")
     began = time.monotonic()
-    assert pair["b"].stop_agent() == 0
-    assert time.monotonic() - began < 10
-    assert pair.api.get(CARP_NODE, "b")["status"]["sidecar"]["running"], "only the agent ended"
+    assert cluster["b"].stop_agent() == 0
+    goal("the end of an agent alone", (time.monotonic() - began) * 1000, limit_ms=10_000)
+    assert cluster.api.get(CARP_NODE, "b")["status"]["sidecar"]["running"], "only the agent ended"
 
 
-def test_probes_and_metrics(pair: Cluster, member: KubeMember) -> None:
-    wait_running(pair.api, "a", program(pair.api, "a", entry()))
+def test_probes_and_metrics(cluster: Cluster, member: KubeMember) -> None:
+    wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
 
     def page(path: str) -> str:
         code = f"import urllib.request as r; print(r.urlopen('http://127.0.0.1:10113{path}', timeout=5).read().decode())"

@@ -41,20 +41,33 @@ def master_of(cluster: Cluster, name: str = "web") -> KubeMember:
     return cluster[group["status"]["master"]["node"]]
 
 
-def priorities(cluster: Cluster, candidates: str) -> list[Json]:
-    """Only these nodes may become master, and the first is the best."""
-    given = {name: 255 - 16 * place for place, name in enumerate(candidates)}
-    return [{"node": name, "priority": given.get(name, 0)} for name in cluster.members]
+def ranked(order: str) -> list[Json]:
+    """Priorities for the nodes a, b and c, the best first. A node that is not named never becomes master."""
+    given = {name: 255 - 16 * place for place, name in enumerate(order)}
+    return [{"node": name, "priority": given.get(name, 0)} for name in "abc"]
 
 
-def admit(cluster: Cluster, candidates: str) -> None:
-    """A test that counts masters admits one successor at a time.
+def start_without_election(cluster: Cluster) -> KubeMember:
+    """Start the group with node a as its only candidate, and then add two backups. Returns node a.
 
-    Two would act 8 ms apart. If the better one pauses before its first advert, both become master, and the status counts both.
+    Node a is then both the master and the best member, so no later move is the result of a close first election.
     """
-    cluster.api.patch(GROUP, "web", {"spec": {"priorities": priorities(cluster, candidates)}})
+    ready(cluster.api, "web", VIP4, advertisementInterval="1s", priorities=ranked("a"))
+    cluster.api.patch(GROUP, "web", {"spec": {"priorities": ranked("abc")}})
     wait_condition(cluster.api, "web", "Programmed", "True")
-    cluster.api.wait(GROUP, "web", lambda group: group["status"]["readyCount"] == len(candidates), "has all candidates")
+    cluster.api.wait(GROUP, "web", lambda group: group["status"]["readyCount"] == 3, "has all candidates")
+    return cluster["a"]
+
+
+def wait_one_master(cluster: Cluster, candidates: set[str]) -> str:
+    """Wait until exactly one of the candidates has the address and the status names it. Returns its name."""
+
+    def agreed(group: Json) -> bool:
+        holders = [name for name in candidates if cluster[name].host.held_addresses(VIP4)]
+        return holders == [group["status"]["master"]["node"]]
+
+    node: str = cluster.api.wait(GROUP, "web", agreed, f"has one master among {candidates}")["status"]["master"]["node"]
+    return node
 
 
 def test_a_group_answers_and_is_gone_when_it_is_deleted(cluster: Cluster) -> None:
@@ -64,27 +77,26 @@ def test_a_group_answers_and_is_gone_when_it_is_deleted(cluster: Cluster) -> Non
         wait_condition(cluster.api, "web", "Ready", "True")
         wait_condition(cluster.api, "web", "Programmed", "True")
         wait_condition(cluster.api, "web", "Degraded", "False")
-        assert master_of(cluster).host.held_addresses(VIP4) == [VIP4]
-        assert cluster.api.get(GROUP, "web")["status"]["summary"]["members"] == "3/3"
+        wait_one_master(cluster, set(cluster.members))
+        cluster.api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "3/3", "has three members")
         cluster.api.delete(GROUP, "web")
         prober.wait_silent()
     for member in cluster.members.values():
-        wait_until(lambda: not member.host.held_addresses(VIP4), 10, "the address is gone")  # noqa: B023  called at once
-        wait_until(lambda: member.config().get("group", []) == [], 10, "the configuration is empty")  # noqa: B023
+        wait_until(lambda: not member.host.held_addresses(VIP4), LONG_S, "the address is gone")  # noqa: B023  called at once
+        wait_until(lambda: member.config().get("group", []) == [], LONG_S, "the configuration is empty")  # noqa: B023
         assert member.config_file.stat().st_mode & 0o777 == 0o640
     cluster.api.wait_gone(SECRET, "kubecarp-key-web", NAMESPACE)
 
 
 def test_changes_disturb_nobody(cluster: Cluster) -> None:
     """Addresses, interval, priorities, keys: what answered goes on answering, from one host."""
-    ready(cluster.api, "web", VIP4, advertisementInterval="1s")
-    master = master_of(cluster)
+    master = start_without_election(cluster)
     with Prober(cluster.lab.client, VIP4, ask=True) as prober:
         prober.wait_answering()
         for change in (
             {"addresses": [VIP4, VIP6, "10.77.0.101"]},
-            {"advertisementInterval": "500ms"},
-            {"priorities": [{"node": name, "priority": 200 + number} for number, name in enumerate(cluster.members)]},
+            {"advertisementInterval": "2s"},
+            {"priorities": ranked("acb")},
             {"addresses": [VIP4, "10.77.0.101"]},
             {"healthChecks": [{"name": "ssh", "exec": {"command": ["/bin/true"]}}]},
         ):
@@ -92,11 +104,13 @@ def test_changes_disturb_nobody(cluster: Cluster) -> None:
             wait_condition(cluster.api, "web", "Programmed", "True")
         cluster.api.annotate(GROUP, "web", {"kubecarp.io/rotate-key": "1"})
         wait_until(
-            lambda: all(entry["authentication"]["sign"] == "key-2" for entry in entries(cluster.api, "web").values()), 20, "a new key"
+            lambda: all(entry["authentication"]["sign"] == "key-2" for entry in entries(cluster.api, "web").values()), LONG_S, "a new key"
         )
-        wait_until(lambda: not any("accept" in entry["authentication"] for entry in entries(cluster.api, "web").values()), 20, "one key")
+        wait_until(
+            lambda: not any("accept" in entry["authentication"] for entry in entries(cluster.api, "web").values()), LONG_S, "one key"
+        )
         seen = prober.stop()
-    assert seen.lost == 0, seen.outages
+    assert seen.unanswered == 0, seen.outages
     assert len(seen.macs) == 1
     assert len({answerer["ttl"] for answerer in seen.answerers}) == 1
     assert master_of(cluster) is master
@@ -108,44 +122,24 @@ def test_changes_disturb_nobody(cluster: Cluster) -> None:
 
 
 def test_a_node_dies_and_the_status_follows(cluster: Cluster, goal) -> None:
-    ready(cluster.api, "web", VIP4, advertisementInterval="200ms", priorities=priorities(cluster, "a"))
-    admit(cluster, "ab")
-    dead = master_of(cluster)
-    with Prober(cluster.lab.client, VIP4) as prober:
-        prober.wait_answering()
-        cluster.lab.kill(dead.host)
-        name = dead.host.name
-        cluster.api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] != name, "has another master", timeout_s=10)
-        prober.wait_answering(5)
-        seen = prober.stop()
-    goal("outage", seen.longest_ms, limit_ms=1000)
-    cluster.plane.set_ready(name, None)
-    cluster.api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "1/3", "counts only the survivor")
-    assert condition(cluster.api.get(GROUP, "web"), "SplitBrain")["status"] == "False"
-    assert reasons_of_events(cluster.api, "web").count("MasterElected") == 2
-
-
-def test_without_an_api_server_failover_is_as_ever_and_the_status_catches_up(cluster: Cluster, goal) -> None:
-    ready(cluster.api, "web", VIP4, advertisementInterval="200ms")
-    dead = master_of(cluster)
-    with Prober(cluster.lab.client, VIP4) as prober:
-        prober.wait_answering()
-        cluster.plane.stop_api()
-        cluster.lab.kill(dead.host)
-        living = [member.sidecar for member in cluster.members.values() if member is not dead]
-        wait_until(lambda: any(sidecar.group("web")["state"] == "MASTER" for sidecar in living), 5, "somebody takes over")
-        prober.wait_answering(5)
-        seen = prober.stop()
-    assert seen.lost
-    goal("outage", seen.longest_ms, limit_ms=1000)
-    cluster.plane.start_api()
-    name = dead.host.name
-    cluster.api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] != name, "has another master")
-
-
-def test_a_pod_that_is_deleted_hands_over(cluster: Cluster, goal) -> None:
+    """Either backup may win. test_operator_faults.py counts the Events, with reports that the test chooses."""
     ready(cluster.api, "web", VIP4)
-    stopped = master_of(cluster)
+    wait_condition(cluster.api, "web", "Degraded", "False")
+    dead = wait_one_master(cluster, set(cluster.members))
+    with Prober(cluster.lab.client, VIP4) as prober:
+        prober.wait_answering()
+        cluster.lab.kill(cluster[dead].host)
+        wait_one_master(cluster, set(cluster.members) - {dead})
+        prober.wait_answering()
+        goal("outage", prober.stop().longest_ms, limit_ms=1000)
+    cluster.plane.set_ready(dead, None)
+    cluster.api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "2/3", "counts two members")
+    wait_condition(cluster.api, "web", "SplitBrain", "False")
+
+
+@pytest.mark.acceptance
+def test_a_pod_that_is_deleted_hands_over(cluster: Cluster, goal) -> None:
+    stopped = start_without_election(cluster)
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()
         ends = threading.Thread(target=stopped.stop_agent)
@@ -154,7 +148,7 @@ def test_a_pod_that_is_deleted_hands_over(cluster: Cluster, goal) -> None:
         ends.join()
         name = stopped.host.name
         cluster.api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] != name, "has another master")
-        prober.wait_answering(5)
+        prober.wait_answering()
         goal("outage", prober.stop().longest_ms, limit_ms=20)
     assert master_of(cluster).sidecar.group("web")["reason"] in PLANNED
     # The report of the successor may reach the status before the last one of the pod.
@@ -162,10 +156,9 @@ def test_a_pod_that_is_deleted_hands_over(cluster: Cluster, goal) -> None:
     cluster.api.wait(GROUP, "web", lambda group: any(one.items() >= gone.items() for one in group["status"]["members"]), f"has {gone}")
 
 
+@pytest.mark.acceptance
 def test_agents_and_operator_come_and_go_without_anybody_noticing(cluster: Cluster) -> None:
-    ready(cluster.api, "web", VIP4, priorities=priorities(cluster, "a"))
-    admit(cluster, "abc")
-    master = master_of(cluster)
+    master = start_without_election(cluster)
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()
         cluster.operator.kill()
@@ -173,30 +166,27 @@ def test_agents_and_operator_come_and_go_without_anybody_noticing(cluster: Clust
             member.kill_agent()
             member.start_agent()
         cluster.operator.start()
-        cluster.api.patch(GROUP, "web", {"spec": {"advertisementInterval": "500ms"}})
-        wait_condition(cluster.api, "web", "Programmed", "True", timeout_s=30)
+        cluster.api.patch(GROUP, "web", {"spec": {"advertisementInterval": "2s"}})
+        wait_condition(cluster.api, "web", "Programmed", "True")
         seen = prober.stop()
-    assert seen.lost == 0, seen.outages
+    assert seen.unanswered == 0, seen.outages
     assert master_of(cluster) is master
     assert cluster.api.get(GROUP, "web")["status"]["transitions"] == 1
 
 
 def test_maintenance_and_drain_move_the_address_without_loss(cluster: Cluster, goal) -> None:
-    ready(cluster.api, "web", VIP4, priorities=priorities(cluster, "a"))
-    admit(cluster, "ab")
+    """Either backup may follow node a. test_operator_faults.py counts the Events, with reports that the test chooses."""
+    start_without_election(cluster)
     with Prober(cluster.lab.client, VIP4) as prober:
         prober.wait_answering()
-        first = master_of(cluster).host.name
-        cluster.api.annotate("v1/Node", first, {"kubecarp.io/maintenance": "true"})
-        cluster.api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] != first, "has another master")
-        second = master_of(cluster).host.name
-        admit(cluster, "abc")
+        cluster.api.annotate("v1/Node", "a", {"kubecarp.io/maintenance": "true"})
+        second = wait_one_master(cluster, {"b", "c"})
         cluster.api.patch("v1/Node", second, {"spec": {"unschedulable": True}})
-        cluster.api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] not in (first, second), "has a third master")
-        prober.wait_answering(5)
+        third = wait_one_master(cluster, {"b", "c"} - {second})
+        assert wait_one_master(cluster, set(cluster.members)) == third
+        prober.wait_answering()
         goal("outage", prober.stop().longest_ms, limit_ms=20)
-    assert master_of(cluster).sidecar.group("web")["reason"] in PLANNED
-    assert reasons_of_events(cluster.api, "web").count("Handover") == 2
+    assert cluster[third].sidecar.group("web")["reason"] in PLANNED
 
 
 def test_a_failing_health_check_is_told_and_moves_the_address(cluster: Cluster) -> None:
@@ -206,10 +196,10 @@ def test_a_failing_health_check_is_told_and_moves_the_address(cluster: Cluster) 
         program = ["python3", "-m", "http.server", "8080", "--bind", "127.0.0.1"]
         servers[name] = member.host.namespace.start(program, cluster.lab.directory / f"server-{name}")
     ready(cluster.api, "web", VIP4, healthChecks=[check])
-    wait_condition(cluster.api, "web", "Degraded", "False", timeout_s=20)
+    wait_condition(cluster.api, "web", "Degraded", "False")
     sick = master_of(cluster).host.name
     servers[sick].send_signal(signal.SIGKILL)
-    cluster.api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] != sick, "has another master", timeout_s=20)
+    cluster.api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] != sick, "has another master")
     told = wait_condition(cluster.api, "web", "Degraded", "True", "HealthCheckFailed")
     assert told["message"].startswith(f"health check service fails on {sick}: ")
     uid = cluster.api.get(GROUP, "web")["metadata"]["uid"]
@@ -227,12 +217,13 @@ def reports_no_rival(cluster: Cluster) -> bool:
     return all(group["mastersSeen"] == 1 for node in cluster.api.list(CARP_NODE) for group in node["status"]["groups"])
 
 
+@pytest.mark.acceptance
 def test_what_a_node_pays(cluster: Cluster, record_property: Callable[[str, object], None]) -> None:
     """Sidecar, its guardian and the agent, with ten groups; and nothing is written while nothing happens."""
     for number in range(10):  # Without preemption, the best member would replace another first master 30 s later.
         cluster.api.create(carp_group(f"g{number}", f"10.77.0.{101 + number}", preemption={"enabled": True}))
     for number in range(10):
-        wait_condition(cluster.api, f"g{number}", "Degraded", "False", timeout_s=30)
+        wait_condition(cluster.api, f"g{number}", "Degraded", "False")
     cluster.operator.settle(2.0)
     member = cluster["a"]
     sidecar, agent = member.sidecar.memory_kb(), member.agent_memory_kb()

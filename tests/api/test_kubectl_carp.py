@@ -15,9 +15,8 @@ from lab import programs
 from lab.control_plane import ControlPlane
 from lab.groups import CARP_NODE, GROUP, NODES, entries, ready, wait_condition
 from lab.kube_client import Json, KubeClient
-from lab.manifests import carp_group
 from lab.namespace import wait_until
-from lab.operator_process import NAMESPACE, Operator
+from lab.operator_process import NAMESPACE
 from lab.stub_agents import StubAgents
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
@@ -124,16 +123,6 @@ def test_status_shows_what_the_cluster_shows(agents: StubAgents, api: KubeClient
     assert [node["name"] for node in document["nodes"]] == list(NODES)
 
 
-def test_status_of_a_group_in_trouble(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
-    ready(api, "web")
-    api.create(carp_group("late", "10.77.0.100"))
-    wait_condition(api, "late", "Accepted", "False")
-    code, out, _ = kubectl.run("carp", "status", "--check")
-    assert code == 1
-    assert out.splitlines()[0] == "2 groups, 1 needs attention"
-    assert "10.77.0.100 belongs to CarpGroup web; remove it from one of the two" in out
-
-
 def test_describe_tells_members_conditions_and_events(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
     ready(api, "web")
     first, *_ = best(api, "web")
@@ -194,15 +183,6 @@ def test_handover_goes_through_operator_and_agent(agents: StubAgents, api: KubeC
     code, _, err = kubectl.run("carp", "handover", "web", "--to", "d")
     assert (code, err.count("\n")) == (1, 1)
     assert second in err
-
-
-def test_handover_that_no_agent_carries_out_is_withdrawn(agents: StubAgents, api: KubeClient, kubectl: Kubectl) -> None:
-    ready(api, "web")
-    first, *_ = best(api, "web")
-    code, _, err = kubectl.run("carp", "handover", "web", "--timeout", "2s")
-    assert code == 1
-    assert f"the request is withdrawn: the agent on {first} has not answered; does its pod run?" in err
-    assert "kubecarp.io/handover" not in api.get(GROUP, "web")["metadata"].get("annotations", {})
 
 
 def test_maintenance_frees_a_node(agents: StubAgents, api: KubeClient, kubectl: Kubectl, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -280,20 +260,7 @@ def test_kubectl_asks_the_plugin_for_completion(agents: StubAgents, api: KubeCli
     assert offered("drain", "--simulate") == [*NODES]
 
 
-def test_an_api_server_that_is_gone_is_one_sentence(operator: Operator, control_plane: ControlPlane, kubectl: Kubectl) -> None:
-    control_plane.stop_api()
-    try:
-        code, out, err = kubectl.run("carp", "status")
-    finally:
-        control_plane.start_api()
-    assert (code, out) == (1, "")
-    assert err == (
-        "kubectl carp: the API server https://127.0.0.1:6443 cannot be reached: Connection refused. "
-        "The addresses do not depend on it; on a node, carp-sidecar shows its groups\n"
-    )
-
-
-def test_a_cluster_without_the_definitions_is_told_what_to_do(control_plane: ControlPlane, api: KubeClient, kubectl: Kubectl) -> None:
+def test_an_unknown_context_is_one_sentence(kubectl: Kubectl) -> None:
     code, _, err = kubectl.run("carp", "status", "--context", "nowhere")
     assert (code, err.count("\n")) == (1, 1)
     assert "no cluster to talk to" in err

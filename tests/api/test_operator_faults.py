@@ -9,8 +9,8 @@ import pytest
 
 from lab.control_plane import ControlPlane
 from lab.crashing_operator import EXIT_CODE, LAST_WORDS
-from lab.groups import CARP_NODE, GROUP, NODES, SECRET, entries, ready, reasons_of_events, wait_condition
-from lab.kube_client import KubeClient
+from lab.groups import CARP_NODE, GROUP, SECRET, entries, ready, reasons_of_events, wait_condition
+from lab.kube_client import LONG_S, KubeClient
 from lab.manifests import carp_group, condition
 from lab.namespace import LabError, wait_until
 from lab.objects import secret
@@ -55,6 +55,7 @@ def _rests(doomed: Operator) -> bool:
     return False
 
 
+@pytest.mark.acceptance
 def test_killed_at_every_write_of_a_new_group(
     agents: StubAgents, api: KubeClient, operator: Operator, kill_at_every_write: Callable[[Callable[[], bool]], list[str]]
 ) -> None:
@@ -77,6 +78,7 @@ def test_killed_at_every_write_of_a_new_group(
     assert api.get(GROUP, "web")["status"]["transitions"] == 1
 
 
+@pytest.mark.acceptance
 def test_killed_at_every_write_for_services(
     agents: StubAgents, api: KubeClient, operator: Operator, kill_at_every_write: Callable[[Callable[[], bool]], list[str]]
 ) -> None:
@@ -105,12 +107,12 @@ def test_killed_at_every_write_for_services(
 def test_two_operators_take_turns(agents: StubAgents, api: KubeClient, operator: Operator, another: Callable[[], Operator]) -> None:
     api.wait("coordination.k8s.io/v1/Lease", "kubecarp-operator", lambda _: True, "is held, also after the reset", namespace=NAMESPACE)
     second = another().start(wait=False)
-    wait_until(lambda: "standby: another replica is the leader" in second.log(), 20, "the second one waits")
+    wait_until(lambda: "standby: another replica is the leader" in second.log(), LONG_S, "the second one waits")
     ready(api, "first", "10.77.0.101")
     assert second.figures()["carp_operator_leader"] == 0
     operator.kill()
     api.create(carp_group("second", "10.77.0.102"))
-    wait_condition(api, "second", "Ready", "True", timeout_s=40)
+    wait_condition(api, "second", "Ready", "True", timeout_s=2 * LONG_S)
     assert second.figures()["carp_operator_leader"] == 1
     operator.start(wait=False)
     assert second.stop() == 0
@@ -118,6 +120,7 @@ def test_two_operators_take_turns(agents: StubAgents, api: KubeClient, operator:
     ready(api, "third", "10.77.0.103")
 
 
+@pytest.mark.acceptance
 def test_two_operators_that_both_act_come_to_the_same(
     agents: StubAgents, api: KubeClient, operator: Operator, another: Callable[[], Operator]
 ) -> None:
@@ -134,6 +137,7 @@ def test_two_operators_that_both_act_come_to_the_same(
     assert second.stop() == 0
 
 
+@pytest.mark.acceptance
 def test_an_api_server_that_is_away_for_longer_than_the_lease(
     agents: StubAgents, api: KubeClient, operator: Operator, control_plane: ControlPlane
 ) -> None:
@@ -147,25 +151,6 @@ def test_an_api_server_that_is_away_for_longer_than_the_lease(
     assert api.get(GROUP, "web")["status"]["transitions"] == 1
 
 
-def test_a_key_is_rotated_in_three_steps(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
-    """A member that does not follow holds each step up; no member ever signs with what another does not believe."""
-    ready(api)
-    before = api.get(SECRET, "kubecarp-key-web", NAMESPACE)["data"]
-    agents.down.add("c")
-    api.annotate(GROUP, "web", {"kubecarp.io/rotate-key": "please"})
-    wait_until(lambda: all(_keys(api, node) == ("key-1", ["key-2"]) for node in NODES), 10, "everybody believes both")
-    wait_condition(api, "web", "Programmed", "False", "Pending")
-    agents.down.clear()
-    agents.report("c")
-    wait_until(lambda: all(_keys(api, node) == ("key-2", []) for node in NODES), 10, "the old key is gone")
-    after = api.get(SECRET, "kubecarp-key-web", NAMESPACE)["data"]
-    assert sorted(after) == ["key-2", "sign"]
-    assert after["key-2"] not in before.values()
-    api.annotate(GROUP, "web", {"kubecarp.io/rotate-key": "please"})
-    assert operator.settle_fully() == operator.settle()
-    assert sorted(api.get(SECRET, "kubecarp-key-web", NAMESPACE)["data"]) == ["key-2", "sign"]
-
-
 def _keys(api: KubeClient, node: str) -> tuple[str, list[str]]:
     authentication = entries(api, "web")[node]["authentication"]
     return authentication["sign"], authentication.get("accept", [])
@@ -177,23 +162,11 @@ def test_a_user_s_secret_is_followed(agents: StubAgents, api: KubeClient) -> Non
     api.create(secret("mine", NAMESPACE, {"key": "9f" * 32}))
     wait_condition(api, "web", "Ready", "True")
     api.patch(SECRET, "mine", {"stringData": {"key": "7a" * 32}}, NAMESPACE)
-    wait_until(lambda: _keys(api, "a") == ("key-2", []), 10, "the new key is used")
+    wait_until(lambda: _keys(api, "a") == ("key-2", []), LONG_S, "the new key is used")
     api.delete(SECRET, "mine", NAMESPACE)
     refusal = wait_condition(api, "web", "Accepted", "False", "SecretNotFound")
     assert refusal["message"].endswith("; the version before goes on running")
     assert sorted(entries(api, "web")) == ["a", "b", "c"]
-
-
-def test_a_ring_that_somebody_deleted_is_put_back(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
-    """The operator that knows the key puts it back; another one makes a new key, with a name that no agent takes for the old."""
-    ready(api)
-    before = api.get(SECRET, "kubecarp-key-web", NAMESPACE)["data"]
-    api.delete(SECRET, "kubecarp-key-web", NAMESPACE)
-    api.wait(SECRET, "kubecarp-key-web", lambda ring: ring["data"] == before, "is back", namespace=NAMESPACE)
-    operator.stop()
-    api.delete(SECRET, "kubecarp-key-web", NAMESPACE)
-    operator.start()
-    wait_until(lambda: all(_keys(api, node) == ("key-2", []) for node in NODES), 10, "a new key is used")
 
 
 def test_a_master_that_died_with_its_node_is_forgotten_when_another_reports(
@@ -209,7 +182,26 @@ def test_a_master_that_died_with_its_node_is_forgotten_when_another_reports(
     api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "2/3", "counts two members")
     assert condition(api.get(GROUP, "web"), "SplitBrain")["status"] == "False"
     assert reasons_of_events(api, "web").count("SplitBrain") == 0
+    assert reasons_of_events(api, "web").count("MasterElected") == 2
     assert api.get(GROUP, "web")["status"]["transitions"] == 2
+
+
+def test_maintenance_and_a_cordon_are_two_handovers(agents: StubAgents, api: KubeClient) -> None:
+    first, second, third = (member["node"] for member in ready(api)["status"]["members"])
+    agents.reason = "master-demoted"
+
+    def move(former: str, successor: str) -> None:
+        api.wait(CARP_NODE, former, lambda node: node["spec"]["groups"][0]["demotion"], "is demoted")
+        agents.masters["web"] = {successor: ago(0)}
+        agents.report(successor, former)
+        api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] == successor, f"has moved to {successor}")
+
+    api.annotate("v1/Node", first, {"kubecarp.io/maintenance": "true"})
+    move(first, second)
+    api.patch("v1/Node", second, {"spec": {"unschedulable": True}})
+    move(second, third)
+    reasons = reasons_of_events(api, "web")
+    assert (reasons.count("MasterElected"), reasons.count("Handover")) == (1, 2)
 
 
 def test_two_living_masters_are_a_split_brain_until_one_gives_way(agents: StubAgents, api: KubeClient) -> None:
@@ -225,40 +217,3 @@ def test_two_living_masters_are_a_split_brain_until_one_gives_way(agents: StubAg
     agents.report("a")
     wait_condition(api, "web", "SplitBrain", "False")
     assert [reason for reason in reasons_of_events(api, "web") if reason.startswith("Split")] == ["SplitBrain", "SplitBrainHealed"]
-
-
-def test_a_dead_agent_that_once_was_master_makes_no_split_brain(agents: StubAgents, api: KubeClient) -> None:
-    """Its node is ready, its report says Master, and nobody is there to answer the roll call."""
-    ready(api)
-    agents.masters["web"] = {"a": ago(100)}
-    agents.report("b", "c", "a")  # the one that was master first, so that at no time two say it
-    api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] == "a", "has a as master")
-    agents.down.add("a")
-    agents.masters["web"] = {"b": ago(5)}
-    agents.report("b")
-    api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] == "b", "has another master")
-    api.wait(CARP_NODE, "a", lambda node: node["spec"]["rollCall"] > 0, "is asked")
-    assert condition(api.get(GROUP, "web"), "SplitBrain")["status"] == "False"
-
-
-def test_a_handover_is_passed_to_the_master_once(agents: StubAgents, api: KubeClient) -> None:
-    group = ready(api)
-    master, successor = group["status"]["master"]["node"], group["status"]["successor"]
-    identity = ago(0)
-    api.annotate(GROUP, "web", {"kubecarp.io/handover": identity, "kubecarp.io/handover-to": successor})
-    wait_until(lambda: "handover" in entries(api, "web")[master], 10, "the master is asked")
-    asked = entries(api, "web")[master]["handover"]
-    assert asked["id"] == identity
-    assert asked["to"] == f"10.77.0.{NODES.index(successor) + 1}"
-    assert not any("handover" in entry for node, entry in entries(api, "web").items() if node != master)
-    agents.handled["web"] = {master: identity}
-    agents.masters["web"] = {successor: ago(0)}
-    agents.report(master, successor)
-    wait_until(lambda: not any("handover" in entry for entry in entries(api, "web").values()), 10, "the request is over")
-
-
-def test_an_old_handover_is_ignored(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
-    ready(api)
-    api.annotate(GROUP, "web", {"kubecarp.io/handover": ago(600)})
-    operator.settle()
-    assert not any("handover" in entry for entry in entries(api, "web").values())

@@ -10,7 +10,7 @@ import pytest
 
 from lab.control_plane import LOCAL_SERVER, ControlPlane
 from lab.groups import GROUP, wait_condition
-from lab.kube_client import Json
+from lab.kube_client import LONG_S, Json
 from lab.manifests import carp_group
 from lab.namespace import LabError, become_root, wait_until
 from lab.operator_process import NAMESPACE, Operator
@@ -18,8 +18,6 @@ from lab.pki import kubeconfig
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 
-SERVED_S = 12.0
-"""How long a new group may wait after the cause is gone."""
 SILENT_S = 30.0
 """docs/monitoring.md promises this for connections that die without being closed."""
 CRD = "apiextensions.k8s.io/v1/CustomResourceDefinition"
@@ -55,29 +53,24 @@ def remove_crds(plane: ControlPlane) -> None:
     plane.api.forget_kinds()
 
 
-def serve(plane: ControlPlane, name: str, within_s: float = SERVED_S) -> None:
+def serve(plane: ControlPlane, name: str, within_s: float = LONG_S) -> None:
     plane.api.create(carp_group(name))
     wait_condition(plane.api, name, "Accepted", "False", "NoEligibleNode", timeout_s=within_s)
     plane.api.delete(GROUP, name)
 
 
-def test_an_operator_without_crds_is_not_ready_and_begins_when_they_come(
+def test_an_operator_without_crds_is_not_ready_and_begins_whenever_they_come(
     waiting: Operator, bare_plane: ControlPlane, crds: list[Json]
 ) -> None:
-    wait_until(lambda: "CustomResourceDefinitions" in waiting.log(), 20, "the log names the cause")
+    wait_until(lambda: "CustomResourceDefinitions" in waiting.log(), LONG_S, "the log names the cause")
     assert "CustomResourceDefinitions" in waiting.get("/readyz")
     assert waiting.figures()["carp_operator_leader"] == 0
     bare_plane.install(crds)
     serve(bare_plane, "late")
     assert waiting.get("/readyz") == "ok\n"
     assert waiting.figures()["carp_operator_leader"] == 1
-
-
-def test_crds_that_are_deleted_and_applied_again(waiting: Operator, bare_plane: ControlPlane, crds: list[Json]) -> None:
-    bare_plane.install(crds)
-    serve(bare_plane, "before")
     remove_crds(bare_plane)
-    wait_until(lambda: waiting.get("/readyz") != "ok\n", 20, "the operator notices")
+    wait_until(lambda: waiting.get("/readyz") != "ok\n", LONG_S, "the operator notices")
     bare_plane.install(crds)
     serve(bare_plane, "after")
 
@@ -90,7 +83,7 @@ def test_etcd_is_restored_within_seconds(waiting: Operator, bare_plane: ControlP
     bare_plane.api.create(carp_group("restored"))
     bare_plane.save_etcd()
     waiting.start("--no-leader-election")
-    wait_condition(bare_plane.api, "restored", "Accepted", "False", "NoEligibleNode", timeout_s=SERVED_S)
+    wait_condition(bare_plane.api, "restored", "Accepted", "False", "NoEligibleNode", timeout_s=LONG_S)
     bare_plane.api.delete(GROUP, "restored")
     serve(bare_plane, "later")
     bare_plane.restore_etcd()
@@ -98,6 +91,7 @@ def test_etcd_is_restored_within_seconds(waiting: Operator, bare_plane: ControlP
     serve(bare_plane, "after")
 
 
+@pytest.mark.acceptance
 def test_connections_that_die_without_a_word(waiting: Operator, bare_plane: ControlPlane, crds: list[Json]) -> None:
     """Without a lease, which would be lost first and begin a new term."""
     bare_plane.install(crds)
@@ -126,7 +120,7 @@ def test_a_start_lists_each_kind_once(bare_plane: ControlPlane, crds: list[Json]
     config = kubeconfig(tmp_path / "config", LOCAL_SERVER, bare_plane.ca, user)
     operator = Operator(bare_plane, config, tmp_path).start("--no-leader-election")
     try:
-        wait_until(lambda: operator.figures()["carp_operator_leader"] == 1, 20, "every watch is open")
+        wait_until(lambda: operator.figures()["carp_operator_leader"] == 1, LONG_S, "every watch is open")
         serve(bare_plane, "counted")
     finally:
         operator.stop()

@@ -23,11 +23,11 @@ def as_yaml(case: Refused, *, before: bool = False) -> str:
 
 
 @pytest.mark.parametrize("case", REFUSED_AT_APPLY, ids=lambda case: case.title)
-def test_a_bad_group_is_refused_with_a_sentence(control_plane: ControlPlane, case: Refused) -> None:
+def test_a_bad_group_is_refused_with_a_sentence(shared_control_plane: ControlPlane, case: Refused) -> None:
+    """A dry run stores nothing, so the control plane needs no reset."""
     with pytest.raises(LabError) as refusal:
-        control_plane.kubectl("apply", "--validate=strict", "-f", "-", stdin=as_yaml(case))
+        shared_control_plane.kubectl("apply", "--validate=strict", "--dry-run=server", "-f", "-", stdin=as_yaml(case))
     assert case.message in str(refusal.value)
-    assert control_plane.api.find(GROUP, case.name) is None
 
 
 @pytest.mark.parametrize("case", REFUSED_CHANGES, ids=lambda case: case.title)
@@ -70,9 +70,9 @@ def test_a_group_with_nothing_but_addresses_gets_every_default(api: KubeClient) 
     ],
     ids=["32 addresses", "any family", "64 priorities", "many with priority 0", "the shortest interval", "the longest interval"],
 )
-def test_the_bounds_themselves_are_accepted(api: KubeClient, spec: dict[str, Any]) -> None:
+def test_the_bounds_themselves_are_accepted(shared_control_plane: ControlPlane, spec: dict[str, Any]) -> None:
     group = carp_group(**spec) if "addresses" not in spec else carp_group() | {"spec": spec}
-    assert api.create(group)["spec"].items() >= spec.items()
+    assert shared_control_plane.api.create(group, dryRun="All")["spec"].items() >= spec.items()
 
 
 def test_kubectl_get_carp_shows_groups_alone(control_plane: ControlPlane) -> None:
@@ -91,7 +91,7 @@ def test_kubectl_get_kubecarp_shows_everything(control_plane: ControlPlane) -> N
 
 
 @pytest.mark.parametrize("path", ["carp.spec", "carp.spec.healthChecks", "carp.status", "carpnode.spec.groups", "carpnode.status.groups"])
-def test_kubectl_explains_every_field(control_plane: ControlPlane, path: str) -> None:
-    told = control_plane.kubectl("explain", path)
+def test_kubectl_explains_every_field(shared_control_plane: ControlPlane, path: str) -> None:
+    told = shared_control_plane.kubectl("explain", path)
     assert "DESCRIPTION:" in told
     assert "<no description>" not in told

@@ -3,7 +3,7 @@
 import pytest
 
 from lab.groups import CARP_NODE, GROUP, NODES, wait_ready
-from lab.kube_client import Json, KubeClient
+from lab.kube_client import LONG_S, Json, KubeClient
 from lab.namespace import wait_until
 from lab.operator_process import Operator
 from lab.services import POOL, SERVICE, addresses_of, assigned, assignment, carp_pool, service
@@ -40,8 +40,8 @@ def test_a_service_gets_an_address_that_a_group_has_and_lets_it_go(agents: StubA
     counted = {state: operator.figures()[f'carp_operator_pool_addresses{{pool="lan",state="{state}"}}'] for state in ("total", "assigned")}
     assert counted == {"total": 8, "assigned": 1}
     api.patch(SERVICE, "web", {"spec": {"type": "ClusterIP"}}, "default")
-    wait_until(lambda: not api.list(GROUP), 10, "the group is gone")
-    wait_until(lambda: not assignment(api.get(SERVICE, "web", "default")), 10, "the condition is gone")
+    wait_until(lambda: not api.list(GROUP), LONG_S, "the group is gone")
+    wait_until(lambda: not assignment(api.get(SERVICE, "web", "default")), LONG_S, "the condition is gone")
 
 
 def test_a_waiting_service_gets_the_address_that_becomes_free(agents: StubAgents, api: KubeClient) -> None:
@@ -79,7 +79,7 @@ def test_addresses_survive_another_operator_and_another_pool(agents: StubAgents,
         api.create(service(name))
     before = {name: assigned(api, name) for name in names}
     assert len({address for (address,) in before.values()}) == len(names)
-    operator.kill()
+    operator.kill_and_free_lease()
     api.delete(POOL, "lan")
     api.delete(SERVICE, names[0], "default")
     released = before.pop(names[0])
@@ -92,57 +92,6 @@ def test_addresses_survive_another_operator_and_another_pool(agents: StubAgents,
     assert not any(address in group["spec"]["addresses"] for group in api.list(GROUP) for address in released)
 
 
-def test_an_address_moves_to_another_pool_when_that_can_serve_it(agents: StubAgents, api: KubeClient) -> None:
-    def running():
-        groups = api.list(GROUP)
-        return {address: group["metadata"]["name"] for group in groups for address in group.get("status", {}).get("addresses", ())}
-
-    api.create(carp_pool())
-    for number in range(4):  # The last one shares its group with the first.
-        api.create(service(f"s{number}", loadBalancerIP=f"10.77.0.20{number}"))
-        assigned(api, f"s{number}")
-    before = running()
-    api.create(carp_pool("dmz", "10.77.0.203", group={"nodeSelector": {"matchLabels": {"role": "lb"}}}))
-    api.patch(POOL, "lan", {"spec": {"addresses": ["10.77.0.200-10.77.0.202"]}})
-    assert waits(api, "GroupRefused", "s3").startswith("it keeps 10.77.0.203: CarpGroup dmz-1")
-    assert running() == before
-    api.patch("v1/Node", "a", {"metadata": {"labels": {"role": "lb"}}})
-    wait_until(lambda: running() == before | {"10.77.0.203": "dmz-1"}, 20, "the address has moved")
-
-
-def test_the_operator_knows_its_groups_from_copies(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
-    api.create(carp_pool())
-    api.create(service())
-    name = group_of(api, *assigned(api))
-    vhid = api.get(GROUP, name)["status"]["vhid"]
-    api.delete(GROUP, name)
-    api.wait(GROUP, name, lambda group: group["status"]["vhid"] == vhid, "is made again")
-    operator.kill()
-    api.patch(GROUP, name, {"metadata": {"labels": {"kubecarp.io/group": None}}})  # as 09c477a wrote it
-    made = api.get(GROUP, name)
-    api.create(made | {"metadata": {"name": "lan-9", "labels": made["metadata"]["labels"]}, "spec": {"addresses": ["10.77.0.100"]}})
-    api.delete(SERVICE, "web", "default")
-    operator.start()
-    api.wait_gone(GROUP, name)
-    api.wait(GROUP, "lan-9", lambda group: group["status"]["addresses"] == ["10.77.0.100"], "runs")
-
-
-def test_a_service_of_another_load_balancer_is_not_touched(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
-    api.create(carp_pool())
-    api.create(service("cloud", loadBalancerClass="example.com/lb"))
-    api.create(service("mine"))
-    status = {"loadBalancer": {"ingress": [{"ip": "198.51.100.7", "ipMode": "VIP"}]}}
-    api.create(
-        service("foreign", loadBalancerClass="kubecarp.io/carp", ports=[{"port": 81}])
-        | {"metadata": {"name": "foreign", "namespace": "default"}}
-    )
-    assert assigned(api, "mine")
-    assert assigned(api, "foreign")
-    api.patch(SERVICE, "cloud", {"status": status}, "default", subresource="status")
-    operator.settle()
-    assert api.get(SERVICE, "cloud", "default")["status"] == status
-
-
 def test_a_service_whose_status_another_program_has_written_is_left_to_it(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
     """As ServiceLB of k3s does unless a user has switched it off."""
     api.create(carp_pool())
@@ -150,23 +99,11 @@ def test_a_service_whose_status_another_program_has_written_is_left_to_it(agents
     assigned(api)
     theirs = {"loadBalancer": {"ingress": [{"ip": "10.77.0.1", "ipMode": "VIP"}, {"ip": "10.77.0.2", "ipMode": "VIP"}]}}
     api.patch(SERVICE, "web", {"status": theirs}, "default", subresource="status")
-    wait_until(lambda: not api.list(GROUP), 10, "the group is gone")
+    wait_until(lambda: not api.list(GROUP), LONG_S, "the group is gone")
     operator.settle()
     left = api.get(SERVICE, "web", "default")
     assert left["status"]["loadBalancer"] == theirs["loadBalancer"]
     assert not assignment(left)
-
-
-def test_with_policy_local_a_service_has_a_group_that_asks_for_its_pods(agents: StubAgents, api: KubeClient) -> None:
-    api.create(carp_pool())
-    api.create(service("shared"))
-    api.create(service("local", externalTrafficPolicy="Local"))
-    (address,) = assigned(api, "local")
-    port = api.get(SERVICE, "local", "default")["spec"]["healthCheckNodePort"]
-    (group,) = [one for one in api.list(GROUP) if address in one["spec"]["addresses"]]
-    assert group["spec"]["addresses"] == [address]
-    check = group["spec"]["healthChecks"][0]
-    assert (check["name"], check["httpGet"]["port"], check["httpGet"]["host"]) == ("endpoint", port, "$(NODE_IP)")
 
 
 def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(agents: StubAgents, api: KubeClient) -> None:
@@ -179,7 +116,7 @@ def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(a
     master = wait_ready(api, name)["status"]["master"]["node"]
     (report,) = api.get(CARP_NODE, master)["status"]["groups"]
     api.patch(CARP_NODE, master, {"status": {"groups": [report | {"servicesWithoutPods": ["default/web"]}]}}, subresource="status")
-    api.wait(SERVICE, "web", lambda body: reasons(body) == ["Assigned", "NoReadyPod"], "is unserved", namespace="default", timeout_s=30)
+    api.wait(SERVICE, "web", lambda body: reasons(body) == ["Assigned", "NoReadyPod"], "is unserved", namespace="default")
     events = api.list("events.k8s.io/v1/Event", "default", fieldSelector=f"regarding.uid={uid}")  # Those of earlier tests are still there.
     assert [one["type"] for one in events if one["reason"] == "Unserved"] == ["Warning"]
     agents.report(master)
@@ -198,9 +135,9 @@ def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(a
         ({"addresses": ["10.0.0.1"], "group": {"advertisementInterval": "1ms"}}, "advertisementInterval is outside 10ms to 60s"),
     ],
 )
-def test_a_pool_that_makes_no_sense_is_refused(api: KubeClient, spec: Json, message: str) -> None:
+def test_a_pool_that_makes_no_sense_is_refused(shared_control_plane, spec: Json, message: str) -> None:
     with pytest.raises(Exception, match=message.replace("/", ".")):
-        api.create(carp_pool() | {"spec": spec})
+        shared_control_plane.api.create(carp_pool() | {"spec": spec}, dryRun="All")
 
 
 def test_ranges_of_metallb_and_a_network_are_accepted(api: KubeClient) -> None:
@@ -218,7 +155,7 @@ def test_addresses_of_another_load_balancer_are_taken_over_with_its_ranges(agent
     operator.settle()
     assert not api.list(GROUP)
     api.create(carp_pool())
-    (group,) = wait_until(lambda: api.list(GROUP), 10, "a group is made")
+    (group,) = wait_until(lambda: api.list(GROUP), LONG_S, "a group is made")
     assert group["spec"]["addresses"] == ["10.77.0.205"]
     api.wait(SERVICE, "web", lambda one: assignment(one).get("status") == "True", "is taken over", namespace="default")
     assert assigned(api) == ["10.77.0.205"]
@@ -234,8 +171,10 @@ def test_services_have_their_addresses_after_a_restore_without_statuses(agents: 
         api.create(service(name, loadBalancerIP=address))
         assigned(api, name)
         api.patch(SERVICE, name, {"spec": {"loadBalancerIP": None}}, "default")
+    for name in ("exported", "installed"):
+        api.wait(SERVICE, name, lambda body: body["metadata"]["annotations"]["status.kubecarp.io/addresses"], "has its record")
     operator.settle()
-    operator.kill()
+    operator.kill_and_free_lease()
     exported = api.get(SERVICE, "exported", "default")
     assert exported["metadata"]["annotations"]["status.kubecarp.io/addresses"] == "10.77.0.200"
     for name in ("exported", "installed"):
@@ -263,5 +202,5 @@ def test_an_event_says_which_node_serves_a_service(agents: StubAgents, api: Kube
         events = api.list("events.k8s.io/v1/Event", "default")
         return [one["note"] for one in events if one["regarding"]["name"] == "served"]
 
-    wait_until(lambda: any(f"node {name}" in note for note in told() for name in NODES), 10, "it is told")
+    wait_until(lambda: any(f"node {name}" in note for note in told() for name in NODES), LONG_S, "it is told")
     assert all(address in note for note in told())

@@ -21,6 +21,7 @@ def wait_spread(api, expected):
     return api.wait(SERVICE, "web", lambda body: said(body) == expected, f"says {expected}", namespace="default", timeout_s=30)
 
 
+@pytest.mark.acceptance
 def test_a_pool_switches_it_on_and_a_service_off(agents, api, operator):
     with pytest.raises(ApiError, match='supported values: "None", "Nodes"'):
         api.create(carp_pool(spread="All"))

@@ -11,7 +11,7 @@ from carp_operator.api.group_schema import group_crd
 from carp_operator.api.node_schema import node_crd
 from lab.control_plane import ControlPlane
 from lab.groups import CARP_NODE, GROUP, entries, ready, wait_condition
-from lab.kube_client import Json, KubeClient
+from lab.kube_client import LONG_S, Json, KubeClient
 from lab.manifests import carp_group, condition
 from lab.namespace import LabError, wait_until
 from lab.operator_process import Operator
@@ -52,7 +52,7 @@ def test_a_group_of_a_later_version_runs_on_after_a_rollback(
             return False
         return True
 
-    wait_until(takes_it, 20, "the later definition is in force")
+    wait_until(takes_it, LONG_S, "the later definition is in force")
     install(group_crd())
     before = entries(api, "web")
     operator.start()
@@ -64,9 +64,10 @@ def test_a_group_of_a_later_version_runs_on_after_a_rollback(
     api.patch(GROUP, "web", {"spec": {"fence": "Auto"}})
     wait_condition(api, "web", "Accepted", "True")
     api.delete(GROUP, "web")
-    wait_until(lambda: not entries(api, "web"), 10, "the entries are gone")
+    wait_until(lambda: not entries(api, "web"), LONG_S, "the entries are gone")
 
 
+@pytest.mark.acceptance
 def test_a_field_that_the_definition_does_not_know_is_said_and_not_written_again(
     agents: StubAgents, api: KubeClient, operator: Operator, install: Callable[[Json], None]
 ) -> None:
@@ -80,7 +81,7 @@ def test_a_field_that_the_definition_does_not_know_is_said_and_not_written_again
         api.delete(CARP_NODE, "probe")
         return "fence" not in stored["spec"]["groups"][0]
 
-    wait_until(drops_it, 20, "the older definition is in force")
+    wait_until(drops_it, LONG_S, "the older definition is in force")
     api.create(carp_group(fence="Lifetime"))
     said = "the API server did not store fence for a, b and c"
     api.wait(GROUP, "web", lambda group: condition(group, "Programmed")["message"].startswith(said), f"says: {said}")
@@ -115,6 +116,7 @@ def test_a_typing_error_in_a_carp_node_is_refused(api: KubeClient) -> None:
     api.create(body | {"spec": {"groups": [_ENTRY | {"addresses": ["10.77.0.100", "10.77.0.101", "fd77::1"]}]}})
 
 
+@pytest.mark.acceptance
 def test_a_status_that_an_older_definition_took_stays_true_with_a_newer_one(
     agents: StubAgents, api: KubeClient, operator: Operator, install: Callable[[Json], None]
 ) -> None:
@@ -128,7 +130,7 @@ def test_a_status_that_an_older_definition_took_stays_true_with_a_newer_one(
         api.delete(GROUP, "probe")
         return "readyCount" not in stored["status"]
 
-    wait_until(drops_it, 20, "the older definition is in force")
+    wait_until(drops_it, LONG_S, "the older definition is in force")
     ready(api)
     operator.stop()
     install(group_crd())
@@ -175,7 +177,7 @@ def test_a_manifest_of_the_first_release_runs_and_has_its_status(agents, api):
 
 def test_a_stored_default_never_overrules_what_the_user_wrote(control_plane, api, install):
     def fills_in():
-        spec = wait_until(lambda: dry_run(api, carp_group("probe", **checked())), 20, "the API server has replaced its storage")
+        spec = wait_until(lambda: dry_run(api, carp_group("probe", **checked())), LONG_S, "the API server has replaced its storage")
         return "period" in spec["healthChecks"][0]
 
     def apply(**fields):
@@ -189,11 +191,11 @@ def test_a_stored_default_never_overrules_what_the_user_wrote(control_plane, api
     for field, default in {"period": "10s", "timeout": "1s", "initialDelay": "0s"}.items():
         schema(second)["healthChecks"]["items"]["properties"][field]["default"] = default
     install(second)
-    wait_until(fills_in, 20, "the definition of the second release is in force")
+    wait_until(fills_in, LONG_S, "the definition of the second release is in force")
     apply()
     api.create(carp_group("patched", **checked()))
     install(group_crd())
-    wait_until(lambda: not fills_in(), 20, "today's definition is in force")
+    wait_until(lambda: not fills_in(), LONG_S, "today's definition is in force")
     apply(periodSeconds=2)
     api.patch(GROUP, "patched", [{"op": "add", "path": "/spec/healthChecks/0/periodSeconds", "value": 2}], how="json")
     assert api.get(GROUP, "server")["spec"]["healthChecks"][0]["period"] == "10s"
@@ -210,7 +212,7 @@ def test_an_entry_that_is_refused_holds_up_no_other_group(agents, api, install):
     schema(stricter)["groups"]["items"]["properties"]["fence"]["enum"] = ["Required"]
     install(stricter)
     probe = {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "probe"}, "spec": {"groups": [_ENTRY]}}
-    wait_until(lambda: not dry_run(api, probe), 20, "the stricter definition is in force")
+    wait_until(lambda: not dry_run(api, probe), LONG_S, "the stricter definition is in force")
     api.patch(GROUP, "web", {"spec": {"fence": "Lifetime"}})
     api.create(carp_group("bad", "10.77.0.101", fence="Lifetime"))
     ready(api, "good", "10.77.0.102")

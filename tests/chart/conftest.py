@@ -12,7 +12,10 @@ from lab.fixtures import lab
 from lab.kube_client import Json
 from lab.kube_fixtures import api, control_plane, shared_control_plane
 
-HELMS = [pytest.param(name, marks=pytest.mark.needs(name)) for name in ("helm3", "helm4")]
+HELMS = [
+    pytest.param("helm3", marks=[pytest.mark.needs("helm3"), pytest.mark.acceptance]),
+    pytest.param("helm4", marks=pytest.mark.needs("helm4")),
+]
 
 
 @pytest.fixture(scope="session")

@@ -2,6 +2,7 @@
 
 __all__ = ["CHART", "NAMESPACE", "RELEASE", "Helm", "HelmError", "find_object", "one_of"]
 
+import copy
 import json
 import subprocess
 from collections.abc import Iterable, Sequence
@@ -18,6 +19,9 @@ CHART = Path(__file__).resolve().parents[2] / "charts" / "kubecarp"
 RELEASE, NAMESPACE = "kubecarp", "kubecarp-system"
 LIMIT_S = 90
 """Rendering takes 0.2 s, an installation 2 s; a busy machine takes longer."""
+
+_rendered: dict[str, list[Json]] = {}
+"""Many tests look at the same rendering, and `helm template` does not depend on a cluster."""
 
 
 class HelmError(Exception):
@@ -51,8 +55,11 @@ class Helm:
 
     def render(self, values: Json | None = None, *words: str, release: str = RELEASE, namespace: str = NAMESPACE) -> list[Json]:
         """Every object of the chart, hooks too."""
-        text = self.run("template", release, str(CHART), "--namespace", namespace, *words, values=values or {})
-        return [thing for thing in yaml.load_all(text, yaml.CSafeLoader) if thing]
+        key = json.dumps([self.name, values, words, release, namespace])
+        if key not in _rendered:
+            text = self.run("template", release, str(CHART), "--namespace", namespace, *words, values=values or {})
+            _rendered[key] = [thing for thing in yaml.load_all(text, yaml.CSafeLoader) if thing]
+        return copy.deepcopy(_rendered[key])
 
 
 def find_object(objects: Iterable[Json], kind: str, name: str = "") -> Json | None:

@@ -154,6 +154,7 @@ def test_groups_outlive_the_release_and_the_next_one_takes_them_over(cluster_hel
     assert api.get(CRD, "carpgroups.kubecarp.io")["metadata"]["annotations"]["meta.helm.sh/release-name"] == "other"
 
 
+@pytest.mark.acceptance
 def test_crds_that_are_not_kept_go_with_the_release(cluster_helm: Helm, api: KubeClient) -> None:
     install(cluster_helm, values={"crds": {"keep": False}})
     cluster_helm.run("uninstall", RELEASE, "--namespace", NAMESPACE)
@@ -184,6 +185,7 @@ def test_a_second_release_is_refused_with_a_sentence(cluster_helm: Helm, api: Ku
     assert api.get(CRD, "carpgroups.kubecarp.io")["metadata"]["annotations"]["meta.helm.sh/release-name"] == RELEASE
 
 
+@pytest.mark.acceptance
 @pytest.mark.needs("helm3", "helm4")
 def test_helm_4_goes_on_with_what_helm_3_installed(control_plane: ControlPlane, tmp_path: Path) -> None:
     third, fourth = (Helm(name, tmp_path, control_plane) for name in ("helm3", "helm4"))
@@ -196,6 +198,7 @@ def test_helm_4_goes_on_with_what_helm_3_installed(control_plane: ControlPlane, 
     fourth.run("uninstall", RELEASE, "--namespace", NAMESPACE)
 
 
+@pytest.mark.acceptance
 def test_no_warning_on_a_labelled_namespace(cluster_helm: Helm, control_plane: ControlPlane) -> None:
     control_plane.add_namespace(NAMESPACE)
     labels: dict[str, Any] = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "privileged"}}}

@@ -39,6 +39,7 @@ def test_lint_has_nothing_to_say(helm: Helm, values: Json) -> None:
     assert "[ERROR]" not in said
 
 
+@pytest.mark.acceptance
 @pytest.mark.needs("helm3", "helm4")
 @every_extreme
 def test_both_helms_render_the_same(tmp_path: Any, values: Json) -> None:

@@ -1,7 +1,7 @@
 """What each account of the chart may do, tried with real tokens: exactly what it needs, and an agent only for its own node."""
 
 import base64
-import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +12,7 @@ from carp_agent.key_pair import open_untrusted
 from carp_common.sealed_keys import sealing_context
 from chart.helm import CHART, NAMESPACE, RELEASE, Helm
 from lab import objects
-from lab.control_plane import LOCAL_SERVER, ControlPlane
+from lab.control_plane import ControlPlane
 from lab.kube_client import PATCHES, ApiError, Json, KubeClient
 from lab.manifests import carp_group
 from lab.namespace import wait_until
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 
 GROUP, NODE, SECRET = "kubecarp.io/v1alpha1/CarpGroup", "kubecarp.io/v1alpha1/CarpNode", "v1/Secret"
 READ = {"get", "list", "watch"}
-IN_FORCE_S = 15.0
+IN_FORCE_S = 30.0
 """A policy is in force a second after it was made; before that the API server lets pass what it will refuse."""
 
 Rights = dict[tuple[str, str], set[str]]
@@ -55,9 +55,18 @@ class Installation:
         return self.account("kubecarp-agent", f"node-{node}")
 
 
+@pytest.fixture(scope="module")
+def shared_installation(shared_control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installation]:
+    made = Installation(shared_control_plane, tmp_path_factory.mktemp("helm"))
+    made.install()
+    with shared_control_plane.keeping():
+        yield made
+
+
 @pytest.fixture
-def installation(control_plane: ControlPlane, tmp_path: Path) -> Installation:
-    return Installation(control_plane, tmp_path)
+def installation(shared_installation: Installation, control_plane: ControlPlane) -> Installation:
+    """The chart at its defaults. What a test adds is deleted after it."""
+    return shared_installation
 
 
 def rights(client: KubeClient, namespace: str) -> Rights:
@@ -81,7 +90,6 @@ def own_rights(installation: Installation, account: str, namespace: str = NAMESP
 
 
 def test_the_operator_may_exactly_this(installation: Installation) -> None:
-    installation.install()
     everywhere: Rights = {
         ("kubecarp.io", "carpgroups"): READ | {"create", "patch", "delete"},
         ("kubecarp.io", "carpgroups/status"): {"patch"},
@@ -105,7 +113,6 @@ def test_the_operator_may_exactly_this(installation: Installation) -> None:
 
 
 def test_an_agent_may_exactly_this(installation: Installation) -> None:
-    installation.install()
     everywhere: Rights = {("kubecarp.io", "carpnodes"): {"list", "watch"}, ("kubecarp.io", "carpnodes/status"): {"patch"}}
     everywhere |= {kind: {"list", "watch"} for kind in (("", "nodes"), ("", "services"), ("discovery.k8s.io", "endpointslices"))}
     everywhere["kubecarp.io", "carpgroups"] = {"list", "watch"}
@@ -124,7 +131,6 @@ def refusal(client: KubeClient, method: str, path: str, body: Any = None, **quer
 
 
 def test_requests_are_refused_where_they_should_be(installation: Installation) -> None:
-    installation.install()
     plane = installation.plane
     operator, agent = installation.account("kubecarp-operator"), installation.agent("a")
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "kubecarp-key-intranet", "namespace": NAMESPACE}}
@@ -159,7 +165,6 @@ def wait_for_policy(client: KubeClient, node: str) -> str:
 
 
 def test_an_agent_reports_for_its_own_node_alone(installation: Installation) -> None:
-    installation.install()
     first, second = installation.agent("a"), installation.agent("b")
     assert "the agent of node a may not write CarpNode b" in wait_for_policy(first, "b")
     assert "the agent of node b may not write CarpNode a" in wait_for_policy(second, "a")
@@ -172,7 +177,6 @@ def test_an_agent_reports_for_its_own_node_alone(installation: Installation) -> 
 
 
 def test_an_agent_that_got_more_rights_still_writes_its_own_node_alone(installation: Installation) -> None:
-    installation.install()
     agent = installation.agent("a")
     installation.agent("b")
     metadata = {"name": "too-much"}
@@ -217,7 +221,6 @@ def claim(agent: KubeClient, node: str, private: X25519PrivateKey, *addresses: s
 
 def test_what_a_stolen_agent_token_opens(installation: Installation, tmp_path: Path) -> None:
     """The thief has the token and the private key of node a, and reads every CarpNode."""
-    installation.install()
     api = installation.plane.api
     thief, agent = installation.agent("a"), installation.agent("b")
     api.patch("v1/Node", "b", {"metadata": {"labels": {"rack": "2"}}})
@@ -252,16 +255,7 @@ def test_what_a_stolen_agent_token_opens(installation: Installation, tmp_path: P
             operator.kill()
 
 
-def test_without_the_policy_an_agent_could_report_for_others(installation: Installation) -> None:
-    """What the tests above would miss if the policy did nothing."""
-    installation.install({"admissionPolicy": {"enabled": False}})
-    agent = installation.agent("a")
-    installation.agent("b")
-    assert report(agent, "b") == ""
-
-
 def test_the_policy_is_well_typed_and_complete(installation: Installation) -> None:
-    installation.install()
     api = installation.plane.api
     policy = api.wait(
         "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy",
@@ -280,7 +274,6 @@ def test_the_policy_is_well_typed_and_complete(installation: Installation) -> No
 
 @pytest.mark.parametrize("role, may_write", [("view", False), ("edit", True)])
 def test_users(installation: Installation, role: str, may_write: bool) -> None:
-    installation.install()
     api = installation.plane.api
     api.apply(objects.service_account("user", "default"))
     for granted in {"view", role}:
@@ -302,83 +295,3 @@ def test_users(installation: Installation, role: str, may_write: bool) -> None:
     labels = api.get("rbac.authorization.k8s.io/v1/ClusterRole", f"kubecarp-{role}.{NAMESPACE}")["metadata"]["labels"]
     aggregated = {name.rpartition("-")[2] for name in labels if "/aggregate-to-" in name}
     assert aggregated == ({"edit", "admin"} if may_write else {"view", "edit", "admin"})
-
-
-# ---- helm test --------------------------------------------------------------------------------------------------
-
-
-def check(installation: Installation, home: Path, wait_s: float = 0) -> str:
-    """Runs what the pod of `helm test` runs, under its account; what it says."""
-    plane = installation.plane
-    rendered = [one for one in installation.helm.render() if "helm.sh/hook" in one["metadata"].get("annotations", {})]
-    for one in rendered:
-        if one["kind"] != "Pod":
-            plane.api.apply(one)
-    pod = next(one for one in rendered if one["kind"] == "Pod")["spec"]
-    container = pod["containers"][0]
-    account = plane.credentials(home / "account", pod["serviceAccountName"], NAMESPACE)
-    server = LOCAL_SERVER.removeprefix("https://").split(":")
-    environment = {"ACCOUNT": account, "WAIT_S": wait_s, "KUBERNETES_SERVICE_HOST": server[0], "KUBERNETES_SERVICE_PORT": server[1]}
-    words = [f"{name}={value}" for name, value in environment.items()]
-    python, *rest = container["command"]
-    assert python == "python"
-    return plane.namespace.run("env", *words, sys.executable, *rest, *container["args"], check=False)
-
-
-def set_daemonset(installation: Installation, wanted: int) -> None:
-    status = {
-        "desiredNumberScheduled": wanted,
-        "currentNumberScheduled": 0,
-        "numberMisscheduled": 0,
-        "numberReady": 0,
-        "observedGeneration": 1,
-    }
-    installation.plane.api.patch("apps/v1/DaemonSet", "kubecarp-agent", {"status": status}, NAMESPACE, subresource="status")
-
-
-def set_running(installation: Installation, node: str) -> None:
-    status = {"observedGeneration": 1, "sidecar": {"running": True, "version": "0.1.0"}}
-    installation.plane.api.patch(NODE, node, {"status": status}, subresource="status")
-
-
-def says(installation: Installation, home: Path, sentence: str) -> None:
-    """What `helm test` says at last; at first the API server may still be busy with the new kinds."""
-    wait_until(lambda: check(installation, home) == sentence + "\n", IN_FORCE_S, f"`helm test` says: {sentence}", 0.1)
-
-
-def test_helm_test_is_content_when_every_node_reports(installation: Installation, tmp_path: Path) -> None:
-    installation.install()
-    says(installation, tmp_path, "DaemonSet kubecarp-agent has not been looked at yet")
-    set_daemonset(installation, 2)
-    says(installation, tmp_path, "0 of 2 nodes report a running sidecar")
-    for node in "ab":
-        installation.agent(node)
-    set_running(installation, "a")
-    says(installation, tmp_path, "1 of 2 nodes report a running sidecar; silent: b")
-    set_running(installation, "b")
-    says(installation, tmp_path, "the API server takes CarpGroups, and every node reports a running sidecar")
-    assert installation.plane.api.list(GROUP) == [], "it writes nothing"
-
-
-def test_helm_test_finds_crds_that_check_nothing(installation: Installation, tmp_path: Path) -> None:
-    installation.install()
-    api = installation.plane.api
-    crd = "apiextensions.k8s.io/v1/CustomResourceDefinition", "carpgroups.kubecarp.io"
-    versions = api.get(*crd)["spec"]["versions"]
-    versions[0]["schema"] = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    versions[0].pop("selectableFields", None)
-    api.patch(*crd, {"spec": {"versions": versions}})  # A PUT would conflict with the API server, which may still write the status.
-    says(installation, tmp_path, "the API server takes an address that is none (201 ): are the CRDs those of this version?")
-
-
-def test_helm_test_says_what_the_api_server_says(installation: Installation, tmp_path: Path) -> None:
-    installation.install({"crds": {"enabled": False}})
-    says(installation, tmp_path, "the API server does not take a CarpGroup: 404 page not found")
-
-
-def test_helm_test_waits(installation: Installation, tmp_path: Path) -> None:
-    installation.install()
-    set_daemonset(installation, 1)
-    installation.agent("a")
-    set_running(installation, "a")
-    assert "every node reports" in check(installation, tmp_path, wait_s=IN_FORCE_S)

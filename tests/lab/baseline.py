@@ -3,7 +3,7 @@
 __all__ = ["Baseline"]
 
 import http.client
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from lab.kube_client import ApiError, Json, KubeClient
@@ -38,16 +38,27 @@ class Baseline:
 
     def __init__(self, client: KubeClient) -> None:
         self._client = client
-        self._kept = {one for one, _ in self._objects()}
+        self._kept = {one for one, _ in self._objects(self._collections())}
+        self._used: set[str] = set()
+        """The collections in which any test has left an object."""
 
     def restore(self) -> None:
-        """Delete every object that is not of that moment; returns when they are gone."""
-        wait_until(self._is_restored, GONE_S, "nothing is left of a test")
+        """Delete every object that is not of that moment; returns when they are gone.
 
-    def _is_restored(self) -> bool:
+        Listing all collections is slow, so that is done once. Programs that still run create objects again only in those that are in use.
+        """
+        if not self._is_restored(self._collections()):
+            wait_until(lambda: self._is_restored(self._collections_in_use()), GONE_S, "nothing is left of a test")
+
+    def _collections_in_use(self) -> list[str]:
+        """The collections that are in use, in the order of the API server."""
+        return [collection for collection in self._collections() if collection in self._used]
+
+    def _is_restored(self, collections: Iterable[str]) -> bool:
         """Deletes once over; true when there was nothing left to delete."""
-        strangers = [(one, meta) for one, meta in self._objects() if one not in self._kept]
+        strangers = [(one, meta) for one, meta in self._objects(collections) if one not in self._kept]
         for one, meta in strangers:
+            self._used.add(one.collection)
             self._delete(one, meta)
         return not strangers
 
@@ -62,8 +73,8 @@ class Baseline:
             if error.status not in (http.client.NOT_FOUND, http.client.CONFLICT):
                 raise
 
-    def _objects(self) -> Iterator[tuple[Kept, Json]]:
-        for collection in self._collections():
+    def _objects(self, collections: Iterable[str]) -> Iterator[tuple[Kept, Json]]:
+        for collection in collections:
             for meta in self._listed(collection):
                 if (collection.rpartition("/")[2], meta["name"]) not in REMADE:
                     yield Kept(collection, meta.get("namespace", ""), meta["name"], meta["uid"]), meta

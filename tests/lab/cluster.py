@@ -155,6 +155,12 @@ class Cluster:
     def _operator_kubeconfig(self) -> Path:
         return self.plane.kubeconfig(self.lab.directory / "operator.conf", self.plane.token(OPERATOR_ACCOUNT, NAMESPACE))
 
+    def add(self, name: str) -> KubeMember:
+        """Start one more node."""
+        self.plane.add_node(self.lab[name], labels={"zone": name})
+        self.members[name] = KubeMember(self.plane, self.lab, self.lab[name]).start()
+        return self.members[name]
+
     def __getitem__(self, name: str) -> KubeMember:
         return self.members[name]
 

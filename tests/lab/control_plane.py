@@ -382,6 +382,17 @@ class ControlPlane:
         self.api.apply(objects.service_account(service_account, namespace))
         return self.api.create(objects.pod(name, namespace, node, service_account, **spec))
 
+    @contextlib.contextmanager
+    def keeping(self) -> Iterator[None]:
+        """Within the block, ``reset`` keeps the objects that exist now, so that several tests can share them."""
+        empty = self._baseline
+        self._baseline = Baseline(self.api)
+        try:
+            yield
+        finally:
+            self._baseline = empty
+            self.reset()
+
     def reset(self) -> None:
         """Back to the state after the start: the API server runs, and what came since is gone, whatever its finalizers say.
 

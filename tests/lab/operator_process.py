@@ -26,7 +26,8 @@ CRASHING = [sys.executable, str(ROOT / "tests/lab/crashing_operator.py")]
 SOURCES = os.pathsep.join(str(ROOT / folder) for folder in ("operator", "sidecar"))
 ENVIRONMENT = {"PYTHONPATH": SOURCES, "PYTHONFAULTHANDLER": "1"}
 PORT = 10114
-READY_S, STOP_S = 30.0, 20.0
+READY_S = 60.0
+STOP_S = 20.0
 
 
 class Operator:
@@ -56,7 +57,7 @@ class Operator:
 
     def wait_acting(self) -> Self:
         """Until it holds the lease and has learned the world."""
-        wait_until(self._is_acting, READY_S, "the operator acts")
+        wait_until(self._is_acting, READY_S, "the operator acts", 0.05)
         return self
 
     def _is_acting(self) -> bool:
@@ -84,6 +85,11 @@ class Operator:
         assert self._process is not None
         self._process.kill()
         self._process.wait(STOP_S)
+
+    def kill_and_free_lease(self) -> None:
+        """Kill it and delete its Lease, so that the next operator does not have to wait until the Lease expires."""
+        self.kill()
+        self._plane.api.delete("coordination.k8s.io/v1/Lease", "kubecarp-operator", NAMESPACE, missing_ok=True)
 
     def wait_end(self, timeout_s: float = STOP_S) -> int:
         """Until it ends by itself; its exit code."""

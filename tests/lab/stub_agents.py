@@ -47,7 +47,8 @@ class StubAgents:
         """Nodes whose agent is dead."""
         self.masters: dict[str, dict[str, str]] = {}
         """By group: who should say that it is master and since when, instead of the best."""
-
+        self.reason = "nobody-there"
+        """Why a master says that it took over."""
         self.handled: dict[str, dict[str, str]] = {}
         """By group and node: the handover that was carried out last."""
 
@@ -136,7 +137,7 @@ class StubAgents:
             "vhid": entry["vhid"],
             "state": "Master" if master else "Backup",
             "since": since,
-            "reason": "nobody-there" if master else "started",
+            "reason": self.reason if master else "started",
             "interface": "eth0",
             "interfaceState": "Up",
         }
