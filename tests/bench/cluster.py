@@ -37,7 +37,7 @@ from lab.cluster_faults import FAULTS, suffer
 from lab.cni_plugins import choose_network
 from lab.manifests import carp_group
 from lab.namespace import LabError
-from lab.pod_network import DualStack, PodNetwork
+from lab.pod_network import DualStack, PodNetwork, WithPolicies
 from lab.programs import NO_TRAEFIK, build, provide_traefik
 from lab.real_cluster import VIP, RealCluster
 
@@ -192,7 +192,7 @@ def main() -> int:
             rounds = Rounds(console, progress, sum(len(rows) for _, _, rows in clusters))
             rounds.tell(f"{table.title}\n\n{table.legend}")
             for cluster in clusters:
-                measure_rows(rounds, table, *cluster, choose_network(arguments.cni, arguments.cni_folder), arguments.cni)
+                measure_rows(rounds, table, *cluster, choose_network(arguments.cni, arguments.cni_folder, WithPolicies), arguments.cni)
         elif arguments.beside:
             slow = arguments.runs if arguments.slow_runs is None else arguments.slow_runs
             plan = [[name for name in names if number < slow or name not in beside.SLOW] for number in range(arguments.runs)]

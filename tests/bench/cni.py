@@ -20,7 +20,7 @@ from lab.cni_plugins import choose_network
 from lab.groups import GROUP
 from lab.manifests import carp_group
 from lab.namespace import LabError, Namespace, wait_until
-from lab.pod_network import ingress_policy
+from lab.pod_network import WithPolicies, ingress_policy
 from lab.real_cluster import READY_S, VIP, RealCluster
 from lab.services import SERVICE, assigned, carp_pool
 from lab.survival import kubectl_carp
@@ -175,7 +175,7 @@ def main():
     spec = {"macAddress": arguments.mac} if arguments.mac else {}
     found = {}
     try:
-        network = choose_network(arguments.cni, arguments.cni_folder)
+        network = choose_network(arguments.cni, arguments.cni_folder, WithPolicies)
         with contextlib.closing(RealCluster(packages=False, say=say, network=network)) as cluster:
             for name, part in measure(cluster, set_up(cluster, **spec), arguments.seconds):
                 found[name] = part

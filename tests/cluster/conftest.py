@@ -2,23 +2,45 @@
 
 import contextlib
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from lab.manifests import carp_group
-from lab.real_cluster import VIP, RealCluster
+from lab.pod_network import PodNetwork, WithPolicies
+from lab.programs import find
+from lab.real_cluster import NAMESPACE, VIP, RealCluster
 from lab.services import POOL, SERVICE, carp_pool
 from lab.web_server import wait_web_servers, web_server
+from tools.release import Release, write_release
 
 API_ADDRESS = "10.77.0.50"
 """Of the control plane, in one of the tests. The API servers' certificate names it, and the nodes on which they run then."""
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Run test_install.py last. It changes and removes the installation, which the next test would have to wait for again."""
+    items.sort(key=lambda item: item.path == Path(__file__).with_name("test_install.py"))
+
+
 @pytest.fixture(scope="session")
-def shared_cluster() -> Iterator[RealCluster]:
-    """Started by the first test that asks. Tests use ``cluster`` or ``kubecarp``."""
-    with contextlib.closing(RealCluster(names=[API_ADDRESS, "10.77.0.1", "10.77.0.2", "10.77.0.3"])) as cluster:
+def shared_cluster(request: pytest.FixtureRequest) -> Iterator[RealCluster]:
+    """Started by the first test that asks. Tests use ``cluster`` or ``kubecarp``.
+
+    kube-router has to be built from source, so it runs only if a selected test needs it and it exists.
+    """
+    needs = {what for item in request.session.items for mark in item.iter_markers("needs") for what in mark.args}
+    network = WithPolicies() if "kube-router" in needs and find("kube-router") else PodNetwork()
+    names = [API_ADDRESS, "10.77.0.1", "10.77.0.2", "10.77.0.3"]
+    with contextlib.closing(RealCluster(names=names, packages=False, network=network)) as cluster:
         yield cluster
+
+
+@pytest.fixture(scope="session")
+def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Every file of `make release`, including the packages that a cluster does not need."""
+    return write_release(tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture
@@ -29,15 +51,25 @@ def cluster(shared_cluster: RealCluster) -> RealCluster:
 
 
 @pytest.fixture
-def kubecarp(cluster: RealCluster) -> RealCluster:
-    """The chart at its defaults, and one group, intranet, that is Ready with three members.
+def installed(cluster: RealCluster) -> RealCluster:
+    """The chart with the values that the last test left, and one group, intranet, that is Ready with three members.
 
     On the nodes as well as in the API, where a node that has just got its power back is called ready from before.
     """
-    cluster.install()
+    if not cluster.api.find("apps/v1/DaemonSet", "kubecarp-agent", NAMESPACE):
+        cluster.install()
     cluster.apply(carp_group("intranet", VIP))
     cluster.wait_ready("intranet", address=VIP)
     return cluster
+
+
+@pytest.fixture
+def kubecarp(installed: RealCluster) -> RealCluster:
+    """The same with the chart at its defaults."""
+    if not installed.has_default_installation:
+        installed.install()
+        installed.wait_ready("intranet", address=VIP)
+    return installed
 
 
 @pytest.fixture

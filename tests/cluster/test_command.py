@@ -12,7 +12,7 @@ import pytest
 
 from lab.image import kubecarp_image, pause_image
 from lab.namespace import wait_until
-from lab.programs import find
+from lab.programs import cache_folder
 
 pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"), pytest.mark.timeout(600)]
 
@@ -26,9 +26,9 @@ class Developer:
     def __init__(self, cache: Path) -> None:
         self.place = cache / "kubecarp" / "cluster"
         self.place.parent.mkdir()
-        programs = [path for path in map(find, ("etcd", "kubectl", "helm4", "kube-router")) if path]
-        for built in {path.parent for path in (*programs, kubecarp_image(), pause_image())}:
-            (self.place.parent / built.name).symlink_to(built)
+        for built in cache_folder("").iterdir():
+            if built.is_dir() and built.name not in (self.place.name, "buildah"):
+                (self.place.parent / built.name).symlink_to(built)
         paths = os.pathsep.join(str(path) for path in (TESTS.parent / "operator", TESTS.parent / "sidecar", TESTS))
         self._environment = os.environ | {"XDG_CACHE_HOME": str(cache), "PYTHONPATH": paths}
 
@@ -45,6 +45,8 @@ class Developer:
 
 @pytest.fixture
 def developer(tmp_path: Path) -> Iterator[Developer]:
+    kubecarp_image()
+    pause_image()
     somebody = Developer(tmp_path)
     yield somebody
     somebody.command("down")

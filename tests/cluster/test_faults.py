@@ -20,15 +20,13 @@ LEASE_S = 20.0
 """After which another operator acts; its start and two busy cores come on top, as a factor."""
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=lambda fault: fault.name.replace(" ", "-"))
 def test_a_fault_costs_what_it_may(kubecarp: RealCluster, fault: ClusterFault, goal) -> None:
     suffered = suffer(kubecarp, fault, "intranet", VIP)
     result = suffered.result
-    if fault.bound_ms == NOTHING_MS:
-        assert result.longest_ms <= JITTER_MS, result.outages
-    else:
-        assert all(outage.ended for outage in result.outages)
-        goal("outage", result.longest_ms, limit_ms=BUSY * fault.bound_ms)
+    assert all(outage.ended for outage in result.outages)
+    goal("outage", result.longest_ms, limit_ms=JITTER_MS if fault.bound_ms == NOTHING_MS else BUSY * fault.bound_ms)
     assert fault.moves in (None, suffered.master_after != suffered.master_before)
     assert kubecarp.lab.host_by_ttl(result.ttls[-1]) == suffered.master_after, "the status names who answers"
     group = kubecarp.api.get(GROUP, "intranet")
@@ -58,6 +56,7 @@ def test_the_table_is_true_when_the_operator_dies_with_the_master(kubecarp: Real
         kubecarp.api.delete(GROUP, "unlucky")
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize("program, port", [("kube-proxy", 10256), ("kubelet", 10248)])
 def test_a_health_check_takes_the_address_off_a_node_whose_program_has_stopped(kubecarp: RealCluster, program: str, port: int) -> None:
     """With the checks of docs/kubernetes-networking.md. Without one, the address stays on such a node."""

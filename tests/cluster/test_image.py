@@ -1,15 +1,10 @@
 """The image as a runtime gets it: what is in it, what is not, and that every program of it works with a read-only root and as any user."""
 
-import contextlib
 import csv
-import http.client
 import json
 import os
 import re
 import shutil
-import signal
-import socket
-import subprocess
 import tempfile
 import tomllib
 from collections.abc import Callable, Iterator
@@ -20,23 +15,11 @@ import pytest
 from packaging.requirements import Requirement
 
 from carp_sidecar import __version__
-from lab.control_plane import ControlPlane
-from lab.groups import INTERFACES, wait_condition
-from lab.image import PAUSE, pause_image
-from lab.kube_fixtures import control_plane, crds, shared_control_plane
-from lab.manifests import carp_group
-from lab.namespace import wait_until
-from lab.network import Lab
-from lab.operator_process import NAMESPACE, Operator
 from lab.sidecar import MALLOC
-from lab.stub_agents import StubAgents
-from lab.web_server import PORT, web_server
 from tools.closure import closure, roots
 from tools.image import KUBECARP, ROOT, SOURCES, key_of, kubecarp_image
 from tools.image_root import ImageRoot
 from tools.sbom import bill_of_materials
-
-__all__ = ["control_plane", "crds", "shared_control_plane"]
 
 pytestmark = [pytest.mark.needs("machines", "buildah", "mmdebstrap"), pytest.mark.timeout(1500)]
 
@@ -66,10 +49,6 @@ def image() -> Iterator[ImageRoot]:
         yield ImageRoot(kubecarp_image(), Path(folder))
 
 
-def files(image: ImageRoot, pattern: str) -> list[str]:
-    return sorted(str(path.relative_to(image.folder)) for path in image.folder.rglob(pattern))
-
-
 def test_the_name_is_what_the_chart_asks_for(image: ImageRoot) -> None:
     assert image.names == [KUBECARP] == [f"docker.io/library/kubecarp:{__version__}"]
 
@@ -96,17 +75,15 @@ def test_the_size(image: ImageRoot, record_property: Callable[[str, object], Non
     assert sum(sizes) < LIMIT_MB
 
 
-@pytest.mark.parametrize(
-    "pattern",
-    [
+def test_nothing_is_left_of_what_only_the_build_needs(image: ImageRoot) -> None:
+    patterns = [
         "pip", "pip3*", "ensurepip", "setuptools", "hatchling", "*.whl", "*.deb",
         "bin/*gcc*", "bin/cc", "bin/ld", "bin/make", "bin/git",
         "pip.conf", "ca.crt", "requirements.lock",
         "usr/share/doc/*", "usr/share/man/*", "usr/share/locale/*", "var/lib/apt/lists/*", "var/log/*",
-    ],
-)  # fmt: skip
-def test_nothing_is_left_of_what_only_the_build_needs(image: ImageRoot, pattern: str) -> None:
-    assert not files(image, pattern)
+    ]  # fmt: skip
+    paths = [path.relative_to(image.folder) for path in image.folder.rglob("*")]
+    assert [str(path) for path in paths if any(map(path.match, patterns))] == []
 
 
 def test_every_package_is_there_in_its_locked_version_and_no_other(image: ImageRoot) -> None:
@@ -178,7 +155,7 @@ def test_the_programs_are_ours_alone(image: ImageRoot) -> None:
     assert names == [*SCRIPTS, "python", "python3", "python3.13"]
 
 
-@pytest.mark.parametrize("user", [0, 65532])
+@pytest.mark.parametrize("user", [pytest.param(0, marks=pytest.mark.acceptance), 65532])
 @pytest.mark.parametrize("script", [name for name in SCRIPTS if "complete" not in name])
 def test_every_program_starts(image: ImageRoot, script: str, user: int) -> None:
     for option, text in (("--version", __version__), ("--help", "sage:")):
@@ -197,47 +174,6 @@ def test_nothing_can_be_written(image: ImageRoot) -> None:
     done = image.run("sh", "-c", "touch /opt/kubecarp/new /tmp/new", user=0)
     assert done.returncode != 0
     assert done.stderr.count("Read-only file system") == 2, "the tests here mean something"
-
-
-@pytest.mark.needs("netns")
-def test_a_web_server_of_the_tests_runs_in_it(image: ImageRoot, tmp_path: Path) -> None:
-    (container,) = web_server()["spec"]["template"]["spec"]["containers"]
-    with Lab.simple(1) as lab:
-        host = lab["a"]
-        host.namespace.start(image.command("env", "NODE=node-a", *container["command"]), tmp_path / "server.log")
-
-        def answer() -> bytes:
-            with contextlib.closing(http.client.HTTPConnection(host.address())) as connection, contextlib.suppress(ConnectionRefusedError):
-                connection.sock = lab.client.namespace.socket(socket.AF_INET, socket.SOCK_STREAM)
-                connection.sock.settimeout(10)
-                connection.sock.connect((host.address(), PORT))
-                connection.request("GET", "/")
-                return connection.getresponse().read()
-            return b""
-
-        assert wait_until(answer, 30, "the web server answers", 0.1) == b"node-a"
-
-
-@pytest.mark.needs("netns", "kubernetes")
-def test_operator_and_kubectl_carp_work_with_an_api_server(image: ImageRoot, control_plane: ControlPlane, tmp_path: Path) -> None:
-    """Without the asynchronous twin of the kubernetes package: configuration, certificates, requests."""
-    plane, shared = control_plane, control_plane.directory
-    kubeconfig = plane._local_admin.read_text().replace(str(shared), "/mnt")
-    (shared / "of-the-image").write_text(kubeconfig)
-    plane.add_namespace(NAMESPACE)
-    operator = Operator(plane, Path("/mnt/of-the-image"), tmp_path)
-    operator.start(program=image.command("carp-operator", "run", user=0, shared=shared))
-    try:
-        with StubAgents(plane, INTERFACES):
-            plane.add_node("a", "10.77.0.1")
-            plane.api.apply(carp_group("intranet", "10.77.0.100"))
-            wait_condition(plane.api, "intranet", "Accepted", "True")
-        command = ["env", "KUBECONFIG=/mnt/of-the-image", "kubectl-carp", "status", "--output=json"]
-        said = json.loads(plane.namespace.run(*image.command(*command, user=0, shared=shared)))
-    finally:
-        assert operator.stop() == 0, operator.log()
-    assert [group["name"] for group in said["groups"]] == ["intranet"]
-    assert "Traceback" not in operator.log()
 
 
 def test_what_was_built_from_the_same_sources_is_not_built_again(image: ImageRoot, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -264,21 +200,3 @@ def test_another_content_is_another_image_and_another_time_is_not(tmp_path: Path
     assert key_of(tmp_path) == before
     module.write_text(module.read_text() + "\n")
     assert key_of(tmp_path) != before
-
-
-@pytest.mark.needs("catatonit")
-def test_the_pause_image_waits_as_process_1_and_ends_when_told(tmp_path: Path) -> None:
-    image = ImageRoot(pause_image(), tmp_path)
-    assert image.names == [PAUSE]
-    assert sum(layer.stat().st_size for layer in image.layers) < 2e6
-    assert image.config["User"] == "65535:65535"
-    assert image.config["Entrypoint"] == ["/pause", "-P"]
-    command = ["unshare", "--pid", "--fork", "--kill-child", "chroot", "--userspec=65535:65535", str(image.folder), "/pause", "-P"]
-    with subprocess.Popen(command) as outside, contextlib.ExitStack() as end:
-        end.callback(outside.kill)  # or a failure would wait for it forever
-        inside = int(wait_until(Path(f"/proc/{outside.pid}/task/{outside.pid}/children").read_text, 10, "it has started"))
-        status = Path(f"/proc/{inside}/status")
-        ready = r"^Name:\tpause$.*^SigBlk:\t(?!0{16})"  # unshare, from which it is forked, blocks signals too
-        wait_until(lambda: re.search(ready, status.read_text(), re.MULTILINE | re.DOTALL), 10, "it takes signals")
-        os.kill(inside, signal.SIGTERM)
-        assert outside.wait(10) == 0

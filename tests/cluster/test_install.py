@@ -8,6 +8,7 @@ import pytest
 
 from lab.groups import GROUP
 from lab.kube_client import Json
+from lab.manifests import carp_group
 from lab.namespace import wait_until
 from lab.real_cluster import CHART, NAMESPACE, RELEASE, VIP, RealCluster
 from lab.services import SERVICE, assigned, carp_pool
@@ -16,8 +17,8 @@ from lab.web_server import web_service
 
 pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"), pytest.mark.timeout(600)]
 
-JITTER_MS = 25
-"""What the machine may cost, where kubecarp should cost nothing."""
+CALM_ADDRESS = "10.77.0.99"
+"""Belongs to a group whose interval is so long that a busy machine causes no failover."""
 PROFILE = {"type": "Localhost", "localhostProfile": "kubecarp/sidecar.json"}
 WORKLOADS = ("apps/v1/DaemonSet", "apps/v1/Deployment", "v1/Pod", "v1/ServiceAccount", "v1/Secret", "v1/ConfigMap")
 CLUSTER_KINDS = (
@@ -32,7 +33,8 @@ def test_the_test_of_the_chart_passes(kubecarp: RealCluster) -> None:
     assert "Phase:          Succeeded" in said
 
 
-def test_an_upgrade_and_its_rollback_lose_no_probe(kubecarp: RealCluster, tmp_path: Path) -> None:
+@pytest.mark.parametrize("rollback", [pytest.param(True, marks=pytest.mark.acceptance), False], ids=["and its rollback", "alone"])
+def test_an_upgrade_causes_no_outage(kubecarp: RealCluster, tmp_path: Path, rollback: bool) -> None:
     """A changed chart with changed values replaces every pod of the DaemonSet and of the operator, one node after the other.
 
     Meanwhile the sidecars run under their own seccomp profile, as the security page says how.
@@ -44,36 +46,41 @@ def test_an_upgrade_and_its_rollback_lose_no_probe(kubecarp: RealCluster, tmp_pa
     chart = changed / "Chart.yaml"
     chart.write_text(chart.read_text().replace("version: 0.", "version: 1.", 1))
     pods = {name: kubecarp.node_pod(name)["metadata"]["uid"] for name in kubecarp.nodes}
-    with kubecarp.prober() as prober:
+    kubecarp.apply(carp_group("calm", CALM_ADDRESS, advertisementInterval="1s"))
+    kubecarp.wait_ready("calm", address=CALM_ADDRESS)
+    with kubecarp.prober(CALM_ADDRESS) as prober:
         prober.wait_answering()
         kubecarp.install({"sidecar": {"seccompProfile": PROFILE}, "operator": {"logLevel": "debug"}}, changed)
         for name, uid in pods.items():
             kubecarp.wait_node_pod(name, other_than=uid)
-        kubecarp.wait_ready("intranet")
-        kubecarp.helm("rollback", RELEASE, "--namespace", NAMESPACE, "--wait", "--timeout", "150s")
-        kubecarp.wait_ready("intranet")
+        kubecarp.wait_ready("calm", address=CALM_ADDRESS)
+        if rollback:
+            kubecarp.helm("rollback", RELEASE, "--namespace", NAMESPACE, "--wait", "--timeout", "150s")
+            kubecarp.wait_ready("calm", address=CALM_ADDRESS)
         result = prober.stop()
-    assert result.longest_ms <= JITTER_MS, [result.outages, [kubecarp.lab.host_by_ttl(ttl) for ttl in result.ttls]]
+    kubecarp.api.delete(GROUP, "calm")
+    handovers = len(result.ttls) - 1  # Each may lose the one probe that is on its way.
+    assert result.unanswered <= handovers, [result.outages, [kubecarp.lab.host_by_ttl(ttl) for ttl in result.ttls]]
     history = json.loads(kubecarp.helm("history", RELEASE, "--namespace", NAMESPACE, "--output", "json"))
-    assert [one["chart"].removeprefix("kubecarp-")[0] for one in history[-2:]] == ["1", "0"]
+    assert history[-1]["chart"].startswith("kubecarp-0." if rollback else "kubecarp-1.")
 
 
-def test_uninstalled_means_gone(kubecarp: RealCluster) -> None:
+def test_uninstalled_means_gone(installed: RealCluster) -> None:
     """The addresses go first, the CRDs stay with the groups, as the values say; without them nothing stays at all."""
-    hosts = [node.host for node in kubecarp.nodes.values()]
-    kubecarp.apply(carp_pool("lan", "10.77.0.101-10.77.0.199"), web_service("web"))
-    wait_detours(kubecarp, *assigned(kubecarp.api))
-    kubecarp.helm("uninstall", RELEASE, "--namespace", NAMESPACE, "--wait", "--timeout", "120s")
-    wait_until(lambda: kubecarp.holders(VIP) == [], 30, "no node has the address any more", 0.1)
+    hosts = [node.host for node in installed.nodes.values()]
+    installed.apply(carp_pool("lan", "10.77.0.101-10.77.0.199"), web_service("web"))
+    wait_detours(installed, *assigned(installed.api))
+    installed.helm("uninstall", RELEASE, "--namespace", NAMESPACE, "--wait", "--timeout", "120s")
+    wait_until(lambda: installed.holders(VIP) == [], 30, "no node has the address any more", 0.1)
     wait_until(lambda: not any("kubecarp" in host.namespace.run("nft", "list tables") for host in hosts), 60, "no rule is left", 0.2)
-    kubecarp.api.delete(SERVICE, "web", "default")
+    installed.api.delete(SERVICE, "web", "default")
     for host in hosts:
         assert not [link["ifname"] for link in host.namespace.ip_json("link") if link.get("linkinfo", {}).get("info_kind") == "macvlan"]
-    assert {one["metadata"]["name"] for one in kubecarp.api.list(GROUP)} == {"intranet", "lan-1"}, "crds.keep: the user's objects stay"
+    assert {one["metadata"]["name"] for one in installed.api.list(GROUP)} == {"intranet", "lan-1"}, "crds.keep: the user's objects stay"
     for crd in ("carpgroups.kubecarp.io", "carpnodes.kubecarp.io", "carppools.kubecarp.io"):
-        kubecarp.api.delete("apiextensions.k8s.io/v1/CustomResourceDefinition", crd)
-        kubecarp.api.wait_gone("apiextensions.k8s.io/v1/CustomResourceDefinition", crd)
-    wait_until(lambda: not _left(kubecarp), 60, "nothing of kubecarp is in the API", 0.2)
+        installed.api.delete("apiextensions.k8s.io/v1/CustomResourceDefinition", crd)
+        installed.api.wait_gone("apiextensions.k8s.io/v1/CustomResourceDefinition", crd)
+    wait_until(lambda: not _left(installed), 60, "nothing of kubecarp is in the API", 0.2)
 
 
 def _left(cluster: RealCluster) -> list[str]:

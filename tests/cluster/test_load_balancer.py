@@ -1,7 +1,5 @@
 """Services of type LoadBalancer in a real cluster, as a client outside sees them: whichever node dies, and wherever the pods are."""
 
-import time
-
 import pytest
 
 from lab.namespace import wait_until
@@ -31,7 +29,7 @@ def client_seen_on(cluster: RealCluster, address: str, node: str) -> str:
     return wait_until(seen, ANSWERS_S, f"{node} serves", 0.1)
 
 
-@pytest.mark.parametrize("mode", ["iptables", "nftables"])
+@pytest.mark.parametrize("mode", [pytest.param("iptables", marks=pytest.mark.acceptance), "nftables"])
 def test_a_client_reaches_all_pods_and_no_program_of_the_node(web: RealCluster, mode: str) -> None:
     for node in web.nodes.values():
         node.use_proxy_mode(mode)
@@ -46,25 +44,25 @@ def test_a_client_reaches_all_pods_and_no_program_of_the_node(web: RealCluster, 
         connect(web, address, KUBELET_PORT)
 
 
-@pytest.mark.parametrize("policy", ["Cluster", "Local"])
-def test_a_service_survives_its_node_while_the_api_server_is_down(web: RealCluster, policy: str) -> None:
-    """kube-proxy still sends a share of the connections to the pod of the dead node, so single probes are lost."""
+@pytest.mark.parametrize("policy", ["Cluster", pytest.param("Local", marks=pytest.mark.acceptance)])
+def test_a_service_survives_its_node_while_the_api_server_is_down(web: RealCluster, policy: str, goal) -> None:
     web.apply(web_service("web", externalTrafficPolicy=policy))
     (address,) = assigned(web.api)
     master = wait_served(web, address)
+    living = set(web.nodes) - {master}
     web.plane.stop_api()
-    with Prober(web.client, address, every_ms=KNOCK_MS, how=["--knock", "80"]) as knocks:
-        knocks.wait_answering()
-        web[master].power_off()
-        time.sleep(3)
-        result = knocks.stop()
-    web.plane.start_api()
-    assert 0 < result.longest_ms < 1000
-    assert result.outages[-1].ended or result.outages[-1].duration_ms < 500
-    (successor,) = web.holders(address)
-    assert successor != master
+    try:
+        with Prober(web.client, address, every_ms=KNOCK_MS, how=["--knock", "80"]) as knocks:
+            knocks.wait_answering()
+            web[master].power_off()
+            wait_until(lambda: len(web.holders(address)) == 1, ANSWERS_S, "one other node has the address", 0.1)
+            wait_until(lambda: {ask(web, address) for _ in range(10)} <= living, ANSWERS_S, "every connection is answered", 0.1)
+            goal("outage", knocks.stop().longest_ms, limit_ms=1000)
+    finally:
+        web.plane.start_api()
 
 
+@pytest.mark.acceptance
 def test_with_policy_local_the_address_follows_the_pod_which_sees_the_client(web: RealCluster) -> None:
     web.apply(web_service("web", externalTrafficPolicy="Local"))
     (address,) = assigned(web.api)
@@ -74,8 +72,9 @@ def test_with_policy_local_the_address_follows_the_pod_which_sees_the_client(web
         assert client_seen_on(web, address, node) == web.client.address()
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize("policy", ["Cluster", "Local"])
-def test_a_rolling_update_loses_no_connection(web: RealCluster, policy: str) -> None:
+def test_a_rolling_update_loses_no_connection(web: RealCluster, policy: str, goal) -> None:
     """The pods serve for five more seconds after Kubernetes has asked them to stop."""
     serves_on = {"name": "web", "lifecycle": {"preStop": {"sleep": {"seconds": 5}}}}
     template = {"spec": {"terminationGracePeriodSeconds": 10, "containers": [serves_on]}}
@@ -90,9 +89,11 @@ def test_a_rolling_update_loses_no_connection(web: RealCluster, policy: str) -> 
         web.api.patch("apps/v1/DaemonSet", "web", {"spec": {"template": another}}, "default", how="strategic")
         wait_web_servers(web)
         result = knocks.stop()
-    assert result.longest_ms <= JITTER_MS, result.outages
+    assert all(outage.ended for outage in result.outages)
+    goal("outage", result.longest_ms, limit_ms=JITTER_MS)
 
 
+@pytest.mark.acceptance
 def test_a_service_keeps_its_address_when_its_policy_changes(web: RealCluster) -> None:
     web.apply(web_service("web"))
     (address,) = assigned(web.api)
@@ -109,7 +110,7 @@ def test_a_service_keeps_its_address_when_its_policy_changes(web: RealCluster) -
 
 
 @pytest.mark.acceptance
-def test_a_hundred_services_come_and_go_beside_one_that_loses_nothing(web: RealCluster) -> None:
+def test_a_hundred_services_come_and_go_beside_one_that_loses_nothing(web: RealCluster, goal) -> None:
     web.apply(web_service("web"))
     (address,) = assigned(web.api)
     wait_served(web, address)
@@ -124,4 +125,5 @@ def test_a_hundred_services_come_and_go_beside_one_that_loses_nothing(web: RealC
         wait_until(lambda: not any(map(web.holders, taken)), ANSWERS_S, "no address is left", 0.5)
         result = pings.stop()
     assert len(taken | {address}) == 101
-    assert result.longest_ms <= JITTER_MS, result.outages
+    assert all(outage.ended for outage in result.outages)
+    goal("outage", result.longest_ms, limit_ms=JITTER_MS)

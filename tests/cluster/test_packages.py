@@ -16,20 +16,20 @@ pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "c
 INSTALL_S = 120
 
 
-def test_each_file_has_the_packages_that_its_programs_need(cluster: RealCluster) -> None:
+def test_each_file_has_the_packages_that_its_programs_need(release) -> None:
     ours = {init.parent.name for folder in ("operator", "sidecar") for init in (ROOT / folder).glob("*/__init__.py")}
-    for path in (cluster.release.wheel, cluster.release.plugin):
+    for path in (release.wheel, release.plugin):
         with zipfile.ZipFile(path) as archive:
             assert {f"{name}/__init__.py" for name in ours} <= set(archive.namelist()), path.name
-    command = ["dpkg-deb", "--contents", cluster.release.debian_package]
+    command = ["dpkg-deb", "--contents", release.debian_package]
     listing = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_S, check=True).stdout
     on_a_host = {name for name in ours if f"/usr/lib/kubecarp/{name}/__init__.py" in listing}
     assert on_a_host == {"carp_common", "carp_compat", "carp_protocol", "carp_sidecar"}
 
 
-def test_the_plugin_is_one_file(kubecarp: RealCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_plugin_is_one_file(kubecarp: RealCluster, release, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It needs no other package, and kubectl finds it in the PATH."""
-    shutil.copy(kubecarp.release.plugin, tmp_path)
+    shutil.copy(release.plugin, tmp_path)
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
     monkeypatch.delenv("PYTHONPATH", raising=False)
     monkeypatch.setenv("PEX_ROOT", str(tmp_path / "cache"))

@@ -7,7 +7,7 @@ from lab.pod_network import ingress_policy
 from lab.services import assigned
 from lab.web_server import ask, connect, wait_served, web_service
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-router", "containerd", "buildah"), pytest.mark.timeout(420)]
+pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "containerd", "buildah"), pytest.mark.timeout(420)]
 
 CHANGED_S = 60.0
 
@@ -21,6 +21,8 @@ def is_refused(cluster, address):
     return False
 
 
+@pytest.mark.acceptance
+@pytest.mark.needs("kube-router")
 def test_a_network_policy_forbids_and_allows_a_client(web):
     web.apply(web_service("web", externalTrafficPolicy="Local"))
     (address,) = assigned(web.api)
@@ -35,6 +37,7 @@ def test_a_network_policy_forbids_and_allows_a_client(web):
         web.api.delete("networking.k8s.io/v1/NetworkPolicy", "web", "default")
 
 
+@pytest.mark.acceptance
 def test_every_node_reaches_all_pods_of_a_service_and_so_does_the_master(web):
     web.apply(web_service("web"))
     (address,) = assigned(web.api)

@@ -89,6 +89,7 @@ def test_a_stranger_on_the_node_reads_no_key_and_opens_no_socket(kubecarp: RealC
     assert ours == {"0100007F:2780", "0100007F:2781"}, "metrics on the loopback alone"
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize("container", ["sidecar", "agent"])
 def test_a_restart_of_one_container_leaves_the_other_alone(kubecarp: RealCluster, container: str) -> None:
     other = {"sidecar": "agent", "agent": "sidecar"}[container]
@@ -110,3 +111,4 @@ def test_the_logs_hold_no_secret_and_no_traceback(kubecarp: RealCluster) -> None
         assert said
         assert ring not in said
         assert "Traceback (most recent call last)" not in said
+        assert "Read-only file system" not in said

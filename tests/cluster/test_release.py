@@ -15,6 +15,7 @@ DELETE_S = 120
 CRD = "apiextensions.k8s.io/v1/CustomResourceDefinition"
 
 
+@pytest.mark.acceptance
 def test_the_manifest_installs_without_helm(cluster: RealCluster) -> None:
     """It can be applied again. `kubectl delete` then removes everything, the groups too."""
     cluster.helm("uninstall", RELEASE, "--namespace", NAMESPACE, "--ignore-not-found", "--wait", "--timeout", "120s")
@@ -37,8 +38,14 @@ def test_the_manifest_installs_without_helm(cluster: RealCluster) -> None:
     assert not [crd["metadata"]["name"] for crd in cluster.api.list(CRD) if crd["spec"]["group"] == "kubecarp.io"]
 
 
-def test_every_file_has_its_checksum(cluster: RealCluster) -> None:
-    folder = cluster.release.folder
+def test_the_api_server_accepts_the_manifest(kubecarp: RealCluster) -> None:
+    options = ["--server-side", "--force-conflicts", "--dry-run=server"]
+    said = kubecarp.plane.run("kubectl", "apply", *options, "-f", str(kubecarp.release.manifest), timeout_s=READY_S)
+    assert "daemonset.apps/kubecarp-agent" in said
+
+
+def test_every_file_has_its_checksum(release) -> None:
+    folder = release.folder
     subprocess.run(["sha256sum", "--check", "--strict", "SHA256SUMS"], cwd=folder, check=True, timeout=60)
     listed = {line.split()[1] for line in (folder / "SHA256SUMS").read_text().splitlines()}
     assert listed == {path.name for path in folder.iterdir()} - {"SHA256SUMS"}

@@ -12,7 +12,11 @@ from lab.real_cluster import RealCluster
 from lab.services import SERVICE, addresses_of, assigned
 from lab.web_server import PORT, TRY_S, ask, web_service
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"), pytest.mark.timeout(420)]
+pytestmark = [
+    pytest.mark.acceptance,
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.timeout(420),
+]
 
 ANOTHER = "10.77.0.220"
 """An address of the pool, which a Service can ask for."""

@@ -32,7 +32,7 @@ def leader_node(cluster):
     return next((pod["spec"]["nodeName"] for pod in cluster.api.list("v1/Pod", NAMESPACE) if pod["metadata"]["name"] in holder), None)
 
 
-@pytest.mark.parametrize("mode", ["iptables", "nftables"])
+@pytest.mark.parametrize("mode", [pytest.param("iptables", marks=pytest.mark.acceptance), "nftables"])
 def test_open_connections_survive_moves_and_new_ones_avoid_a_dead_node(web, mode):
     address = served(web, mode)
     with OpenConnections(web.client.namespace) as connections:

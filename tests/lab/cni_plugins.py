@@ -13,7 +13,7 @@ from pathlib import Path
 import yaml
 
 from lab.namespace import LabError
-from lab.pod_network import PodNetwork, bridge, kube_router
+from lab.pod_network import PodNetwork, WithPolicies, bridge, kube_router
 
 PODS = "10.244.0.0/16"
 APPLY_S = 300.0
@@ -73,7 +73,7 @@ class Flannel(Plugin):
 
     def check(self):
         super().check()
-        PodNetwork().check()
+        WithPolicies().check()
 
     def prepare(self, plane, nodes):
         (plane.directory / "flannel.json").write_text(json.dumps({"Network": PODS, "Backend": {"Type": "vxlan"}}))
@@ -202,10 +202,10 @@ class CiliumAlone(Cilium):
 PLUGINS = {"flannel": Flannel, "calico": Calico, "cilium": Cilium, "cilium-alone": CiliumAlone}
 
 
-def choose_network(name, folder):
+def choose_network(name, folder, default=PodNetwork):
     """The network for the variables CNI and CNI_FOLDER of make. Raises LabError, which says what is missing."""
     if not name and not folder:
-        return PodNetwork()
+        return default()
     if name not in PLUGINS:
         raise LabError(f"CNI is {name!r}. Set it to one of {', '.join(PLUGINS)}.")
     if not folder:

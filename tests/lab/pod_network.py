@@ -1,15 +1,15 @@
-"""The network of the pods in a real cluster: a bridge on each node, routes between the nodes, and kube-router for NetworkPolicies.
+"""The network of the pods in a real cluster: a bridge on each node, and routes between the nodes.
 
 ``lab.cni_plugins`` has the networks that can take its place.
 """
 
-__all__ = ["DualStack", "PodNetwork", "bridge", "ingress_policy", "kube_router"]
+__all__ = ["DualStack", "PodNetwork", "WithPolicies", "bridge", "ingress_policy", "kube_router"]
 
 import shutil
 from pathlib import Path
 
 from lab.namespace import LabError
-from lab.programs import find, version
+from lab.programs import ProgramError, build, find, version
 
 DEBIAN_PLUGINS = Path("/usr/lib/cni")
 GATEWAY6 = "fd77::254"
@@ -30,8 +30,6 @@ class PodNetwork:
     def check(self):
         """Raises LabError if something that it needs is missing."""
         _require_bridge_filter()
-        if not (find("kube-router") and shutil.which("ipset") and shutil.which("iptables")):
-            raise LabError("NetworkPolicies need kube-router, ipset and iptables. Run `make kubernetes`.")
 
     def prepare(self, plane, nodes):
         """Called once, before the nodes start."""
@@ -52,11 +50,30 @@ class PodNetwork:
 
     def daemons(self, plane, node):
         """The command lines of what runs on the node, by name."""
-        return {"kube-router": kube_router(plane, node)}
+        return {}
 
     def host_policies(self, nodes, client, port):
         """By name, each way in which the plugin can close a TCP port of the nodes to a client: the objects to apply."""
         return {}
+
+    def version(self, node):
+        return "bridge"
+
+
+class WithPolicies(PodNetwork):
+    """The same network, in which kube-router enforces NetworkPolicies. kube-router is built when it is first needed."""
+
+    def check(self):
+        super().check()
+        if not (shutil.which("ipset") and shutil.which("iptables")):
+            raise LabError("NetworkPolicies need ipset and iptables. Run `make kubernetes`.")
+        try:
+            build("kube-router")
+        except ProgramError as error:
+            raise LabError(str(error)) from error
+
+    def daemons(self, plane, node):
+        return {"kube-router": kube_router(plane, node)}
 
     def version(self, node):
         return f"kube-router {version('kube-router')}"
@@ -73,9 +90,6 @@ class DualStack(PodNetwork):
     def routes(self, node):
         others = [f"route replace {_pods6(other)} via {other.host.address(6)}" for other in node.others if other is not node]
         return [*super().routes(node), *others, f"route replace ::/0 via {GATEWAY6}"]
-
-    def daemons(self, plane, node):
-        return {}
 
 
 def _pods6(node):

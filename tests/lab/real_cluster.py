@@ -61,6 +61,8 @@ class RealCluster:
     ) -> None:
         self.network = network or PodNetwork()
         self.network.check()
+        self.has_default_installation = False
+        """Whether the last change that Helm made was ``install`` without arguments."""
         self._stack = contextlib.ExitStack()
         try:
             self._build(count, names, images, say, packages=packages)
@@ -132,6 +134,8 @@ class RealCluster:
 
     def helm(self, *words: str, values: Json | None = None, timeout_s: float = INSTALL_S) -> str:
         """Run Helm and return what it printed; ``values`` are those of the chart."""
+        if words[0] in ("install", "upgrade", "rollback", "uninstall"):
+            self.has_default_installation = False
         more = [] if values is None else ["--values", "-"]
         return self.plane.run("helm4", *words, *more, stdin=json.dumps(values or {}), timeout_s=timeout_s)
 
@@ -141,6 +145,7 @@ class RealCluster:
         limit_s = self.network.pods_start_s + 30
         self.helm("upgrade", "--install", RELEASE, str(chart or self.release.chart), *place, values=values, timeout_s=limit_s)
         self.wait_agents()
+        self.has_default_installation = values is None and chart is None
 
     def wait_agents(self) -> None:
         """Until the agent of every node has reported."""
