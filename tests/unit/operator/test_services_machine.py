@@ -191,7 +191,8 @@ class Services(RuleBasedStateMachine):
         assert not (waiting and any(int(address.rpartition(".")[2]) <= last for address in free)), f"{waiting} wait, and {free} are free"
 
 
-@pytest.mark.parametrize("percent", [8, pytest.param(50, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("percent", [8, pytest.param(25, marks=pytest.mark.slow), pytest.param(50, marks=pytest.mark.acceptance)])
+@pytest.mark.timeout(3600)
 def test_no_address_is_doubled_lost_or_changed(percent: int) -> None:
     examples = settings().max_examples * percent // 100
     run_state_machine_as_test(Services, settings=settings(max_examples=examples, stateful_step_count=30))
