@@ -76,7 +76,7 @@ class HostChanges:
         """The sockets belong to an interface that was removed. All groups leave them at once, so that none of them joins them again."""
         self._listeners.link_changed(index, None)
         for runner in self._running_on(index):
-            runner.interface_gone()
+            runner.interface_gone(index)
 
     def _on_change(self, change: Change) -> None:
         if change.kind is ChangeKind.SETTINGS_CHANGED:

@@ -265,10 +265,12 @@ class GroupRunner:
         self.addresses.stay_behind_the_node()
 
     @contained
-    def interface_gone(self) -> None:
+    def interface_gone(self, index: int | None = None) -> None:
         """The sockets of an interface are dead, although there may be one with the same index again."""
         self._objections.make(None)
-        self.placement.leave(can_send=False)  # This reconciles a little later, when all groups have left those sockets.
+        # A master whose adverts use another interface can still send its bow-out.
+        can_send = index is not None and self.advert_link is not None and self.advert_link.index != index
+        self.placement.leave(can_send=can_send)  # This reconciles a little later, when all groups have left those sockets.
 
     @contained
     def device_changed(self, index: int, device: Link | None) -> None:
