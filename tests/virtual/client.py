@@ -17,7 +17,7 @@ NEIGHBOR_TYPES = (b"\x08\x06", b"\x86\xdd")
 class Client:
     """Its pings go to the MAC in its neighbor cache, and from there to the port at which the switch has learned that MAC.
 
-    Instead of sending them, it works out after each event where a ping would end. So it sees an outage however short that is.
+    Instead of sending them, it works out after each instant where a ping would end. So it sees an outage however short that is.
     """
 
     drops_udp = True
@@ -29,11 +29,14 @@ class Client:
         self.port = segment.add_port(CLIENT, f"02:00:00:00:c8:{len(segment.ports):02x}", self)
         self._clock = clock
         self._mac = None
-        self._ask()
+        self._keep_asking()
 
     @property
     def server(self):
         return self.history[-1][1]
+
+    def forget_mac(self):
+        self._mac = None
 
     def look(self):
         segment = self.port.segment
@@ -55,12 +58,16 @@ class Client:
         changes = [*self.history, (self._clock.now, None)]
         return [(server, end - max(start, since)) for (start, server), (end, _) in pairwise(changes) if end > max(start, since)]
 
-    def _ask(self):
-        if not self.server and ip_address(self.address).version == 4:
+    def ask(self):
+        if ip_address(self.address).version == 4:
             self.port.send(arp_request(self.port.mac, "10.77.0.200", self.address))
-        elif not self.server:
+        else:
             self.port.send(neighbor_solicitation(self.port.mac, "fd77::200", self.address))
-        self._clock.after(ASK_EVERY_S, self._ask)
+
+    def _keep_asking(self):
+        if not self.server:
+            self.ask()
+        self._clock.after(ASK_EVERY_S, self._keep_asking)
 
     # ---- what the segment expects of a host -------------------------------------------------------------------
 

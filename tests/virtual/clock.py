@@ -17,7 +17,7 @@ class Clock:
 
     def __init__(self):
         self.now = START_S
-        self.after_event = lambda: None
+        self.after_instant = lambda: None
         self._events = []
         self._order = count()
 
@@ -40,7 +40,8 @@ class Clock:
             assert at_once < MOST_EVENTS_AT_ONCE, f"{callback} spins at {self.now}"
             self.now = max(self.now, when)
             callback(*arguments)
-            self.after_event()
+            if not self._events or self._events[0][0] > self.now:
+                self.after_instant()
         return True
 
 

@@ -1,6 +1,6 @@
 """A host with a real sidecar on the virtual clock, and everything that a test can do to it."""
 
-__all__ = ["Call", "Host", "Program", "Refused"]
+__all__ = ["CHECK", "Call", "Host", "Program", "Refused"]
 
 import asyncio
 import json
@@ -22,6 +22,7 @@ from virtual.kernel import Kernel
 
 LIMIT_S = 120.0
 """No start, stop or request may take longer."""
+CHECK = {"name": "service", "exec": {"command": ["/service"]}, "period": "200ms", "failure_threshold": 1}
 
 
 class Refused(Exception):
@@ -54,6 +55,8 @@ class Host:
         self.number = number
         self.address = f"10.77.0.{number}"
         self.kernel = Kernel(world.clock, name)
+        self.is_pod = False
+        """Whether the sidecar behaves as it does beside an agent."""
         self.programs = {}
         """By name. One that is missing here ends with 0 after 5 ms."""
         self.calls = []
@@ -91,18 +94,22 @@ class Host:
         (self.directory / "sidecar.toml").write_text("\n".join(lines) + "\n")
         return self
 
+    def service(self, name="/service"):
+        """The program of this name, so that a test can change what it does. By default it is the one of ``CHECK``."""
+        return self.programs.setdefault(name, Program())
+
     def report_departure(self, report):
         """Write the file in which the agent of a pod says whether another sidecar will follow."""
         (self.directory / DEPARTURE_FILE).write_bytes(report)
 
     # ---- the process ------------------------------------------------------------------------------------------
 
-    def start(self, *, in_pod=False):
+    def start(self):
         """Start the sidecar. No time passes, so several hosts can start at the same instant."""
         assert self.daemon is None, f"{self.name} runs already"
         self.loop = Loop(self._world.clock, self.kernel, self._world.errors, self._run_program)
         self._world.loops.append((self.loop, self))
-        self.loop.call(self._make_daemon, os.getgid() if in_pod else None)
+        self.loop.call(self._make_daemon, os.getgid() if self.is_pod else None)
         self._spawn(self.daemon.start())
         return self
 
@@ -167,6 +174,11 @@ class Host:
 
     def thaw(self):
         self.loop.thaw()
+
+    def wait_for_advert(self):
+        """Let time pass until the sidecar has just sent its next packet."""
+        sent = self.group()["adverts"]["sent"]
+        self._world.until(lambda: self.group()["adverts"]["sent"] > sent)
 
     def freeze_before_next_advert(self, seconds):
         """Freeze the sidecar when it has signed its next multicast advert, but has not sent it yet."""

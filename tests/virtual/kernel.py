@@ -1,15 +1,16 @@
 """The links, addresses and sysctls of a Linux host in memory, and its answers to ARP and neighbor discovery.
 
-It carries out the same netlink requests as Linux. ``contract.py`` checks that both behave alike.
+It carries out the same netlink requests as Linux. ``netns/test_contract.py`` checks that both behave alike.
 """
 
 __all__ = ["Kernel"]
 
 import errno
+import ipaddress
 import socket
 import struct
 from dataclasses import replace
-from ipaddress import ip_address, ip_interface
+from functools import cache
 
 from pyroute2 import NetlinkError
 
@@ -27,6 +28,9 @@ DEPRECATED, PERMANENT = 0x20, 0x80
 ARP, IPV6 = b"\x08\x06", b"\x86\xdd"
 ICMPV6, SOLICITATION, ADVERTISEMENT = 58, 135, 136
 ROUTE_HEADING = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\n"
+
+ip_address = cache(ipaddress.ip_address)
+"""The client asks about the same address all the time."""
 
 
 class Kernel:
@@ -62,7 +66,7 @@ class Kernel:
             self.add_address(name, address)
 
     def add_address(self, name, text):
-        own = ip_interface(text)
+        own = ipaddress.ip_interface(text)
         index = self.links.named(name).index
         self._report(
             Links.put_address, Address(index=index, address=str(own.ip), prefix=own.network.prefixlen, family=own.version, flags=PERMANENT)
@@ -206,9 +210,11 @@ class Kernel:
         return "".join([ROUTE_HEADING, *rows]).encode()
 
     def destinations_over(self, index, version):
-        subnets = [ip_interface((own.address, own.prefix)).network for own in self.links.host_addresses(index) if own.family == version]
+        subnets = [
+            ipaddress.ip_interface((own.address, own.prefix)).network for own in self.links.host_addresses(index) if own.family == version
+        ]
         has_default = version == 4 and self.links.get(index).name in self.default_routes
-        return [*subnets, *[ip_interface("0.0.0.0/0").network] * has_default]
+        return [*subnets, *[ipaddress.ip_interface("0.0.0.0/0").network] * has_default]
 
     # ---- packets ----------------------------------------------------------------------------------------------
 

@@ -1,6 +1,6 @@
 """What the tables of the fence mean, in memory.
 
-``kernel/nft.py`` encodes the real rules, and ``contract.py`` checks that they behave like these.
+``kernel/nft.py`` encodes the real rules, and ``netns/test_contract.py`` checks that they behave like these.
 """
 
 __all__ = ["Nftables", "Transactions"]
@@ -20,6 +20,8 @@ class Nftables:
 
     def __init__(self, clock):
         self.is_supported = True
+        self.is_busy = False
+        """Whether another program keeps transactions waiting."""
         self._clock = clock
         self.remove()
 
@@ -74,7 +76,7 @@ class Nftables:
     def _set(self, ends, number, lasts_s):
         ends[number] = self._clock.now + lasts_s
         if 0 < lasts_s < math.inf:
-            self._clock.at(ends[number], lambda: None)  # The client looks after each event, and has to see this moment.
+            self._clock.at(ends[number], lambda: None)  # The client has to see this moment.
 
     def _lasts(self, ends, number):
         return self._clock.now < ends.get(number, 0)

@@ -40,7 +40,7 @@ from carp_sidecar.runtime.timers import in_slices
 from virtual.nftables import Transactions
 from virtual.sockets import Socket, open_socket
 
-PACKAGES = ("carp_sidecar", "carp_common", "carp_protocol")
+PACKAGES = ("carp_sidecar", "carp_common", "carp_protocol", "lab.hands")
 EPOCH_S = 1_800_000_000
 """What the wall clock shows when the virtual one shows 0."""
 NETLINK_S = 0.0001
@@ -128,6 +128,15 @@ def name_to_index(name):
     raise OSError(errno.ENODEV, "no interface with this name")
 
 
+class FenceThatCanWait(fence.Fence):
+    """Its thread would wait for the transactions of other programs."""
+
+    async def _exchange(self, *requests):
+        while kernel().nftables.is_busy:  # noqa: ASYNC110 - time costs nothing here
+            await asyncio.sleep(0.01)
+        return await super()._exchange(*requests)
+
+
 def exchange_with_nftables(transactions):
     return next(filter(None, [transaction(kernel().nftables) for transaction in transactions]), 0)
 
@@ -154,6 +163,7 @@ def stand_ins(clock, dice):
         (read_sysctl, lambda path: kernel().sysctls.get(path, 0)),
         (destinations_over, lambda index, version: kernel().destinations_over(index, version)),
         (sockets._families, lambda: [4, 6]),
+        (fence.Fence, FenceThatCanWait),
         (Tables, Transactions),
         (fence._exchange, exchange_with_nftables),
         (Exemptions, lambda _: SimpleNamespace(keep=lambda *_, **__: None)),

@@ -22,9 +22,6 @@ from virtual.host import Host
 from virtual.segment import Segment
 from virtual.system import installed
 
-ESTABLISHED_S = 301.0
-"""After this time, a master that found no other one is no longer provisional."""
-
 
 class World(logging.Handler):
     """Use it as a context manager. An exception in a sidecar fails the test, also if the breaker of a group has caught it."""
@@ -40,7 +37,7 @@ class World(logging.Handler):
         self.lan = self.add_segment()
         self._clients = {}
         self._exit = contextlib.ExitStack()
-        self.clock.after_event = self._let_clients_look
+        self.clock.after_instant = self._let_clients_look
 
     def __enter__(self):
         self._exit.enter_context(installed(self.clock, self.dice))
@@ -149,4 +146,5 @@ class World(logging.Handler):
 
     def masters(self, name=None):
         """The names of the running hosts that are MASTER of a group, as one text."""
-        return "".join(host.name for host in self.hosts if host.daemon and host.group(name)["state"] == "MASTER")
+        running = [host for host in self.hosts if host.daemon and host.daemon.group_names()]
+        return "".join(host.name for host in running if host.group(name)["state"] == "MASTER")

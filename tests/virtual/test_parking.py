@@ -1,0 +1,106 @@
+"""A master whose pod is replaced serves on if no backup can."""
+
+import pytest
+
+from carp_common.departure import REMOVED, REPLACED, RUNNING
+from lab.sidecar import VIP4, VIP6, group
+from virtual.host import CHECK
+
+MACS_AND_FAMILIES = pytest.mark.parametrize("mac, address", [("Virtual", VIP4), ("Interface", VIP4), ("Auto", VIP6)])
+
+
+def start_pods(world, count=2, **fields):
+    """a is master. Only its service runs, and the others have higher priorities."""
+    for host in world.add_hosts(count):
+        host.is_pod = True
+        host.service().exit_code = int(host.name != "a")
+        host.configure(group(advskew=150 - 50 * host.number, health_checks=[CHECK | {"demotion": 254}], **fields))
+        host.report_departure(REPLACED)
+    hosts = world.start_in_order(*world.hosts)
+    world.client(fields.get("addresses", [VIP4])[0])
+    world.run(2)
+    return hosts
+
+
+def traces(host):
+    return [*host.kernel.find(VIP4), *(link for link in host.kernel.links if link.kind == "macvlan")]
+
+
+@MACS_AND_FAMILIES
+def test_clients_do_not_notice_that_the_only_host_that_can_serve_gets_a_new_sidecar(world, mac, address):
+    a, *_ = start_pods(world, 1 if mac == "Interface" else 2, addresses=[address], mac_address=mac)
+    began = world.now
+    a.report_departure(RUNNING)
+    a.begin_stop()
+    world.run(1)
+    a.report_departure(REPLACED)
+    world.until(lambda: a.daemon is None)
+    world.run(10)
+    a.start()
+    world.run(55)  # Until after the end of the parked lifetime.
+    assert (world.client(address).servers(began), a.state, a.group()["address_conflicts"]) == (["a"], "MASTER", 0)
+    a.report_departure(REMOVED)
+    a.stop()
+    assert traces(a) == []
+
+
+def test_the_status_says_that_the_addresses_are_parked(world):
+    (a,) = start_pods(world, 1)
+    assert not a.group()["parked"]
+    a.begin_stop()
+    world.until(lambda: a.group()["parked"])
+
+
+def test_parked_addresses_expire_after_a_minute(world):
+    (a,) = start_pods(world, 1)
+    a.stop()
+    assert world.until(lambda: not a.has(VIP4), 61) > 59
+
+
+@MACS_AND_FAMILIES
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_backup_takes_over_when_it_can_serve_and_the_parked_host_falls_silent(world, mac, address, restarts):
+    a, b = start_pods(world, addresses=[address], mac_address=mac)
+    a.stop()
+    if restarts:
+        b.stop()
+        b.start()
+    began = world.now
+    assert world.watch(5, address) == ["a"]
+    b.service().exit_code = 0
+    world.run(10)
+    client = world.client(address)
+    assert (client.server, client.outage_s(began) < 0.001) == ("b", True)
+    b.unplug()
+    client.forget_mac()
+    assert world.watch(3, address) == [""], "the client asks for the address again, and must not find a"
+    b.heal()
+    world.run(2)
+    a.start()
+    world.run(2)
+    assert (a.state, a.has(address)) == ("BACKUP", False)
+
+
+def test_with_a_backup_that_can_serve_nothing_is_parked(world):
+    a, b = start_pods(world)
+    b.service().exit_code = 0
+    world.run(3)
+    a.stop()
+    assert (world.client().server, traces(a)) == ("b", [])
+
+
+@pytest.mark.parametrize("case", ["sync group", "Compatible", "cannot serve", "no agent"])
+def test_these_masters_hand_over_instead_of_parking(world, case):
+    fields = {
+        "sync group": {"sync_group": "gateway"},
+        "Compatible": {"authentication": {"mode": "Compatible", "key_file": "password"}, "advertisement_interval": "1s"},
+    }
+    (a,) = world.add_hosts(1)
+    a.is_pod = case != "no agent"
+    a.write_key("secret", "password")
+    a.report_departure(REPLACED)
+    world.start_in_order(a.configure(group(health_checks=[CHECK], **fields.get(case, {}))))
+    a.service().exit_code = int(case == "cannot serve")
+    world.run(1)
+    a.stop()
+    assert traces(a) == []

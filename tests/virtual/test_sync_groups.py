@@ -1,0 +1,155 @@
+"""Routers with an address in each of two networks. Whatever happens to one network, both addresses are on one router."""
+
+import contextlib
+
+import pytest
+
+from carp_protocol.sync_group import UNABLE
+from lab.sidecar import group
+from virtual.host import CHECK, Refused
+
+LAN, WAN = "10.77.0.100", "10.78.0.100"
+
+
+def gateway(priority, inside="lan", lan=None, wan=None):
+    common = {"sync_group": "gateway", "priority": priority, "advertisement_interval": "100ms"}
+    return [
+        group(inside, 1, addresses=[LAN], **common, **lan or {}),
+        group("wan", 2, addresses=[WAN], interface="eth1", **common, **wan or {}),
+    ]
+
+
+def add_routers(world, count=2):
+    wan = world.add_segment()
+    world.client(WAN, wan)
+    for host in world.add_hosts(count):
+        host.plug_in(wan, "eth1", f"10.78.0.{host.number}/24")
+    return world.hosts
+
+
+def start_routers(world, count=2, **fields):
+    return world.start_in_order(*(host.configure(*gateway(250 - 50 * host.number, **fields)) for host in add_routers(world, count)))
+
+
+def servers(world, since):
+    return [world.client(address).servers(since) for address in (LAN, WAN)]
+
+
+def owners(world):
+    return [world.client(address).server for address in (LAN, WAN)]
+
+
+@pytest.mark.parametrize("interface", ["eth0", "eth1"])
+def test_one_dead_link_moves_both_addresses_to_the_best_backup(world, interface):
+    a, _, c = start_routers(world, 3)
+    a.unplug(interface)
+    world.until(lambda: owners(world) == ["b", "b"], 0.3)
+    began = world.now
+    a.heal(interface)
+    world.run(5)
+    assert (servers(world, began), c.takeovers()) == ([["b"], ["b"]], [])
+
+
+def test_a_handover_and_a_demotion_move_both(world):
+    a, b = start_routers(world)
+    began = world.now
+    a.request("handover", group="wan")
+    world.run(2)
+    b.request("demote", group="lan", amount=50)
+    world.run(2)
+    assert servers(world, began) == [["a", "b", "a"]] * 2
+
+
+def test_a_master_that_was_restarted_hands_over_to_a_silent_backup(world):
+    """Backups send nothing by themselves, so b has never heard of c."""
+    a, b, c = start_routers(world, 3)
+    b.stop()
+    b.start()
+    world.run(1)
+    began = world.now
+    a.request("handover", group="lan")
+    world.run(2)
+    b.request("handover", group="lan", to=c.address)
+    world.run(2)
+    assert servers(world, began) == [["a", "b", "c"]] * 2
+
+
+WAYS = {
+    "handover": lambda host: host.begin_request("handover", group="lan"),
+    "demote": lambda host: host.begin_request("demote", group="lan"),
+    "stop": lambda host: host.begin_stop(),
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_the_groups_move_together_when_all_their_programs_have_prepared(world, way):
+    """The program of the second group takes longer. The hook of the first must not undo what was prepared."""
+    a, b = start_routers(world, lan={"prepare": ["/fast"], "hook": ["/hook"]}, wan={"prepare": ["/slow"]})
+    b.service("/fast").takes_s = 1
+    b.service("/slow").takes_s = 4
+    began = world.now
+    WAYS[way](a)
+    world.run(4)
+    assert servers(world, began) == [["a"]] * 2
+    world.run(5)
+    assert servers(world, began) == [["a", "b"]] * 2
+    assert not [call for call in b.calls if "called-off" in call.argv]
+
+
+def test_the_others_stay_when_a_group_comes_or_goes(world):
+    """The master gets a group whose health check has no result for a second. Later, this group is removed again."""
+    a, b = start_routers(world)
+    began = world.now
+    new = {"name": "dmz", "vhid": 3, "addresses": ["10.77.0.101"], "health_checks": [CHECK | {"period": "500ms", "success_threshold": 3}]}
+    for host, priority in ((a, 200), (b, 150)):
+        host.reload(*gateway(priority), gateway(priority)[0] | new)
+        world.run(3)
+    assert world.masters("dmz") == "a"
+    a.reload(*gateway(200))
+    world.run(5)
+    assert (b.group("dmz")["state"], servers(world, began)) == ("MASTER", [["a"]] * 2)
+
+
+@pytest.mark.parametrize("command, fields", [("handover", {"group": "lan"}), ("demote", {"amount": 200})])
+def test_both_groups_stay_if_the_other_host_lacks_a_link(world, command, fields):
+    a, b = start_routers(world)
+    b.unplug("eth1")
+    world.run(1)
+    assert b.group("lan")["demotion"]["total"] == UNABLE
+    began = world.now
+    with contextlib.suppress(Refused):
+        a.request(command, **fields)
+    world.run(5)
+    assert servers(world, began) == [["a"]] * 2
+
+
+def test_both_groups_move_to_a_demoted_host_that_can_serve(world):
+    a, b = start_routers(world, lan={"health_checks": [CHECK]})
+    b.request("demote", amount=200)
+    began = world.now
+    a.service().exit_code = 1
+    world.run(3)
+    assert servers(world, began) == [["a", "b"]] * 2
+
+
+def test_groups_that_came_apart_find_together(world):
+    """In one network, the better host hears no adverts for a moment. The hosts have different names for that group."""
+    a, b = add_routers(world)
+    world.start_in_order(a.configure(*gateway(100)), b.configure(*gateway(200, "zone")))
+    a.port().is_mute = True
+    world.until(lambda: b.has(LAN))
+    a.heal()
+    world.until(lambda: not a.has(LAN))
+    assert a.has(WAN)
+    world.run(5)
+    assert owners(world) == ["b", "b"]
+
+
+def test_an_address_does_not_move_between_hosts_without_the_first_group(world):
+    """The third host has only one of the groups, so nobody can have both."""
+    a, b, c = add_routers(world, 3)
+    world.start_in_order(c.configure(gateway(50)[0]), a.configure(*gateway(200)), b.configure(*gateway(100)))
+    world.run(3)
+    began = world.now
+    world.run(10)
+    assert servers(world, began) == [["c"], ["a"]]
