@@ -78,7 +78,7 @@ def odd_characters(text: str, *, comments: str = "#") -> list[tuple[int, str]]:
 
     ``comments``: the characters that begin one. Comments do not count, and neither do typographic quotes between plain ones.
     """
-    string_or_comment = rf""""(?:[^"\\]|\\.)*+"?|'[^']*+'?|(?<!\S)[{re.escape(comments)}].*"""
+    string_or_comment = rf""""(?:[^"\\]|\\.|(?!))*+"?|'[^']*+'?|(?<!\S)[{re.escape(comments)}].*"""
 
     def without_prose(part: re.Match[str]) -> str:
         first, last = part[0][0], part[0][-1]

@@ -170,3 +170,14 @@ def test_readers_of_network_bytes_say_so() -> None:
         if isinstance(node, ast.FunctionDef) and re.match(r"_?(decode|unpack)", node.name) and not node.name.endswith("_untrusted")
     ]
     assert not suspects
+
+
+def test_possessive_groups_work_in_the_python_of_debian_12() -> None:
+    """In Python 3.11.2, a repetition of ``(?:...)*+`` that fails halfway keeps what it has consumed.
+
+    A last alternative that never matches restores the position: ``(?:...|(?!))*+``. An atomic group
+    would work too, but it needs memory for each repetition.
+    """
+    unguarded = re.compile(r"\(\?:.*(?<!\|\(\?!\))\)[*+]\+")
+    sources = [path for folder in PRODUCT for path in folder.rglob("*.py")]
+    assert [short(path) for path in sources if unguarded.search(path.read_text())] == []

@@ -40,7 +40,8 @@ _FLAGS = {
     "auto_linklocal", "no_prefer_iface", "deprecated", "debug", *_NOT_SHARED,
 }  # fmt: skip
 _RANGE = re.compile(
-    r"(?P<head>(?:[0-9a-f]*+[.:])*+)(?P<low>[0-9a-f]{1,4})-(?P<high>[0-9a-f]{1,4})(?P<tail>[.:][0-9a-f.:]*+)?", re.IGNORECASE | re.ASCII
+    r"(?P<head>(?:[0-9a-f]*+[.:]|(?!))*+)(?P<low>[0-9a-f]{1,4})-(?P<high>[0-9a-f]{1,4})(?P<tail>[.:][0-9a-f.:]*+)?",
+    re.IGNORECASE | re.ASCII,
 )
 _ADDRESS = re.compile(r"[0-9]++[-.][-0-9./]*+|[-0-9a-f]*+:[-\w:.%/]*+", re.IGNORECASE | re.ASCII)
 _NETMASK = re.compile(r"0x[0-9a-f]{8}|255\.[0-9.]+|[0-9]{1,3}", re.IGNORECASE | re.ASCII)

@@ -82,7 +82,7 @@ def _inherit(stanza: Stanza, template: Stanza | None, host: Host) -> None:
 def _entries(file: str, text: str) -> Iterator[Entry]:
     """A backslash continues any line but a comment."""
     number = 1
-    for found in re.finditer(r"[ \t]*+#.*\n?|(?:\\\n|.)*+\n?", text):
+    for found in re.finditer(r"[ \t]*+#.*\n?|(?:\\\n|.|(?!))*+\n?", text):
         keyword, value = [*found[0].replace("\\\n", "").strip().split(maxsplit=1), "", ""][:2]
         if keyword and not keyword.startswith("#"):
             # Scripts get each option as a variable, in whose name neither case nor the kind of dash counts.

@@ -54,7 +54,7 @@ def read_calls(interface: str, lines: Iterable[tuple[Line, str]], system: System
 def _lines(file: str, text: str) -> Iterator[tuple[Line, str]]:
     """A backslash at the end of a line continues it."""
     number = 1
-    for found in re.finditer(r"(?:\\\n|.)*+\n?", text):
+    for found in re.finditer(r"(?:\\\n|.|(?!))*+\n?", text):
         yield Line(file, number, ""), found[0].replace("\\\n", "")
         number += found[0].count("\n")
 

@@ -12,14 +12,14 @@ from carp_sidecar.importer.lines import Line
 _MAX_EXPANDED = 1024 * 1024
 """Characters that the variables of one file may add. Each line could double the text."""
 
-_EXPANSION = r"\$\{[^}\n]*+\}?|\$\((?:[^()]++|\((?:[^()]++|\([^()]*+\))*+\))*+\)?|`[^`]*+`?|\$(?:[A-Za-z_]\w*+|[0-9@*#?$!-])"
-_PART = rf"""\\[\s\S]|'[^']*+'|"(?:{_EXPANSION}|\\[\s\S]|[^"\\])*+"|{_EXPANSION}|[^ \t\n'"\\;&|()<>$`]++|\$"""
+_EXPANSION = r"\$\{[^}\n]*+\}?|\$\((?:[^()]++|\((?:[^()]++|\([^()]*+\)|(?!))*+\)|(?!))*+\)?|`[^`]*+`?|\$(?:[A-Za-z_]\w*+|[0-9@*#?$!-])"
+_PART = rf"""\\[\s\S]|'[^']*+'|"(?:{_EXPANSION}|\\[\s\S]|[^"\\]|(?!))*+"|{_EXPANSION}|[^ \t\n'"\\;&|()<>$`]++|\$"""
 _TOKEN = re.compile(
     r"(?P<blank>[ \t]++|\\\n|\\\Z|#.*)"
     r"""|<<-?[ \t]*+['"\\]?(?P<here>\w++)['"]?"""
     r"|(?P<redirection>[0-9]?[<>]++&?)"
     r"|(?P<end>&&|\|\||[\n;&|()])"
-    rf"|(?P<word>(?:{_PART})++)"
+    rf"|(?P<word>(?:{_PART}|(?!))++)"
     r"""|(?P<open_quote>['"])""",
     re.ASCII,
 )

@@ -24,15 +24,15 @@ _MAX_COMMANDS = 300
 _MAX_EXPANDED = 1024 * 1024
 """Characters that variables may add to the commands of one unit."""
 
-_QUOTED = r"""'(?:\\.|[^'\\])*+'|"(?:\\.|[^"\\])*+\""""
-_WORD = re.compile(rf"""(?:{_QUOTED}|\\.?|[^ \t\n'"\\])++|(?P<open_quote>['"])""", re.DOTALL)
+_QUOTED = r"""'(?:\\.|[^'\\]|(?!))*+'|"(?:\\.|[^"\\]|(?!))*+\""""
+_WORD = re.compile(rf"""(?:{_QUOTED}|\\.?|[^ \t\n'"\\]|(?!))++|(?P<open_quote>['"])""", re.DOTALL)
 _ESCAPE = re.compile(r"""\\(?:x[0-9a-fA-F]{2}|[0-3][0-7]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)""", re.DOTALL)
 _ESCAPED_LETTERS = dict(zip("abfnrtvs\\\"'", "\a\b\f\n\r\t\v \\\"'", strict=True))
 _NAME = r"[A-Za-z_][A-Za-z0-9_]*+"
 _ASSIGNMENT = re.compile(
     rf"""^[ \t]*+(?P<name>{_NAME})[ \t]*+=[ \t]*+
-    (?P<quoted>(?:(?:'[^']*+'|"(?:\\.|[^"\\])*+")[ \t]*+)*+)
-    (?P<rest>(?:\\.|[^\n\\])*+)""",
+    (?P<quoted>(?:(?:'[^']*+'|"(?:\\.|[^"\\]|(?!))*+")[ \t]*+|(?!))*+)
+    (?P<rest>(?:\\.|[^\n\\]|(?!))*+)""",
     re.MULTILINE | re.DOTALL | re.VERBOSE,
 )
 
@@ -128,7 +128,7 @@ def read_environment_file(file: str, text: str) -> dict[str, Variable]:
     for found in _ASSIGNMENT.finditer(text):
         number += text.count("\n", position, found.start())
         position = found.start()
-        pieces = re.findall(r"""'([^']*+)'|"((?:\\.|[^"\\])*+)\"""", found["quoted"], re.DOTALL)
+        pieces = re.findall(r"""'([^']*+)'|"((?:\\.|[^"\\]|(?!))*+)\"""", found["quoted"], re.DOTALL)
         quoted = "".join(single + re.sub(r'\\(?:\n|([$`"\\]))', r"\1", double) for single, double in pieces)
         rest = re.sub(r"\\(?:\n|(.))", r"\1", found["rest"].rstrip(" \t"))
         variables[found["name"]] = Variable(Line(file, number, ""), quoted + rest)

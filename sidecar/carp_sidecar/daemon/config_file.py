@@ -32,9 +32,9 @@ _MAX_STRINGS = 1_000_000
 _MAX_TABLES = 500_000
 """Tables and lists. A group has about ten, and the parser needs up to 1 KB for each."""
 _STRING_OR_COMMENT = (
-    r'"""(?:[^"\\]++|\\[\s\S]|"(?!""))*+"{0,5}'  # a string of several lines
-    r"|'''(?:[^']++|'(?!''))*+'{0,5}"  # the same without escapes
-    r'|"(?:[^"\\\n]++|\\.)*+"?'  # a string of one line, also in JSON
+    r'"""(?:[^"\\]++|\\[\s\S]|"(?!"")|(?!))*+"{0,5}'  # a string of several lines
+    r"|'''(?:[^']++|'(?!'')|(?!))*+'{0,5}"  # the same without escapes
+    r'|"(?:[^"\\\n]++|\\.|(?!))*+"?'  # a string of one line, also in JSON
     r"|'[^'\n]*+'?"  # the same without escapes
     r"|#.*"  # a comment
 )
