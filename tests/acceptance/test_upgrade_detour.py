@@ -1,4 +1,4 @@
-"""Detours of 0.2.0 and of today share a ring while one node after the other is upgraded, or rolled back."""
+"""Detours of a release and of today share a ring while one node after the other is upgraded, or rolled back."""
 
 import time
 
@@ -15,8 +15,9 @@ pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timeout(300)]
 
 
 @pytest.mark.parametrize("setup", [Setup(5, "spread"), Setup(5, "Local"), Setup(3, "Cluster", "second card")], ids=str)
-def test_no_connection_is_lost_in_an_upgrade_and_a_rollback(setup, tmp_path):
-    released = unpack("0f87029", tmp_path) / "sidecar"
+@pytest.mark.parametrize("commit", [pytest.param("0f87029", id="0.2.0"), pytest.param("e3a27670", id="0.3.0")])
+def test_no_connection_is_lost_in_an_upgrade_and_a_rollback(commit, setup, tmp_path):
+    released = unpack(commit, tmp_path) / "sidecar"
     with running(setup, sources=released) as service, OpenConnections(service.lab.client.namespace) as connections:
         for service.sources in (SOURCES, released):
             for name in service.names[1::2] + service.names[::2]:

@@ -123,7 +123,7 @@ class Service(Nodes):
             self.detours[name].wait(lambda status: status.get("neighbors") and not status.get("avoidedHosts"), "the others answer")
         claimants = self.names if "spread" in self.setup.policy else self.master
         pairs = [(name, claimant) for name in self.names for claimant in claimants if claimant != name]
-        if self.sources != SOURCES:  # An earlier release has no claims.
+        if not (self.sources / "carp_detour/plan/claims.py").exists():  # Version 0.2.0 has no claims.
             pairs = []
         if self.setup.network not in KEEPING:
             for name, claimant in pairs:
