@@ -13,7 +13,7 @@ from lab.detour_nodes import ask
 from lab.detour_setups import Setup, running
 from lab.detour_tables import load_all_tables
 from lab.namespace import wait_until
-from lab.sidecar import VIP4
+from lab.sidecar import CALM, VIP4, VIP6, start_cluster
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
@@ -86,7 +86,10 @@ def test_rules_from_a_saved_ruleset_are_written_again():
 def test_a_saved_ruleset_loads_again(lab, debian):
     """Otherwise a node whose administrator has saved its ruleset would boot without its firewall."""
     command = nft_command(debian) if debian else ["nft"]
+    (sidecar,) = start_cluster(lab, 1, addresses=[VIP4, VIP6], virtual_mac=False, host_ports="Closed", **CALM)
+    sidecar.wait_for(lambda group: group["fence"]["active"] == "Nftables", "has its tables")
     lab["a"].namespace.call(load_all_tables)
     saved = lab["a"].namespace.run(*command, "list ruleset")
     lab["b"].namespace.run(*command, "-f", "-", stdin=saved)
-    assert lab["b"].namespace.run(*command, "list tables") == lab["a"].namespace.run(*command, "list tables") != ""
+    loaded = lab["b"].namespace.run(*command, "list tables").splitlines()
+    assert loaded == [line.removesuffix(" {") for line in saved.splitlines() if line.startswith("table ")] != []
