@@ -13,6 +13,7 @@ nav:
       - Distributions: docs/distributions.md
       - Services: docs/services.md
       - Connections that survive: docs/detour.md
+      - Clients that only listen: docs/silent-clients.md
       - Behind an ingress controller: docs/ingress.md
       - Every node serves: docs/spread.md
       - Groups in Kubernetes: docs/kubernetes.md

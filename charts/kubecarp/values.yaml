@@ -124,7 +124,7 @@ agent:
 sidecar:
   # -- Port of the host for the sidecar's metrics and probes
   #metricsPort: 10112
-  # -- UDP port of the host at which other members ask whether this sidecar lives; the same on every member of a group
+  # -- Port of the host at which other members ask whether this sidecar lives (UDP) and fetch its list of clients (TCP); the same on every member of a group
   #probePort: 9112
   # -- System calls that sidecar and detour may make. A stricter profile: docs/security.md
   #seccompProfile: {type: RuntimeDefault}

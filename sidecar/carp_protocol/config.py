@@ -12,6 +12,7 @@ __all__ = [
     "DEFAULT_INTERVAL_S",
     "DEFAULT_STATE_DIR",
     "SHORTEST_FENCED_S",
+    "SHORTEST_RESET_AFTER_S",
     "Action",
     "Authentication",
     "Detection",
@@ -35,6 +36,7 @@ __all__ = [
     "default_failure_threshold",
 ]
 
+import math
 from dataclasses import dataclass, field
 from enum import Enum
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network, IPv6Address, IPv6Interface, IPv6Network
@@ -111,6 +113,11 @@ class Fence(Enum):
 SHORTEST_FENCED_S = 0.05
 """The shortest advertisement interval with a fence. Below it, two ticks of a slow kernel clock (HZ=100, 20 ms) use up half of the delay
 that a master is allowed."""
+
+
+_DEFAULT_RESET_AFTER_S = 3.0
+SHORTEST_RESET_AFTER_S = 0.6
+"""A new master asks the former one three times in this time whether it still serves."""
 
 
 class PeerMode(Enum):
@@ -274,6 +281,8 @@ class GroupConfig:
     """A program that the successor runs before a planned handover. The master serves until it has ended."""
     fence: Fence = Fence.AUTO
     host_ports: HostPorts = HostPorts.OPEN
+    reset_after_s: float | None = None
+    """As the document has it: None if it is left out, and infinite for ``Never``. ``silence_limit_s`` is the value that counts."""
     version: str = ""
     """Names this version of the group to the program that wrote it; the status repeats it."""
     written: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
@@ -283,6 +292,17 @@ class GroupConfig:
     def may_be_fenced(self) -> bool:
         """Whether a fence is wanted and can keep up with the interval."""
         return self.fence is not Fence.LIFETIME and self.advertisement_interval_s >= SHORTEST_FENCED_S
+
+    @property
+    def silence_limit_s(self) -> float:
+        """How long after a takeover the clients of a silent master are woken. Infinite: never.
+
+        That is the default of a gateway, because the other ends of its connections are not its clients.
+        """
+        if self.reset_after_s is not None:
+            return self.reset_after_s
+        is_gateway = self.routes or self.sync_group
+        return math.inf if is_gateway else _DEFAULT_RESET_AFTER_S
 
     @property
     def priority(self) -> int:
@@ -314,7 +334,7 @@ class SidecarConfig:
     metrics_address: str = "127.0.0.1:10112"
     """HOST:PORT of /metrics, /healthz and /readyz; empty: none."""
     probe_port: int = 9112
-    """UDP port on which a suspecting backup asks whether this sidecar lives; 0: none."""
+    """UDP port on which a suspecting backup asks whether this sidecar lives, and TCP port for the list of clients; 0: none."""
     log_format: str = "auto"
     """text, json, or auto: text on a terminal."""
     log_level: str = "info"

@@ -24,8 +24,12 @@ class Flag:
     """True or false."""
 
 
+@dataclass
 class Duration:
     """Text such as 500ms. The attribute holds seconds, and its name ends in ``_s``."""
+
+    endless: str = ""
+    """The word for an infinite duration, if the setting allows one."""
 
 
 @dataclass

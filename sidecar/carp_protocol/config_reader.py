@@ -17,6 +17,8 @@ __all__ = [
 
 import base64
 import binascii
+import contextlib
+import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -31,6 +33,7 @@ from .config import (
     DEFAULT_DETECTION,
     DEFAULT_INTERVAL_S,
     SHORTEST_FENCED_S,
+    SHORTEST_RESET_AFTER_S,
     Action,
     Authentication,
     Dialect,
@@ -47,8 +50,9 @@ from .config import (
     default_failure_threshold,
 )
 from .config_kinds import Choice, Duration, Flag, Kind, ListOf, Number, Setting, Table, Text
-from .config_table import ACTIONS, AUTHENTICATION, GROUP, HEALTH_CHECK, HTTP_GET, MAX_ADDRESSES, MAX_PATTERN, NETWORK, PEERS
+from .config_table import ACTIONS, AUTHENTICATION, GROUP, HEALTH_CHECK, HTTP_GET, MAX_ADDRESSES, MAX_PATTERN, NETWORK, NEVER, PEERS
 from .document import Fields, Problems
+from .durations import parse_duration_s
 from .errors import ConfigError
 from .routes import parse_reply_route, parse_route, parse_rule, parse_subnet
 
@@ -125,6 +129,7 @@ def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
         advertisement_interval_s=_read_interval_s(fields, authentication.mode),
         authentication=authentication,
         peers=_read_peers(fields.table("peers")),
+        reset_after_s=_read_reset_after_s(fields),
         health_checks=read_health_checks(fields),
         routes=_read_all(fields, "routes", parse_route),
         rules=_read_all(fields, "rules", parse_rule),
@@ -315,6 +320,23 @@ def _read_interval_s(fields: Fields, mode: Mode) -> float:
             f"{interval_s:g}s: Compatible mode knows whole seconds from 1s to 254s only; use Strict mode for others",
         )
     return interval_s
+
+
+def _read_reset_after_s(fields: Fields) -> float | None:
+    """A value that cannot be used counts as left out."""
+    if not fields.has("reset_after"):
+        return None
+    text = fields.text("reset_after", "") if fields.is_text("reset_after") else ""
+    if text == NEVER:
+        return math.inf
+    with contextlib.suppress(ValueError):
+        if SHORTEST_RESET_AFTER_S <= (seconds := parse_duration_s(text)) < math.inf:
+            return seconds
+    shortest = f"{SHORTEST_RESET_AFTER_S * 1000:g}ms"
+    fields.problem(
+        "reset_after", f'is not a duration of at least {shortest}; write one in quotes, such as "3s", or "{NEVER}" to switch it off'
+    )
+    return None
 
 
 def _read_peers(fields: Fields) -> Peers:

@@ -3,13 +3,15 @@
 A new setting needs a row here, and an attribute with its default in ``config``.
 """
 
-__all__ = ["ACTIONS", "AUTHENTICATION", "GROUP", "HEALTH_CHECK", "HTTP_GET", "MAX_ADDRESSES", "MAX_PATTERN", "NETWORK", "PEERS"]
+__all__ = ["ACTIONS", "AUTHENTICATION", "GROUP", "HEALTH_CHECK", "HTTP_GET", "MAX_ADDRESSES", "MAX_PATTERN", "NETWORK", "NEVER", "PEERS"]
 
 from . import config
 from .config_kinds import Choice, Duration, Flag, ListOf, Number, Old, Reach, Setting, Table, Text
 
 MAX_ADDRESSES = 32
 MAX_PATTERN = 64
+NEVER = "Never"
+"""Not Off, which YAML would read as false."""
 
 # fmt: off
 _NAME = Text(63, "^[a-zA-Z0-9]([-a-zA-Z0-9_.]*[a-zA-Z0-9])?$",
@@ -166,6 +168,10 @@ GROUP = Table(
             "Whether programs that listen on all addresses of the host, such as sshd, can be reached at the virtual ones. With Closed, "
             "ping and Services still work. It needs nftables in the kernel of the nodes.",
             Reach.CARP_POOL, filled_in=True, dispensable=True),
+    Setting("reset_after", Duration(endless=NEVER),
+            "How long a former master may be silent before its TCP clients are reset, at least 600ms, or Never. Without this, a client "
+            "that only waits or listens does not learn of a failover. The members need TCP port 9112 between them.",
+            Reach.CARP_POOL, left_out="3s, or Never for a group with routes or a sync group", dispensable=True),
     Setting("hook", _TEXTS, "A program to run when the state changes.", Reach.FILE, dispensable=True),
     Setting("prepare", _TEXTS, "A program that the next master runs before a planned handover.", Reach.FILE, dispensable=True),
     Setting("version", Text(63), "Any text, which the status repeats. The operator changes it whenever the entry changes.",

@@ -5,6 +5,7 @@ What is default is left out, except what a reader wants to see of a group. No ke
 
 __all__ = ["WriteKeys", "camel", "group_to_document", "key_texts", "snake", "to_document", "write_value"]
 
+import math
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, fields
 from enum import Enum
@@ -68,7 +69,7 @@ def write_value(value: Any, kind: Kind) -> Any:
     """The value of a setting as a document has it."""
     match kind:
         case Duration():
-            return format_duration_s(value)
+            return kind.endless if math.isinf(value) else format_duration_s(value)
         case ListOf():
             return [write_value(item, kind.item) for item in value]
         case Table():

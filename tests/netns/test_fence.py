@@ -42,7 +42,7 @@ BUSY_S = 5.0
 def tables(host: Host) -> list[str]:
     """The tables of the fence, by family and name."""
     lines = host.namespace.run("nft", "list", "tables").splitlines()
-    return sorted(line.removeprefix("table ") for line in lines if "kubecarp" in line)
+    return sorted(line.removeprefix("table ") for line in lines if "kubecarp" in line and "clients" not in line)
 
 
 def fenced(*members: Sidecar) -> None:

@@ -56,6 +56,7 @@ def group_status(name: str = "intranet", **fields: Any) -> dict[str, Any]:
         "health_checks": [],
         "fence": {"wanted": "Auto", "active": "Nftables", "reason": ""},
         "warnings": [],
+        "client_list": {"state": "Copied", "reason": "", "connections": 3, "backups": [], "woken": 0, "evicted": 0, "reset_after_s": 3.0},
     } | fields
 
 

@@ -21,6 +21,8 @@ import time
 from functools import partial
 from types import SimpleNamespace
 
+from carp_common.kernel.nft_encoding import extended
+from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.daemon import daemon  # noqa: F401 - it loads all modules of a running sidecar
 from carp_sidecar.demo.simulated.host import Kernel as Mood
@@ -106,6 +108,16 @@ class ControlWithoutSocket(ControlSocket):
         pass
 
 
+class NoClients(SilentClients):
+    """The kernel in memory has no TCP, so no group has a list of clients."""
+
+    def configure(self, groups, port):
+        pass
+
+    async def close(self):
+        pass
+
+
 def closing_thread(target, **_):
     """The only threads that are left close a socket."""
 
@@ -167,6 +179,8 @@ def stand_ins(clock, dice):
         (Tables, Transactions),
         (fence._exchange, exchange_with_nftables),
         (Exemptions, lambda _: SimpleNamespace(keep=lambda *_, **__: None)),
+        (SilentClients, NoClients),
+        (extended, lambda transaction, _: transaction),
         (read_host_ports, list),
         (survey.Survey, lambda: SimpleNamespace(sockets=(), rule_sets=())),
     ]

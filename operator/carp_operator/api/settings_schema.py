@@ -49,7 +49,8 @@ def _schema(kind: Kind, description: str, reach: Reach) -> Schema:
         case Number():
             schema = integer(description, kind.lowest, kind.highest)
         case Duration():
-            schema = text(description, longest=16 if is_strict else 32, pattern=DURATION)
+            pattern = f"{DURATION}|^{kind.endless}$" if kind.endless else DURATION
+            schema = text(description, longest=16 if is_strict else 32, pattern=pattern)
         case Choice():
             schema = text(description, longest=max(map(len, kind.by_word)))
             demands = {"enum": list(kind.by_word)}

@@ -5,15 +5,15 @@ An expression loads a value into a register, or works with what is there. The nu
 
 __all__ = [
     "ACK", "APPEND", "CREATE", "DUMP",
-    "Table", "Type", "attribute", "ct", "element", "expression", "goto", "lookup", "masked", "match", "message", "meta", "nested",
-    "number", "payload", "registers", "text", "transaction", "verdict",
+    "Table", "Type", "attribute", "ct", "element", "expression", "extended", "goto", "lookup", "masked", "match", "message", "meta",
+    "nested", "number", "payload", "registers", "text", "transaction", "verdict",
 ]  # fmt: skip
 
 import struct
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from carp_common.kernel.netlink import ACK, APPEND, CREATE, DUMP, HEADER, aligned, attribute, nested, request
+from carp_common.kernel.netlink import ACK, APPEND, CREATE, DUMP, HEADER, aligned, attribute, nested, request, split
 
 INET, IPV4, NETDEV, IPV6 = 1, 2, 5, 10
 PRE_ROUTING, LOCAL_IN, FORWARD, LOCAL_OUT, POST_ROUTING = range(5)
@@ -90,6 +90,12 @@ def transaction(messages: Sequence[bytes]) -> bytes:
     length, kind, flags, sequence, port = HEADER.unpack_from(messages[-1])
     last = HEADER.pack(length, kind, flags | ACK, sequence, port) + messages[-1][HEADER.size :]
     return b"".join([begin, *messages[:-1], last, end])
+
+
+def extended(whole: bytes, messages: Sequence[bytes]) -> bytes:
+    """A transaction with more messages at its end. The kernel would ignore a second transaction in the same datagram."""
+    *start, end = split(whole)
+    return b"".join([*start, *messages, end])
 
 
 class Table(NamedTuple):

@@ -129,6 +129,31 @@ _FAMILIES = (
         lambda g: [((c["name"],), c["passing"] is True) for c in g["health_checks"]],
         ("check",),
     ),
+    _Family(
+        GaugeMetricFamily,
+        "carp_client_list_state",
+        "1 for the state of the list of TCP clients. Shared on a master and Copied on a backup mean that a backup has it.",
+        lambda g: [((g["client_list"]["state"],), 1)],
+        ("state",),
+    ),
+    _Family(
+        GaugeMetricFamily,
+        "carp_client_connections",
+        "TCP connections in the list of this master, or in the copy of this backup.",
+        _single(lambda g: g["client_list"]["connections"]),
+    ),
+    _Family(
+        CounterMetricFamily,
+        "carp_clients_woken",
+        "Connections of a former master to whose clients this member has sent a keep-alive.",
+        _single(lambda g: g["client_list"]["woken"]),
+    ),
+    _Family(
+        CounterMetricFamily,
+        "carp_clients_evicted",
+        "Connections that were forgotten because the list was full.",
+        _single(lambda g: g["client_list"]["evicted"]),
+    ),
 )
 _BY_NAME = {family.name: family for family in _FAMILIES}
 _OLD_FAMILIES = tuple(replace(_BY_NAME[current], name=old, text=f"The old name of {current}.") for old, current in OLD_METRICS.items())

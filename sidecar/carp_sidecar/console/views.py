@@ -5,6 +5,7 @@ __all__ = [
     "check_table",
     "expected_side_effects",
     "group_detail",
+    "missing_client_lists",
     "paint_status",
     "status_table",
     "vhid_list",
@@ -86,6 +87,29 @@ def _fence_detail(fence: Mapping[str, str]) -> str:
     return f"{name} ({fence['wanted']}{': ' if fence['reason'] else ''}{fence['reason']})"
 
 
+def _clients_detail(clients: Mapping[str, Any]) -> str:
+    """Whether the clients that only listen would learn of a failover."""
+    count = "1 connection" if clients["connections"] == 1 else f"{clients['connections']} connections"
+    match clients["state"]:
+        case "Shared":
+            return f"{count}, copied by {', '.join(clients['backups'])}"
+        case "Copied":
+            return f"{count}, copied from the master"
+        case "Unshared":
+            return f"{count}, not shared: {clients['reason']}"
+    return f"no list: {clients['reason']}"
+
+
+def missing_client_lists(status: Mapping[str, Any]) -> list[str]:
+    """One line for each reason why this backup lacks the list of a master's clients."""
+    names: dict[str, list[str]] = {}
+    for group in status["groups"]:
+        clients = group.get("client_list")
+        if clients and clients["state"] == "Missing" and group["master"]:
+            names.setdefault(clients["reason"], []).append(group["name"])
+    return [f"No list of the clients of {', '.join(groups)}: {clean(reason)}" for reason, groups in names.items()]
+
+
 def _addresses(group: _Group, *, wide: bool) -> str:
     addresses = [entry["address"] for entry in group["addresses"]]
     if wide or len(addresses) <= 2:
@@ -158,6 +182,8 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
         ("Adverts", _adverts_detail(group["adverts"])),
         ("Takeover", "none yet" if group["takeover_s"] is None else f"last one took {format_interval(group['takeover_s'])}"),
     ]
+    if "client_list" in group:  # A sidecar of an earlier version has none.
+        facts.append(("Clients", _clients_detail(group["client_list"])))
     lines = [f"{name + ':':<14}{clean(value)}" for name, value in facts]
     lines += _section(f"Addresses ({held} of {len(group['addresses'])} held)", ("ADDRESS", "HELD"), _address_rows(group))
     lines += _section("Health checks", ("NAME", "PASSING", "MESSAGE"), [_check_row(check) for check in group["health_checks"]])

@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
+from carp_common.kernel.nft_encoding import extended
 from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig, SidecarConfig
 from carp_protocol.config_agent import Reading
@@ -22,8 +23,10 @@ from carp_protocol.errors import ConfigError
 from carp_protocol.health import Standing
 from carp_protocol.sync_group import UNABLE
 from carp_sidecar import __version__
+from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import Callback, ControlSocket
 from carp_sidecar.console.endpoints import Endpoints
+from carp_sidecar.daemon.client_roles import missing_addresses, role_of
 from carp_sidecar.daemon.concerns import Concerns
 from carp_sidecar.daemon.config_file import load, load_from_agent
 from carp_sidecar.daemon.departure import REPORT_LIMIT_S, Departure
@@ -118,6 +121,11 @@ class Daemon:
         self._netlink = Netlink(self._loop)
         self._fence = Fence(self._loop, owner(config.state_dir), self._fence_changed)
         self._host_ports = HostPorts()
+        self._clients = SilentClients(
+            owner(config.state_dir),
+            lambda name: role_of(self._runners.get(name), self._netlink.snapshot),
+            partial(missing_addresses, self._netlink.snapshot),
+        )
         self._signpost = Signpost(
             self._netlink,
             self._store,
@@ -182,7 +190,7 @@ class Daemon:
         self._fence.start()
         if self._fed:
             self._host_ports.start()
-        self._services.guardian.set_tables(self._fence.removal)
+        self._services.guardian.set_tables(extended(self._fence.removal, self._clients.removal))
         self._renew_at = self._loop.time() + _RENEW_S
         self._loop.call_at(self._renew_at, self._renew)
         for group in self._config.groups:
@@ -191,6 +199,7 @@ class Daemon:
             self._add(group, Standing.UNKNOWN if parked else Standing.FAILING)
             if parked:
                 self._runners[group.name].addresses.parking.pick_up(parked)
+        self._clients.configure(self._config.groups, self._config.probe_port)
         self._has_started.set()
         await self._serve_pages(self._page_addresses())
         await self._idle_queue.turn()  # A reload or a stop must find all groups started.
@@ -209,7 +218,7 @@ class Daemon:
         await self._close_groups()
         has_parked = bool(self._store.state.parked)
         self._idle_queue.flush()
-        await self._hooks.close()
+        await asyncio.gather(self._hooks.close(), self._clients.close())
         await self._serve_pages(())
         await self._control.close()
         for responder in self._responders.values():
@@ -370,6 +379,7 @@ class Daemon:
         log_change(_log, dated)
         if group:
             self._hooks.on_event(group, dated)
+            self._clients.review(group.name, change["source"] if change["event"] == "master" else "")
         for watcher in list(self._watchers):
             watcher(dated)
 
@@ -386,7 +396,10 @@ class Daemon:
     def status(self, names: Collection[str] | None = None) -> dict[str, Any]:
         now = self._loop.time()
         runners = self._runners.values() if names is None else [self._runners[name] for name in names if name in self._runners]
-        groups = [group_status(runner, self._netlink.snapshot, now, self._problems) for runner in runners]
+        groups = [
+            group_status(runner, self._netlink.snapshot, now, self._problems) | {"client_list": self._clients.status(runner.config)}
+            for runner in runners
+        ]
         if names:
             return {"groups": groups}
         status = {
@@ -486,6 +499,7 @@ class Daemon:
         self._store.save()
         await self._restart(restarts)
         await self._add_and_reconfigure(config, running)
+        self._clients.configure(config.groups, config.probe_port)
 
         await self._idle_queue.turn()  # until the new groups have started
         for name in wanted:  # The status has the order of the configuration.

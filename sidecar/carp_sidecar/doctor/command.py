@@ -11,6 +11,7 @@ from ipaddress import IPv4Address, IPv4Network
 from carp_protocol.errors import CarpError
 from carp_sidecar.console.tables import clean
 from carp_sidecar.console.views import vhid_list
+from carp_sidecar.doctor.client_port import check_client_port
 from carp_sidecar.doctor.diagnosis import diagnose
 from carp_sidecar.doctor.exchange import ask_interface, exchange
 
@@ -43,13 +44,15 @@ def doctor(arguments: Namespace) -> int:
         problems = diagnose(reports, arguments.address, arguments.vhid)
     names = sorted(clean(report.name) for report in reports)
     in_use = own.vhids_in_use
+    notes = check_client_port({clean(report.name): report.source for report in others})
     if arguments.output == "json":
-        sys.stdout.write(json.dumps({"members": names, "problems": problems, "vhids_in_use": in_use}, indent=2) + "\n")
+        sys.stdout.write(json.dumps({"members": names, "problems": problems, "notes": notes, "vhids_in_use": in_use}, indent=2) + "\n")
     else:
         if problems:  # They contain text from other hosts, which must not control the terminal.
             sys.stdout.write("".join(f"- {clean(problem)}\n" for problem in problems))
         else:
             sys.stdout.write(f"{', '.join(names)}: no problem was found\n")
+        sys.stdout.write("".join(f"Note: {note}\n" for note in notes))
         if in_use:
             sys.stdout.write(f"VHIDs in use on {interface}: {vhid_list(in_use)}\n")
     return _PROBLEMS if problems else 0

@@ -32,6 +32,7 @@ FULL: dict[str, Any] = {
     "macAddress": "Interface",
     "detection": "DeadTime",
     "fence": "Required",
+    "resetAfter": "Never",
     "healthChecks": [
         {
             "name": "web",

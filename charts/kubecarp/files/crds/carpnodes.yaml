@@ -426,6 +426,13 @@ spec:
                       description: Whether programs that listen on all addresses of the host, such as sshd, can be reached
                         at the virtual ones. With Closed, ping and Services still work. It needs nftables in the kernel of
                         the nodes.
+                    resetAfter:
+                      type: string
+                      maxLength: 32
+                      description: How long a former master may be silent before its TCP clients are reset, at least 600ms,
+                        or Never. Without this, a client that only waits or listens does not learn of a failover. The members
+                        need TCP port 9112 between them.
+                      pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$|^Never$
                     version:
                       type: string
                       maxLength: 63

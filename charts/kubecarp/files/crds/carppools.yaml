@@ -293,6 +293,13 @@ spec:
                     - Open
                     - Closed
                     default: Closed
+                  resetAfter:
+                    type: string
+                    maxLength: 16
+                    description: 'How long a former master may be silent before its TCP clients are reset, at least 600ms,
+                      or Never. Without this, a client that only waits or listens does not learn of a failover. The members
+                      need TCP port 9112 between them. Default: 3s, or Never for a group with routes or a sync group.'
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$|^Never$
                   onCordon:
                     type: string
                     maxLength: 8

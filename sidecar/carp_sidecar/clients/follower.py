@@ -1,0 +1,174 @@
+"""Connects a backup to the hosts of its masters. All groups with the same master share one connection."""
+
+__all__ = ["Endpoint", "Follower", "Subscription"]
+
+import asyncio
+import errno
+import os
+import socket
+from collections.abc import Callable
+from typing import NamedTuple
+
+from carp_common.backoff import Backoff
+from carp_sidecar.clients.connection import BROKEN, Channel, Connection
+from carp_sidecar.clients.stream import BadStream, Kind, Message
+from carp_sidecar.clients.tasks import Tasks
+
+_CONNECT_S = 3.0
+_FIRST_PAUSE_S = 0.2
+_LONGEST_PAUSE_S = 15.0
+"""A master that is a BSD refuses every attempt."""
+
+
+class Endpoint(NamedTuple):
+    """Where a master listens."""
+
+    address: str
+    port: int
+    scope: int = 0
+    """The index of the interface, if the address is link-local."""
+
+
+class Subscription:
+    """The wish of one group for the list of one master. It outlasts connections."""
+
+    def __init__(self, endpoint: Endpoint, vhid: int, key: bytes, request: Message, receive: Callable[[Message], None]) -> None:
+        self.endpoint = endpoint
+        self.vhid = vhid
+        self.key = key
+        self.request = request
+        """The message SUBSCRIBE."""
+        self.receive = receive
+        self.channel: Channel | None = None
+        self.problem = ""
+        """Why the master has sent nothing since the last failure, a phrase."""
+
+    def send(self, message: Message) -> None:
+        """Without a connection, the message is lost."""
+        if self.channel:
+            self.channel.send(message)
+
+
+class Follower:
+    """Keeps a connection to each master that a group has subscribed to."""
+
+    def __init__(self) -> None:
+        self._masters: dict[Endpoint, _Master] = {}
+        self._tasks = Tasks("the connection to a master")
+
+    def subscribe(self, subscription: Subscription) -> None:
+        """Begin a subscription, or try it again if the master has refused it."""
+        master = self._masters.get(subscription.endpoint)
+        if master is None:
+            master = self._masters[subscription.endpoint] = _Master(subscription.endpoint)
+        if master.task is None or master.task.done():
+            master.task = self._tasks.create(master.run())
+        master.add(subscription)
+
+    def unsubscribe(self, subscription: Subscription) -> None:
+        master = self._masters[subscription.endpoint]
+        master.remove(subscription)
+        if not master.subscriptions and master.task:
+            master.task.cancel()
+            del self._masters[subscription.endpoint]
+
+    def close(self) -> None:
+        self._tasks.cancel()
+
+
+class _Master:
+    """The connection to one host."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self.subscriptions: dict[Subscription, None] = {}
+        self.task: asyncio.Task[None] | None = None
+        self._endpoint = endpoint
+        self._connection: Connection | None = None
+        self._by_channel: dict[int, Subscription] = {}
+        self._last_channel = 0
+        self._backoff = Backoff(_FIRST_PAUSE_S, _LONGEST_PAUSE_S)
+
+    def add(self, subscription: Subscription) -> None:
+        self.subscriptions[subscription] = None
+        if self._connection and not subscription.channel:
+            self._last_channel += 1
+            self._by_channel[self._last_channel] = subscription
+            subscription.channel = Channel(self._connection, self._last_channel, subscription.vhid, subscription.key)
+            subscription.send(subscription.request)
+
+    def remove(self, subscription: Subscription) -> None:
+        del self.subscriptions[subscription]
+        subscription.send(Message(Kind.UNSUBSCRIBE))
+        self._close_channel(subscription)
+
+    def _close_channel(self, subscription: Subscription) -> None:
+        if subscription.channel:
+            del self._by_channel[subscription.channel.number]
+            subscription.channel = None
+
+    async def run(self) -> None:
+        while True:
+            try:
+                await self._follow()
+            except BROKEN as error:
+                for subscription in self.subscriptions:
+                    # A master ends a connection on which it has refused every channel. The refusal says more than the end.
+                    if not (subscription.problem and isinstance(error, EOFError)):
+                        subscription.problem = _describe(error, self._endpoint)
+            await asyncio.sleep(self._backoff.next_s())
+
+    async def _follow(self) -> None:
+        connection = await _connect(self._endpoint)
+        try:
+            async with asyncio.timeout(_CONNECT_S):
+                await connection.greet()
+            self._connection = connection
+            for subscription in self.subscriptions:
+                self.add(subscription)
+            while True:
+                header, sealed = await connection.read()
+                if receiver := self._by_channel.get(header.channel):
+                    self._receive(receiver, sealed)
+        finally:
+            connection.abort()
+            self._connection = None
+            for subscription in self.subscriptions:
+                self._close_channel(subscription)
+
+    def _receive(self, subscription: Subscription, sealed: bytes) -> None:
+        assert subscription.channel
+        if not sealed:
+            subscription.problem = f"{self._endpoint.address} refuses the group: it has another key, or its reset_after is Never"
+            self._close_channel(subscription)
+        elif message := subscription.channel.open_untrusted(sealed):
+            self._backoff.reset()
+            subscription.problem = ""
+            subscription.receive(message)
+
+
+async def _connect(endpoint: Endpoint) -> Connection:
+    address, port, scope = endpoint
+    is_ipv6 = ":" in address
+    opened = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, socket.SOCK_STREAM)
+    try:
+        opened.setblocking(False)
+        async with asyncio.timeout(_CONNECT_S):
+            await asyncio.get_running_loop().sock_connect(opened, (address, port, 0, scope) if is_ipv6 else (address, port))
+        return await Connection.over(opened, is_master=False)
+    except BaseException:
+        opened.close()
+        raise
+
+
+def _describe(error: Exception, endpoint: Endpoint) -> str:
+    """Say why a connection has failed, and what to do."""
+    place = f"TCP port {endpoint.port} of {endpoint.address}"
+    if isinstance(error, BadStream):
+        return f"{place} cannot be used, because {error}"
+    if not isinstance(error, OSError) or error.errno in (errno.ECONNRESET, errno.EPIPE):
+        return f"{place} has closed the connection"
+    if error.errno == errno.ECONNREFUSED:
+        causes = "it runs another CARP program or a version before 0.4.0, its reset_after is Never, or its firewall refuses the port"
+        return f"{place} is closed: {causes}"
+    cause = os.strerror(error.errno) if error.errno else "no answer"
+    return f"{place} cannot be reached ({cause}); allow it in the firewall of that host"

@@ -1,0 +1,206 @@
+"""Keeps the rules of ``rules`` in the kernel, and reads what they report through NFLOG."""
+
+__all__ = ["Reports", "parse_reports_untrusted"]
+
+import asyncio
+import contextlib
+import errno
+import logging
+import os
+import socket
+import struct
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from carp_common.kernel import netlink
+from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.socket_buffers import widen
+from carp_common.logs import log_event
+from carp_protocol.rate_limit import TokenBucket
+from carp_sidecar.clients.rules import REPORTED_BYTES, Rules
+from carp_sidecar.clients.table import CLOSED
+from carp_sidecar.clients.tasks import Tasks
+
+_log = logging.getLogger("carp_sidecar.clients")
+
+_CHECK_S = 3.0
+"""How often we look whether another program has removed the table. That is no transaction."""
+_RETRY_S = 30.0
+_PAUSE_S = 0.2
+"""Between two writes, because many groups may change one after the other."""
+_CLOSE_LIMIT_S = 2.0
+_BATCH = 128
+"""The kernel sends its reports when it has this many, or after 10 ms."""
+_BATCH_BYTES = 16_384
+_BATCHES_PER_S = 400
+"""Limits the processor time that a flood can take. The kernel drops the reports that do not fit into the socket."""
+_BUFFER_BYTES = 4 << 20
+
+# linux/netlink.h, linux/netfilter/nfnetlink_log.h
+_NETLINK_NETFILTER, _SOL_NETLINK, _NETLINK_NO_ENOBUFS = 12, 270, 5
+_PACKET, _CONFIGURE = 0x400, 0x401
+_COMMAND, _MODE, _BUFFER_SIZE, _TIMEOUT, _THRESHOLD = range(1, 6)
+_BIND, _COPY_PACKET = 1, 2
+_START = struct.Struct("=IH10xB9xB")
+"""The length and kind of a message, the family of its packet, and the hook in its first attribute."""
+_PRE_ROUTING = 0
+_ADDRESS_SIZES = {socket.AF_INET.value: 4, socket.AF_INET6.value: 16}
+_IPV4_WITHOUT_OPTIONS = 0x45
+_FIN_OR_RST = 0x1 | 0x4
+
+
+def parse_reports_untrusted(datagram: bytes) -> dict[bytes, bytes]:
+    """Return the last record of each connection in a batch. This never raises, and skips packets with IP options.
+
+    The packet is the last attribute of a message and has a fixed length, so no other attribute is read.
+    """
+    records = {}
+    end = 0
+    while end + _START.size <= len(datagram):
+        length, kind, family, hook = _START.unpack_from(datagram, end)
+        if length < _START.size or end + length > len(datagram):
+            break
+        end += length
+        size = _ADDRESS_SIZES.get(family)
+        if kind != _PACKET or size is None or length < REPORTED_BYTES[size]:
+            continue
+        packet = datagram[end - REPORTED_BYTES[size] : end]
+        has_plain_header = packet[0] == _IPV4_WITHOUT_OPTIONS if size == 4 else packet[6] == socket.IPPROTO_TCP
+        if not has_plain_header:
+            continue
+        key = packet[-16 - 2 * size : -12]
+        if hook != _PRE_ROUTING:  # The packet goes to the client.
+            key = key[size:-4] + key[:size] + key[-2:] + key[-4:-2]
+        records[key] = CLOSED if packet[-3] & _FIN_OR_RST else packet[-12:-4]
+    return records
+
+
+class Reports:
+    """Calls ``receive`` with each batch of records."""
+
+    def __init__(self, rules: Rules, receive: Callable[[dict[bytes, bytes]], None]) -> None:
+        self.problem = ""
+        """Why the kernel reports nothing, a phrase."""
+        self._loop = asyncio.get_running_loop()
+        self._rules = rules
+        self._thread = ThreadPoolExecutor(1, "client-rules")
+        self._receive = receive
+        self._tasks = Tasks("reading the kernel's reports about clients")
+        self._addresses: frozenset[bytes] = frozenset()
+        self._log_group = 0
+        self._changed = asyncio.Event()
+        self._keeper: asyncio.Task[None] | None = None
+        self._is_closing = False
+        self._socket: socket.socket | None = None
+        self._socket_group = 0
+        self._budget = TokenBucket(_BATCHES_PER_S, burst=_BATCHES_PER_S)
+
+    def watch(self, addresses: frozenset[bytes], log_group: int) -> None:
+        """Report the connections of these addresses from now on. Without addresses, there is no table."""
+        if (addresses, log_group) != (self._addresses, self._log_group):
+            self._addresses = addresses
+            self._log_group = log_group
+            self._changed.set()
+        if self._keeper is None or self._keeper.done():
+            self._keeper = self._tasks.create(self._keep())
+
+    async def close(self) -> None:
+        """Remove the table, unless another program keeps the kernel from that for too long."""
+        self._is_closing = True
+        self.watch(frozenset(), 0)
+        self._changed.set()
+        await self._tasks.wait(_CLOSE_LIMIT_S)
+        self._tasks.cancel()
+        self._thread.shutdown(wait=False)
+
+    async def _keep(self) -> None:
+        while True:
+            self._changed.clear()
+            is_last = self._is_closing
+            try:
+                await self._reconcile(self._addresses, self._log_group)
+            except OSError as error:
+                self._set_problem(_describe(error, self._log_group) if self._addresses else "")
+            else:
+                self._set_problem("")
+            if is_last:
+                return
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_RETRY_S if self.problem or not self._addresses else _CHECK_S):
+                    await self._changed.wait()
+            if self._changed.is_set() and not self._is_closing:
+                await asyncio.sleep(_PAUSE_S)
+
+    async def _reconcile(self, addresses: frozenset[bytes], log_group: int) -> None:
+        """Opening and closing a netfilter socket can wait for other programs, so the thread does that too."""
+        if self._socket and not (addresses and log_group == self._socket_group):
+            former = self._socket
+            self._socket = None
+            self._loop.remove_reader(former)
+            await self._loop.run_in_executor(self._thread, former.close)
+        if addresses and not self._socket:
+            self._socket = await self._loop.run_in_executor(self._thread, _open_log, log_group)
+            self._socket_group = log_group
+            self._resume()
+        await self._loop.run_in_executor(self._thread, self._write_table, addresses, log_group)
+
+    def _write_table(self, addresses: frozenset[bytes], log_group: int) -> None:
+        """Make a transaction only if the table differs."""
+        with contextlib.closing(Netfilter()) as kernel:
+            if not addresses:
+                if kernel.finds(self._rules.find_any()):
+                    kernel.commit(self._rules.removal())
+            elif not kernel.finds(self._rules.find(addresses, log_group)):
+                kernel.commit(self._rules.build(addresses, log_group))
+
+    def _set_problem(self, problem: str) -> None:
+        if problem and problem != self.problem:
+            log_event(_log, logging.WARNING, f"{problem}; clients that only listen will not learn that this host has died")
+        self.problem = problem
+
+    def _resume(self) -> None:
+        if self._socket:
+            self._loop.add_reader(self._socket, self._tasks.call, self._read, self._socket)
+
+    def _read(self, source: socket.socket) -> None:
+        """Read one batch in each turn of the event loop."""
+        if not self._budget.take(self._loop.time()):
+            self._loop.remove_reader(source)
+            self._loop.call_later(4 / _BATCHES_PER_S, self._tasks.call, self._resume)
+            return
+        try:
+            datagram = source.recv(2 * _BATCH_BYTES)
+        except OSError:
+            return
+        self._receive(parse_reports_untrusted(datagram))
+
+
+def _open_log(group: int) -> socket.socket:
+    """Return a socket that gets the packets of an NFLOG group. Raises OSError."""
+    settings = {
+        _COMMAND: bytes([_BIND]),
+        _MODE: struct.pack("!IBx", max(REPORTED_BYTES.values()), _COPY_PACKET),
+        _BUFFER_SIZE: _BATCH_BYTES.to_bytes(4),
+        _TIMEOUT: (1).to_bytes(4),  # in hundredths of a second
+        _THRESHOLD: _BATCH.to_bytes(4),
+    }
+    body = struct.pack("!xxH", group) + b"".join(netlink.attribute(kind, value) for kind, value in settings.items())
+    opened = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER)
+    try:
+        widen(opened, receive=_BUFFER_BYTES)
+        opened.setsockopt(_SOL_NETLINK, _NETLINK_NO_ENOBUFS, 1)
+        opened.send(netlink.request(_CONFIGURE, netlink.ACK, body))
+        for _, number in netlink.acknowledgements(opened.recv(2 * _BATCH_BYTES)):
+            if number:
+                raise OSError(number, os.strerror(number))
+    except OSError:
+        opened.close()
+        raise
+    return opened
+
+
+def _describe(error: OSError, log_group: int) -> str:
+    if error.errno in (errno.EPERM, errno.EBUSY):
+        return f"the kernel refuses NFLOG group {log_group} ({error.strerror}); if another program uses it, change probe_port"
+    remedy = "it needs nftables with NFT_LOG, NFT_CT and NETFILTER_NETLINK_LOG"
+    return f"the kernel cannot report connections ({error.strerror or 'no answer'}); {remedy}"

@@ -1,0 +1,170 @@
+"""The nftables rules that report the TCP connections of the virtual addresses, as netlink bytes. No IO.
+
+The rules send the header of a segment to NFLOG when a connection has opened, every 10 s while the
+client uses it, and when it ends. The set ``reported`` keeps the other segments from being reported.
+A SYN is never reported, so a SYN flood costs the sidecar nothing.
+
+The rules need no connection tracking, and see local servers and pods alike. They are the same on a
+master and on a backup, so a takeover needs no transaction.
+
+The comment above each rule is what ``nft list`` prints for IPv4. CLIENT stands for
+``ip saddr . tcp sport . ip daddr . tcp dport``, and TO_CLIENT for the same with both ends exchanged.
+"""
+
+__all__ = ["REPORTED_BYTES", "TICKLE_PRIORITY", "Rules"]
+
+import hashlib
+import socket
+import struct
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from carp_common.kernel import nft_encoding as nft
+from carp_sidecar.clients.table import MOST_CONNECTIONS
+
+TICKLE_PRIORITY = struct.pack("=I", 0xCA7B0000)
+"""The rules recognise a tickle by this priority, and so do those of the detour."""
+REPORTED_BYTES = {4: 20 + 16, 16: 40 + 16}
+"""By the size of an address: the IP header, and the TCP header up to its flags."""
+
+_REPEAT_MS = 10_000
+_CLOSING_MS = 1000
+"""The last acknowledgement of a connection must not bring it back into the list."""
+_BEFORE_CONNTRACK = -310
+_AFTER_SOURCE_NAT = 300
+_FIN, _SYN, _RST = 0x1, 0x2, 0x4
+_TCP_FLAGS_AT = 13
+_LOOPBACK = struct.pack("=I", 1)
+
+# linux/netfilter/nf_tables.h
+_META_PRIORITY, _META_IIF = 2, 4
+_DYNSET_SET_NAME, _DYNSET_OP, _DYNSET_SREG_KEY, _DYNSET_TIMEOUT = 1, 3, 4, 6
+_ADD, _UPDATE, _DELETE = 0, 1, 2
+_LOG_GROUP, _LOG_SNAPLEN = 1, 3
+
+
+class _Version(NamedTuple):
+    """What differs between IPv4 and IPv6."""
+
+    number: int
+    family: int
+    address: nft.Type
+    source_at: int
+
+    def is_tcp(self) -> bytes:
+        is_version = nft.match(nft.meta(nft.META_NFPROTO), bytes([self.family]))
+        return is_version + nft.match(nft.meta(nft.META_L4PROTO), bytes([socket.IPPROTO_TCP]))
+
+    def load_address(self, *, source: bool, register: int = nft.REGISTER) -> bytes:
+        offset = self.source_at if source else self.source_at + self.address.size
+        return nft.payload(nft.NETWORK_HEADER, offset, self.address.size, register)
+
+    def load_connection(self, *, from_client: bool) -> bytes:
+        registers = nft.registers(self.address, nft.PORT, self.address, nft.PORT)
+        loads = b""
+        for source in (from_client, not from_client):
+            loads += self.load_address(source=source, register=next(registers))
+            loads += nft.payload(nft.TRANSPORT_HEADER, 0 if source else 2, nft.PORT.size, next(registers))
+        return loads
+
+
+_VERSIONS = (_Version(4, nft.IPV4, nft.ADDRESS4, source_at=12), _Version(6, nft.IPV6, nft.ADDRESS6, source_at=8))
+
+
+class Rules:
+    """The table of one sidecar. ``owner`` differs between the sidecars of a host."""
+
+    def __init__(self, owner: str) -> None:
+        self._table = nft.Table(nft.INET, f"kubecarp-clients-{hashlib.sha256(owner.encode()).hexdigest()[:8]}")
+
+    @property
+    def name(self) -> str:
+        return self._table.name
+
+    def removal(self) -> list[bytes]:
+        """The messages that remove the table, whether it exists or not."""
+        return self._table.remove()
+
+    def find_any(self) -> bytes:
+        """A request that fails if there is no table. It waits for no transaction."""
+        return self._table.find()
+
+    def find(self, addresses: Collection[bytes], log_group: int) -> bytes:
+        """A request that fails unless the table is that of ``build``. An administrator may have loaded an older one."""
+        return self._table.find_chain(_edition(addresses, log_group))
+
+    def build(self, addresses: Collection[bytes], log_group: int) -> list[bytes]:
+        """The messages that replace the table."""
+        table = self._table
+        messages = [*table.remove(), table.create(), table.chain(_edition(addresses, log_group))]
+        messages.append(table.base_chain("received", nft.PRE_ROUTING, _BEFORE_CONNTRACK))
+        messages.append(table.base_chain("sent", nft.POST_ROUTING, _AFTER_SOURCE_NAT))
+        messages.append(table.base_chain("tickles", nft.LOCAL_OUT, _BEFORE_CONNTRACK))
+        for version in _VERSIONS:
+            if own := sorted(address for address in addresses if len(address) == version.address.size):
+                messages += self._rules(version, own, log_group)
+        return messages
+
+    def _rules(self, version: _Version, addresses: list[bytes], log_group: int) -> Iterator[bytes]:
+        table = self._table
+        virtual = f"addresses{version.number}"
+        reported = f"reported{version.number}"
+        chain = f"client{version.number}"
+        yield table.set(virtual, version.address)
+        yield from table.elements(virtual, [nft.element(address) for address in addresses])
+        connection = version.address.then(nft.PORT).then(version.address).then(nft.PORT)
+        yield table.set(reported, connection, flags=nft.TIMEOUT | nft.DYNAMIC, size=MOST_CONNECTIONS)
+        yield table.chain(chain)
+
+        is_tcp = version.is_tcp()
+        client = version.load_connection(from_client=True)
+        to_client = version.load_connection(from_client=False)
+        report = _log(log_group, REPORTED_BYTES[version.address.size])
+        note_end = _change(reported, _UPDATE, _CLOSING_MS)
+        accept = nft.verdict(nft.ACCEPT)
+
+        is_to_virtual = version.load_address(source=False) + nft.lookup(virtual)
+        is_from_outside = nft.match(nft.meta(_META_IIF), _LOOPBACK, nft.NOT_EQUAL)
+        # nft: meta l4proto tcp ip daddr @addresses4 iif != "lo" goto client4
+        yield table.rule("received", is_tcp, is_to_virtual, is_from_outside, nft.goto(chain))
+        # A client may use its port again.
+        # nft: tcp flags syn delete @reported4 { CLIENT } accept
+        yield table.rule(chain, is_tcp, _has_flag(_SYN), client, _change(reported, _DELETE), accept)
+        # nft: tcp flags fin,rst log group 9112 snaplen 36 update @reported4 { CLIENT timeout 1s } accept
+        yield table.rule(chain, is_tcp, _has_flag(_FIN | _RST), report, client, note_end, accept)
+        # If the set is full, the rule ends before the report.
+        # nft: CLIENT != @reported4 add @reported4 { CLIENT timeout 10s } log group 9112 snaplen 36
+        is_due = client + nft.lookup(reported, inverted=True)
+        yield table.rule(chain, is_tcp, is_due, client, _change(reported, _ADD, _REPEAT_MS), report)
+
+        is_from_virtual = version.load_address(source=True) + nft.lookup(virtual)
+        # nft: tcp flags fin,rst ip saddr @addresses4 log group 9112 snaplen 36 update @reported4 { TO_CLIENT timeout 1s }
+        yield table.rule("sent", is_tcp, _has_flag(_FIN | _RST), is_from_virtual, report, to_client, note_end)
+
+        # Connection tracking would take a tickle for a new connection, and then the detour would not pass the reply on.
+        # The reply has to be reported, because it shows that the client is awake.
+        is_tickle = nft.match(nft.meta(_META_PRIORITY), TICKLE_PRIORITY)
+        # nft: meta priority ca7b:0 notrack delete @reported4 { TO_CLIENT }
+        yield table.rule("tickles", is_tickle, is_tcp, nft.expression("notrack"), to_client, _change(reported, _DELETE))
+
+
+def _edition(addresses: Collection[bytes], log_group: int) -> str:
+    """The name of an empty chain that stands for the content of the table."""
+    digest = hashlib.sha256(log_group.to_bytes(2) + b"".join(sorted(addresses)))
+    return f"edition-{digest.hexdigest()[:8]}"
+
+
+def _has_flag(flags: int) -> bytes:
+    masked = nft.masked(nft.payload(nft.TRANSPORT_HEADER, _TCP_FLAGS_AT, 1), bytes([flags]))
+    return nft.match(masked, b"\0", nft.NOT_EQUAL)
+
+
+def _log(group: int, size: int) -> bytes:
+    return nft.expression("log", nft.attribute(_LOG_GROUP, group.to_bytes(2)), nft.number(_LOG_SNAPLEN, size))
+
+
+def _change(name: str, operation: int, lasts_ms: int = 0) -> bytes:
+    """Add, update or delete the element of a set whose key is in the register."""
+    lasts = nft.attribute(_DYNSET_TIMEOUT, lasts_ms.to_bytes(8)) if lasts_ms else b""
+    key = nft.number(_DYNSET_SREG_KEY, nft.REGISTER)
+    return nft.expression("dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, lasts)

@@ -1,0 +1,169 @@
+"""Accepts the connections of backups, and passes their messages to the groups.
+
+Anyone who reaches the port can connect. Until a connection has opened a channel with a group's key,
+it is a *stranger*. Strangers are few, slow and short-lived, so a flood of them costs little.
+"""
+
+__all__ = ["Publisher", "Server"]
+
+import asyncio
+import contextlib
+import logging
+import os
+import socket
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Protocol
+
+from carp_common.logs import log_event
+from carp_sidecar.clients.connection import BROKEN, Channel, Connection
+from carp_sidecar.clients.stream import BadStream, Header, Kind, Message, encode_refusal
+from carp_sidecar.clients.tasks import Tasks
+
+_log = logging.getLogger("carp_sidecar.clients")
+
+_MOST_STRANGERS = 16
+_STRANGER_S = 5.0
+_ACCEPT_PAUSE_S = 0.005
+_REFUSAL_PAUSE_S = 0.02
+_BACKLOG = 256
+
+
+class Publisher(Protocol):
+    """A group, as the server needs it."""
+
+    addresses: frozenset[bytes]
+    keys: tuple[bytes, ...]
+
+    def subscribed(self, channel: Channel, peer: str, rank: bytes) -> None:
+        """A backup has opened a channel."""
+
+    def from_backup(self, channel: Channel, message: Message) -> None:
+        """A message has arrived. The end of the connection counts as UNSUBSCRIBE."""
+
+
+class Server:
+    """Listens at one TCP port of all addresses."""
+
+    def __init__(self, groups_with: Callable[[int], Iterable[Publisher]]) -> None:
+        """``groups_with`` returns the groups that have a VHID."""
+        self.problem = ""
+        """Why no backup can connect, a phrase."""
+        self._groups_with = groups_with
+        self._port = 0
+        self._accepting: asyncio.Task[None] | None = None
+        self._strangers: dict[asyncio.Task[None], None] = {}
+        self._tasks = Tasks("the connection to a backup")
+
+    def listen(self, port: int) -> None:
+        """Listen at this port, or at none if it is 0. Call it again to retry. Open connections stay."""
+        if self._accepting and not self._accepting.done():
+            if port == self._port:
+                return
+            self._accepting.cancel()
+        self._accepting = None
+        self._port = port
+        if not port:
+            self.problem = ""
+            return
+        try:
+            listener = _open_listener(port)
+        except OSError as error:
+            problem = f"TCP port {port} cannot be opened ({os.strerror(error.errno or 0)}); free it, or change probe_port"
+            if problem != self.problem:
+                log_event(_log, logging.WARNING, f"no backup can fetch the list of clients, because {problem}")
+            self.problem = problem
+            return
+        self.problem = ""
+        self._accepting = self._tasks.create(self._accept(listener))
+        self._accepting.add_done_callback(lambda _: listener.close())
+
+    def close(self) -> None:
+        self._tasks.cancel()
+
+    async def _accept(self, listener: socket.socket) -> None:
+        while True:
+            with contextlib.suppress(OSError):  # The client has left, or there is no free descriptor.
+                connected, address = await asyncio.get_running_loop().sock_accept(listener)
+                if len(self._strangers) >= _MOST_STRANGERS:  # A real backup needs only a moment, so the oldest one goes.
+                    next(iter(self._strangers)).cancel()
+                task = self._tasks.create(self._serve(connected, address[0].removeprefix("::ffff:")))
+                self._strangers[task] = None
+                task.add_done_callback(lambda ended: self._strangers.pop(ended, None))
+            await asyncio.sleep(_ACCEPT_PAUSE_S)
+
+    async def _serve(self, connected: socket.socket, peer: str) -> None:
+        with contextlib.suppress(*BROKEN):
+            connection = await Connection.over(connected, is_master=True)
+            session = _Session(connection, peer, self._groups_with)
+            try:
+                async with asyncio.timeout(_STRANGER_S):
+                    await connection.greet()
+                    while not session.channels:
+                        await session.receive()
+                task = asyncio.current_task()
+                assert task
+                self._strangers.pop(task, None)
+                while True:
+                    await session.receive()
+            finally:
+                session.close()
+
+
+class _Session:
+    """The channels of one connection."""
+
+    def __init__(self, connection: Connection, peer: str, groups_with: Callable[[int], Iterable[Publisher]]) -> None:
+        self.channels: dict[int, tuple[Channel, Publisher]] = {}
+        self._connection = connection
+        self._peer = peer
+        self._groups_with = groups_with
+        self._highest = 0
+        """A number is used only once. Otherwise a recorded frame could open its channel again, with the same key stream."""
+
+    async def receive(self) -> None:
+        """Handle the next frame. Raises one of ``BROKEN``."""
+        header, sealed = await self._connection.read()
+        if header.channel in self.channels:
+            channel, group = self.channels[header.channel]
+            if message := channel.open_untrusted(sealed):
+                if message.kind is Kind.UNSUBSCRIBE:
+                    del self.channels[header.channel]
+                group.from_backup(channel, message)
+        elif header.channel <= self._highest:  # The backup has sent this before our refusal arrived.
+            await asyncio.sleep(_REFUSAL_PAUSE_S)
+        else:
+            self._highest = header.channel
+            if not self._open_channel(header, sealed):
+                self._connection.write(encode_refusal(header.channel, header.vhid))
+                await asyncio.sleep(_REFUSAL_PAUSE_S)
+
+    def _open_channel(self, header: Header, sealed: bytes) -> bool:
+        """Find the group by its key and an address. Names may differ between members, and two interfaces may have the same VHID."""
+        for group in self._groups_with(header.vhid):
+            for key in group.keys:
+                channel = Channel(self._connection, header.channel, header.vhid, key)
+                try:
+                    message = channel.open_untrusted(sealed)
+                except BadStream:
+                    continue
+                if message and message.kind is Kind.SUBSCRIBE and message.addresses & group.addresses:
+                    self.channels[header.channel] = channel, group
+                    channel.on_refusal = partial(self.channels.pop, header.channel, None)
+                    group.subscribed(channel, self._peer, message.rank)
+                    return True
+        return False
+
+    def close(self) -> None:
+        self._connection.abort()
+        for channel, group in self.channels.values():
+            group.from_backup(channel, Message(Kind.UNSUBSCRIBE))
+
+
+def _open_listener(port: int) -> socket.socket:
+    if socket.has_dualstack_ipv6():
+        listener = socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True, backlog=_BACKLOG)
+    else:
+        listener = socket.create_server(("0.0.0.0", port), backlog=_BACKLOG)
+    listener.setblocking(False)
+    return listener

@@ -1,0 +1,178 @@
+"""Connects the groups of a sidecar with the kernel's reports and with the other members."""
+
+__all__ = ["SilentClients"]
+
+import asyncio
+import logging
+import math
+from collections import defaultdict
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Any
+
+from carp_common.logs import log_event
+from carp_protocol.config import GroupConfig
+from carp_sidecar.clients import sockets
+from carp_sidecar.clients.follower import Follower, Subscription
+from carp_sidecar.clients.group import GroupClients, Role
+from carp_sidecar.clients.reports import Reports
+from carp_sidecar.clients.rules import Rules
+from carp_sidecar.clients.server import Server
+from carp_sidecar.clients.stream import MOST_RECORDS
+from carp_sidecar.clients.table import Quota, Record, server_of
+from carp_sidecar.clients.tasks import Tasks, in_batches
+from carp_sidecar.clients.tickles import send_tickles
+from carp_sidecar.runtime.timers import in_slices
+
+_log = logging.getLogger("carp_sidecar.clients")
+
+_REVIEW_S = 3.0
+"""Events start a review at once. This one repeats what has failed, and catches changes that have no event."""
+_GROUPS_AT_ONCE = 8
+_CLOSE_LIMIT_S = 2.5
+
+
+class SilentClients:
+    """All that the daemon knows of this package. No method raises, and only ``close`` waits."""
+
+    def __init__(self, owner: str, role_of: Callable[[str], Role], lacks: Callable[[Collection[bytes]], list[bytes]]) -> None:
+        """``role_of`` takes the name of a group. ``lacks`` returns those of some addresses that no interface has."""
+        self.port = 0
+        self.quota = Quota()
+        self.lacks = lacks
+        self._loop = asyncio.get_running_loop()
+        self._role_of = role_of
+        self._groups: dict[str, GroupClients] = {}
+        self._by_address: dict[bytes, GroupClients] = {}
+        self._socket_thread = ThreadPoolExecutor(1, "client-sockets")
+        self._rules = Rules(owner)
+        self._reports = Reports(self._rules, self._distribute)
+        self._server = Server(self._groups_with)
+        self._follower = Follower()
+        self._tasks = Tasks("the list of clients")
+        self._closing_groups = Tasks("the list of clients")
+        self._reviewing: asyncio.Task[None] | None = None
+        self._cannot_close = False
+
+    # ---- for the daemon ---------------------------------------------------------------------------------------
+
+    @property
+    def removal(self) -> list[bytes]:
+        """The nftables messages that remove our table, for the program that outlives this process."""
+        return self._rules.removal()
+
+    def configure(self, groups: Sequence[GroupConfig], port: int) -> None:
+        """Work for these groups from now on. ``port`` is also the number of the NFLOG group, so that two sidecars differ in both."""
+        if self._reviewing:
+            self._reviewing.cancel()
+        self._reviewing = self._tasks.create(self._run(groups, port))
+
+    def review(self, name: str, heard: str = "") -> None:
+        """The role of a group may have changed. ``heard`` is the master that it has begun to follow."""
+        if group := self._groups.get(name):
+            group.review(heard)
+
+    def status(self, config: GroupConfig) -> dict[str, Any]:
+        """``client_list`` in the status of a group."""
+        limit_s = config.silence_limit_s
+        status = {"state": "Off", "reason": "", "connections": 0, "backups": [], "woken": 0, "evicted": 0}
+        if group := self._groups.get(config.name):
+            status = group.status()
+            if status["state"] == "Unshared" and self._server.problem:
+                status["reason"] = self._server.problem
+        elif math.isinf(limit_s):
+            status["reason"] = "reset_after is Never" + (", the default of a gateway" if config.reset_after_s is None else "")
+        else:
+            status["reason"] = self._tasks.problem or ("it has not started yet" if self.port else "probe_port is 0")
+        return status | {"reset_after_s": None if math.isinf(limit_s) else limit_s}
+
+    async def close(self) -> None:
+        """Finish the handovers that have begun, and remove everything. Call it when the groups have left."""
+        self._tasks.cancel()
+        for name in list(self._groups):
+            self._remove(name)
+        await self._closing_groups.wait(_CLOSE_LIMIT_S)
+        self._server.close()
+        self._follower.close()
+        await self._reports.close()
+        self._socket_thread.shutdown(wait=False, cancel_futures=True)
+
+    # ---- the groups -------------------------------------------------------------------------------------------
+
+    async def _run(self, configs: Sequence[GroupConfig], port: int) -> None:
+        """Apply a configuration, then review it until the next one comes."""
+        self.port = port
+        enabled = {config.name: config for config in configs if port and math.isfinite(config.silence_limit_s)}
+        for name, group in list(self._groups.items()):
+            if name not in enabled or enabled[name].vhid != group.config.vhid:
+                self._remove(name)
+        by_address: dict[bytes, GroupClients] = {}
+        async for batch in in_batches(list(enabled.values()), _GROUPS_AT_ONCE):
+            for config in batch:
+                if config.name not in self._groups:
+                    self._groups[config.name] = GroupClients(config, self, partial(self._role_of, config.name))
+                group = self._groups[config.name]
+                group.configure(config)
+                by_address |= dict.fromkeys(group.addresses, group)
+        self._by_address = by_address
+        addresses = frozenset(by_address)
+        while True:
+            self._server.listen(port if enabled else 0)
+            self._reports.watch(addresses, port)
+            async for groups in in_batches(list(self._groups.values()), _GROUPS_AT_ONCE):
+                for group in groups:
+                    group.review()
+            await asyncio.sleep(_REVIEW_S)
+
+    def _remove(self, name: str) -> None:
+        self._closing_groups.start(self._groups.pop(name).close())
+
+    def _groups_with(self, vhid: int) -> list[GroupClients]:
+        return [group for group in self._groups.values() if group.config.vhid == vhid]
+
+    def _distribute(self, records: dict[bytes, bytes]) -> None:
+        by_group: dict[GroupClients | None, list[Record]] = defaultdict(list)
+        for record in records.items():
+            by_group[self._by_address.get(server_of(record[0]))].append(record)
+        for group, own in by_group.items():
+            if group:
+                for start in range(0, len(own), MOST_RECORDS):
+                    group.observe(own[start : start + MOST_RECORDS])
+
+    # ---- for the groups: see ``Host`` -------------------------------------------------------------------------
+
+    @property
+    def kernel_problem(self) -> str:
+        return self._reports.problem
+
+    def subscribe(self, subscription: Subscription) -> None:
+        self._follower.subscribe(subscription)
+
+    def unsubscribe(self, subscription: Subscription) -> None:
+        self._follower.unsubscribe(subscription)
+
+    def tickle(self, records: Sequence[Record], scope: int, *, with_syn: bool) -> None:
+        send_tickles(records, scope, with_syn=with_syn)
+
+    async def find_sockets(self, addresses: Collection[bytes]) -> dict[bytes, bytes]:
+        try:
+            if addresses:
+                return await self._loop.run_in_executor(self._socket_thread, in_slices, self._loop, sockets.find_sockets, addresses)
+        except OSError as error:
+            self._note_cannot_close(error)
+        return {}
+
+    async def close_sockets(self, chosen: Sequence[tuple[bytes, bytes]]) -> None:
+        """The thread gets a few at a time, so that this ends soon if the member becomes master again."""
+        try:
+            async for batch in in_batches(chosen, MOST_RECORDS):
+                await self._loop.run_in_executor(self._socket_thread, sockets.close_sockets, batch)
+        except OSError as error:
+            self._note_cannot_close(error)
+
+    def _note_cannot_close(self, error: OSError) -> None:
+        if not self._cannot_close:
+            self._cannot_close = True
+            remedy = "it needs INET_DIAG and INET_DIAG_DESTROY"
+            log_event(_log, logging.WARNING, f"the kernel cannot close the sockets of a former master ({error.strerror}); {remedy}")

@@ -1,0 +1,219 @@
+"""The bytes that a backup and a master exchange about their clients. No IO.
+
+Both sides begin with a greeting that has a random nonce. Frames follow. Each belongs to a *channel*,
+which a backup opens for one group, and is encrypted and signed with keys that are derived from the
+group's key, both nonces, the channel and the direction. docs/silent-clients.md has the format.
+"""
+
+__all__ = [
+    "GREETING_SIZE", "HEADER_SIZE", "MOST_RECORDS",
+    "BadStream", "Cipher", "Header", "Kind", "Message", "encode", "encode_refusal", "greeting", "parse_greeting_untrusted",
+    "parse_header_untrusted", "parse_message_untrusted",
+]  # fmt: skip
+
+import hashlib
+import hmac
+import struct
+from collections.abc import Sequence
+from enum import IntEnum
+from typing import NamedTuple
+
+from carp_protocol.errors import CarpError
+from carp_sidecar.clients.table import CLOSED, Record
+
+_MAGIC = b"carpcl\x00\x01"
+_NONCE_SIZE = 16
+GREETING_SIZE = len(_MAGIC) + _NONCE_SIZE
+_HEADER = struct.Struct("!IBH")
+HEADER_SIZE = _HEADER.size
+_TAG_SIZE = 16
+MOST_RECORDS = 256
+"""In one message, so that it is handled in a fraction of a millisecond."""
+_LONGEST_FRAME = 12_000
+_RANK_SIZE = 11
+_KEY_SIZES = (12, 36)
+_ADDRESS_SIZES = (4, 16)
+_NUMBERS_SIZE = 8
+_IS_CLOSED = 0x80
+_LONGEST_TEXT = 200
+
+
+class BadStream(CarpError):
+    """The other side has sent bytes that are not allowed. The text is a phrase."""
+
+
+class Kind(IntEnum):
+    """What a message says."""
+
+    # From a backup.
+    SUBSCRIBE = 1
+    """I want the list of the group with these addresses, and I have this rank. It is repeated when the rank changes."""
+    UNSUBSCRIBE = 2
+    ASK = 3
+    """I have become master. Do you still serve?"""
+    RESET = 4
+    """These connections of an earlier master have ended while I was master."""
+
+    # From a master.
+    BEGIN = 16
+    """Forget your copy, because the whole list follows."""
+    RECORDS = 17
+    COMPLETE = 18
+    """You have the whole list. If there is a text, it says why my kernel reports no connections."""
+    STANDBY = 19
+    """Better backups get the list."""
+    SERVING = 20
+    LEFT = 21
+    """I have handed over, and have named all connections that cannot go on."""
+
+    # From both.
+    DEAD = 32
+    """I am closing the sockets of these connections, so wake their clients."""
+
+
+_WITH_RECORDS = (Kind.RESET, Kind.RECORDS, Kind.DEAD)
+
+
+class Message(NamedTuple):
+    """Only the fields of its kind count."""
+
+    kind: Kind
+    records: Sequence[Record] = ()
+    rank: bytes = b""
+    """The lowest one belongs to the backup that would take over."""
+    addresses: frozenset[bytes] = frozenset()
+    text: str = ""
+
+
+class Header(NamedTuple):
+    """What precedes each frame, in plain text."""
+
+    channel: int
+    vhid: int
+    size: int
+    """Of the rest of the frame. With 0, the master refuses the channel."""
+
+
+def greeting(nonce: bytes) -> bytes:
+    return _MAGIC + nonce
+
+
+def parse_greeting_untrusted(data: bytes) -> bytes:
+    """Return the nonce. Raises BadStream."""
+    if len(data) != GREETING_SIZE or not data.startswith(_MAGIC):
+        raise BadStream("it speaks another protocol")
+    return data[len(_MAGIC) :]
+
+
+def parse_header_untrusted(data: bytes) -> Header:
+    """Raises BadStream."""
+    if len(data) != HEADER_SIZE:
+        raise BadStream("a header is cut off")
+    header = Header(*_HEADER.unpack(data))
+    if header.size > _LONGEST_FRAME:
+        raise BadStream("a frame is too long")
+    return header
+
+
+def encode_refusal(channel: int, vhid: int) -> bytes:
+    return _HEADER.pack(channel, vhid, 0)
+
+
+def encode(message: Message) -> bytes:
+    """The plain text of a message."""
+    parts = [bytes([message.kind]), message.rank, message.text.encode()[:_LONGEST_TEXT]]
+    parts += [bytes([len(address)]) + address for address in sorted(message.addresses)]
+    parts += [bytes([len(key) if numbers else len(key) | _IS_CLOSED]) + key + numbers for key, numbers in message.records]
+    return b"".join(parts)
+
+
+def parse_message_untrusted(plain: bytes) -> Message | None:
+    """Return None for a kind of a later version, which is ignored. Raises BadStream."""
+    if not plain:
+        raise BadStream("a message is empty")
+    try:
+        kind = Kind(plain[0])
+    except ValueError:
+        return None
+    body = plain[1:]
+    if kind in _WITH_RECORDS:
+        return Message(kind, records=_parse_records_untrusted(body))
+    if kind is Kind.SUBSCRIBE:
+        if len(body) < _RANK_SIZE:
+            raise BadStream("a rank is cut off")
+        return Message(kind, rank=body[:_RANK_SIZE], addresses=_parse_addresses_untrusted(body[_RANK_SIZE:]))
+    if kind is Kind.COMPLETE:
+        text = body[:_LONGEST_TEXT].decode("ascii", "ignore")
+        return Message(kind, text="".join(filter(str.isprintable, text)))
+    return Message(kind)
+
+
+def _parse_records_untrusted(body: bytes) -> list[Record]:
+    records = []
+    end = 0
+    while end < len(body):
+        key_size = body[end] & ~_IS_CLOSED
+        is_closed = body[end] & _IS_CLOSED
+        key_at = end + 1
+        numbers_at = key_at + key_size
+        end = numbers_at if is_closed else numbers_at + _NUMBERS_SIZE
+        if key_size not in _KEY_SIZES or end > len(body):
+            raise BadStream("a record has a wrong length")
+        records.append((body[key_at:numbers_at], CLOSED if is_closed else body[numbers_at:end]))
+    if len(records) > MOST_RECORDS:
+        raise BadStream("a message has too many records")
+    return records
+
+
+def _parse_addresses_untrusted(body: bytes) -> frozenset[bytes]:
+    addresses = set()
+    end = 0
+    while end < len(body):
+        size = body[end]
+        start = end + 1
+        end = start + size
+        if size not in _ADDRESS_SIZES or end > len(body):
+            raise BadStream("an address has a wrong length")
+        addresses.add(body[start:end])
+    return frozenset(addresses)
+
+
+class Cipher:
+    """Encrypts and signs the frames of one channel in one direction.
+
+    Python's standard library has no cipher, and the daemon loads no library for one. So the key stream
+    is SHAKE-256 of a secret and the number of the frame, and HMAC-SHA-256 signs the encrypted frame with
+    another secret. Both sides count the frames, so none can be repeated, left out or moved.
+    """
+
+    def __init__(self, key: bytes, nonces: bytes, channel: int, vhid: int, *, from_master: bool) -> None:
+        """``nonces``: that of the backup, then that of the master."""
+        context = _MAGIC + nonces + struct.pack("!IB?", channel, vhid, from_master)
+        self._stream_key = hmac.digest(key, context + b"encrypt", "sha256")
+        self._tag_key = hmac.digest(key, context + b"sign", "sha256")
+        self._channel = channel
+        self._vhid = vhid
+        self._count = 0
+
+    def seal(self, plain: bytes) -> bytes:
+        """Return the next frame, with its header."""
+        encrypted = self._apply_key_stream(plain)
+        frame = _HEADER.pack(self._channel, self._vhid, len(plain) + _TAG_SIZE) + encrypted + self._tag(encrypted)
+        self._count += 1
+        return frame
+
+    def open_untrusted(self, sealed: bytes) -> Message | None:
+        """Read what follows the header of the next frame. Raises BadStream."""
+        encrypted = sealed[:-_TAG_SIZE]
+        if not hmac.compare_digest(self._tag(encrypted), sealed[-_TAG_SIZE:]):
+            raise BadStream("a frame has a wrong signature")
+        plain = self._apply_key_stream(encrypted)
+        self._count += 1
+        return parse_message_untrusted(plain)
+
+    def _tag(self, encrypted: bytes) -> bytes:
+        return hmac.digest(self._tag_key, self._count.to_bytes(8) + encrypted, "sha256")[:_TAG_SIZE]
+
+    def _apply_key_stream(self, data: bytes) -> bytes:
+        key_stream = hashlib.shake_256(self._stream_key + self._count.to_bytes(8)).digest(len(data))
+        return (int.from_bytes(data) ^ int.from_bytes(key_stream)).to_bytes(len(data))

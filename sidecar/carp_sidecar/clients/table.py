@@ -1,0 +1,125 @@
+"""The list of the TCP connections of one group. No IO.
+
+A connection is known by its *key*: the client's address, the virtual address, the client's port and
+the server's port. Its *numbers* are the sequence number and the acknowledged number of one of the
+client's segments. Both stay as the packet has them, because plain bytes take the least memory.
+"""
+
+__all__ = ["CLOSED", "MOST_CONNECTIONS", "UNKNOWN", "Quota", "Record", "Table", "client_of", "is_ipv4", "server_of"]
+
+from collections.abc import Iterable
+from itertools import islice
+
+Record = tuple[bytes, bytes]
+"""The key of a connection, and its numbers or ``CLOSED``."""
+CLOSED = b""
+UNKNOWN = bytes(8)
+"""The numbers of a connection of which only the socket is known."""
+
+MOST_CONNECTIONS = 131_072
+"""The limit for all groups of a sidecar together."""
+_MOST_RESET = 16_384
+_EVICTED_AT_ONCE = 256
+_PORTS_SIZE = 4
+
+
+def is_ipv4(key: bytes) -> bool:
+    return len(key) == 2 * 4 + _PORTS_SIZE
+
+
+def client_of(key: bytes) -> bytes:
+    return key[: (len(key) - _PORTS_SIZE) // 2]
+
+
+def server_of(key: bytes) -> bytes:
+    return key[(len(key) - _PORTS_SIZE) // 2 : -_PORTS_SIZE]
+
+
+class Quota:
+    """Limits the tables of a sidecar. The largest one gives way, so a flood at one address spares the other groups."""
+
+    def __init__(self, limit: int = MOST_CONNECTIONS) -> None:
+        self.tables: set[Table] = set()
+        self._limit = limit
+        self._room = 0
+
+    def added(self, count: int) -> None:
+        """Note that a table has grown. The tables are counted only when the limit may have been reached."""
+        self._room -= count
+        while self._room < 0:
+            self._room = self._limit - sum(map(len, self.tables))
+            if self._room < 0:
+                max(self.tables, key=len).evict(_EVICTED_AT_ONCE)
+
+
+class Table:
+    """Keeps the connections that this host has seen apart from those that it has inherited from another master.
+
+    Both dictionaries are ordered by the time of the last report, and no key is in both.
+    """
+
+    def __init__(self, quota: Quota) -> None:
+        self.own: dict[bytes, bytes] = {}
+        self.inherited: dict[bytes, bytes] = {}
+        self.evicted = 0
+        """How many connections were forgotten because of the limit."""
+        self._reset: dict[bytes, bytes] = {}
+        self._quota = quota
+
+    def __len__(self) -> int:
+        return len(self.own) + len(self.inherited)
+
+    def __contains__(self, key: bytes) -> bool:
+        return key in self.own or key in self.inherited
+
+    def all_keys(self) -> list[bytes]:
+        return [*self.inherited, *self.own]
+
+    def numbers(self, key: bytes) -> bytes:
+        """The numbers of a connection, or ``CLOSED`` if the table lacks it."""
+        return self.own.get(key) or self.inherited.get(key, CLOSED)
+
+    def observe(self, records: Iterable[Record]) -> list[Record]:
+        """Take the reports of this host's kernel, and return those that change the list."""
+        changes = []
+        for key, numbers in records:
+            seen = self.own.pop(key, None)
+            inherited = self.inherited.pop(key, None)
+            if numbers:
+                self.own[key] = numbers
+            elif inherited and len(self._reset) < _MOST_RESET:
+                self._reset[key] = inherited
+            if numbers or seen or inherited:
+                changes.append((key, numbers))
+        self._quota.added(len(changes))
+        return changes
+
+    def inherit(self, records: Iterable[Record]) -> list[Record]:
+        """Take the records of another member, and return those that count. What this host has seen itself is newer."""
+        changes = [record for record in records if record[0] not in self.own]
+        for key, numbers in changes:
+            self.inherited.pop(key, None)
+            if numbers:
+                self.inherited[key] = numbers
+        self._quota.added(len(changes))
+        return changes
+
+    def take_reset(self) -> list[Record]:
+        """Return and forget the inherited connections that have ended here. Their former master may still have their sockets."""
+        records = list(self._reset.items())
+        self._reset.clear()
+        return records
+
+    def evict(self, count: int) -> None:
+        """Forget the connections that were reported longest ago."""
+        part = self.inherited or self.own
+        for key in list(islice(part, count)):
+            del part[key]
+            self.evicted += 1
+
+    def clear(self) -> list[dict[bytes, bytes]]:
+        """Empty the table. It takes milliseconds to free a full one, so the caller gets the content and frees it in steps."""
+        content = [self.own, self.inherited]
+        self.own = {}
+        self.inherited = {}
+        return content
