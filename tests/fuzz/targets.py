@@ -8,7 +8,7 @@ __all__ = ["TARGETS", "seeds"]
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from fuzz import bsd, documents, processes, wire
+from fuzz import bsd, clients, documents, processes, wire
 
 Run = Callable[[bytes], None]
 
@@ -31,6 +31,8 @@ TARGETS: dict[str, Target] = {
     "strict": Target(wire.strict, wire.strict_payloads, _ELECTION),
     "compatible": Target(wire.compatible, wire.compatible_payloads, _ELECTION),
     "probe": Target(wire.probe, wire.probes, "a question is answered with its own token, everything else with silence"),
+    "clients": Target(clients.client_stream, clients.stream_seeds, "only BadStream; nothing opens without the key; records can be used"),
+    "client-reports": Target(clients.client_reports, clients.report_seeds, "no exception; records can be used"),
     "health": Target(wire.health, wire.status_lines, "only BadPacket; the status of an HTTP check is a number"),
     "json": Target(documents.json_configuration, documents.json_seeds, _CONFIGURATION),
     "toml": Target(documents.toml_configuration, documents.toml_seeds, _CONFIGURATION),

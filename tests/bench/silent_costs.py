@@ -1,0 +1,141 @@
+"""What the list of clients costs in memory and processor time. ``silent_clients`` runs these measurements."""
+
+import contextlib
+import itertools
+import socket
+import statistics
+import struct
+import sys
+import time
+from pathlib import Path
+
+from bench import crowd_program
+from carp_common.kernel.socket_buffers import widen
+from lab.network import Lab
+from lab.sidecar import VIP4, Sidecar, group, start_cluster
+from lab.silent_clients import wait_copied, wait_rules
+
+CROWD = 10_000
+"""The connections of one process, to one port."""
+INTERVAL_S = 0.2
+_SO_TIMESTAMP = 29
+
+
+def start_crowd(lab, stack, port):
+    """Open CROWD idle connections to host a. They wait in the queue of a listener, which costs no thread."""
+    server = lab["a"].namespace
+    server.sysctl("net.core.somaxconn", 2 * CROWD)
+    stack.enter_context(server.call(lambda: socket.create_server(("", port), backlog=2 * CROWD)))
+    argv = [sys.executable, "-IS", crowd_program.__file__, VIP4, str(port), str(CROWD)]
+    crowd = lab.client.namespace.start(argv, lab.directory / "crowd.log", pipe=True)
+    stack.enter_context(crowd.stdout)
+    assert crowd.stdout.readline(), (lab.directory / "crowd.log").read_text()
+    return crowd
+
+
+def _megabytes(*members):
+    return [member.memory_kb() / 1024 for member in members]
+
+
+def _largest_growth(before, after):
+    return max(late - early for early, late in zip(before, after, strict=True))
+
+
+def _listen_to_adverts(host):
+    listener = host.namespace.socket(socket.AF_INET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 112)
+    listener.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton("224.0.0.18") + socket.inet_aton(host.address()))
+    listener.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMP, 1)
+    widen(listener, receive=4 << 20)
+    return listener
+
+
+def _latest_advert_ms(listener):
+    times = []
+    with contextlib.suppress(BlockingIOError):
+        while True:
+            _, ((_, _, stamp),), _, _ = listener.recvmsg(1500, 64)
+            seconds, microseconds = struct.unpack("@ll", stamp)
+            times.append(seconds + microseconds / 1e6)
+    return 1000 * (max(later - earlier for earlier, later in itertools.pairwise(times)) - INTERVAL_S)
+
+
+def memory(earlier_release, count):
+    """The memory of both members beside two of 0.3.0, and then with ``count`` connections."""
+    with Lab.simple(4) as lab, contextlib.ExitStack() as stack:
+        under = ["env", f"PYTHONPATH={earlier_release}/sidecar"]
+        earlier = [Sidecar(lab, lab[name], [group(vhid=2, addresses=["10.77.0.101"])]).start(under=under) for name in "cd"]
+        members = start_cluster(lab, 2)
+        wait_rules(members[0])
+        wait_copied(members[1], 0)
+        time.sleep(2)
+        idle = _megabytes(*members)
+        figures = {"memory without connections, more than 0.3.0 (MB)": _largest_growth(_megabytes(*earlier), idle)}
+        for member in earlier:
+            member.stop()
+        adverts = stack.enter_context(_listen_to_adverts(lab["c"]))
+        for port in range(8000, 8000 + count // CROWD):
+            start_crowd(lab, stack, port)
+        wait_copied(members[1], count)
+        members[1].stop()
+        wait_copied(members[1].start(), count)
+        figures[f"memory with {count} connections, more than without (MB)"] = _largest_growth(idle, _megabytes(*members))
+        figures["the latest advert while they open and a backup fetches them (ms late)"] = _latest_advert_ms(adverts)
+        return figures
+
+
+def _processor_s(members):
+    """Of the sidecars, and of this thread. The kernel charges the packets of a namespace to the thread that sends them."""
+    threads = [path for member in members for path in Path(f"/proc/{member.pid}/task").glob("*/schedstat")]
+    return time.thread_time() + sum(int(path.read_text().split()[0]) for path in threads) / 1e9
+
+
+def _exchange(client, server):
+    client.send(b"?")
+    server.send(server.recv(1))
+    client.recv(1)
+
+
+def _request_us(listener, members, *, reconnects):
+    """Call this in the client's namespace."""
+
+    def connect():
+        client = socket.socket()
+        client.connect((VIP4, 80))
+        return client, listener.accept()[0]
+
+    count = 1000 if reconnects else 10_000
+    client, server = connect()
+    began_s = _processor_s(members)
+    for _ in range(count):
+        _exchange(client, server)
+        if reconnects:
+            server.close()
+            client.close()
+            client, server = connect()
+    time.sleep(0.03)  # for the last reports
+    used_s = _processor_s(members) - began_s
+    server.close()
+    client.close()
+    return 1e6 * used_s / count
+
+
+def processor_time():
+    """The time of client, server and both sidecars for a request of one byte, with the feature and without it in turn."""
+    with contextlib.ExitStack() as stack:
+        setups = []
+        for setting in ("3s", "Never"):
+            lab = stack.enter_context(Lab.simple(2))
+            members = start_cluster(lab, 2, reset_after=setting)
+            setups.append((lab, stack.enter_context(lab["a"].namespace.call(socket.create_server, ("", 80))), members))
+        wait_rules(setups[0][2][0])
+        wait_copied(setups[0][2][1], 0)
+        figures = {}
+        for name, reconnects in (("an open", False), ("a new", True)):
+
+            def measure(lab, listener, members, reconnects=reconnects):
+                return lab.client.namespace.call(lambda: _request_us(listener, members, reconnects=reconnects))
+
+            on, off = map(statistics.median, zip(*([measure(*setup) for setup in setups] for _ in range(5)), strict=True))
+            figures[f"processor time of a request on {name} connection, without the list (µs)"] = off
+            figures[f"processor time of a request on {name} connection, more with the list (%)"] = 100 * (on / off - 1)
+        return figures

@@ -1,0 +1,91 @@
+"""Silent clients of a Service and of the control plane learn of a failover, with the chart and the example at their defaults."""
+
+import inspect
+import time
+
+import pytest
+
+from lab.control_plane import PORT
+from lab.namespace import wait_until
+from lab.programs import find
+from lab.real_cluster import READY_S
+from lab.services import assigned
+from lab.silent_clients import KINDS, Clients, Server, ask, wait_outcome
+from lab.survival import hand_over, power_off, wait_detours
+from lab.web_server import PORT as POD_PORT
+from lab.web_server import wait_served, wait_web_servers, web_server, web_service
+
+from .conftest import API_ADDRESS
+from .test_control_plane_address import CHECKED_S, control_planes, holders  # noqa: F401 - a fixture
+
+pytestmark = [
+    pytest.mark.acceptance,
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.timeout(900),
+]
+
+BEFORE_PING_S = 20
+"""Without help, kubectl notices a lost connection when it sends a ping, after 30 s of silence."""
+_PROGRAM = f"""import contextlib, os, socket, struct, threading, time
+{inspect.getsource(Server)}
+Server(socket.create_server(("", {POD_PORT})), os.environ["NODE"])
+time.sleep(9999)
+"""
+
+
+def silent_server():
+    daemon_set = web_server()
+    (container,) = daemon_set["spec"]["template"]["spec"]["containers"]
+    container["command"] = ["python", "-c", _PROGRAM]
+    container["readinessProbe"] = {"tcpSocket": {"port": POD_PORT}, "periodSeconds": 2}
+    return daemon_set
+
+
+@pytest.mark.parametrize("dying", ["master", "another node"])
+def test_a_slow_request_and_a_download_are_reset_whichever_node_dies(web, dying, goal):
+    web.api.delete("apps/v1/DaemonSet", "web", "default")
+    wait_until(lambda: not web.api.list("v1/Pod", "default"), READY_S, "the usual web servers are gone", 0.5)
+    web.apply(silent_server(), web_service("web"))
+    wait_web_servers(web)
+    (address,) = assigned(web.api)
+    wait_served(web, address)
+    wait_detours(web, address)
+    with Clients(web.client.namespace) as clients:
+        idle = {clients.connect(address, node): node for node in web.nodes}
+        hand_over(web, address)
+        time.sleep(4)
+        assert {one: ask(one) for one in idle} == idle
+
+        wait_detours(web, address)
+        (master,) = web.holders(address)
+        victim = master if dying == "master" else next(node for node in web.nodes if node != master)
+        silent = clients.open(address, KINDS if victim == master else ("waits", "downloads"), victim)
+        time.sleep(3)  # The detour knows a download by its acknowledgements.
+        died = power_off(web, victim)
+        wait_outcome(silent, "reset")
+    goal("until the last reset", 1000 * (max(client.ended_at for client in silent) - died), limit_ms=4000)
+
+
+def test_a_watch_ends_when_the_master_of_the_control_plane_address_dies(control_planes, goal):  # noqa: F811
+    cluster = control_planes
+    client = cluster.client.namespace
+    time.sleep(CHECKED_S)
+    config = cluster.plane.admin_kubeconfig(cluster.lab.directory / "watch.conf", f"https://{API_ADDRESS}:{PORT}")
+    log = cluster.lab.directory / "watch.log"
+
+    def connections():
+        return set(client.run("ss", "-Htn", "state", "established", "dst", API_ADDRESS).split()[2::4])
+
+    kubectl = [str(find("kubectl")), f"--kubeconfig={config}", "get", "namespaces", "--watch"]
+    watch = client.start(["env", "-i", f"HOME={cluster.lab.directory}", *kubectl], log)
+    try:
+        wait_until(lambda: "kube-system" in log.read_text(), READY_S, "kubectl has its list", 0.1)
+        time.sleep(1)
+        watching = connections()
+        assert watching
+        (master,) = holders(cluster)
+        died = power_off(cluster, master)
+        wait_until(lambda: not watching & connections(), BEFORE_PING_S, "the connection of the watch ends", 0.05)
+        goal("until the watch ends", 1000 * (time.monotonic() - died), limit_ms=4000)
+    finally:
+        watch.kill()

@@ -1,0 +1,62 @@
+"""What comes to the list of clients: the stream of another member, and the kernel's reports about packets."""
+
+import contextlib
+import socket
+import struct
+
+from carp_common.kernel import netlink
+from carp_sidecar.clients import stream
+from carp_sidecar.clients.reports import parse_reports_untrusted
+from carp_sidecar.clients.stream import BadStream, Cipher, Kind, Message
+from carp_sidecar.clients.table import CLOSED
+from carp_sidecar.clients.tickles import encode_tickle
+
+RECORDS = [(bytes(range(12)), bytes(range(8))), (bytes(range(36)), bytes(range(8))), (bytes(12), CLOSED), (bytes(36), CLOSED)]
+MESSAGES = [
+    Message(Kind.SUBSCRIBE, rank=bytes(range(11)), addresses=frozenset({bytes(4), bytes(16)})),
+    Message(Kind.COMPLETE, text="the kernel cannot report connections"),
+    *(Message(kind, records=RECORDS) for kind in (Kind.RECORDS, Kind.RESET, Kind.DEAD)),
+    *(Message(kind) for kind in (Kind.ASK, Kind.BEGIN, Kind.LEFT)),
+]
+
+
+def stream_seeds():
+    return [stream.greeting(bytes(16)), stream.encode_refusal(1, 1), *map(stream.encode, MESSAGES)]
+
+
+def client_stream(data):
+    """The input is tried as each part of the stream, and also as a message of a member that has the key."""
+    sender, receiver = (Cipher(b"key", bytes(32), 1, 1, from_master=True) for _ in range(2))
+    for parse in (stream.parse_greeting_untrusted, stream.parse_header_untrusted):
+        with contextlib.suppress(BadStream):
+            parse(data)
+    with contextlib.suppress(BadStream):
+        receiver.open_untrusted(data)
+        raise AssertionError("a frame without a signature was opened")
+    with contextlib.suppress(BadStream):
+        if message := receiver.open_untrusted(sender.seal(data[:10_000])[stream.HEADER_SIZE :]):
+            assert stream.parse_message_untrusted(stream.encode(message)) == message
+            assert message.text.isprintable()
+            _use(message.records)
+
+
+def report(packet, hook=0):
+    """A message of NFLOG about an IP packet."""
+    family, size = (socket.AF_INET, 36) if packet[0] >> 4 == 4 else (socket.AF_INET6, 56)
+    attributes = netlink.attribute(1, struct.pack("!HBx", 0, hook)) + netlink.attribute(9, packet[:size])
+    return netlink.request(0x400, 0, struct.pack("!BxH", family, 9112) + attributes)
+
+
+def report_seeds():
+    return [report(encode_tickle(key, numbers, with_syn=False), hook) * 2 for key, numbers in RECORDS if numbers for hook in (0, 4)]
+
+
+def client_reports(data):
+    _use(parse_reports_untrusted(data).items())
+
+
+def _use(records):
+    for key, numbers in records:
+        assert len(key) in (12, 36)
+        if numbers != CLOSED:
+            assert len(encode_tickle(key, numbers, with_syn=False)) in (40, 60)

@@ -1,0 +1,392 @@
+"""Clients that send nothing learn of a failover, and connections that can go on do so. tests/unit/clients tests the times."""
+
+import contextlib
+import socket
+import struct
+import sys
+import time
+
+import pytest
+
+from lab.detour import SOURCES
+from lab.detour_setups import Service, Setup
+from lab.namespace import wait_until
+from lab.network import Lab
+from lab.released import unpack
+from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master, wait_single_master
+from lab.silent_clients import KINDS, LIMIT_S, STRICT_FIREWALL, Clients, ask, serve, sockets_at, wait_copied, wait_outcome, wait_rules
+
+pytestmark = pytest.mark.needs("netns", "nft")
+
+BOTH = [VIP4, VIP6]
+QUIET = ("listens", "waits")
+SOON = {"reset_after": "600ms"}
+LATE = {"reset_after": "1h"}
+"""With this, a client that is reset was woken because of the handover, and not because the time was up."""
+
+
+@pytest.fixture
+def servers(lab):
+    with contextlib.ExitStack() as stack:
+        yield {name: stack.enter_context(serve(lab[name].namespace, name)) for name in "abc"}
+
+
+@pytest.fixture
+def clients(lab, servers):
+    lab.client.namespace.run("nft", STRICT_FIREWALL)
+    with Clients(lab.client.namespace) as opened:
+        yield opened
+
+
+def start(lab, count=2, **fields):
+    members = start_cluster(lab, count, **STEADY | fields)
+    for member in members:
+        wait_rules(member)
+    return members
+
+
+def wait_no_sockets(host, address):
+    wait_until(lambda: not sockets_at(host, address), LIMIT_S, f"{host.name} has no socket at {address}", 0.1)
+
+
+def wait_list(member, state, reason=""):
+    def is_so(one):
+        return one["client_list"]["state"] == state and reason in one["client_list"]["reason"]
+
+    return member.wait_for(is_so, f"its list is {state}: {reason}", LIMIT_S)["client_list"]
+
+
+# ---- hosts ----------------------------------------------------------------------------------------------------------
+
+
+def test_silent_clients_are_reset_when_the_master_dies(lab, clients):
+    a, b = start(lab, addresses=BOTH, **SOON)
+    silent = clients.open(VIP4) + clients.open(VIP6)
+    wait_copied(b, len(silent))
+    assert wait_list(a, "Shared")["backups"] == [b.host.address()]
+    lab["c"].namespace.run("nft", "-f", "-", stdin=a.host.namespace.run("nft", "list", "table", "inet", wait_rules(a)))
+
+    lab.kill(a.host)
+    wait_outcome(silent, "reset")
+    b.wait_for(lambda one: one["client_list"]["connections"] == 0, "forgets the connections")
+    assert b.group()["client_list"]["woken"] == len(silent)
+
+
+@pytest.mark.slow
+def test_a_handover_wakes_the_clients_that_cannot_go_on_and_closes_their_sockets(lab, servers, clients):
+    a, b = start(lab, addresses=BOTH, **LATE)
+    with Clients(a.host.namespace) as on_old, Clients(b.host.namespace) as on_new:
+        dead = clients.open(VIP4) + on_new.open(VIP4, QUIET) + on_old.open(VIP4, QUIET) + on_old.open(VIP6, QUIET)
+        going_on = clients.open(VIP6, QUIET)
+        wait_copied(b, 7)
+        hand_over(a, b)
+        wait_outcome(dead, "reset")
+    wait_no_sockets(a.host, VIP4)
+    servers["a"].speak()
+    wait_outcome(going_on, "answered")
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("address", BOTH)
+def test_a_client_that_uses_its_port_again_meets_no_old_socket_after_a_failback(lab, servers, address):
+    """An NFS client does that."""
+
+    def mount():
+        connection = lab.client.namespace.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        connection.bind(("", 700))
+        connection.settimeout(LIMIT_S)
+        connection.connect((address, 80))
+        return connection
+
+    a, b = start(lab, addresses=[address])
+    with mount() as first:
+        assert ask(first) == "a"
+        wait_copied(b, 1)
+        hand_over(a, b)
+        assert ask(first) == "ConnectionResetError"
+    with mount() as second:
+        assert ask(second) == "b"
+        wait_no_sockets(a.host, address)
+        hand_over(b, a)
+        assert ask(second) == "ConnectionResetError"
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("fault", ["stop", "kill -9", "hang", "failed check", "lost carrier"])
+def test_other_ends_of_a_master_wake_its_clients_and_close_its_sockets(lab, clients, fault):
+    is_planned = fault in ("stop", "failed check")
+    healthy = lab.directory / "healthy-a"
+    healthy.touch()
+    check = {"name": "server", "exec": {"command": ["test", "-e", str(healthy)]}, "period": "500ms", "timeout": "20s"}
+    fields = STEADY | (LATE if is_planned else SOON)
+    a = Sidecar(lab, lab["a"], [group(health_checks=[check], **fields)]).start()
+    a.wait_for(lambda one: one["state"] == "MASTER" and not one["demotion"]["total"], "is a healthy master")
+    b = Sidecar(lab, lab["b"], [group(advskew=50, **fields)]).start()
+    wait_rules(a)
+    silent = clients.open(VIP4, QUIET, "a")
+    wait_copied(b, len(silent))
+
+    faults = {"stop": a.stop, "kill -9": a.crash, "hang": a.freeze, "failed check": healthy.unlink}
+    faults.get(fault, lambda: lab.unplug(a.host))()
+    wait_outcome(silent, "reset")
+    if fault == "hang":
+        a.thaw()
+    lab.heal(a.host)
+    wait_no_sockets(a.host, VIP4)
+
+
+@pytest.mark.acceptance
+def test_a_master_that_wins_again_after_a_long_blackout_closes_the_sockets_of_the_reset_clients(lab, clients):
+    a, b = start(lab, **SOON)
+    silent = clients.open(VIP4, QUIET)
+    wait_copied(b, len(silent))
+    lab.cut(a.host)
+    wait_outcome(silent, "reset")
+    lab.heal(a.host)
+    wait_master(a, b)
+    wait_no_sockets(a.host, VIP4)
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("setting", ["Never", "30s"])
+@pytest.mark.parametrize("fault", ["blackout", "split brain"])
+def test_idle_connections_survive_a_short_fault_as_they_do_without_the_feature(lab, clients, fault, setting):
+    """The split brain lasts longer than its ``reset_after``, but the former master answers that it still serves."""
+    is_split = fault == "split brain"
+    a, b = start_cluster(lab, 2, **STEADY, reset_after="3s" if is_split and setting != "Never" else setting)
+    if setting != "Never":
+        wait_rules(a)
+    idle = [clients.connect(VIP4, "a") for _ in range(5)]
+    if setting != "Never":
+        wait_copied(b, len(idle))
+    if is_split:
+        lab.switch.run("nft", "table bridge adverts { chain wire { type filter hook forward priority 0; ip protocol 112 drop; }; }")
+    else:
+        lab.cut(a.host)
+    b.wait_state("MASTER", LIMIT_S)
+    time.sleep(5 if is_split else 1)
+    lab.switch.run("nft", "delete table bridge adverts", check=False)
+    lab.heal(a.host)
+    wait_master(a, b)
+    time.sleep(4)
+    assert [ask(one) for one in idle] == ["a"] * len(idle)
+    assert b.group()["client_list"]["woken"] == 0
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("fault", ["death", "handover"])
+def test_clients_behind_a_nat_router_that_drops_invalid_packets_are_reset(lab, servers, fault):
+    router, far, outside = lab.host("router"), lab.host("far"), lab.segment("outside")
+    lab.plug_in(router, lab["a"].port().segment, "eth0", "10.77.0.254/24")
+    lab.plug_in(router, outside, "eth1", "10.99.0.254/24")
+    lab.plug_in(far, outside, "eth0", "10.99.0.9/24")
+    router.namespace.sysctl("net.ipv4.ip_forward", 1)
+    far.namespace.ip("route add default via 10.99.0.254")
+    filtering = 'chain forward { type filter hook forward priority 0; ct state invalid drop; iif "eth0" ct state new drop; }'
+    translating = "chain out { type nat hook postrouting priority 100; masquerade fully-random; }"
+    router.namespace.run("nft", f"table ip router {{ {filtering}; {translating}; }}")
+    a, b = start(lab, **SOON)
+    with Clients(far.namespace) as clients:
+        silent = [client for _ in range(5) for client in clients.open(VIP4)]
+        wait_copied(b, len(silent))
+        if fault == "death":
+            lab.kill(a.host)
+        else:
+            hand_over(a, b)
+        wait_outcome(silent, "reset")
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize(
+    "fields",
+    [{"addresses": [VIP6]}, {"authentication": {"mode": "Compatible", "key": "secret"}, "advertisement_interval": "1s", "addresses": BOTH}],
+    ids=["link-local adverts", "Compatible"],
+)
+def test_other_kinds_of_group_have_a_list(lab, clients, fields):
+    a, b = start(lab, **SOON, **fields)
+    silent = clients.open(VIP6, QUIET)
+    wait_copied(b, len(silent))
+    lab.kill(a.host)
+    wait_outcome(silent, "reset")
+
+
+# ---- the stream -----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.slow
+def test_a_closed_port_is_reported_and_the_rules_come_back_and_go(lab):
+    lab["a"].namespace.run(
+        "nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 9112 reject with tcp reset; }; }"
+    )
+    a, b = start(lab)
+    wait_list(b, "Missing", f"TCP port 9112 of {a.host.address()} is closed")
+    wait_list(a, "Unshared")
+    assert "no list: TCP port 9112" in b.cli("status", "web").stdout
+    assert a.group()["warnings"] == b.group()["warnings"] == []
+
+    a.host.namespace.run("nft", "flush ruleset")
+    wait_rules(a)
+    wait_list(b, "Copied")
+    b.kill()
+    assert a.stop() == 0
+    assert [member.host.namespace.run("nft", "list", "tables") for member in (a, b)] == ["", ""]
+
+
+@pytest.mark.acceptance
+def test_groups_share_one_connection_through_reloads_and_a_rotation_of_keys(lab, clients):
+    old, new = "9f" * 32, "a7" * 32
+
+    def groups(advskew, key=old, accept=(), second="3s"):
+        signed = {"authentication": {"key": key, "accept_keys": list(accept)}}
+        other = group("other", 2, addresses=["10.77.0.101"], advskew=advskew, reset_after=second, **STEADY)
+        return [group(advskew=advskew, **STEADY, **SOON, **signed), other]
+
+    def reload(member, *arguments, **options):
+        member.configure(groups(*arguments, **options))
+        member.request("reload")
+
+    def streams():
+        return b.host.namespace.run("ss", "-Htn", "state", "established", "dport", "9112").split()[2::4]
+
+    a = Sidecar(lab, lab["a"], groups(0)).start()
+    wait_master(a, name="web")
+    wait_master(a, name="other")
+    b = Sidecar(lab, lab["b"], groups(50)).start()
+    wait_rules(a)
+    silent = clients.open(VIP4, QUIET)
+    wait_copied(b, len(silent), "web")
+    wait_copied(b, 0, "other")
+    (stream,) = streams()
+
+    for keys in ({"accept": [new]}, {"key": new, "accept": [old]}, {"key": new}):
+        reload(a, 0, **keys)
+        reload(b, 50, **keys)
+    reload(a, 0, key=new, second="Never")
+    b.wait_for(lambda one: "refuses the group" in one["client_list"]["reason"], "is refused", name="other")
+    silent += clients.open(VIP4, QUIET)
+    wait_copied(b, len(silent), "web")
+    assert streams() == [stream]
+    lab.kill(a.host)
+    wait_outcome(silent, "reset")
+
+
+@pytest.mark.acceptance
+def test_connections_without_the_key_get_no_list_and_keep_no_backup_out(lab, clients):
+    (a,) = start(lab, 1)
+    silent = clients.open(VIP4, QUIET)
+
+    def connect():
+        return stack.enter_context(lab["c"].namespace.call(socket.create_connection, (a.host.address(), 9112), LIMIT_S))
+
+    with contextlib.ExitStack() as stack:
+        idle = [connect() for _ in range(200)]
+        keyless = connect()
+        keyless.sendall(b"carpcl\0\1" + bytes(16) + struct.pack("!IBH", 1, 1, 40) + bytes(40))
+        with keyless.makefile("rb") as answer:
+            assert answer.read(24 + 7)[24:] == struct.pack("!IBH", 1, 1, 0)
+        b = Sidecar(lab, lab["b"], [group(advskew=50, **STEADY)]).start()
+        wait_copied(b, len(silent))
+        for connection in (*idle, keyless):
+            with contextlib.suppress(ConnectionResetError):
+                assert connection.recv(1) == b""
+    assert a.group()["transitions"] == 2
+    assert "Traceback" not in a.log()
+
+
+@pytest.mark.acceptance
+def test_an_upgrade_of_one_host_after_the_other_loses_no_idle_connection(lab, clients, tmp_path):
+    under = ["env", f"PYTHONPATH={unpack('e3a27670', tmp_path)}/sidecar"]
+    fields = STEADY | {"preemption": {"enabled": True}}
+    a = Sidecar(lab, lab["a"], [group(**fields)]).start(under=under)
+    a.wait_state("MASTER")
+    b = Sidecar(lab, lab["b"], [group(advskew=50, **fields)]).start(under=under)
+    wait_master(a, b)
+    assert "client_list" not in a.group()
+    idle = [clients.connect(VIP4, "a") for _ in range(5)]
+
+    b.stop()
+    wait_list(b.start(), "Missing", "a version before 0.4.0")
+    a.stop()
+    b.wait_state("MASTER")
+    wait_master(a.start(), b)
+    wait_rules(a)
+    time.sleep(4)
+    assert [ask(one) for one in idle] == ["a"] * len(idle)
+    wait_copied(b, len(idle))
+
+
+@pytest.mark.acceptance
+def test_doctor_notes_a_firewall_that_drops_the_port(lab):
+    lab["b"].namespace.run("nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 9112 drop; }; }")
+    code = "import sys; from carp_sidecar.doctor.client_port import *; print(*check_client_port(dict(b=sys.argv[1], c=sys.argv[2])))"
+    said = lab["a"].namespace.run("env", f"PYTHONPATH={SOURCES}", sys.executable, "-c", code, lab["b"].address(), lab["c"].address())
+    assert said.startswith("TCP port 9112 of b cannot be reached.")
+
+
+# ---- Services -------------------------------------------------------------------------------------------------------
+
+
+class Nodes(Service):
+    """Its pods run the server of the silent clients."""
+
+    def _listen(self, pod, name):
+        self.enter_context(serve(pod, name))
+
+
+@contextlib.contextmanager
+def service(policy):
+    """Three nodes with sidecars, detours and a pod each. Node a is master."""
+    with Lab.simple(3) as lab, Nodes(lab, Setup(3, policy), True, (), SOURCES) as nodes, Clients(lab.client.namespace) as clients:
+        members = start(lab, 3, host_ports="Closed")
+        nodes.master = "a"
+        nodes.wait_ready()
+        lab.client.namespace.run("nft", STRICT_FIREWALL)
+        yield lab, nodes, members, clients
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize(
+    "policy, dying, pods, kinds",
+    [
+        ("Local", "a", "a", KINDS),
+        ("Cluster", "a", "abc", KINDS),
+        ("Cluster", "c", "c", ("waits", "downloads")),
+        ("spread Cluster", "a", "aaaa", ("waits", "downloads")),
+    ],
+)
+def test_silent_clients_of_a_service_are_reset_when_a_node_dies(policy, dying, pods, kinds):
+    with service(policy) as (lab, _, members, clients):
+        silent = [client for pod in pods for client in clients.open(VIP4, kinds, pod)]
+        for backup in members[1:]:
+            wait_copied(backup, len(silent))
+        time.sleep(3)  # The detour knows a download by its acknowledgements.
+        lab.kill(lab[dying])
+        wait_outcome(silent, "reset")
+
+
+@pytest.mark.acceptance
+def test_idle_connections_of_a_service_survive_two_handovers():
+    with service("Cluster") as (_, nodes, members, clients):
+        idle = []
+        for successor in members[1:]:
+            master = wait_single_master(members)
+            idle += [clients.connect(VIP4) for _ in range(6)]
+            hop = f"dup to {master.host.address()} "
+            wait_until(lambda hop=hop, name=successor.host.name: hop in nodes.rules(name), LIMIT_S, "the master claims the address", 0.1)
+            hand_over(master, successor, to=successor.host.address())
+        time.sleep(5)
+        assert {ask(one) for one in idle} == set("abc")
+
+
+@pytest.mark.acceptance
+def test_woken_clients_of_a_spread_address_go_on_if_their_node_lives():
+    with service("spread") as (lab, _, members, clients):
+        idle = {clients.connect(VIP4, pod): pod for pod in "bc" * 5}
+        for backup in members[1:]:
+            wait_copied(backup, len(idle))
+        lab.kill(lab["a"])
+        successor = wait_single_master(members[1:])
+        successor.wait_for(lambda one: one["client_list"]["woken"] >= len(idle), "wakes the clients")
+        time.sleep(3)
+        assert {one: ask(one) for one in idle} == idle

@@ -1,0 +1,304 @@
+"""When clients are woken and sockets are closed. The members are in memory, and the clock jumps to the next timer."""
+
+import asyncio
+import functools
+import selectors
+from ipaddress import ip_address
+
+import pytest
+
+from carp_protocol.config import GroupConfig
+from carp_sidecar.clients.group import GroupClients, Role
+from carp_sidecar.clients.stream import Kind, Message, encode, parse_message_untrusted
+from carp_sidecar.clients.table import CLOSED, UNKNOWN, Quota
+
+VIP4, VIP6 = ip_address("192.0.2.10"), ip_address("2001:db8::10")
+CONFIG = GroupConfig(name="web", vhid=1, addresses=(VIP4, VIP6))
+NUMBERS = bytes(range(8))
+
+
+def connection(client, port=40000):
+    address = ip_address(client)
+    return address.packed + (VIP4 if address.version == 4 else VIP6).packed + port.to_bytes(2) + (80).to_bytes(2)
+
+
+V4, V6, POD, LOCAL6 = connection("192.0.2.200"), connection("2001:db8::200"), connection("192.0.2.201"), connection(VIP6)
+
+
+class JumpingLoop(asyncio.SelectorEventLoop):
+    def __init__(self):
+        self.now = 0.0
+        selector = selectors.SelectSelector()
+        selector.select = self._jump
+        super().__init__(selector)
+
+    def _jump(self, timeout):
+        self.now += max(timeout, 1e-6)
+        return []
+
+    def time(self):
+        return self.now
+
+
+def on_virtual_clock(test):
+    @functools.wraps(test)
+    def run(*arguments, **options):
+        with asyncio.Runner(loop_factory=JumpingLoop) as runner:
+            runner.run(test(*arguments, **options))
+
+    return run
+
+
+class Pipe:
+    """Stands for a channel and its connection. A member that is cut off sends and receives nothing."""
+
+    key = CONFIG.authentication.key
+
+    def __init__(self, ends, deliver):
+        self.connection = self
+        self._ends = ends
+        self._deliver = deliver
+
+    def send(self, message):
+        if not any(member.is_cut_off for member in self._ends):
+            asyncio.get_running_loop().call_soon(self._deliver, message)
+
+    def send_encoded(self, plain):
+        self.send(parse_message_untrusted(plain))
+
+    async def send_records(self, kind, records):
+        self.send_encoded(encode(Message(kind, records=records)))
+
+    async def drain(self):
+        pass
+
+
+class Member:
+    """The host of one member. Its clients reply to a tickle, and are reset, unless they are in ``deaf``."""
+
+    port = 9112
+    kernel_problem = ""
+
+    def __init__(self, number, others):
+        self.address = f"192.0.2.{number}"
+        self.quota = Quota()
+        self.role = Role(rank=number.to_bytes(11))
+        self.is_cut_off = False
+        self.sockets = set()
+        self.tickles = []
+        self.deaf = set()
+        self.group = GroupClients(CONFIG, self, lambda: self.role)
+        self._others = others
+        others[self.address] = self
+
+    def take_over(self):
+        self.role = self.role._replace(is_master=True, has_addresses=True, master="")
+        self.group.review()
+
+    def follow(self, master, *, has_handed_over=False):
+        self.role = self.role._replace(is_master=False, has_addresses=False, master=master.address, has_handed_over=has_handed_over)
+        self.group.review()
+
+    @property
+    def woken(self):
+        return {key for key, _, _ in self.tickles}
+
+    @property
+    def state(self):
+        return self.group.status()["state"]
+
+    def subscribe(self, subscription):
+        master = self._others.get(subscription.endpoint.address)
+        if master and not (subscription.channel or master.is_cut_off or self.is_cut_off):
+            back = Pipe((self, master), lambda message: subscription.channel and subscription.receive(message))
+            subscription.channel = Pipe((self, master), lambda message: master.group.from_backup(back, message))
+            asyncio.get_running_loop().call_soon(master.group.subscribed, back, self.address, subscription.request.rank)
+
+    def unsubscribe(self, subscription):
+        subscription.send(Message(Kind.UNSUBSCRIBE))
+        subscription.channel = None
+
+    def tickle(self, records, scope, *, with_syn):
+        self.tickles += [(key, numbers, with_syn) for key, numbers in records]
+        asyncio.get_running_loop().call_soon(self.group.observe, [(key, CLOSED) for key, _ in records if key not in self.deaf])
+
+    def lacks(self, addresses):
+        return [] if self.role.has_addresses else list(addresses)
+
+    async def find_sockets(self, addresses):
+        return dict.fromkeys(self.sockets, b"handle") if addresses else {}
+
+    async def close_sockets(self, chosen):
+        self.sockets -= {key for key, _ in chosen}
+
+
+async def members(count=2):
+    """The first one is master. It has a client of each IP version, one of a pod, and one on its own host."""
+    others = {}
+    master, *backups = (Member(number, others) for number in range(1, count + 1))
+    master.take_over()
+    master.sockets = {V4, V6, LOCAL6}
+    master.group.observe([(V4, NUMBERS)])
+    for backup in backups:
+        backup.follow(master)
+    await asyncio.sleep(10)
+    master.group.observe([(V6, NUMBERS), (POD, NUMBERS)])
+    await asyncio.sleep(1)
+    return master, *backups
+
+
+@on_virtual_clock
+async def test_the_clients_of_a_dead_master_are_woken_after_three_seconds_the_latest_first():
+    a, b = await members()
+    a.is_cut_off = True
+    b.take_over()
+    await asyncio.sleep(2.99)
+    assert b.tickles == []
+    await asyncio.sleep(0.02)
+    assert b.tickles == [(key, NUMBERS, False) for key in (POD, V6, V4)]
+
+
+@on_virtual_clock
+async def test_a_client_that_never_replies_gets_three_tickles_and_is_forgotten():
+    a, b, c = await members(3)
+    a.is_cut_off = True
+    b.deaf = {V4}
+    b.take_over()
+    c.follow(b)
+    await asyncio.sleep(60)
+    assert [with_syn for key, _, with_syn in b.tickles if key == V4] == [False, True, False]
+    assert b.group.status()["connections"] == c.group.status()["connections"] == 0
+
+
+@on_virtual_clock
+async def test_a_master_that_returns_in_time_loses_nothing():
+    a, b = await members()
+    a.is_cut_off = True
+    b.take_over()
+    await asyncio.sleep(2.9)
+    a.is_cut_off = False
+    b.follow(a, has_handed_over=True)
+    await asyncio.sleep(60)
+    assert a.tickles == b.tickles == []
+    assert a.sockets == {V4, V6, LOCAL6}
+    assert (b.state, b.group.status()["connections"]) == ("Copied", 3)
+
+
+@on_virtual_clock
+async def test_a_split_brain_wakes_no_client_until_the_former_master_falls_silent():
+    a, b = await members()
+    b.take_over()
+    await asyncio.sleep(60)
+    assert b.tickles == []
+    a.is_cut_off = True
+    await asyncio.sleep(3.1)
+    assert b.woken == {V4, V6, POD}
+
+
+@on_virtual_clock
+async def test_a_handover_wakes_only_the_clients_that_cannot_go_on():
+    a, b = await members()
+    b.take_over()
+    a.follow(b, has_handed_over=True)
+    await asyncio.sleep(0.1)
+    assert b.woken == {V4, LOCAL6}
+    assert a.sockets == {V6}
+    await asyncio.sleep(60)
+    assert b.woken == {V4, LOCAL6}
+    assert a.sockets == {V6}
+    b.group.observe([(V6, CLOSED)])
+    await asyncio.sleep(0.1)
+    assert a.sockets == set()
+
+
+@on_virtual_clock
+async def test_a_master_that_has_lost_its_carrier_keeps_its_sockets_for_three_seconds():
+    a, b = await members()
+    b.take_over()
+    a.follow(b)
+    await asyncio.sleep(2.9)
+    assert (a.sockets, b.tickles) == ({V4, V6, LOCAL6}, [])
+    await asyncio.sleep(0.5)
+    assert a.sockets == set()
+    assert b.woken >= {V4, V6, POD}
+
+
+@on_virtual_clock
+async def test_sockets_stay_if_the_successor_lacks_the_feature():
+    a, _ = await members()
+    a.follow(Member(9, {}), has_handed_over=True)
+    await asyncio.sleep(60)
+    assert a.sockets == {V4, V6, LOCAL6}
+
+
+@on_virtual_clock
+async def test_a_master_that_returns_too_late_closes_the_sockets_of_the_reset_clients():
+    a, b = await members()
+    a.is_cut_off = True
+    b.take_over()
+    await asyncio.sleep(10)
+    a.is_cut_off = False
+    a.group.observe([(V6, bytes(reversed(NUMBERS)))])  # This client has connected again from the same port.
+    b.follow(a, has_handed_over=True)
+    await asyncio.sleep(1)
+    assert a.sockets == {V6, LOCAL6}
+
+
+@on_virtual_clock
+async def test_the_loser_of_a_split_brain_has_its_own_clients_woken():
+    a, b = await members()
+    b.take_over()
+    b.sockets = {late := connection("192.0.2.202")}
+    await asyncio.sleep(10)
+    b.follow(a, has_handed_over=True)
+    await asyncio.sleep(3.5)
+    assert (b.sockets, a.tickles) == (set(), [(late, UNKNOWN, False)])
+
+
+@pytest.mark.parametrize("second_end", ["death", "handover"])
+@on_virtual_clock
+async def test_clients_are_woken_although_the_successor_goes_at_once(second_end):
+    a, b, c = await members(3)
+    a.is_cut_off = True
+    b.take_over()
+    c.follow(b)
+    await asyncio.sleep(0.5)
+    c.take_over()
+    b.is_cut_off = second_end == "death"
+    b.follow(c, has_handed_over=True)
+    await asyncio.sleep(3.1)
+    assert c.woken == {V4, V6, POD}
+
+
+@on_virtual_clock
+async def test_the_two_best_backups_have_the_list_and_a_named_successor_gets_it():
+    a, b, c, d = await members(4)
+    assert [one.state for one in (a, b, c, d)] == ["Shared", "Copied", "Copied", "Standby"]
+    b.role = b.role._replace(rank=b"\xff" * 11)
+    b.group.review()
+    await asyncio.sleep(0.1)
+    assert [one.group.status()["connections"] for one in (b, c, d)] == [0, 3, 3]
+
+    b.take_over()
+    a.follow(b, has_handed_over=True)
+    await asyncio.sleep(10)
+    assert (V4, NUMBERS, False) in b.tickles
+    assert a.sockets == {V6}
+
+
+@on_virtual_clock
+async def test_a_backup_says_that_the_kernel_of_its_master_reports_nothing():
+    a, b = await members()
+    a.kernel_problem = "the kernel cannot report connections"
+    a.group.review()
+    await asyncio.sleep(0.1)
+    assert (a.state, b.state) == ("Unshared", "Missing")
+    assert b.group.status()["reason"] == "on 192.0.2.1, the kernel cannot report connections"
+
+
+@on_virtual_clock
+async def test_an_unexpected_error_is_reported_and_not_raised():
+    a, _ = await members()
+    a.role = None
+    a.group.review()
+    assert "internal error" in a.group.status()["reason"]
