@@ -174,12 +174,13 @@ def test_a_demotion_by_hand_outlives_a_restart(lab: Lab) -> None:
 
 @pytest.mark.slow
 def test_what_a_stranger_on_the_segment_reaches_of_a_host(lab: Lab) -> None:
-    """One UDP port, and nothing of metrics and control."""
+    """One port in UDP and TCP, and nothing of metrics and control."""
     (first,) = start_cluster(lab, 1, addresses=[VIP4, VIP6], **STEADY)
     wait_until(lambda: answers(first.host, "127.0.0.1"), 15, "the metrics are served on the host")
     for address in (first.host.address(), VIP4):
         assert not answers(lab.client, address)
-    assert listening(first.host, "tcp") | listening(first.host, "tcp6") == {("127.0.0.1", METRICS_PORT)}
+    assert listening(first.host, "tcp") == {("127.0.0.1", METRICS_PORT)}
+    assert {port for _, port in listening(first.host, "tcp6")} == {PROBE_PORT}
     assert {port for _, port in listening(first.host, "udp") | listening(first.host, "udp6")} == {PROBE_PORT}
 
 
