@@ -174,10 +174,8 @@ def test_without_preemption_one_master_remains_and_has_one_successor(world, prio
     assert (priority(successor), hooks) == (priority(best), 1)
 
 
-@pytest.mark.xfail(reason="a worse backup that is first keeps the address", raises=AssertionError)
-@pytest.mark.parametrize("seed", [0])
 @pytest.mark.parametrize("how", HOW)
-def test_the_best_backup_is_master_in_the_end_although_it_was_late(world, how, seed):
+def test_the_best_backup_is_master_in_the_end_although_it_was_late(world, how):
     start_members(world, 3, "far apart")
     cause_faults(world)
     successor, best, _ = replace_master(world, how, late_s=0.6 if how == "death" else 0.2)
