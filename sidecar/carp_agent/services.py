@@ -161,6 +161,7 @@ def _shared(ports: tuple[Port, ...]) -> tuple[Port, ...]:
 def frontends(name: str, service: Service, slices: Sequence[Slice], node: str, zone: str) -> Iterator[Frontend]:
     """One for each address and port, as this node sees it. ``zone`` is empty if it is unknown."""
     is_too_large = _is_too_large(service, slices)
+    targets = {} if is_too_large else _targets(slices)
     for address in service.addresses:
         for port in service.ports:
             frontend = Frontend(name, address.packed, port.protocol, port.number, (), address.external)
@@ -168,7 +169,7 @@ def frontends(name: str, service: Service, slices: Sequence[Slice], node: str, z
             if is_too_large:
                 yield frontend._replace(obstacle=Obstacle.TOO_LARGE)
                 continue
-            pods = _pods(slices, port, len(address.packed))
+            pods = _pods(targets.get((port.name, port.protocol), ()), len(address.packed))
             ready = [pod for pod in pods.values() if pod.ready]
             # Hints count only if all ready pods have them.
             by_node = all(pod.for_nodes for pod in ready)
@@ -208,17 +209,24 @@ def _is_too_large(service: Service, slices: Iterable[Slice]) -> bool:
     return pods > _MOST_PODS or entries > _MOST_ENTRIES
 
 
-def _pods(slices: Iterable[Slice], port: Port, address_size: int) -> dict[tuple[bytes, int], _Pod]:
+def _targets(slices: Iterable[Slice]) -> dict[tuple[str, int], list[tuple[int, list[_Pod]]]]:
+    """By name and protocol of a port: its number and its pods in each slice."""
+    targets: dict[tuple[str, int], list[tuple[int, list[_Pod]]]] = {}
+    for part in slices:
+        pods = list(map(_Pod._make, json.loads(part.pods)))
+        for port in part.ports:
+            targets.setdefault((port.name, port.protocol), []).append((port.number, pods))
+    return targets
+
+
+def _pods(targets: Iterable[tuple[int, list[_Pod]]], address_size: int) -> dict[tuple[bytes, int], _Pod]:
     """By address and port. A named port can have another number in each slice, and a pod can be in two slices for a moment."""
     found: dict[tuple[bytes, int], _Pod] = {}
-    for part in slices:
-        for target in part.ports:
-            if (target.name, target.protocol) != (port.name, port.protocol):
-                continue
-            for pod in map(_Pod._make, json.loads(part.pods)):
-                address = bytes.fromhex(pod.address)
-                if len(address) == address_size and (pod.ready or (address, target.number) not in found):
-                    found[address, target.number] = pod
+    for number, pods in targets:
+        for pod in pods:
+            address = bytes.fromhex(pod.address)
+            if len(address) == address_size and (pod.ready or (address, number) not in found):
+                found[address, number] = pod
     return found
 
 
