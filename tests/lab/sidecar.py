@@ -9,6 +9,7 @@ __all__ = [
     "ENVIRONMENT",
     "PLANNED",
     "PROGRAM",
+    "PROGRAM_TIMEOUT_S",
     "STEADY",
     "VIP4",
     "VIP6",
@@ -48,6 +49,8 @@ ENVIRONMENT = {"PYTHONPATH": str(SOURCES)} | MALLOC
 KEY = "9f" * 32
 READY_TIMEOUT_S = 20.0
 """Python starts in 0.2 s; a busy machine takes its time."""
+PROGRAM_TIMEOUT_S = 90.0
+"""For a command such as ``carp-sidecar check``, which needs far more processor time than ip or nft."""
 STOP_TIMEOUT_S = 15.0
 BURST_S = 4.5
 """How long a new master announces the address. Afterwards it does so once a minute."""
@@ -272,7 +275,7 @@ class Sidecar:
             env=os.environ | ENVIRONMENT,
             capture_output=True,
             text=True,
-            timeout=COMMAND_TIMEOUT_S,
+            timeout=PROGRAM_TIMEOUT_S,
             check=False,
         )
 

@@ -10,7 +10,7 @@ from typing import Self
 
 from lab.namespace import COMMAND_TIMEOUT_S, LabError, wait_until
 from lab.network import Host
-from lab.sidecar import SOURCES
+from lab.sidecar import PROGRAM_TIMEOUT_S, SOURCES
 
 UNIT = Path(__file__).resolve().parents[2] / "examples" / "systemd" / "carp-sidecar.service"
 NAME = "carp-sidecar"
@@ -103,11 +103,11 @@ class Systemd:
         self._init = Path(f"/proc/{self._holder.pid}/task/{self._holder.pid}/children").read_text().strip()
         return bool(self._init) and self._enter("systemctl", "list-units").returncode == 0
 
-    def _enter(self, *argv: str, timeout_s: float = COMMAND_TIMEOUT_S) -> "subprocess.CompletedProcess[str]":
+    def _enter(self, *argv: str, timeout_s: float = PROGRAM_TIMEOUT_S) -> "subprocess.CompletedProcess[str]":
         inside = ["nsenter", f"--target={self._init}", "--pid", "--mount", "--cgroup", "--net", "--", *argv]
         return subprocess.run(inside, capture_output=True, text=True, timeout=timeout_s, check=False)
 
-    def run(self, *argv: str, timeout_s: float = COMMAND_TIMEOUT_S) -> str:
+    def run(self, *argv: str, timeout_s: float = PROGRAM_TIMEOUT_S) -> str:
         """Run a program to its end and return what it printed; LabError when it fails."""
         done = self._enter(*argv, timeout_s=timeout_s)
         if done.returncode:

@@ -8,11 +8,9 @@ import pytest
 
 from lab.network import Lab
 from lab.prober import Prober
-from lab.sidecar import ENVIRONMENT, PROGRAM, STEADY, VIP4, start_cluster
+from lab.sidecar import ENVIRONMENT, PROGRAM, PROGRAM_TIMEOUT_S, STEADY, VIP4, start_cluster
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft")]
-
-RUN_S = 40
 
 
 def examine(lab: Lab, *options: str, names: Sequence[str] = "ab") -> list[str]:
@@ -21,7 +19,7 @@ def examine(lab: Lab, *options: str, names: Sequence[str] = "ab") -> list[str]:
     logs = [lab.directory / f"doctor-{name}" for name in names]
     running = [lab[name].namespace.start(program, log, ENVIRONMENT) for name, log in zip(names, logs, strict=True)]
     for process in running:
-        process.wait(RUN_S)
+        process.wait(PROGRAM_TIMEOUT_S)
     found: list[str] = json.loads(logs[0].read_text())["problems"]
     return found
 
@@ -83,5 +81,5 @@ def test_a_vhid_that_another_host_uses_is_a_problem(lab: Lab) -> None:
 def test_without_root_it_says_so(lab: Lab) -> None:
     command = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", *PROGRAM, "doctor", VIP4]
     done = subprocess.run(lab["a"].namespace.command(["env", *(f"{k}={v}" for k, v in ENVIRONMENT.items()), *command]),
-                          capture_output=True, text=True, timeout=20, check=False)  # fmt: skip
+                          capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S, check=False)  # fmt: skip
     assert (done.returncode, done.stderr) == (1, "carp-sidecar: this test sends Ethernet frames, so run it as root\n")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from lab.network import Lab
-from lab.sidecar import ENVIRONMENT, KEY
+from lab.sidecar import ENVIRONMENT, KEY, PROGRAM_TIMEOUT_S
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.usefixtures("real_root"), pytest.mark.slow]
 
@@ -34,7 +34,7 @@ def check(lab: Lab, key: str, mode: int, mount: str = "ro", owner: int = 0) -> s
     argv = ["setpriv", "--bounding-set", "-all,+net_admin,+net_raw", "--inh-caps", "-all", sys.executable, "-m", "carp_sidecar", "check"]
     environment = ["env", *(f"{name}={value}" for name, value in ENVIRONMENT.items())]
     command = ["unshare", "--mount", "sh", "-ec", CHECK, "sh", str(secrets), mount, *environment, *argv, str(secrets / "sidecar.toml")]
-    return lab["a"].namespace.run(*command, check=False)
+    return lab["a"].namespace.run(*command, check=False, timeout_s=PROGRAM_TIMEOUT_S)
 
 
 @pytest.mark.parametrize(

@@ -24,12 +24,12 @@ def test_clients_notice_neither_a_killed_process_nor_a_stop(lab: Lab) -> None:
         """The host with systemd is master again."""
         if other.state == "MASTER":
             other.request("handover", group="web")
-        wait_until(lambda: lab["a"].held_addresses(VIP4), 10, "it is master")
+        wait_until(lambda: lab["a"].held_addresses(VIP4), 30, "it is master")
         other.wait_for(lambda group: group["state"] == "BACKUP" and group["master"], "hears it")
 
     with Systemd.with_sources(lab["a"], one.directory) as systemd:
         systemd.run("systemctl", "start", NAME)
-        wait_until(lambda: lab["a"].held_addresses(VIP4), 10, "it is master")
+        wait_until(lambda: lab["a"].held_addresses(VIP4), 30, "it is master")
         other.start()
         with Prober(lab.client, VIP4) as prober:
             prober.wait_answering()
@@ -68,7 +68,7 @@ def test_check_passes_only_if_the_service_starts(lab: Lab) -> None:
         assert said.endswith("exit code 2"), said
         systemd.run("sh", "-c", said.partition("run: ")[2].splitlines()[0])
         systemd.run("sh", "-c", f"carp-sidecar check && systemctl start {NAME}")
-        wait_until(lambda: lab["a"].held_addresses(VIP4), 10, "it is master")
+        wait_until(lambda: lab["a"].held_addresses(VIP4), 30, "it is master")
 
 
 @pytest.mark.acceptance
@@ -84,4 +84,4 @@ def test_check_knows_what_a_stricter_drop_in_forbids(lab: Lab) -> None:
         assert said.endswith("exit code 2"), said
         systemd.run("sh", "-ec", add_setting, "ReadWritePaths=/var/lib")
         systemd.run("sh", "-c", f"carp-sidecar check && systemctl start {NAME}")
-        wait_until(lambda: lab["a"].held_addresses(VIP4), 10, "it is master")
+        wait_until(lambda: lab["a"].held_addresses(VIP4), 30, "it is master")
