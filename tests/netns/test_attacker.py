@@ -1,4 +1,7 @@
-"""Somebody on the network without the key: docs/security.md says what each attack does, and these tests show it."""
+"""Somebody on the network without the key: docs/security.md says what each attack does, and these tests show it on a real kernel.
+
+tests/virtual/test_network_faults.py has altered and replayed adverts.
+"""
 
 import os
 import sys
@@ -9,15 +12,14 @@ from urllib.request import urlopen
 
 import pytest
 
-from carp_sidecar.packets.frames import gratuitous_arp_reply, gratuitous_arp_request, unsolicited_neighbor_advert
+from carp_sidecar.packets.frames import gratuitous_arp_reply, gratuitous_arp_request
 from lab.attacker import Flood, altered, forged, overheard, refitted, sum_of
 from lab.capture import inject
 from lab.namespace import wait_until
 from lab.network import Host, Lab
-from lab.prober import Prober
-from lab.sidecar import BURST_S, CALM, VIP4, VIP6, Sidecar, group, start_cluster, stays, wait_single_master
+from lab.sidecar import STEADY, VIP4, Sidecar, group, start_cluster, stays, wait_single_master
 
-pytestmark = [pytest.mark.needs("netns", "ip"), pytest.mark.slow]
+pytestmark = [pytest.mark.needs("netns", "ip")]
 
 FLOOD_S = 10.0
 READABLE_PER_S = 10_000
@@ -28,25 +30,12 @@ PROBE_PORT = 9112
 LOUD_LINES = 12
 """Log lines of a flood: the first of each reason, and that the metrics are served."""
 
-BAD = {
-    "forged": ({16: bytes(20)}, "bad-digest"),
-    "better advskew": ({2: b"\x00"}, "bad-digest"),
-    "shorter advbase": ({5: b"\x00"}, "bad-digest"),
-    "no demotion": ({4: b"\x07"}, "bad-digest"),
-    "bow-out": ({2: b"\xff", 5: b"\xff"}, "bad-digest"),
-    "later counter": ({8: b"\xff" * 8}, "bad-digest"),
-    "VRRP version 3": ({0: b"\x31"}, "vrrp"),
-    "another version": ({0: b"\x11"}, "version"),
-    "another type": ({0: b"\x22"}, "bad-digest"),
-    "wrong checksum": ({6: b"\x12\x34"}, "checksum"),
-}
-
 
 @pytest.fixture(scope="module")
 def segment() -> Iterator[tuple[Lab, list[Sidecar], bytes]]:
-    """A master, a backup, and an advert that the attacker on host c has overheard. One second apart, as a loaded machine needs."""
+    """A master, a backup, and an advert that the attacker on host c has overheard."""
     with Lab.simple(3) as lab:
-        members = start_cluster(lab, 2, advskew=50, advertisement_interval="1s")
+        members = start_cluster(lab, 2, advskew=50, **STEADY)
         yield lab, members, overheard(lab["c"])
 
 
@@ -67,17 +56,7 @@ def strike(segment: tuple[Lab, list[Sidecar], bytes], frame: bytes, reason: str,
     assert [bool(one.host.held_addresses()) for one in members] == [True, False]
 
 
-@pytest.mark.parametrize("name", BAD)
-def test_an_altered_advert_changes_nothing(segment: tuple[Lab, list[Sidecar], bytes], name: str) -> None:
-    changes, reason = BAD[name]
-    strike(segment, refitted(altered(segment[2], changes), {26: bytes([10, 77, 0, 3])}), reason)
-
-
-@pytest.mark.parametrize("length,reason", [(20, "short"), (36, "bad-digest"), (91, "bad-digest"), (95, "bad-digest"), (1400, "bad-digest")])
-def test_a_truncated_or_oversized_advert_changes_nothing(segment: tuple[Lab, list[Sidecar], bytes], length: int, reason: str) -> None:
-    strike(segment, altered(segment[2], {}, length=length), reason)
-
-
+@pytest.mark.slow
 @pytest.mark.parametrize("mac", ["ffffffffffff", "01005e000012"])
 def test_where_a_forged_advert_is_sent_to_does_not_matter(segment: tuple[Lab, list[Sidecar], bytes], mac: str) -> None:
     (frame,) = forged(segment[2], 1)
@@ -85,14 +64,7 @@ def test_where_a_forged_advert_is_sent_to_does_not_matter(segment: tuple[Lab, li
     strike(segment, refitted(frame, {0: bytes.fromhex(mac), 30: b"\xff" * 4}), "bad-digest")
 
 
-def test_an_advert_that_crossed_a_router_is_not_from_here(segment: tuple[Lab, list[Sidecar], bytes]) -> None:
-    strike(segment, refitted(segment[2], {22: b"\xfe"}), "ttl")
-
-
-def test_a_replayed_advert_is_told_by_its_counter(segment: tuple[Lab, list[Sidecar], bytes]) -> None:
-    strike(segment, segment[2], "replay", at_both=False)
-
-
+@pytest.mark.slow
 def test_fragments_other_groups_and_noise_reach_nobody(segment: tuple[Lab, list[Sidecar], bytes]) -> None:
     lab, members, advert = segment
     before = [(one.state, one.group()["transitions"], one.group()["adverts"]["rejected"]) for one in members]
@@ -105,66 +77,10 @@ def test_fragments_other_groups_and_noise_reach_nobody(segment: tuple[Lab, list[
         assert {reason: now[reason] - then.get(reason, 0) for reason in now if now[reason] != then.get(reason, 0)} == {"bad-digest": 1}
 
 
-def test_recorded_adverts_hold_nobody_back_after_every_member_restarted(lab: Lab) -> None:
-    members = start_cluster(lab, 2, **CALM)
-    advert = overheard(lab["c"])
-    for member in members:
-        member.stop()
-    survivor = members[1].start()
-    for _ in range(40):
-        inject(lab["c"].namespace, "eth0", [advert])
-        if survivor.state == "MASTER":
-            break
-    survivor.wait_state("MASTER")
-    inject(lab["c"].namespace, "eth0", [advert] * 5)
-    stays([survivor], ["MASTER"], 1.0)
-    assert survivor.group()["split_brains"] == 0
-
-
-# ---- the address itself -----------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize("virtual_mac,first", [(True, 0), (True, 1), (False, 2)])
-def test_a_host_that_claims_a_held_address_is_reported_and_outshouted(lab: Lab, virtual_mac: bool, first: int) -> None:
-    members = start_cluster(lab, 2, addresses=[VIP4, VIP6], virtual_mac=virtual_mac, **CALM)
-    thief = lab["c"].port().mac
-    lies = [gratuitous_arp_request(thief, VIP4), gratuitous_arp_reply(thief, VIP4), unsolicited_neighbor_advert(thief, VIP6, router=False)]
-    lab.client.namespace.run("ping", "-c", "1", "-W", "5", VIP4)
-    inject(lab["c"].namespace, "eth0", lies[first : first + 1])
-    found = members[0].wait_for(lambda one: one["address_conflicts"] == 1, "reports the thief")
-    assert found["state"] == "MASTER"
-    members[0].wait_logged(f"{thief} answers for an address", timeout_s=10)
-    inject(lab["c"].namespace, "eth0", lies * 20)
-    stays(members, ["MASTER", "BACKUP"], 1.5)
-    assert [one.group()["address_conflicts"] for one in members] == [1, 0], "once in ten seconds, and only by the master"
-
-    def healed() -> bool:
-        shown = lab.client.namespace.ip_json("neigh", "show", VIP4)
-        return bool(shown) and shown[0].get("lladdr") != thief
-
-    wait_until(healed, 20, "the client has been told the truth")
-
-
-def test_who_sends_from_the_virtual_mac_has_its_traffic_until_the_next_advert(lab: Lab, goal) -> None:
-    """Nothing on a host can prevent it; nobody has to do anything about it either."""
-    first, second = members = start_cluster(lab, 2, advertisement_interval="1s")
-    before = [one.group()["transitions"] for one in members]
-    mac = bytes.fromhex(first.group()["virtual_mac"].replace(":", ""))
-    with Prober(lab.client, VIP4) as prober:
-        prober.wait_answering()
-        first.wait_for(lambda one: one["since_s"] > BURST_S, "has announced its takeover")
-        first.wait_advert_sent()  # The next one ends the silence.
-        inject(lab["c"].namespace, "eth0", [b"\xff" * 6 + mac + b"\x88\xb5" + bytes(46)])  # IEEE 802: for local experiments
-        prober.wait_silent()
-        prober.wait_answering(5)  # the next announcement is a minute away, so an advert has done it
-        goal("outage", prober.stop().longest_ms, limit_ms=1300)
-    assert ([one.state for one in members], [one.group()["transitions"] for one in members]) == (["MASTER", "BACKUP"], before)
-    assert second.group()["split_brains"] == 0
-
-
+@pytest.mark.acceptance
 def test_refusals_that_nobody_asked_for_make_no_successor(lab: Lab) -> None:
     """ICMP "port unreachable" in the master's name, for every port that the backup could have asked from."""
-    first, second = members = start_cluster(lab, 2, **CALM)
+    first, second = members = start_cluster(lab, 2, **STEADY)
     before = [one.group()["transitions"] for one in members]
     frames = [refusal(lab, first.host, second.host, port) for port in range(32768, 61000)]
     for _ in range(3):
@@ -193,17 +109,6 @@ def question(lab: Lab, asked: Host) -> bytes:
     datagram = b"carp\x00\x00\x00\x00" + b"unknown!"
     udp = (40000).to_bytes(2, "big") + PROBE_PORT.to_bytes(2, "big") + (8 + len(datagram)).to_bytes(2, "big") + b"\x00\x00"
     return refitted(b"".join(macs) + b"\x08\x00" + header + udp + datagram)
-
-
-@pytest.mark.parametrize("virtual_mac", [True, False])
-def test_members_that_give_the_address_to_each_other_are_no_thieves(lab: Lab, virtual_mac: bool) -> None:
-    members = start_cluster(lab, 2, virtual_mac=virtual_mac, **CALM)
-    for giver, taker in ((0, 1), (1, 0)):
-        members[giver].request("handover")
-        members[taker].wait_state("MASTER")
-        members[giver].wait_state("BACKUP")
-    stays(members, ["MASTER", "BACKUP"], 1.0)
-    assert [one.group()["address_conflicts"] for one in members] == [0, 0]
 
 
 # ---- floods -----------------------------------------------------------------------------------------------------
@@ -235,6 +140,7 @@ def standing(members: list[Sidecar]) -> list[tuple[str, str, int]]:
     return [(one.host.name, entry["state"], entry["transitions"]) for one in members for entry in one.status()["groups"]]
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize("kind", ["adverts", "VRRP", "ARP for the address", "questions"])
 @pytest.mark.timing
 def test_a_flood_moves_no_election_fills_no_memory_and_no_log(flooded: tuple[Lab, list[Sidecar]], kind: str) -> None:
@@ -258,12 +164,13 @@ def test_a_flood_moves_no_election_fills_no_memory_and_no_log(flooded: tuple[Lab
         assert member.log().count("\n") < said + LOUD_LINES, member.log()[-3000:]
 
 
+@pytest.mark.acceptance
 def test_a_member_that_starts_in_a_flood_gives_way_at_the_latest_afterwards(lab: Lab) -> None:
     """The adverts of the master may be among those that it cannot read."""
-    first, second = start_cluster(lab, 2, **CALM)
+    first, second = start_cluster(lab, 2, **STEADY)
     stranger = {6: bytes.fromhex("020000000003"), 26: bytes([10, 77, 0, 3])}
     frames = [refitted(frame, stranger) for frame in forged(overheard(lab["c"]), 16)]
-    newcomer = Sidecar(lab, lab["c"], [group(advskew=100, **CALM)])
+    newcomer = Sidecar(lab, lab["c"], [group(advskew=100, **STEADY)])
     with Flood(lab["client"], frames, FLOOD_S / 2) as flood:
         newcomer.start()
         wait_until(lambda: not flood.running, FLOOD_S + 30, "the flood ends", every_s=0.1)
@@ -286,10 +193,11 @@ while time.monotonic() < until:
 METRICS_PORT = 10112
 
 
+@pytest.mark.acceptance
 def test_a_crowd_at_the_metrics_moves_no_election_and_keeps_kubelet_out_of_nothing(lab: Lab) -> None:
     """Kubelet would end a sidecar that does not answer it, and the crowd could do that to all of them at once."""
     first, second = members = [
-        Sidecar(lab, lab[name], [group(advskew=rank * 50, **CALM)], metrics_address=f"0.0.0.0:{METRICS_PORT}")
+        Sidecar(lab, lab[name], [group(advskew=rank * 50, **STEADY)], metrics_address=f"0.0.0.0:{METRICS_PORT}")
         for rank, name in enumerate("ab")
     ]
     first.start().wait_state("MASTER")

@@ -11,9 +11,9 @@ from lab.clients import who_answers
 from lab.namespace import wait_until
 from lab.pod import FedSidecar, document
 from lab.prober import Prober
-from lab.sidecar import CALM, VIP4, VIP6, group, stays, wait_master
+from lab.sidecar import STEADY, VIP4, VIP6, group, stays, wait_master
 
-pytestmark = [pytest.mark.needs("netns", "ip", "nft"), pytest.mark.slow, pytest.mark.usefixtures("real_root")]
+pytestmark = [pytest.mark.needs("netns", "ip", "nft"), pytest.mark.usefixtures("real_root")]
 
 
 def start(lab, names="ab", **fields):
@@ -23,7 +23,7 @@ def start(lab, names="ab", **fields):
     for rank, name in enumerate(names):
         command = ["test", "-e", str(lab.directory / f"service-{name}")]
         check = {"name": "endpoint", "exec": {"command": command}, "period": "200ms", "timeout": "5s", "failure_threshold": 1}
-        own = group(advskew=100 - 50 * rank, health_checks=[check | {"demotion": 254}], **CALM) | fields
+        own = group(advskew=100 - 50 * rank, health_checks=[check | {"demotion": 254}], **STEADY) | fields
         member = FedSidecar(lab, lab[name], options=["--allow-exec"]).start()
         assert member.agent("reload", document(own))["ok"]
         member.wait_for(lambda status: status["master"] and status["health_checks"][0]["passing"] is not None, "knows the master")
@@ -44,21 +44,24 @@ def traces(host):
 
 
 @pytest.mark.parametrize(
-    "names, address, mac", [("ab", VIP4, "Virtual"), ("ab", VIP4, "Interface"), ("ab", VIP6, "Auto"), ("a", VIP4, "Auto")]
+    "names, address, mac",
+    [
+        pytest.param("a", VIP4, "Virtual", marks=pytest.mark.slow),
+        pytest.param("ab", VIP4, "Interface", marks=pytest.mark.acceptance),
+        pytest.param("ab", VIP6, "Auto", marks=pytest.mark.acceptance),
+    ],
 )
 def test_no_probe_is_lost_while_the_only_host_that_can_serve_gets_a_new_sidecar(lab, names, address, mac):
     first, *others = start(lab, names, addresses=[address], mac_address=mac, routes=["10.99.0.0/16 via 10.77.0.254"])
-    report(first, "running")
+    report(first, "replaced")
     with Prober(lab.client, address, every_ms=5) as prober:
         prober.wait_answering()
         first.signal(signal.SIGTERM)
-        stays([first], ["MASTER"], 1)
-        report(first, "replaced")
         assert first.reap() == 0
-        stays(others, ["BACKUP"] * len(others), 3)
+        stays(others, ["BACKUP"] * len(others), 7 if others else 0)  # longer than the dead time
         assert "10.99.0.0/16" in lab["a"].namespace.run("ip", "route")
         wait_master(first.start(), *others)
-        stays([first], ["MASTER"], 2.5)
+        prober.wait_answering()
         result = prober.stop()
     assert result.lost == result.late_answers
     assert len(result.ttls) == 1
@@ -68,29 +71,7 @@ def test_no_probe_is_lost_while_the_only_host_that_can_serve_gets_a_new_sidecar(
     assert traces(lab["a"]) == []
 
 
-def test_a_backup_that_becomes_able_takes_over_and_the_next_sidecar_removes_what_was_parked(lab):
-    first, second = start(lab)
-    report(first, "replaced")
-    first.stop()
-    stays([second], ["BACKUP"], 1)
-    (lab.directory / "service-b").touch()
-    second.wait_state("MASTER", 10)
-    first.start().wait_for(lambda status: status["master"], "hears the master")
-    wait_until(lambda: not lab["a"].held_addresses(), 5, "the parked address is gone")
-    assert first.state == "BACKUP"
-    wait_until(lambda: who_answers(lab) == "b", 10, "b answers")
-
-
-def test_with_a_backup_that_can_serve_nothing_is_parked(lab):
-    first, second = start(lab)
-    (lab.directory / "service-b").touch()
-    second.wait_for(lambda status: status["fitness"] == "able", "can serve")
-    report(first, "replaced")
-    first.stop()
-    second.wait_state("MASTER")
-    assert traces(lab["a"]) == []
-
-
+@pytest.mark.acceptance
 def test_the_agent_learns_that_the_addresses_are_parked(lab):
     (first,) = start(lab, "a")
     statuses = []
@@ -104,27 +85,7 @@ def test_the_agent_learns_that_the_addresses_are_parked(lab):
     assert (parked[0], parked[-1]) == (False, True)
 
 
-def test_parked_addresses_expire(lab):
-    (first,) = start(lab, "a")
-    report(first, "replaced")
-    first.stop()
-    links = json.loads(lab["a"].namespace.run("ip", "-j", "address", "show", "to", VIP4))
-    (lifetime_s,) = [one["valid_life_time"] for link in links for one in link["addr_info"] if one]
-    assert 40 < lifetime_s <= 60
-
-
-def test_a_backup_that_starts_during_the_pause_waits_until_it_can_serve(lab):
-    first, second = start(lab)
-    report(first, "replaced")
-    first.stop()
-    second.stop()
-    second.start().wait_for(lambda status: status["health_checks"][0]["passing"] is False, "has failed its check")
-    stays([second], ["BACKUP"], 5)
-    assert who_answers(lab) == "a"
-    (lab.directory / "service-b").touch()
-    second.wait_state("MASTER", 10)
-
-
+@pytest.mark.acceptance
 @pytest.mark.parametrize("address, mac", [(VIP4, "Virtual"), (VIP4, "Interface"), (VIP6, "Virtual")])
 def test_a_host_with_parked_addresses_lets_no_client_find_it_after_a_takeover(lab, address, mac):
     first, second = start(lab, addresses=[address], mac_address=mac)

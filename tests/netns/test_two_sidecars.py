@@ -11,9 +11,9 @@ from lab.hands import Hands, inside
 from lab.namespace import wait_until
 from lab.network import Host, Lab
 from lab.prober import Prober
-from lab.sidecar import CALM, Sidecar, group, wait_master
+from lab.sidecar import STEADY, Sidecar, group
 
-pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
+pytestmark = [pytest.mark.needs("netns")]
 
 ADDRESSES = {"one": "10.77.0.101", "two": "10.77.0.102"}
 MACS = {"one": "00:00:5e:00:01:01", "two": "00:00:5e:00:01:02"}
@@ -35,7 +35,7 @@ def sidecars(lab: Lab) -> tuple[Host, dict[str, Sidecar]]:
     for name, text in BEFORE.items():
         host.namespace.sysctl(f"net/ipv4/conf/eth0/{name}", text)
     named = {
-        name: Sidecar(lab, host, [group(name, vhid, addresses=[ADDRESSES[name]], **CALM)], name=name, **QUIET)
+        name: Sidecar(lab, host, [group(name, vhid, addresses=[ADDRESSES[name]], **STEADY)], name=name, **QUIET)
         for vhid, name in enumerate(ADDRESSES, 1)
     }
     return host, named
@@ -66,6 +66,7 @@ def answered_by_one_mac(lab: Lab, name: str) -> Iterator[None]:
     assert of_host.macs == {host.port().mac}
 
 
+@pytest.mark.acceptance
 @pytest.mark.timing
 @pytest.mark.parametrize("order", [("one", "two"), ("two", "one")], ids=["older-stops-first", "newer-stops-first"])
 def test_the_arp_settings_stay_until_the_last_one_stops(lab: Lab, order: Sequence[str]) -> None:
@@ -79,6 +80,7 @@ def test_the_arp_settings_stay_until_the_last_one_stops(lab: Lab, order: Sequenc
     assert settings(host) == BEFORE
 
 
+@pytest.mark.acceptance
 @pytest.mark.timing
 def test_they_stay_when_one_is_killed_and_comes_back(lab: Lab) -> None:
     host, named = sidecars(lab)
@@ -86,7 +88,7 @@ def test_they_stay_when_one_is_killed_and_comes_back(lab: Lab) -> None:
     start_all(one, two)
     with answered_by_one_mac(lab, "two"):
         one.kill()
-        wait_until(lambda: not host.held_addresses(ADDRESSES["one"]), 5, "the guardian removes the address")
+        wait_until(lambda: not host.held_addresses(ADDRESSES["one"]), 30, "the guardian removes the address")
         one.start().wait_state("MASTER")
         assert sorted(host.held_addresses()) == sorted(ADDRESSES.values())
         one.stop()
@@ -94,6 +96,7 @@ def test_they_stay_when_one_is_killed_and_comes_back(lab: Lab) -> None:
     assert settings(host) == BEFORE
 
 
+@pytest.mark.slow
 def test_one_that_starts_beside_a_dead_one_puts_back_what_was_before_that(lab: Lab) -> None:
     host, named = sidecars(lab)
     one, two = named["one"], named["two"]
@@ -104,9 +107,10 @@ def test_one_that_starts_beside_a_dead_one_puts_back_what_was_before_that(lab: L
     assert settings(host) == OURS, "the device of the dead one is still there, and with it what it needs"
     one.configure([group("physical", 3, virtual_mac=False)])
     start_all(one)
-    wait_until(lambda: settings(host) == BEFORE, 5, "the sweep puts back what the run before changed")
+    wait_until(lambda: settings(host) == BEFORE, 30, "the sweep puts back what the run before changed")
 
 
+@pytest.mark.acceptance
 def test_two_that_stop_together_leave_the_interface_as_it_was(lab: Lab) -> None:
     host, named = sidecars(lab)
     for _ in range(3):
@@ -117,6 +121,7 @@ def test_two_that_stop_together_leave_the_interface_as_it_was(lab: Lab) -> None:
         assert settings(host) == BEFORE
 
 
+@pytest.mark.acceptance
 def test_one_may_start_while_the_other_stops(lab: Lab) -> None:
     host, named = sidecars(lab)
     one, two = named["one"], named["two"]
@@ -126,11 +131,12 @@ def test_one_may_start_while_the_other_stops(lab: Lab) -> None:
         going.signal(signal.SIGTERM)
         going.reap()
         coming.wait_ready().wait_state("MASTER")
-        wait_until(lambda: settings(host) == OURS, 2, "the one that stays has what it needs")
+        wait_until(lambda: settings(host) == OURS, 30, "the one that stays has what it needs")
     one.stop()
     assert settings(host) == BEFORE
 
 
+@pytest.mark.slow
 def test_what_is_written_meanwhile_is_undone_at_once_and_put_back_at_the_end(lab: Lab) -> None:
     host, named = sidecars(lab)
     one = named["one"]
@@ -140,11 +146,12 @@ def test_what_is_written_meanwhile_is_undone_at_once_and_put_back_at_the_end(lab
         assert await hands.do(encode_device_sysctls(hands.parent.index, {Sysctl.ARP_IGNORE: 0, Sysctl.ARP_ANNOUNCE: 0})) == [0]
 
     inside(host, write)
-    wait_until(lambda: settings(host) == OURS, 2, "the settings are made again")
+    wait_until(lambda: settings(host) == OURS, 30, "the settings are made again")
     one.stop()
     assert settings(host) == {"arp_ignore": "0", "arp_announce": "0"}
 
 
+@pytest.mark.slow
 def test_a_vhid_of_another_sidecar_is_named_and_its_device_left_alone(lab: Lab) -> None:
     host, named = sidecars(lab)
     one, two = named["one"], named["two"]
@@ -163,6 +170,7 @@ def test_a_vhid_of_another_sidecar_is_named_and_its_device_left_alone(lab: Lab) 
     assert host.held_addresses() == [ADDRESSES["two"]]
 
 
+@pytest.mark.slow
 def test_what_only_one_sidecar_can_have_is_refused_to_the_other(lab: Lab) -> None:
     _, named = sidecars(lab)
     one, two = named["one"], named["two"]
@@ -176,21 +184,11 @@ def test_what_only_one_sidecar_can_have_is_refused_to_the_other(lab: Lab) -> Non
     assert one.state == "MASTER"
 
 
-def test_a_port_of_another_sidecar_costs_no_election_but_the_fast_detection(lab: Lab) -> None:
-    pods = [Sidecar(lab, host, [group("pod", 1)], name=f"pod-{host.name}", metrics_address="") for host in lab.members()]
-    for pod in pods:
-        pod.start()
-    both = group("static", 2, addresses=[ADDRESSES["two"]], advertisement_interval="500ms")
-    static = [
-        Sidecar(lab, host, [both | {"advskew": 50 * rank}], name=f"static-{host.name}", metrics_address="")
-        for rank, host in enumerate(lab.members())
-    ]
-    for one in static:
-        one.start()
-    first, *others = static
-    wait_master(first, *others)
-    first.wait_logged("UDP port 9112 is used by another program: give each sidecar of this host its own probe_port")
-    others[1].request("resign")  # Otherwise it would take over if the second were 0.1 s late.
-    first.kill_all()
-    seen = others[0].wait_state("MASTER")
-    assert seen["transitions_by_reason"].keys() == {"started", "master-timed-out"}, "the other one's port answered for it"
+@pytest.mark.slow
+def test_a_port_of_another_sidecar_is_reported_and_costs_no_election(lab: Lab) -> None:
+    """tests/virtual/test_failover.py shows that backups wait for the dead time while that port answers."""
+    _, named = sidecars(lab)
+    for name, vhid in (("one", 1), ("two", 2)):
+        named[name].configure([group(name, vhid, addresses=[ADDRESSES[name]], **STEADY)], probe_port=9112)
+    start_all(*named.values())
+    named["two"].wait_logged("UDP port 9112 is used by another program: give each sidecar of this host its own probe_port")

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from carp_sidecar.cli import main
 from lab.sidecar import VIP4, VIP6, group
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "routers"
@@ -69,6 +70,14 @@ def test_backups_notice_a_closed_probe_port_before_the_dead_time(world):
     a.end_process()
     world.run(0.35)
     assert (b.takeovers(), c.takeovers()) == (["master-process-dead"], [])
+
+
+def test_backups_wait_for_the_dead_time_if_another_sidecar_of_that_host_answers_their_probes(world):
+    a, b, c = world.start_group(3)
+    a.end_process()
+    a.configure().start()
+    world.run(1)
+    assert (b.takeovers(), c.takeovers()) == (["master-timed-out"], [])
 
 
 def test_backups_wait_for_the_dead_time_if_a_firewall_has_always_dropped_their_probes(world):
@@ -254,3 +263,31 @@ def test_a_master_that_hands_over_answers_packets_but_no_arp_requests(world, int
     world.client().ask()
     assert world.watch(0.1) == [""]
     assert (a.state, a.takeovers(began)) == ("HANDOVER", [])
+
+
+def test_the_logs_of_the_members_tell_a_failover_in_its_order(world, capsys):
+    a, *_ = world.start_group(3)
+    a.cut_power()
+    world.run(1)
+    logs = [world.directory / f"{host.name}.log" for host in world.hosts]
+    for path, host in zip(logs, world.hosts, strict=True):
+        path.write_text(host.log())
+    command = ["timeline", "web", *map(str, logs)]
+
+    assert main(command) == 0
+    text = capsys.readouterr().out
+    order = [
+        r"^b took over web at ",
+        r"-\d+ ms   b        the last advert of 10\.77\.0\.1 before the takeover",
+        r"-\d+ ms   b        an advert is late: asks 10\.77\.0\.1 whether it is alive",
+        r"\+0 ms   b        BACKUP -> MASTER: the host of the master does not answer",
+        r"\+\d+ ms   b        the kernel has the addresses after [0-9.]+ ms, and this member announces them",
+    ]
+    assert re.search(".*".join(order), text, re.DOTALL), text
+    assert re.search(r"\+0 ms   b .*\+\d+ ms   c        follows the master 10\.77\.0\.2", text, re.DOTALL), text
+
+    assert main([*command, "-o", "html"]) == 0
+    page = capsys.readouterr().out
+    assert "<h1>b took over web</h1>" in page
+    assert '<td class="MASTER"></td><td class="BACKUP">an advert is late' in page
+    assert '<td class=""></td><td class="MASTER">BACKUP -&gt; MASTER: the host of the master does not answer</td>' in page

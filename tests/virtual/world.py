@@ -15,12 +15,13 @@ import contextlib
 import logging
 from random import Random
 
+from carp_common.logs import JsonFormatter
 from lab.sidecar import VIP4, group
 from virtual.client import Client
 from virtual.clock import Clock
 from virtual.host import Host
 from virtual.segment import Segment
-from virtual.system import installed
+from virtual.system import EPOCH_S, installed
 
 
 class World(logging.Handler):
@@ -61,13 +62,12 @@ class World(logging.Handler):
 
     def emit(self, record):
         """Give a line of the log to the host that wrote it."""
-        fields = getattr(record, "fields", {})
-        record.msg = f"{self.now:.4f} {record.getMessage()}"
-        record.args = ()
+        record.created = EPOCH_S + self.now
         for loop, host in self.loops:
             if loop is asyncio._get_running_loop():
-                host.logs.append(" ".join([record.msg, *(f"{name}={value}" for name, value in fields.items())]))
-                record.msg = f"{host.name} {record.msg}"
+                host.logs.append(JsonFormatter().format(record))
+                record.msg = f"{host.name} {self.now:.4f} {record.getMessage()}"  # for the report of a failed test
+                record.args = ()
         if record.exc_info and record.levelno >= logging.ERROR:
             self.errors.append(record.exc_info[1])
 
