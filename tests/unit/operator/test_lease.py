@@ -97,3 +97,11 @@ async def test_who_finds_another_holder_stops_at_once(api: SlowApi) -> None:
     await lease.acquire()
     api.held["spec"]["holderIdentity"] = "two"
     await asyncio.wait_for(lease.hold(), 20)
+
+
+async def test_a_replica_that_stops_does_not_release_the_lease_of_another(api: SlowApi) -> None:
+    lease = of(api)
+    await lease.acquire()
+    api.held["spec"]["holderIdentity"] = "two"
+    await lease.release()
+    assert api.held["spec"]["holderIdentity"] == "two"
