@@ -162,8 +162,11 @@ def test_an_address_that_moves_to_another_group_loses_nothing(world):
 
     (a,) = world.start_in_order(world.add_hosts(1)[0].configure(*groups([OTHER, VIP4], ["10.77.0.102"])))
     began = world.now
+    is_held = []  # The client looks only between two instants, so it would miss a removal that is undone at once.
+    a.kernel.monitors.append(lambda *_: is_held.append(a.has(VIP4)))
     a.reload(*groups([OTHER], ["10.77.0.102", VIP4]))
     world.run(5)
+    assert all(is_held)
     assert (world.client().servers(began), a.takeovers(began)) == (["a"], [])
     assert "by another program" not in a.log()
 
