@@ -151,18 +151,22 @@ class RealPrograms(contextlib.ExitStack):
         return commands
 
     def connect(self, lab, stack):
-        """Start the clients, and return a function for each that says when it has lost its connection."""
+        """Start the clients, and return their rows, the number of connections, and a function that returns the rows that have ended."""
         self.start_servers(lab, stack)
-        ends = {}
+        ports = {}
         for row, argv in self.clients(lab).items():
             before = _established(lab)
             lab.client.namespace.start(argv, lab.directory / "clients.log")
-            (ports,) = wait_until(lambda before=before: _established(lab) - before, READY_S, f"{row} connects")
-            ends[row] = lambda ports=ports: None if ports in _established(lab) else time.monotonic()
+            (ports[row],) = wait_until(lambda before=before: _established(lab) - before, READY_S, f"{row} connects")
         if self._plane:
             wait_until(lambda: "kube-system" in (lab.directory / "clients.log").read_text(), READY_S, "kubectl has its list")
         time.sleep(1)
-        return ends, len(ends)
+
+        def ended():
+            still_open = _established(lab)
+            return {row: time.monotonic() for row in ports if ports[row] not in still_open}
+
+        return list(ports), len(ports), ended
 
 
 def _established(lab):
@@ -173,10 +177,12 @@ def _established(lab):
 def connect_crowd(lab, stack):
     crowd = silent_costs.start_crowd(lab, stack, 8000)
 
-    def end():
-        return float(crowd.stdout.readline()) if select.select([crowd.stdout], [], [], 0)[0] else None
+    row = f"the last of {silent_costs.CROWD} idle clients"
 
-    return {f"the last of {silent_costs.CROWD} idle clients": end}, silent_costs.CROWD
+    def ended():
+        return {row: float(crowd.stdout.readline())} if select.select([crowd.stdout], [], [], 0)[0] else {}
+
+    return [row], silent_costs.CROWD, ended
 
 
 def measure(case, connect, limit_s, together):
@@ -184,22 +190,22 @@ def measure(case, connect, limit_s, together):
     try:
         with Lab.simple(2) as lab, contextlib.ExitStack() as stack:
             pair = Pair(lab, case)
-            ends, count = connect(lab, stack)
+            rows, count, ended = connect(lab, stack)
             pair.wait_copied(count)
             time.sleep(0.4 * together.wait() + 0.5)
-            assert not any(end() for end in ends.values()), f"{case}: a client has ended before the fault"
+            assert not ended(), f"{case}: a client has ended before the fault"
             began = pair.cause_fault()
             seconds = {}
 
             def watch(until_s, every_s):
-                while len(seconds) < len(ends) and time.monotonic() < began + until_s:
-                    seconds.update({row: at - began for row, end in ends.items() if row not in seconds and (at := end())})
+                while len(seconds) < len(rows) and time.monotonic() < began + until_s:
+                    seconds.update({row: at - began for row, at in ended().items() if row not in seconds})
                     time.sleep(every_s)
 
             watch(QUICK_S, 0.02)
             together.wait()
             watch(limit_s, 0.5)
-            return {row: seconds.get(row) for row in ends}
+            return {row: seconds.get(row) for row in rows}
     except BaseException:
         together.abort()
         raise

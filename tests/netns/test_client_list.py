@@ -45,6 +45,13 @@ def start(lab, count=2, **fields):
     return members
 
 
+def key_file(lab, key):
+    path = lab.directory / f"key-{key}"
+    path.touch(mode=0o600)
+    path.write_text(key)
+    return str(path)
+
+
 def wait_no_sockets(host, address):
     wait_until(lambda: not sockets_at(host, address), LIMIT_S, f"{host.name} has no socket at {address}", 0.1)
 
@@ -198,13 +205,10 @@ def test_clients_behind_a_nat_router_that_drops_invalid_packets_are_reset(lab, s
 
 
 @pytest.mark.acceptance
-@pytest.mark.parametrize(
-    "fields",
-    [{"addresses": [VIP6]}, {"authentication": {"mode": "Compatible", "key": "secret"}, "advertisement_interval": "1s", "addresses": BOTH}],
-    ids=["link-local adverts", "Compatible"],
-)
-def test_other_kinds_of_group_have_a_list(lab, clients, fields):
-    a, b = start(lab, **SOON, **fields)
+@pytest.mark.parametrize("mode", ["Strict", "Compatible"])
+def test_a_group_whose_adverts_come_from_link_local_addresses_has_a_list(lab, clients, mode):
+    authentication = {"mode": mode, "key_file": key_file(lab, "9f" * 32 if mode == "Strict" else "secret")}
+    a, b = start(lab, addresses=[VIP6], authentication=authentication, advertisement_interval="1s", **SOON)
     silent = clients.open(VIP6, QUIET)
     wait_copied(b, len(silent))
     lab.kill(a.host)
@@ -235,10 +239,10 @@ def test_a_closed_port_is_reported_and_the_rules_come_back_and_go(lab):
 
 @pytest.mark.acceptance
 def test_groups_share_one_connection_through_reloads_and_a_rotation_of_keys(lab, clients):
-    old, new = "9f" * 32, "a7" * 32
+    old, new = key_file(lab, "9f" * 32), key_file(lab, "a7" * 32)
 
     def groups(advskew, key=old, accept=(), second="3s"):
-        signed = {"authentication": {"key": key, "accept_keys": list(accept)}}
+        signed = {"authentication": {"key_file": key, "accept_key_files": list(accept)}}
         other = group("other", 2, addresses=["10.77.0.101"], advskew=advskew, reset_after=second, **STEADY)
         return [group(advskew=advskew, **STEADY, **SOON, **signed), other]
 

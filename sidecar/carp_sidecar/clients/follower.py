@@ -12,7 +12,7 @@ from typing import NamedTuple
 from carp_common.backoff import Backoff
 from carp_sidecar.clients.connection import BROKEN, Channel, Connection
 from carp_sidecar.clients.stream import BadStream, Kind, Message
-from carp_sidecar.clients.tasks import Tasks
+from carp_sidecar.clients.tasks import Tasks, take_turn
 
 _CONNECT_S = 3.0
 _FIRST_PAUSE_S = 0.2
@@ -123,8 +123,10 @@ class _Master:
             async with asyncio.timeout(_CONNECT_S):
                 await connection.greet()
             self._connection = connection
-            for subscription in self.subscriptions:
-                self.add(subscription)
+            for subscription in list(self.subscriptions):
+                await take_turn()
+                if subscription in self.subscriptions:
+                    self.add(subscription)
             while True:
                 header, sealed = await connection.read()
                 if receiver := self._by_channel.get(header.channel):

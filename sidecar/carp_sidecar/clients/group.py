@@ -11,7 +11,7 @@ A member goes through these phases. Each has its own tasks, which end with it.
 Which connections can go on after a handover? Those of a pod or a container have no socket at the
 virtual address, and the detour may keep them. A host cannot send from an IPv4 address that it has
 lost, so its IPv4 sockets are dead. But it can do that with IPv6, and a slow request still gets its
-answer. So an IPv6 socket stays until the new master reports that the connection has ended.
+answer. So an IPv6 socket stays until its client has sent a packet to the new master, which resets it.
 """
 
 __all__ = ["GroupClients", "Host", "Role"]
@@ -28,7 +28,7 @@ from carp_sidecar.clients.connection import Channel
 from carp_sidecar.clients.follower import Endpoint, Subscription
 from carp_sidecar.clients.stream import MOST_RECORDS, Kind, Message
 from carp_sidecar.clients.table import CLOSED, MOST_CONNECTIONS, UNKNOWN, Quota, Record, Table, client_of, is_ipv4
-from carp_sidecar.clients.tasks import Tasks, in_batches
+from carp_sidecar.clients.tasks import Tasks, in_batches, take_turn
 
 _ASK_S = 0.2
 _POLL_S = 0.02
@@ -119,8 +119,8 @@ class GroupClients:
         self._successor: Subscriber | None = None
         self._may_have_sockets = True  # An earlier process may have been master.
         self._backup_since = self._loop.time()
-        self._lingering: dict[bytes, bytes] = {}
-        """The IPv6 sockets that can still answer their clients."""
+        self._lingering: dict[bytes, tuple[bytes, bytes]] = {}
+        """The IPv6 sockets that can still answer their clients, each with its handle and the last numbers that this host knew."""
         self._ended: dict[bytes, bytes] = {}
         """The connections that have ended at another master, and for which this host may have sockets."""
 
@@ -270,7 +270,7 @@ class GroupClients:
         match message.kind:
             case Kind.RECORDS:
                 self._audience.publish(self._table.inherit(message.records))
-                self._close_lingering([key for key, numbers in message.records if numbers == CLOSED])
+                self._close_lingering(message.records)
             case Kind.BEGIN | Kind.COMPLETE | Kind.STANDBY if not self._is_master:
                 self._copy = message
                 if message.kind is not Kind.COMPLETE:
@@ -297,7 +297,7 @@ class GroupClients:
         sockets = await self._host.find_sockets(self._host.lacks(self.addresses))
         has_list = self._state_as_backup()[0] == "Copied"
         dead = await self._take_out(sockets, lambda key: self._is_dead(key) or (has_list and key not in self._table))
-        self._lingering = sockets
+        await self._let_linger(sockets)
         await self._tell_master(Kind.DEAD, [(key, UNKNOWN) for key, _ in dead])
         await self._host.close_sockets(dead)
 
@@ -305,8 +305,18 @@ class GroupClients:
         if self._subscription and self._subscription.channel:
             await self._subscription.channel.send_records(kind, records)
 
-    def _close_lingering(self, keys: list[bytes]) -> None:
-        if ended := [(key, self._lingering.pop(key)) for key in keys if key in self._lingering]:
+    async def _let_linger(self, sockets: dict[bytes, bytes]) -> None:
+        async for batch in in_batches(list(sockets), MOST_RECORDS):
+            self._lingering |= {key: (sockets[key], self._table.numbers(key)) for key in batch}
+
+    def _close_lingering(self, records: Sequence[Record]) -> None:
+        """Other numbers show that the client has reached the new master, perhaps with a new connection from the same port."""
+        ended = []
+        for key, numbers in records if self._lingering else ():
+            if key in self._lingering and (numbers == CLOSED or numbers != self._lingering[key][1]):
+                handle, _ = self._lingering.pop(key)
+                ended.append((key, handle))
+        if ended:
             self._lasting_tasks.start(self._host.close_sockets(ended))
 
     # ---- as a new master --------------------------------------------------------------------------------------
@@ -315,6 +325,7 @@ class GroupClients:
         """Wake all inherited clients, unless the former master hands over in order. While it still serves, they are fine."""
         self._served_at = self._loop.time()
         while not self._predecessor_left.is_set():
+            await take_turn()
             left_s = self._served_at + self.config.silence_limit_s - self._loop.time()
             if left_s <= 0:
                 await self._wake(list(self._table.inherited))
@@ -345,8 +356,8 @@ class GroupClients:
     async def _wake(self, keys: list[bytes]) -> None:
         """Tickle these clients until they reply, and forget those that do not. A reply takes its key out of ``inherited``."""
         # A member that does not get the addresses steps down, which ends this task.
-        while not self._role().has_addresses:  # noqa: ASYNC110
-            await asyncio.sleep(_POLL_S)
+        while not self._role().has_addresses:
+            await _pause()
         scope = self._role().link
         inherited = self._table.inherited
         keys.reverse()  # Clients that were active lately come first.
@@ -383,7 +394,8 @@ class GroupClients:
                 self.review()
             case Kind.UNSUBSCRIBE:
                 self._audience.remove(subscriber.channel)
-                self.review()
+                if self._is_master:
+                    self._audience.choose()
             case Kind.ASK:
                 # The event loop that sends the adverts gives this answer, so a sidecar that hangs gives none.
                 self.review()
@@ -418,7 +430,7 @@ class GroupClients:
         while self._role().has_addresses or not (self._successor and self._successor.channel in self._audience.subscribers):
             if self._loop.time() >= ends_at or not self._audience.subscribers:
                 return
-            await asyncio.sleep(_POLL_S)
+            await _pause()
         successor = self._successor
         self._audience.supply(successor)
         sockets = await self._host.find_sockets(self._host.lacks(self.addresses))
@@ -431,10 +443,11 @@ class GroupClients:
         async for batch in in_batches(keys, MOST_RECORDS):
             await successor.channel.send_records(Kind.DEAD, [(key, self._table.numbers(key) or UNKNOWN) for key in batch])
         successor.channel.send(Message(Kind.LEFT))
+        await self._let_linger(sockets)
         await self._host.close_sockets(dead)
         # The successor unsubscribes when it has read everything. A process that ended before would reset the connection.
-        while successor.channel in self._audience.subscribers and self._loop.time() < ends_at:  # noqa: ASYNC110
-            await asyncio.sleep(_POLL_S)
+        while successor.channel in self._audience.subscribers and self._loop.time() < ends_at:
+            await _pause()
 
     def _is_dead(self, key: bytes) -> bool:
         """Whether a socket is useless without its address. A client on this host has the virtual address at both ends."""
@@ -458,9 +471,16 @@ def _endpoint(master: str, port: int, link: int) -> Endpoint | None:
     return Endpoint(str(address), port, link if address.version == 6 and address.is_link_local else 0)
 
 
+async def _pause() -> None:
+    """Wait before the next look at the role or the subscribers."""
+    await asyncio.sleep(_POLL_S)
+    await take_turn()
+
+
 async def _free(dictionaries: list[dict[bytes, bytes]]) -> None:
+    """Empty them in steps."""
     for dictionary in dictionaries:
         while dictionary:
             for _ in range(min(len(dictionary), 4 * MOST_RECORDS)):
                 dictionary.popitem()
-            await asyncio.sleep(0)
+            await take_turn()

@@ -83,8 +83,9 @@ class Server:
 
     async def _accept(self, listener: socket.socket) -> None:
         while True:
+            await _wait_readable(listener)
             with contextlib.suppress(OSError):  # The client has left, or there is no free descriptor.
-                connected, address = await asyncio.get_running_loop().sock_accept(listener)
+                connected, address = listener.accept()
                 if len(self._strangers) >= _MOST_STRANGERS:  # A real backup needs only a moment, so the oldest one goes.
                     next(iter(self._strangers)).cancel()
                 task = self._tasks.create(self._serve(connected, address[0].removeprefix("::ffff:")))
@@ -158,6 +159,17 @@ class _Session:
         self._connection.abort()
         for channel, group in self.channels.values():
             group.from_backup(channel, Message(Kind.UNSUBSCRIBE))
+
+
+async def _wait_readable(listener: socket.socket) -> None:
+    """Python's ``sock_accept`` raises in a callback if it is cancelled just when a client arrives, and that would end the daemon."""
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
+    loop.add_reader(listener, readable.set)
+    try:
+        await readable.wait()
+    finally:
+        loop.remove_reader(listener)
 
 
 def _open_listener(port: int) -> socket.socket:

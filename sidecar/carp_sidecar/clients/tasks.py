@@ -1,10 +1,11 @@
-"""Runs the tasks and callbacks of this package so that their errors never reach the daemon."""
+"""Runs the tasks and callbacks of this package so that they neither end the daemon nor delay its adverts."""
 
-__all__ = ["Tasks", "in_batches"]
+__all__ = ["Tasks", "in_batches", "take_turn"]
 
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from functools import lru_cache
 from typing import Any, TypeVar
 
 _log = logging.getLogger("carp_sidecar.clients")
@@ -56,8 +57,23 @@ class Tasks:
             _log.error("%s failed, so silent clients may not be woken; please report it", self._subject, exc_info=error)
 
 
-async def in_batches(items: Sequence[_T], size: int) -> AsyncIterator[Sequence[_T]]:
-    """Yield the items in batches, and let the event loop make a turn after each."""
-    for start in range(0, len(items), size):
-        yield items[start : start + size]
+@lru_cache(maxsize=1)
+def _turns(_loop: asyncio.AbstractEventLoop) -> asyncio.Lock:
+    return asyncio.Lock()
+
+
+async def take_turn() -> None:
+    """Wait for a turn of the event loop that no other caller gets.
+
+    With a plain ``sleep(0)``, the tasks of 255 groups would all make their next step in the same turn,
+    and an advert would wait for all of them.
+    """
+    async with _turns(asyncio.get_running_loop()):
         await asyncio.sleep(0)
+
+
+async def in_batches(items: Sequence[_T], size: int) -> AsyncIterator[Sequence[_T]]:
+    """Yield the items in batches, each in a turn of its own."""
+    for start in range(0, len(items), size):
+        await take_turn()
+        yield items[start : start + size]

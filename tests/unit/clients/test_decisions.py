@@ -212,6 +212,31 @@ async def test_a_handover_wakes_only_the_clients_that_cannot_go_on():
 
 
 @on_virtual_clock
+async def test_an_ipv6_socket_is_closed_when_its_client_has_connected_again_from_the_same_port():
+    a, b = await members()
+    b.take_over()
+    a.follow(b, has_handed_over=True)
+    b.group.observe([(V6, bytes(reversed(NUMBERS)))])
+    await asyncio.sleep(1)
+    assert a.sockets == set()
+
+
+@on_virtual_clock
+async def test_many_groups_wake_their_clients_in_different_turns_of_the_loop():
+    pairs = await asyncio.gather(*(members() for _ in range(20)))
+    for a, b in pairs:
+        a.is_cut_off = True
+        b.take_over()
+    await asyncio.sleep(2.999)
+    asyncio.get_running_loop().now += 0.1  # All timers are due at once.
+    counts = [0]
+    while counts[-1] < len(pairs):
+        await asyncio.sleep(0)
+        counts.append(sum(bool(b.tickles) for _, b in pairs))
+    assert set(counts) == set(range(len(pairs) + 1))
+
+
+@on_virtual_clock
 async def test_a_master_that_has_lost_its_carrier_keeps_its_sockets_for_three_seconds():
     a, b = await members()
     b.take_over()
