@@ -226,6 +226,7 @@ def test_a_closed_port_is_reported_and_the_rules_come_back_and_go(lab):
     a, b = start(lab)
     wait_list(b, "Missing", f"TCP port 9112 of {a.host.address()} is closed")
     wait_list(a, "Unshared")
+    assert "No list of the clients of web: TCP port 9112" in b.cli("status").stdout
     assert "no list: TCP port 9112" in b.cli("status", "web").stdout
     assert a.group()["warnings"] == b.group()["warnings"] == []
 

@@ -92,10 +92,9 @@ class SilentClients:
         self._tasks.cancel()
         for name in list(self._groups):
             self._remove(name)
-        await self._closing_groups.wait(_CLOSE_LIMIT_S)
+        await asyncio.gather(self._closing_groups.wait(_CLOSE_LIMIT_S), self._reports.close())
         self._server.close()
         self._follower.close()
-        await self._reports.close()
         self._socket_thread.shutdown(wait=False, cancel_futures=True)
 
     # ---- the groups -------------------------------------------------------------------------------------------

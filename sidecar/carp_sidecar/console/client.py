@@ -123,6 +123,8 @@ def _print_overview(document: dict[str, Any], *, wide: bool) -> None:
     _print_formatted(*views.status_table(document, wide=wide, paint=paint))
     if others := views.vhids_of_others(document):
         _print("", *others)
+    if missing := views.missing_client_lists(document):
+        _print("", *missing)
     if problems := document["config"]["problems"]:
         _print("", "Not everything in the configuration file runs:", *(f"  {problem}" for problem in problems))
     if notices := document["config"].get("notices"):

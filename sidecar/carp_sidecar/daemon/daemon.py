@@ -218,7 +218,7 @@ class Daemon:
         await self._close_groups()
         has_parked = bool(self._store.state.parked)
         self._idle_queue.flush()
-        await asyncio.gather(self._hooks.close(), self._clients.close())
+        await asyncio.gather(self._hooks.wait_briefly(), self._clients.close())
         await self._serve_pages(())
         await self._control.close()
         for responder in self._responders.values():
@@ -229,6 +229,7 @@ class Daemon:
         self._changes.stop_listening()
         self._netlink.close()
         await self._fence.close(keep_tables=has_parked)
+        await self._hooks.close()
         self._services.guardian.close()
         await self._store.close()
         log_event(_log, logging.INFO, "stopped")
