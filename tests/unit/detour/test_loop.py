@@ -1,10 +1,12 @@
-"""What the loop of the detour does with a part that fails."""
+"""What the loop of the detour does with a part that fails, and with a view that nobody renews."""
 
 import errno
 import json
 from types import SimpleNamespace
 
-from carp_common.detour_view import VIEW_FILE, View, encode
+import pytest
+
+from carp_common.detour_view import REWRITE_S, VIEW_FILE, Frontend, View, encode, packed
 from carp_common.logs import Log
 from carp_detour import STATUS_FILE, loop
 from carp_detour.plan.hosts import Findings
@@ -29,21 +31,36 @@ class Part:
         return {}
 
 
-def test_a_change_that_fails_is_repeated_and_reported_until_it_works_and_other_parts_go_on(tmp_path, monkeypatch):
+@pytest.fixture(autouse=True)
+def node_with_kube_proxy(monkeypatch):
     monkeypatch.setattr(loop, "find_obstacle", lambda _: "")
     monkeypatch.setattr(loop, "own_subnets", lambda _: ())
     monkeypatch.setattr(loop, "Prober", lambda *_: SimpleNamespace(findings=Findings({}), problem=""))
+
+
+def status_after_a_renewal(detour, folder):
+    detour._turn(is_due=True)
+    return json.loads((folder / STATUS_FILE).read_text())
+
+
+def test_a_change_that_fails_is_repeated_and_reported_until_it_works_and_other_parts_go_on(tmp_path):
     (tmp_path / VIEW_FILE).write_bytes(encode(View("a")))
     failing = Part(failures=2)
     working = Part()
     detour = loop.Loop(tmp_path, [failing, working], Log("error"))
-
-    def problems_after_a_renewal():
-        detour._turn(is_due=True)
-        return json.loads((tmp_path / STATUS_FILE).read_text()).get("problems")
-
-    assert problems_after_a_renewal() == ["changing the rules failed: No buffer space available"]
-    assert problems_after_a_renewal() is None
-    assert problems_after_a_renewal() is None
+    problems = [status_after_a_renewal(detour, tmp_path).get("problems") for _ in range(3)]
+    assert problems == [["changing the rules failed: No buffer space available"], None, None]
     assert failing.calls == ["update", "update", "update", "renew"]
     assert working.calls == ["update", "renew", "renew", "renew"]
+
+
+@pytest.mark.parametrize("missed_writes, is_active", [(2, True), (5, False)])
+def test_the_detour_outlasts_a_late_agent_but_not_a_dead_one(tmp_path, monkeypatch, missed_writes, is_active):
+    clock = SimpleNamespace(monotonic=lambda: 0.0, time=lambda: 0.0)
+    monkeypatch.setattr(loop, "time", clock)
+    web = Frontend("default/web", packed("192.0.2.1"), 6, 80, ())
+    (tmp_path / VIEW_FILE).write_bytes(encode(View("a", frontends=(web,))))
+    detour = loop.Loop(tmp_path, [], Log("error"))
+    assert status_after_a_renewal(detour, tmp_path)["active"]
+    clock.monotonic = lambda: missed_writes * REWRITE_S
+    assert status_after_a_renewal(detour, tmp_path)["active"] is is_active
