@@ -95,7 +95,7 @@ def run(
         mark_pods=mark_pods,
     )
     try:
-        code = asyncio.run(program.run(settings, Api(kubeconfig)))
+        code = asyncio.run(program.run(settings, Api(kubeconfig, quick=True)))
     except OperatorError as error:
         raise click.ClickException(printable(error)) from error
     _exit_now(code)

@@ -7,6 +7,8 @@ import json
 import threading
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from http import HTTPStatus
 from typing import Any, Generic, TypeVar
 from urllib.parse import urlencode
 
@@ -16,8 +18,13 @@ from carp_agent.list_watch import WATCH_S, ListWatch
 
 Summary = TypeVar("Summary")
 
-_PAGE = 25
-"""Objects in one answer. An EndpointSlice of 100 pods has 30 kB, and six times as much while it is parsed."""
+_FIRST_PAGE = 50
+"""Objects in the first answer, which shows how large they are. An EndpointSlice of 100 pods has 30 kB."""
+_PAGE_BYTES = 1_500_000
+"""The size that we aim at for further answers."""
+_LARGEST_PAGE = 500
+_RESUME_S = 240.0
+"""A list that began longer ago begins again, because etcd keeps old versions for five minutes."""
 _BEHIND_S = 30.0
 """If all attempts fail for so long, the summaries count as old. An API server restarts in less."""
 _UNREADABLE = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
@@ -32,6 +39,17 @@ def _as_bad_answer() -> Iterator[None]:
         raise BadAnswer("the API server sent something else") from error
 
 
+@dataclass(slots=True)
+class _Listing(Generic[Summary]):
+    """A list that is being read page by page."""
+
+    began_s: float
+    summaries: dict[str, Summary] = field(default_factory=dict)
+    following: str = ""
+    """The token of the next page."""
+    limit: int = _FIRST_PAGE
+
+
 class Collection(ListWatch, Generic[Summary]):
     """``run`` it in a thread of its own, which also calls ``changed``. An object is left out if ``summarize`` cannot read it."""
 
@@ -44,6 +62,8 @@ class Collection(ListWatch, Generic[Summary]):
         self._summarize = summarize
         self._changed = changed
         self._summaries: dict[str, Summary] | None = None
+        self._interrupted: _Listing[Summary] | None = None
+        """The list whose next page an overloaded API server has put off."""
         self.problem = ""
         """Why the summaries are out of date although the API server works."""
         self.delay = ""
@@ -98,24 +118,52 @@ class Collection(ListWatch, Generic[Summary]):
 
     @_as_bad_answer()
     def _list_untrusted(self) -> None:
-        summaries: dict[str, Summary] = {}
-        following = ""
-        limit = _PAGE
+        listing = self._interrupted
+        self._interrupted = None
+        if listing is None or time.monotonic() - listing.began_s > _RESUME_S:
+            listing = _Listing[Summary](time.monotonic())
+        first_token = listing.following
         while True:
             try:
-                page = json.loads(self._connection.request("GET", self._url({"limit": limit, "continue": following})))
+                data = self._connection.request("GET", self._url({"limit": listing.limit, "continue": listing.following}))
             except TooLong:
                 # Each object may have 256 kB of annotations, so we ask for the same page with fewer objects.
-                if limit == 1:
+                if listing.limit == 1:
                     raise
-                limit //= 2
+                listing.limit = max(1, listing.limit // 4)
                 continue
-            for body in page["items"] or ():
-                self._note_untrusted(summaries, body)
-            if not (following := page["metadata"].get("continue")):
+            except ApiError as error:
+                if error.status == HTTPStatus.TOO_MANY_REQUESTS or error.retry_after_s:
+                    self._interrupted = listing
+                    if listing.following != first_token:
+                        self._backoff.reset()  # A list that advances waits only as long as the server asks.
+                raise
+            page = self._read_page_untrusted(data, listing.summaries)
+            listing.following = page["metadata"].get("continue")
+            if not listing.following:
                 break
+            fitting = _PAGE_BYTES * len(page["items"] or ()) // len(data)
+            listing.limit = min(max(1, fitting), _LARGEST_PAGE)
         self._version = page["metadata"]["resourceVersion"]
-        self._summaries = summaries
+        self._summaries = listing.summaries
+
+    def _read_page_untrusted(self, data: bytes, summaries: dict[str, Summary]) -> Any:
+        """Add the objects of a page to the summaries. Returns the page with None in their places.
+
+        A parsed object needs six times the memory of its text, so each is dropped before the next is parsed.
+        """
+
+        def take(table: dict[str, Any]) -> Any:
+            is_object = isinstance(table.get("metadata"), dict) and "items" not in table
+            if not is_object:
+                return table
+            self._note_untrusted(summaries, table)
+            return None
+
+        page = json.loads(data, object_hook=take)
+        if any(item is not None for item in page["items"] or ()):
+            raise ValueError("an item has no metadata")
+        return page
 
     @_as_bad_answer()
     def _watch_untrusted(self) -> None:

@@ -26,6 +26,8 @@ APPLY_TIMEOUT_S = 10.0
 """Seconds for one request and its answer; an API server that is well takes milliseconds."""
 _CONNECT_TIMEOUT_S = 5.0
 """Seconds for a connection and its handshake."""
+_EARLY_CONNECTS_S = (0.25, 0.25, 0.5, 0.5, 1.0)
+"""The limits of the first attempts to connect. The last attempt gets the rest of the time."""
 _MAX_IDLE_S = 60.0
 """Seconds after which a kept connection is not trusted any more: servers and balancers drop idle ones after 90 s and more."""
 _MAX_BYTES = 4 * 1024 * 1024
@@ -235,15 +237,15 @@ class Connection:
 
     def _connect(self, deadline: float) -> HTTPSConnection:
         server = self._server
-        limit_s = min(_CONNECT_TIMEOUT_S, max(0.001, deadline - time.monotonic()))
-        connection = HTTPSConnection(server.host, server.port, timeout=limit_s, context=server.context())
+        context = server.context()
         try:
-            connection.connect()
+            with _open_socket(server, min(deadline, time.monotonic() + _CONNECT_TIMEOUT_S)) as plain:
+                self._socket = context.wrap_socket(plain, server_hostname=server.host)
         except OSError as error:
-            connection.close()
             raise ApiError(f"no connection to {server.host_header}: {_phrase(error)}", unreachable=True) from error
+        connection = HTTPSConnection(server.host, server.port, context=context)
         connection.auto_open = 0  # or it would connect again without a limit
-        self._socket = connection.sock
+        connection.sock = self._socket
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_IDLE_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_EVERY_S)
@@ -266,6 +268,28 @@ class Connection:
     def _broken(self, why: str, kind: type[ApiError] = ApiError) -> ApiError:
         self.close()
         return kind(f"{self._server.host_header}: {why}")
+
+
+def _open_socket(server: Server, deadline: float) -> socket.socket:
+    """A TCP connection whose timeout is the time left. Raises OSError.
+
+    The ClusterIP leads each connection to a random API server, also to a dead one. A repeated SYN
+    goes to the same server, so we soon try a new connection instead.
+    """
+
+    def left_s() -> float:
+        return max(0.001, deadline - time.monotonic())
+
+    address = (server.host, server.port)
+    for limit_s in _EARLY_CONNECTS_S:
+        with contextlib.suppress(TimeoutError):
+            opened = socket.create_connection(address, min(limit_s, left_s()))
+            break
+    else:
+        opened = socket.create_connection(address, left_s())
+    opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    opened.settimeout(left_s())
+    return opened
 
 
 class _Counted:

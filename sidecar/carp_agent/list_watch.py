@@ -5,6 +5,7 @@ __all__ = ["WATCH_S", "ListWatch"]
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
+from http import HTTPStatus
 
 from carp_agent.errors import ApiError, BadAnswer, TooLong
 from carp_agent.kubeapi import Connection
@@ -16,6 +17,8 @@ _SILENCE_S = 255.0
 """Longer than the server lets a watch live."""
 _FIRST_WAIT_S = 0.2
 _LONGEST_WAIT_S = 30.0
+_LONGEST_ASKED_S = 60.0
+"""A longer Retry-After counts as this one."""
 _UNREACHABLE_WAIT_S = 3.0
 """Seconds between attempts while no connection is possible. They cost the API server nothing."""
 _GOOD_WATCH_S = 5.0
@@ -60,7 +63,7 @@ class ListWatch(ABC):
         if isinstance(error, BadAnswer):
             return self._backoff.next_s()
         own_wait_s = self._backoff.next_s(longest_s=_UNREACHABLE_WAIT_S if error.unreachable else None)
-        asked_wait_s = min(error.retry_after_s, _LONGEST_WAIT_S)
+        asked_wait_s = min(error.retry_after_s, _LONGEST_ASKED_S)
         return max(own_wait_s, asked_wait_s)
 
     def _open_watch(self, url: str) -> Iterator[bytes]:
@@ -85,8 +88,10 @@ class ListWatch(ABC):
 
 
 def _needs_new_list(error: ApiError | BadAnswer) -> bool:
-    """Only a watch whose connection broke can go on where it was."""
+    """Only a watch whose connection broke, or that an overloaded server has put off, can go on where it was."""
     if isinstance(error, (BadAnswer, TooLong)):
         return True  # The watch would send the same line again.
+    if error.status == HTTPStatus.TOO_MANY_REQUESTS:
+        return False
     # The version has expired, or etcd may have been restored from a backup during the outage.
     return bool(error.status) or error.unreachable

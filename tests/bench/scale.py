@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from bench import results, scale_marks
+from bench import api_load, results, scale_marks
 from carp_operator.api.crds import CRDS
 from lab.control_plane import ControlPlane
 from lab.kube_client import Json
@@ -37,7 +37,11 @@ def main() -> int:
     """Run it, and write the report; 1 if something did not settle."""
     parser = argparse.ArgumentParser()
     parser.add_argument("--marks", action="store_true", help="measure detour.markPods with 10 000 pods instead")
-    if parser.parse_args().marks:
+    parser.add_argument("--requests", action="store_true", help="count the requests and bytes of lists at 100 and 500 nodes instead")
+    options = parser.parse_args()
+    if options.requests:
+        return api_load.main()
+    if options.marks:
         return scale_marks.main()
     figures: dict[str, float] = {}
     racks = [[f"r{rack}-n{number}" for number in range(NODES_OF_A_RACK)] for rack in range(RACKS)]

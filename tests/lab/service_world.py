@@ -10,6 +10,7 @@ from typing import Any
 from carp_operator.api.names import ASSIGNED_CONDITION, LAST_ADDRESSES_ANNOTATION
 from carp_operator.controller.cache import Kind
 from carp_operator.kube.bodies import group_body, service_status_patch, spread_status_patch, unserved_status_patch
+from carp_operator.plan.service_fights import StatusWrite
 from carp_operator.plan.services import GroupWrite, ServicePlan, ServicePlanner
 from lab.world import Cluster
 
@@ -85,13 +86,18 @@ class ServiceWorld(Cluster):
         self.told += [(event.group, event.note) for write in plan.unserved for event in write.events]
         yield from (partial(self._write_group, one) for one in plan.groups)
         yield from (partial(self.delete, Kind.GROUP, one.name) for one in plan.empty_groups)
-        yield from (partial(self._write_service, one.service.name, service_status_patch(one)) for one in plan.services)
-        yield from (partial(self._write_service, one.service.name, spread_status_patch(one)) for one in plan.spread)
-        yield from (partial(self._write_service, one.service.name, unserved_status_patch(one)) for one in plan.unserved)
+        yield from (partial(self._write_status_of, one, service_status_patch(one)) for one in plan.services)
+        yield from (partial(self._write_status_of, one, spread_status_patch(one)) for one in plan.spread)
+        yield from (partial(self._write_status_of, one, unserved_status_patch(one)) for one in plan.unserved)
         yield from (partial(self.write_status, Kind.POOL, name, status) for name, status in plan.pools)
 
     def _write_group(self, write: GroupWrite) -> None:
         self._services.note(write, self.put(Kind.GROUP, group_body(write))["spec"])
+
+    def _write_status_of(self, write: StatusWrite, body: Json) -> None:
+        self._write_service(write.service.name, body)
+        if fight := self._services.note_status(write, self.now):
+            self.told.append((fight.group, fight.note))
 
     def _write_service(self, name: str, body: Json) -> None:
         """The API server merges conditions by their type, and annotations by their name."""

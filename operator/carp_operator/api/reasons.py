@@ -221,3 +221,4 @@ class EventReason(StrEnum):
     HOST_AVOIDED = "HostAvoided"
     HOST_USED_AGAIN = "HostUsedAgain"
     PODS_MARKED = "PodsMarked"
+    WRITE_UNDONE = "WriteUndone"

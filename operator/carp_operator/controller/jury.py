@@ -40,6 +40,7 @@ class _Followed(Generic[_T]):
         """A list follows each failure, so neither an expired version nor a restored etcd needs a case of its own."""
         logged = ""
         while True:
+            asked_s = 0.0
             try:
                 version = await self._list()
                 while True:
@@ -48,9 +49,10 @@ class _Followed(Generic[_T]):
                 if self.is_current or str(error) != logged:
                     _log.warning("this replica marks no pods until it can watch %s: %s", self._path.rpartition("/")[2], error)
                 logged = str(error)
+                asked_s = error.retry_after_s
             self.is_current = False
             self._changed()
-            await asyncio.sleep(random.uniform(*_PAUSE_S))  # noqa: S311  jitter
+            await asyncio.sleep(asked_s + random.uniform(*_PAUSE_S))  # noqa: S311  jitter
 
     async def _list(self) -> str:
         self.values = {}

@@ -32,6 +32,8 @@ from .jury import JuryWatch
 _WRITES_AT_ONCE = 16
 """Far fewer than an API server grants to the ServiceAccounts of a cluster together."""
 _RETRY_S = 2.0
+_UNREACHABLE_S = 0.5
+"""The pause after a broken connection. The next one may lead to another API server."""
 _HUNG_S = 3.0
 _CATCH_UP_S = 1.0
 """An API server that answers so late has probably held up the reports of the nodes too. They get this time to arrive."""
@@ -108,8 +110,9 @@ class _Marker:
         try:
             await self._attempt(verdict)
         except ApiError as error:
-            _log.warning("not all pods of %s are marked, trying again in %.0f s: %s", verdict.host, _RETRY_S, error)
-            await asyncio.sleep(_RETRY_S)
+            pause_s = max(_RETRY_S, error.retry_after_s) if error.status else _UNREACHABLE_S
+            _log.warning("not all pods of %s are marked, trying again in %g s: %s", verdict.host, pause_s, error)
+            await asyncio.sleep(pause_s)
         self._hosts_in_work.remove(verdict.host)
         self._changed.set()
 

@@ -3,12 +3,19 @@
 __all__ = ["NodeLabels"]
 
 import asyncio
+import contextlib
 import logging
+import socket
+import time
 
 from carp_common.backoff import Backoff
+from carp_operator.api.reasons import EventReason
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError
+from carp_operator.kube.bodies import event_body
+from carp_operator.plan.events import Event
 from carp_operator.plan.node_labels import label_changes
+from carp_operator.plan.undone_writes import UndoneWrites, undone_note
 
 from .cache import Cache, Kind
 
@@ -27,6 +34,9 @@ class NodeLabels:
         self._cache = cache
         self._enabled = enabled
         self._woken = asyncio.Event()
+        self._writes = UndoneWrites()
+        self._waits_s: list[float] = []
+        """How long each write has to wait that the last round has held back."""
 
     def wake(self) -> None:
         self._woken.set()
@@ -43,13 +53,19 @@ class NodeLabels:
             else:
                 backoff.reset()
                 await asyncio.sleep(_PAUSE_S)
-                await self._woken.wait()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(min(self._waits_s, default=None)):
+                        await self._woken.wait()
 
     async def _round(self) -> list[ApiError]:
         world = self._cache.world
         groups = world.groups.values() if self._enabled else ()
         errors = []
+        self._waits_s = []
         for name, labels in label_changes(groups, world.nodes.values()):
+            if wait_s := self._writes.wait_s(name, labels, time.monotonic()):
+                self._waits_s.append(wait_s)
+                continue
             try:
                 node = await asyncio.to_thread(self._api.merge, f"{paths.nodes()}/{name}", {"metadata": {"labels": labels}})
             except ApiError as error:
@@ -57,4 +73,15 @@ class NodeLabels:
                     errors.append(error)
             else:
                 self._cache.put(Kind.NODE, node)
+                if self._writes.note(name, labels, time.monotonic()):
+                    await self._report_fight(name, node["metadata"].get("uid", ""))
         return errors
+
+    async def _report_fight(self, node: str, uid: str) -> None:
+        note = undone_note("the labels of the virtual addresses")
+        reason = EventReason.WRITE_UNDONE
+        _log.warning("%s: %s: %s", node, reason, note)
+        event = Event(kind="Node", group=node, uid=uid, reason=reason, action="Write", note=note, warning=True)
+        body = event_body(event, "default", socket.gethostname(), time.time())
+        with contextlib.suppress(ApiError):  # The log has it, and an earlier leader may have written it.
+            await asyncio.to_thread(self._api.create, paths.events("default"), body)

@@ -20,7 +20,6 @@ from typing import Any, TypeVar
 from carp_common.backoff import Backoff
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import NO_KEYS
-from carp_operator.api.service import Service
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.bodies import (
@@ -39,6 +38,7 @@ from carp_operator.metrics import Metrics
 from carp_operator.plan.events import Event
 from carp_operator.plan.keys import keys_for
 from carp_operator.plan.planner import CarpNodeWrite, Plan, Planner
+from carp_operator.plan.service_fights import StatusWrite
 from carp_operator.plan.services import GroupWrite, ServicePlan, ServicePlanner
 from carp_operator.plan.world import Changes, KeyRing
 
@@ -94,6 +94,7 @@ class Reconciler:
         self._backoff = Backoff(*_RETRY_S)
         self._news: asyncio.Queue[Event] = asyncio.Queue()
         """Events that nothing waits for."""
+        self._services_timer: asyncio.TimerHandle | None = None
         self._failed: list[Changes] = []
         self._retry_at = 0.0
         """When to try again what is owed (monotonic)."""
@@ -157,8 +158,10 @@ class Reconciler:
         changes.add(newer)
         if newer.concern_services:  # Some of these changes are the writes above. They end, because the next plan has nothing to write.
             self._plan_services_again()
+        if self._services_timer is not None:  # Each plan knows all deadlines, so one timer is enough.
+            self._services_timer.cancel()
         if plan.again_in_s is not None:
-            asyncio.get_running_loop().call_later(plan.again_in_s, self._plan_services_again)
+            self._services_timer = asyncio.get_running_loop().call_later(plan.again_in_s, self._plan_services_again)
 
         again_in_s = await self._run_groups(changes)
         errors += await self._report_on_services(plan)
@@ -174,10 +177,10 @@ class Reconciler:
 
         # An Event comes before the condition that records it, or an operator that dies between the two would lose it.
         errors = await _each(warnings, self._write_event)
-        errors += await _each(plan.services, lambda write: self._write_service(write.service, service_status_patch(write)))
-        errors += await _each(plan.spread, lambda write: self._write_service(write.service, spread_status_patch(write)))
+        errors += await _each(plan.services, lambda write: self._write_service(write, service_status_patch(write)))
+        errors += await _each(plan.spread, lambda write: self._write_service(write, spread_status_patch(write)))
         errors += await _each(outage_events, self._write_event)
-        errors += await _each(plan.unserved, lambda write: self._write_service(write.service, unserved_status_patch(write)))
+        errors += await _each(plan.unserved, lambda write: self._write_service(write, unserved_status_patch(write)))
         for event in news:  # There can be one for each Service, so the next round does not wait for them.
             self._news.put_nowait(event)
         errors += await _each(plan.pools, self._write_pool_status)
@@ -262,13 +265,18 @@ class Reconciler:
                 raise
         self._cache.drop(Kind.GROUP, body)
 
-    async def _write_service(self, service: Service, patch: Json) -> None:
+    async def _write_service(self, write: StatusWrite, patch: Json) -> None:
+        assert self._services is not None
+        service = write.service
         path = f"{paths.service(service.namespace, service.name)}/status"
         try:
             self._cache.put(Kind.SERVICE, await self._write(Kind.SERVICE, self._api.merge_strategic, path, patch))
         except ApiError as error:
-            if not error.is_missing:
-                raise
+            if error.is_missing:
+                return
+            raise
+        if fight := self._services.note_status(write, time.time()):
+            await self._write_event(fight)
 
     async def _write_pool_status(self, item: tuple[str, Json]) -> None:
         name, status = item

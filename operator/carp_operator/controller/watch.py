@@ -21,7 +21,7 @@ from yarl import URL
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import CONTROLLER, GROUP, VERSION
 from carp_operator.kube import paths
-from carp_operator.kube.api import Api, ApiError, Json
+from carp_operator.kube.api import Api, ApiError, Json, Listing
 from carp_operator.kube.session import open_session
 from carp_operator.plan.world import Changes
 
@@ -38,6 +38,9 @@ _FIRST_S = 20.0
 _AGAIN_S = SERVER_TIMEOUT_S + 60.0
 """The next watch of a kind must be accepted this long after the one before."""
 _CANCEL_S = 1.0
+_MOST_REFUSALS = 10
+_REFUSED_S = 60.0
+"""kopf waits for as long as an overloaded API server asks, which is at most this long."""
 
 
 _log = logging.getLogger(__name__)
@@ -165,7 +168,7 @@ class Watches:
         if "continue" not in url.query:  # kopf begins again if the connection breaks between two pages.
             self._first_lists[name] = []
         self._first_lists[name] += page.get("items") or ()
-        self._due[name] = time.monotonic() + _FIRST_S
+        self._due[name] = max(self._due[name], time.monotonic() + _FIRST_S)
         metadata = page.get("metadata") or {}
         if not metadata.get("continue"):
             version = int(metadata.get("resourceVersion") or 0)
@@ -175,6 +178,9 @@ class Watches:
         """The API server has begun to answer a request of kopf."""
         if status == HTTPStatus.UNAUTHORIZED:
             self._credentials_refused = True  # kopf closes the other watches, and may report only those.
+        if status == HTTPStatus.TOO_MANY_REQUESTS:  # A new run of kopf would begin all lists again.
+            for waiting in self._watched.keys() - self._accepted:
+                self._due[waiting] = time.monotonic() + _REFUSED_S + _FIRST_S
         name = url.name
         if status != HTTPStatus.OK or name not in self._watched or "watch" not in url.query:
             return
@@ -257,10 +263,25 @@ async def relist(api: Api, cache: Cache, namespace: str, *, services: bool = Fal
     for kind, path in where.items():
         seen = cache.seen(kind)
         fields = SECRET_FIELDS if kind is Kind.SECRET else ""
-        bodies, version = await asyncio.to_thread(api.list, path, fields)
+        bodies, version = await _list(api, Listing(path, fields))
         if seen.is_undone_by(bodies, version):
             raise WatchError(f"the API server has an older state of {kind}s than before, as after a restore of etcd")
         cache.replace_all(kind, bodies, version)
+
+
+async def _list(api: Api, listing: Listing) -> tuple[list[Json], int]:
+    """The objects and their version. An overloaded API server is asked for the same page again."""
+    refusals = 0
+    while True:
+        try:
+            await asyncio.to_thread(api.finish, listing)
+        except ApiError as error:
+            refusals += 1
+            if not error.retry_after_s or refusals > _MOST_REFUSALS:
+                raise
+            await asyncio.sleep(error.retry_after_s)
+        else:
+            return listing.items, listing.version
 
 
 async def learn_api_servers(api: Api, cache: Cache) -> None:

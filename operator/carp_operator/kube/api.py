@@ -3,7 +3,7 @@
 The requests block, so call them in a worker thread.
 """
 
-__all__ = ["PAGE", "SOCKET_OPTIONS", "Api", "ApiError", "Json", "trusting"]
+__all__ = ["PAGE", "SOCKET_OPTIONS", "Api", "ApiError", "Json", "Listing", "pause_s_untrusted", "trusting"]
 
 import contextlib
 import json
@@ -13,6 +13,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Any
@@ -42,6 +43,13 @@ SOCKET_OPTIONS = tcp_keepalive_socket_options(idle=5, interval=5, count=2)
 """A peer that vanishes without closing its connections is noticed after 10 to 15 s. A watch sends nothing, so the kernel would wait."""
 if hasattr(socket, "TCP_USER_TIMEOUT"):  # Linux: the same for a request that is not acknowledged
     SOCKET_OPTIONS.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 10_000))
+_QUICK_OPTIONS = tcp_keepalive_socket_options(idle=1, interval=1, count=2)
+"""Near the cluster, the same is noticed after 3 s. Even the kernel of a busy server answers at once."""
+if hasattr(socket, "TCP_USER_TIMEOUT"):
+    _QUICK_OPTIONS.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 3000))
+_QUICK_CONNECTS_S = (0.5, 0.5, 1.0, 1.0)
+"""The limits of the attempts to connect that come before the usual one. The ClusterIP leads each
+connection to a random API server, also to a dead one, and only a new connection gets a new chance."""
 PAGE = 500
 """Objects a list answers with at once: what kubectl asks for."""
 _PATIENCE_S = 10.0
@@ -82,17 +90,34 @@ class ApiError(OperatorError):
         return self.status == 409
 
 
-class Api:
-    """One API server as one user. ``context``: of the kubeconfig; inside a pod its ServiceAccount is used."""
+@dataclass(slots=True)
+class Listing:
+    """A list that is being read page by page."""
 
-    def __init__(self, kubeconfig: str | None = None, context: str | None = None) -> None:
+    path: str
+    fields: str = ""
+    labels: str = ""
+    items: list[Json] = field(default_factory=list)
+    version: int = 0
+    limit: str = str(PAGE)
+    following: str = ""
+    """The token of the next page."""
+
+
+class Api:
+    """One API server as one user. ``context``: of the kubeconfig; inside a pod its ServiceAccount is used.
+
+    ``quick`` gives up a silent connection within seconds, which suits the operator but not a laptop.
+    """
+
+    def __init__(self, kubeconfig: str | None = None, context: str | None = None, *, quick: bool = False) -> None:
         configuration = Configuration()
         try:
             _load(configuration, kubeconfig, context)
         except (ConfigError, OSError) as error:
             raise ApiError(0, "NoConfiguration", f"no cluster to talk to: {error}; set KUBECONFIG, or run inside a pod") from error
         configuration.retries = False
-        configuration.socket_options = SOCKET_OPTIONS
+        configuration.socket_options = _QUICK_OPTIONS if quick else SOCKET_OPTIONS
         self.configuration = configuration
         try:
             client = ApiClient(configuration)
@@ -100,7 +125,9 @@ class Api:
             raise ApiError(0, "NoConfiguration", f"the proxy {configuration.proxy} cannot be used: {error}") from error
         self._client = DynamicClient(client, discoverer=_no_discovery)  # type: ignore[no-untyped-call]
         pools = client.rest_client.pool_manager
-        https_pool = _with_own_contexts(pools.pool_classes_by_scheme["https"], configuration, self._note_certificate)
+        https_pool = _with_own_contexts(
+            pools.pool_classes_by_scheme["https"], configuration, self._note_certificate, _QUICK_CONNECTS_S if quick else ()
+        )
         pools.pool_classes_by_scheme = pools.pool_classes_by_scheme | {"https": https_pool}
         self.proxy = str(pools.proxy) if pools.proxy else None
         self.server: str = configuration.host
@@ -119,25 +146,32 @@ class Api:
 
     def list(self, path: str, fields: str = "", labels: str = "") -> tuple[list[Json], int]:
         """Every object of a collection, and the resourceVersion at which it was so. ``fields`` and ``labels`` are selectors."""
-        found: list[Json] = []
-        selectors = {name: text for name, text in (("fieldSelector", fields), ("labelSelector", labels)) if text}
-        query = selectors | {"limit": str(PAGE)}
+        listing = Listing(path, fields, labels)
+        self.finish(listing)
+        return listing.items, listing.version
+
+    def finish(self, listing: Listing) -> None:
+        """Read the remaining pages of a list. After an ApiError, another call goes on with the same page."""
+        selectors = {"fieldSelector": listing.fields, "labelSelector": listing.labels}
         while True:
+            query = selectors | {"limit": listing.limit, "continue": listing.following}
             try:
-                page = self.request("GET", path, query=query)
+                page = self.request("GET", listing.path, query={name: text for name, text in query.items() if text})
             except ApiError as error:
-                has_expired = error.status == HTTPStatus.GONE and "continue" in query
+                has_expired = error.status == HTTPStatus.GONE and listing.following
                 if not has_expired:
                     raise
                 # etcd has dropped the version of the first page. That could happen again, so we ask for everything in one piece.
-                found = []
-                query = selectors
+                listing.items = []
+                listing.limit = ""
+                listing.following = ""
                 continue
-            found += page.get("items") or ()
+            listing.items += page.get("items") or ()
             metadata = page.get("metadata") or {}
-            if not metadata.get("continue"):
-                return found, int(metadata.get("resourceVersion") or 0)
-            query = query | {"continue": metadata["continue"]}
+            listing.following = metadata.get("continue") or ""
+            if not listing.following:
+                listing.version = int(metadata.get("resourceVersion") or 0)
+                return
 
     def apply(self, path: str, body: Mapping[str, Any]) -> Json:
         """Server-side apply as the operator. It overrules other writers of its fields."""
@@ -264,7 +298,7 @@ class Api:
             return bytes(response.data)
         except DynamicApiError as error:
             refusal = self._refusal_untrusted(path, error)
-            refusal.retry_after_s = _pause_s_untrusted(refusal.status, (error.headers or {}).get("Retry-After", ""))
+            refusal.retry_after_s = pause_s_untrusted(refusal.status, (error.headers or {}).get("Retry-After", ""))
             raise refusal from error
         except (urllib3.exceptions.HTTPError, OSError, ConfigException) as error:
             raise ApiError(0, "Unreachable", f"the API server {self.server} cannot be reached: {error}") from error
@@ -285,7 +319,7 @@ class Api:
         return ApiError(error.status, error.reason, f"the API server {self.server} answers {error.status} {error.reason}")
 
 
-def _pause_s_untrusted(status: int, retry_after: str) -> float:
+def pause_s_untrusted(status: int, retry_after: str) -> float:
     """0 if the API server does not ask for another attempt. These are the statuses after which client-go makes one."""
     is_passing = status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
     if not is_passing or not re.fullmatch("[0-9]{1,9}", retry_after):
@@ -330,17 +364,38 @@ def trusting(configuration: Configuration) -> ssl.SSLContext:
 
 
 def _with_own_contexts(
-    pool: type[urllib3.HTTPSConnectionPool], configuration: Configuration, connected: Callable[[Json], None]
+    pool: type[urllib3.HTTPSConnectionPool],
+    configuration: Configuration,
+    connected: Callable[[Json], None],
+    early_limits_s: Sequence[float],
 ) -> type[urllib3.HTTPSConnectionPool]:
     """The same kind of pool, but each of its connections gets a new context from ``trusting``.
 
     ``connected`` gets the certificate of the server after each handshake.
+    ``early_limits_s`` are the timeouts of additional attempts to connect, before the usual one.
 
     urllib3 loads the certificates into the context whenever it connects. If two threads do that to one context, OpenSSL frees memory twice.
     """
 
     class HTTPSConnection(pool.ConnectionCls):  # type: ignore[name-defined,misc]  # a SOCKS proxy has its own class
+        timeout: float | None
+
         def connect(self) -> None:
+            usual_s = self.timeout
+            for limit_s in early_limits_s:
+                self.timeout = limit_s
+                try:
+                    self._connect_once()
+                except (TimeoutError, urllib3.exceptions.ConnectTimeoutError):  # or refused
+                    if self.sock is not None:
+                        self.sock.close()
+                else:
+                    return
+                finally:
+                    self.timeout = usual_s
+            self._connect_once()
+
+        def _connect_once(self) -> None:
             self.ssl_context = trusting(configuration)
             super().connect()
             connected(self.sock.getpeercert() or {})

@@ -47,20 +47,23 @@ class Lease:
         """Slow writes can occupy all threads of the event loop. This one finishes a cancelled renewal before it releases the lease."""
         self._is_taken = False
         """Another operator had it at the last look."""
+        self._asked_s = 0.0
+        """The pause that an overloaded API server asked for at the last attempt."""
         self.problem = "the lease has not been requested yet"
         """Why the API server does not give the lease to anybody; empty if it answers."""
 
     async def acquire(self) -> None:
         """Wait until this replica has the lease."""
         while not await self._attempt():  # noqa: ASYNC110  only the API server knows when
-            await asyncio.sleep(RETRY_S * random.uniform(0.8, 1.2))  # noqa: S311  jitter
+            await asyncio.sleep(self._asked_s + RETRY_S * random.uniform(0.8, 1.2))  # noqa: S311  jitter
         _log.info("this replica is the leader now")
 
     async def hold(self) -> None:
         """Renews it; returns when another operator has it, or when it could not be renewed in time, however long the API server takes."""
         ends_at = time.monotonic() + DURATION_S - RENEW_S
         while time.monotonic() < ends_at and not self._is_taken:
-            await asyncio.sleep(RENEW_S)
+            # A renewal that met a dead API server is repeated soon, while there is time for it.
+            await asyncio.sleep(RENEW_S / 5 if self.problem and not self._asked_s else RENEW_S)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ends_at + RENEW_S / 2 - time.monotonic()):
                     if await self._attempt():
@@ -84,6 +87,7 @@ class Lease:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)
 
     async def _attempt(self) -> bool:
+        self._asked_s = 0.0
         try:
             taken = await self._run(self._take)
             self.problem = ""
@@ -91,6 +95,7 @@ class Lease:
             sentence = "" if taken else "standby: another replica is the leader"
         except ApiError as error:
             taken = False
+            self._asked_s = error.retry_after_s
             # A conflict only means that another replica wrote the lease at the same moment.
             self.problem = "" if error.is_conflict else f"the lease cannot be taken: {error}"
             sentence = self.problem

@@ -1,7 +1,8 @@
-"""Requests for work that is useless when it is late. Unlike those of ``Api``, they need no thread, and are never repeated."""
+"""Requests for work that is useless when it is late. Unlike those of ``Api``, they need no thread, and only a refused page is repeated."""
 
 __all__ = ["QuickApi", "open_quick_api"]
 
+import asyncio
 import contextlib
 import json
 import random
@@ -14,12 +15,13 @@ from yarl import URL
 
 from carp_operator.api.names import FIELD_MANAGER
 
-from .api import PAGE, Api, ApiError, Json
+from .api import PAGE, Api, ApiError, Json, pause_s_untrusted
 from .session import open_session
 
 _CONNECT_S = 2.0
-"""The API server that a connection draws may have died with the node."""
+"""For each of the attempts that ``RacingConnector`` makes."""
 _REQUEST_S = 10.0
+_MOST_REFUSALS = 5
 _WATCH_S = (240, 300)
 """The API server ends a watch after a time in this range."""
 _BUFFER = 2**21
@@ -37,11 +39,21 @@ class QuickApi:
         """A list in pieces, so that the caller can keep the little that it needs of each."""
         query = {"limit": str(PAGE), "fieldSelector": fields, "continue": ""}
         while True:
-            page = await self._ask("GET", path, query)
+            page = await self._page(path, query)
             yield page
             query["continue"] = page["metadata"].get("continue")
             if not query["continue"]:
                 return
+
+    async def _page(self, path: str, query: Mapping[str, str]) -> Json:
+        for _ in range(_MOST_REFUSALS):
+            try:
+                return await self._ask("GET", path, query)
+            except ApiError as error:
+                if not error.retry_after_s:
+                    raise
+                await asyncio.sleep(error.retry_after_s)
+        return await self._ask("GET", path, query)
 
     async def changes(self, path: str, version: str) -> AsyncIterator[tuple[str, Json]]:
         """The type and the object of each change after ``version``, for some minutes. An earlier end is an error."""
@@ -81,7 +93,9 @@ class QuickApi:
                 method, url, params=query, json=body, headers={"Content-Type": kind}, timeout=timeout, read_bufsize=_BUFFER
             ) as response:
                 if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-                    raise _refusal_untrusted(response.status, await response.text(errors="replace"))
+                    refusal = _refusal_untrusted(response.status, await response.text(errors="replace"))
+                    refusal.retry_after_s = pause_s_untrusted(response.status, response.headers.get("Retry-After", ""))
+                    raise refusal
                 yield response
         except TimeoutError as error:
             raise ApiError(0, "Unreachable", f"the API server {self._server} did not answer in time") from error

@@ -3,7 +3,8 @@
 __all__ = ["open_session"]
 
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from http import HTTPStatus
 
 from aiohttp import (
@@ -13,11 +14,11 @@ from aiohttp import (
     ClientRequest,
     ClientResponse,
     ClientSession,
-    TCPConnector,
 )
 from yarl import URL
 
-from .api import SOCKET_OPTIONS, Api, Json, trusting
+from .api import Api, Json, trusting
+from .racing_connector import RacingConnector
 
 
 def open_session(
@@ -56,13 +57,13 @@ def open_session(
             received(request.url, await response.json())  # aiohttp keeps the body, so the caller can still read it.
         return response
 
-    connector = TCPConnector(limit=0, ssl=tls, socket_factory=_make_socket)
+    connector = RacingConnector(limit=0, ssl=tls, socket_factory=partial(_make_socket, configuration.socket_options or ()))
     return ClientSession(connector=connector, proxy=api.proxy, middlewares=[send])
 
 
-def _make_socket(address: AddrInfoType) -> socket.socket:
+def _make_socket(options: Iterable[tuple[int, int, int]], address: AddrInfoType) -> socket.socket:
     family, kind, protocol, *_ = address
     made = socket.socket(family, kind, protocol)
-    for option in SOCKET_OPTIONS:
+    for option in options:
         made.setsockopt(*option)
     return made

@@ -20,6 +20,7 @@ from .events import Event
 from .pool_status import pool_statuses
 from .service_addresses import Address, Assignment, Pools, Waiting, assign
 from .service_control_plane import closed_addresses
+from .service_fights import ServiceFights, StatusWrite
 from .service_groups import Layout, Place, PlannedGroup, endpoint_port_of, place
 from .service_ownership import own_addresses, own_groups
 from .service_records import Record, Records, record_text
@@ -85,10 +86,15 @@ class ServicePlanner:
         self._reminded: set[Event] = set()
         """The Events of the last plan about Services that are left alone."""
         self._spread = SpreadConditions()
+        self._fights = ServiceFights()
 
     def note(self, write: GroupWrite, stored: Mapping[str, Any]) -> None:
         """The API server has stored this spec."""
         self._written[write.name] = write.spec, stored
+
+    def note_status(self, write: StatusWrite, now: float) -> Event | None:
+        """The API server has accepted this write. Returns a warning if another program keeps undoing it."""
+        return self._fights.note(write, now)
 
     def plan(self, world: World, now: float) -> ServicePlan:
         """What to write; ``now`` in seconds since 1970."""
@@ -124,10 +130,14 @@ class ServicePlanner:
         refused = _refused(layout, stored, trial, services)
         writes = [write for one, assignment in ours if (write := status_write(one, assignment, running, refused, time))]
         releases = [release(one) for one in world.services.values() if one.condition and one.key not in assignments]
+        self._fights.begin()
+        writes = self._fights.allowed(writes, now)
+        releases = self._fights.allowed(releases, now)
         written = {write.service.key for write in (*writes, *releases)}
         unwritten = [one for one in world.services.values() if one.key not in written]
-        spread = self._spread.plan(world, unwritten, wishes, running, now)
+        spread = self._fights.allowed(self._spread.plan(world, unwritten, wishes, running, now), now)
         written |= {write.service.key for write in spread}
+        unserved = self._fights.allowed(plan_unserved(world, written, running, time), now)
 
         # Without a pool, no user can expect an address from us, so no Service gets a reminder.
         left_alone = [one for one in services if one.key not in assignments] if world.pools else []
@@ -137,7 +147,7 @@ class ServicePlanner:
             empty_groups=tuple(group for name, group in stored.items() if name not in layout.groups),
             services=(*writes, *releases),
             spread=tuple(spread),
-            unserved=tuple(plan_unserved(world, written, running, time)),
+            unserved=tuple(unserved),
             pools=tuple((name, status) for name, status in statuses.items() if status != world.pools[name].status),
             events=events,
             again_in_s=self._again_in_s(records, now),
@@ -153,6 +163,7 @@ class ServicePlanner:
     def _again_in_s(self, records: Records, now: float) -> float | None:
         """When the next plan can differ although no object has changed."""
         waits_s = [deadline - now for deadline in records.deadlines()]
+        waits_s += self._fights.waits_s
         if self._reminded:
             waits_s.append(_reminded_at(now) + _REMIND_S - now)
         if (spread_s := self._spread.again_in_s(now)) is not None:

@@ -367,3 +367,19 @@ def test_a_request_takes_a_new_connection_if_the_host_of_the_kept_one_has_died(t
         finally:
             has_ended.set()
             client.close()
+
+
+@pytest.mark.parametrize("client", [replying(answer())], indirect=True)
+def test_a_dead_api_server_behind_the_address_gets_a_new_connection_instead_of_more_time(client, monkeypatch):
+    limits_s = []
+    connect = socket.create_connection
+
+    def draw(address, limit_s):
+        limits_s.append(limit_s)
+        if len(limits_s) <= 3:
+            raise TimeoutError
+        return connect(address, DEADLINE_S)
+
+    monkeypatch.setattr(socket, "create_connection", draw)
+    assert client.get() == {}
+    assert sum(limits_s[:3]) <= 1

@@ -1,5 +1,6 @@
 """What an API server, or a program in front of it, refuses with, and what a user reads then."""
 
+import asyncio
 import json
 import socket
 import threading
@@ -18,7 +19,9 @@ import yaml
 from carp_operator.cli.cluster import Cluster
 from carp_operator.cli.main import main
 from carp_operator.cli.session import Session
-from carp_operator.kube.api import Api, ApiError
+from carp_operator.controller import watch
+from carp_operator.kube import quick_api
+from carp_operator.kube.api import Api, ApiError, Listing
 
 PATH = "/apis/kubecarp.io/v1alpha1/carpgroups"
 HTML = b"<html><body><h1>503 Service Unavailable</h1></body></html>"
@@ -158,3 +161,32 @@ def test_a_log_that_comes_too_late_blames_neither_node_nor_network(answering, mo
         api.configuration.host = f"http://127.0.0.1:{silent.getsockname()[1]}"
         with pytest.raises(ApiError, match=r"^the API server did not deliver it within 0\.1 s$"):
             api.text("/log", {})
+
+
+REFUSED_PAGE = [(200, {}, {"items": ["a"], "metadata": {"continue": "next"}}), (429, {"Retry-After": "32"}, {})]
+LAST_PAGE = b'{"items": ["b"], "metadata": {"resourceVersion": "9"}}'
+
+
+@pytest.fixture
+def pauses(monkeypatch):
+    """The pauses of the operator's lists, which take no time."""
+    made = []
+
+    async def sleep(seconds):
+        made.append(seconds)
+
+    for module in (watch, quick_api):
+        monkeypatch.setattr(module, "asyncio", Mock(wraps=asyncio, sleep=sleep))
+    return made
+
+
+async def test_a_list_goes_on_where_it_was_put_off(answering, asked, pauses):
+    api = answering(200, "OK", LAST_PAGE, first=REFUSED_PAGE)
+    assert await watch._list(api, Listing(PATH)) == (["a", "b"], 9)
+    assert (["continue=next" in path for path in asked], pauses) == ([False, True, True], [32])
+
+
+async def test_so_does_a_list_for_marks(answering, asked, pauses):
+    async with quick_api.open_quick_api(answering(200, "OK", LAST_PAGE, first=REFUSED_PAGE)) as api:
+        assert [page["items"] async for page in api.pages(PATH)] == [["a"], ["b"]]
+    assert (["continue=next" in path for path in asked], pauses) == ([False, True, True], [32])

@@ -20,7 +20,7 @@ async def run(_settings, _api):
     return int(sys.argv[1])
 
 program.run = run
-api.Api = lambda _kubeconfig: None
+api.Api = lambda _kubeconfig, quick: None
 main(["run"])
 """
 

@@ -12,7 +12,7 @@ from carp_operator import program
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.watch import WatchError
 from carp_operator.kube import lease as lease_module
-from carp_operator.kube.api import Api, ApiError, Json
+from carp_operator.kube.api import Api, ApiError, Json, Listing
 from carp_operator.metrics import Metrics
 
 DEADLINE_S = 30.0
@@ -46,11 +46,11 @@ class HalfApi:
         self.held = {**body, "metadata": {"resourceVersion": str(self.renewals)}}
         return self.held
 
-    def list(self, _path: str, _fields: str) -> tuple[list[Json], int]:
+    def finish(self, listing: Listing) -> None:
         if self.busy:
             self.busy = False
             raise ApiError(429, "TooManyRequests", "try again later")
-        return [], 1
+        listing.version = 1
 
 
 class Watches:

@@ -11,6 +11,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from aiohttp import web
+from yarl import URL
 
 from carp_operator.controller import handlers, watch
 from carp_operator.controller.cache import Cache
@@ -227,3 +228,11 @@ async def test_watches_that_end_at_once_keep_neither_side_busy(server: Server) -
     with contextlib.suppress(asyncio.CancelledError):
         await watching
     assert 4 <= watches <= 4 * (2 + 2 * lasted_s), "each of the four kinds twice at once, and then twice in a second"
+
+
+async def test_an_overloaded_server_does_not_end_the_first_lists(server: Server) -> None:
+    """Its Retry-After can be longer than the time in which the watches have to begin."""
+    watches = Watches(server.api, Cache(), lambda: None, lambda: None, "kubecarp")
+    watches._due = dict.fromkeys(watch.GROUPS, 0.0)
+    await watches._note_answer(asyncio.get_running_loop(), URL("/api/v1/nodes"), 429)
+    assert min(watches._due.values()) > time.monotonic() + 60

@@ -1,0 +1,75 @@
+"""Holds back the writes to Services that another controller keeps undoing. No IO."""
+
+__all__ = ["ServiceFights", "StatusWrite"]
+
+from collections.abc import Hashable, Iterable
+from typing import TypeVar
+
+from carp_operator.api.names import LAST_ADDRESSES_ANNOTATION, SPREAD_CONDITION, UNSERVED_CONDITION
+from carp_operator.api.reasons import EventReason
+
+from .events import Event
+from .service_statuses import ServiceWrite
+from .spread_conditions import SpreadWrite
+from .undone_writes import UndoneWrites, undone_note
+from .unserved_conditions import UnservedWrite
+
+StatusWrite = ServiceWrite | SpreadWrite | UnservedWrite
+_W = TypeVar("_W", bound=StatusWrite)
+
+
+class ServiceFights:
+    """For one plan, call ``begin`` and then ``allowed``. Call ``note`` after each successful write."""
+
+    def __init__(self) -> None:
+        self._writes = UndoneWrites()
+        self.waits_s: list[float] = []
+        """How long each write has to wait that the last plan has held back."""
+
+    def begin(self) -> None:
+        self.waits_s = []
+
+    def allowed(self, writes: Iterable[_W], now: float) -> list[_W]:
+        """The writes that may be sent now."""
+        allowed = []
+        for write in writes:
+            wait_s = self._writes.wait_s(*_describe(write), now)
+            if wait_s and not write.service.reassigned:
+                self.waits_s.append(wait_s)
+            else:
+                allowed.append(write)
+        return allowed
+
+    def note(self, write: StatusWrite, now: float) -> Event | None:
+        """Record a successful write. Returns a warning if it shows a new fight."""
+        service = write.service
+        # Each `kubectl carp reassign` replaces our condition, and may get the same answer.
+        if service.reassigned or not self._writes.note(*_describe(write), now):
+            return None
+        return Event(
+            kind="Service",
+            namespace=service.namespace,
+            group=service.name,
+            uid=service.uid,
+            reason=EventReason.WRITE_UNDONE,
+            action="Write",
+            note=undone_note(_undone_part(write)),
+            warning=True,
+        )
+
+
+def _describe(write: StatusWrite) -> tuple[Hashable, object]:
+    """The place and the content of a write. The time is new whenever a condition was removed."""
+    condition = {name: value for name, value in (write.condition or {}).items() if name != "lastTransitionTime"}
+    rest = (write.addresses, write.last_text) if isinstance(write, ServiceWrite) else ()
+    return (write.service.key, write.service.uid, type(write)), (condition, rest)
+
+
+def _undone_part(write: StatusWrite) -> str:
+    if isinstance(write, SpreadWrite):
+        return f"the condition {SPREAD_CONDITION}"
+    if isinstance(write, UnservedWrite):
+        return f"the condition {UNSERVED_CONDITION}"
+    if write.last_text != write.service.last_text:
+        return f"the annotation {LAST_ADDRESSES_ANNOTATION}"
+    return "the status of this Service"
