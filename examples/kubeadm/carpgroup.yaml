@@ -6,8 +6,14 @@ metadata:
 spec:
   addresses: [10.0.0.10]
   vhid: 250                         # not one that the operator of the cluster may give: set its operator.vhidRange to 1-249
-  healthChecks:
-    - name: api-server              # the address stays with a node whose API server answers, as long as one does
-      httpGet: {port: 6443, scheme: HTTPS, path: /livez, statuses: [200, 401]}   # 401: it refuses anonymous requests, so it is alive
-      period: 2s
+  healthChecks:                     # the address stays with a node that passes these, as long as one does
+    - name: api-server              # 401: it refuses anonymous requests, so it is alive
+      httpGet: {port: 6443, scheme: HTTPS, path: "/livez?exclude=etcd", statuses: [200, 401]}
+      period: 1s
+      timeout: 5s
+      failureThreshold: 2
+    - name: etcd                    # without an etcd on the nodes, remove this check and "?exclude=etcd" above
+      httpGet: {port: 2381, path: "/health?exclude=NOSPACE"}
+      period: 1s
+      timeout: 5s
       failureThreshold: 2

@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import shutil
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -28,12 +27,9 @@ pytestmark = [
 
 EXAMPLE = "examples/kubeadm"
 PAGE = "docs/control-plane.md"
-STEPS = (
-    *code_blocks(PAGE, "2. Copy the image to the nodes"),
-    *code_blocks(PAGE, "3. Describe your nodes"),
-    *code_blocks(PAGE, "4. Write the configuration to the nodes"),
-    *code_blocks(PAGE, "5. Start the cluster"),
-)
+(COPY,) = code_blocks(PAGE, "1. Copy the image and a key to the nodes")
+STATIC_POD, INIT = code_blocks(PAGE, "2. Start the cluster")
+(STATUS,) = code_blocks(PAGE, "3. Add the other nodes")
 ADDRESS = "10.0.0.10"
 STEP_S = 600.0
 REGISTERED_S = 180.0
@@ -51,11 +47,10 @@ class Office:
         tools.mkdir()
         for program in PROGRAMS:
             (tools / program).symlink_to(str(find(program)))
-        shutil.copytree(ROOT / EXAMPLE, checkout / EXAMPLE)
-        (checkout / "dist").mkdir()
+        (checkout / "dist").mkdir(parents=True)
         Release(checkout / "dist").image.symlink_to(kubecarp_image())
         lan = lab.segment("lan")
-        nodes = yaml.safe_load_all((checkout / EXAMPLE / "nodes.yaml").read_text())
+        nodes = yaml.safe_load_all((ROOT / EXAMPLE / "nodes.yaml").read_text())
         self.nodes = {node["name"]: KubeadmNode(lab, lan, node["name"], node["addresses"][0].partition("@")[0], tools) for node in nodes}
         with ThreadPoolExecutor() as pool:
             list(pool.map(KubeadmNode.import_images, self.nodes.values()))
@@ -66,7 +61,7 @@ class Office:
             "PATH": f"{tools}:{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin",
             "PYTHONPATH": f"{ROOT}/operator:{ROOT}/sidecar",
             "HOME": str(lab.directory),
-            "KUBECONFIG": f"{lab.directory}/control-plane/admin.conf",
+            "KUBECONFIG": f"{checkout}/admin.conf",
         }
         self._shell = ["env", "-i", "-C", str(checkout), *(f"{name}={value}" for name, value in variables.items()), "sh", "-ec"]
 
@@ -74,14 +69,20 @@ class Office:
         """Run commands on the computer, in the checkout, and return what they printed."""
         return self.computer.namespace.run(*self._shell, "\n".join(commands), check=check, timeout_s=STEP_S)
 
+    def type_on(self, name: str, command: str) -> str:
+        """Run a command on a node, and return what it printed."""
+        return self.type(f"ssh root@{name} {shlex.quote(for_machines(command))}")
+
     def shows(self, expected: str, command: str) -> bool:
         """Whether a command prints this. It may fail."""
         return re.search(expected, self.type(command, check=False)) is not None
 
-    def wait_moved(self, name: str) -> None:
-        """Until this node alone has the address, and the API answers kubectl, which knows no other address."""
-        wait_until(lambda: self.holders() == [name], MOVED_S, f"{name} has the address", 0.1)
+    def wait_moved(self, *names: str) -> str:
+        """Until one of these nodes alone has the address, and the API answers kubectl there. Returns that node."""
+        wait_until(lambda: self.holders() in ([name] for name in names), MOVED_S, f"one of {names} has the address", 0.1)
         wait_until(lambda: self.shows("node/cp-3", "kubectl --request-timeout=2s get nodes -o name"), MOVED_S, "the API answers", 0.1)
+        (holder,) = self.holders()
+        return holder
 
     def holders(self) -> list[str]:
         """The nodes that have the address, by their kernels."""
@@ -102,29 +103,31 @@ def office() -> Iterator[Office]:
 def for_machines(command: str) -> str:
     """A command that accepts the machines of a lab, which have no cgroup controllers. kube-proxy and CoreDNS are left out."""
     command = re.sub("kubeadm (init|join)", r"\g<0> --ignore-preflight-errors=SystemVerification", command)
+    command = command.replace("run --rm", "run --rm --cpu-shares=0")
     return command.replace("kubeadm init", "kubeadm init --skip-phases=addon")
 
 
 def test_kubeadm_finds_its_address_which_leaves_a_stopped_api_server_and_a_dead_node(
     office: Office, record_property: Callable[[str, object], None]
 ) -> None:
-    printed = office.type(*map(for_machines, STEPS))
+    office.type(COPY)
+    office.type_on("cp-1", STATIC_POD)
+    printed = office.type_on("cp-1", INIT)
     join = re.search(r"kubeadm join [^&]*?--certificate-key \w+", printed)
     assert join, printed
     for name in ("cp-2", "cp-3"):
-        office.type(f"ssh root@{name} {shlex.quote(for_machines(join[0]))}")
-    copy, status = (f"cd ~/control-plane\n{block}" for block in code_blocks(PAGE, "6. Add the other nodes"))
-    office.type(copy)
+        office.type_on(name, join[0])
+        office.type_on(name, STATIC_POD)
     for name, state in {"cp-1": "MASTER", "cp-2": "BACKUP", "cp-3": "BACKUP"}.items():
-        healthy = partial(office.shows, f"{state} .* 1/1", status.replace("kubecarp-cp-1", f"kubecarp-{name}"))
+        healthy = partial(office.shows, f"{state} .* 2/2", STATUS.replace("kubecarp-cp-1", f"kubecarp-{name}"))
         wait_until(healthy, REGISTERED_S, f"{name} is {state} and its API server healthy", 1)
-    assert office.type(code_blocks(PAGE, "The health check")[0]) == "ok"
+    assert re.search(r'ok.*"health":"true"', office.type_on("cp-1", code_blocks(PAGE, "The health checks")[0]), re.DOTALL)
 
     with Prober(office.computer, ADDRESS) as prober:
         prober.wait_answering()
         office.type("ssh root@cp-1 mv /etc/kubernetes/manifests/kube-apiserver.yaml /etc/kubernetes/")
-        office.wait_moved("cp-2")
-        office.power_off("cp-2")
-        office.wait_moved("cp-3")
+        second = office.wait_moved("cp-2", "cp-3")
+        office.power_off(second)
+        office.wait_moved(*({"cp-2", "cp-3"} - {second}))
         prober.wait_answering()
         record_property("longest_ms", prober.stop().longest_ms)

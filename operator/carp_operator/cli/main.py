@@ -34,6 +34,7 @@ _COMMANDS = {
     "reassign": "reassign",
     "rotate-key": "rotate_key",
     "render": "render",
+    "static-pod": "static_pod",
     "completion": "completion",
 }
 """Commands and the modules that hold them: only the one that runs is loaded."""
@@ -41,7 +42,7 @@ _COMMANDS = {
 _HELP = """Shows the state of your CarpGroups, and moves their virtual IP addresses when you ask it to.
 
 Failover does not depend on this command. It reads from the API server, and requests changes through annotations, which the operator
-applies. `render` needs no cluster.
+applies. `render` and `static-pod` need no cluster.
 """
 _EPILOG = f"""\b
 exit codes:
@@ -52,7 +53,7 @@ exit codes:
 \b
 files:
   ~/.kube/config       the cluster, unless $KUBECONFIG or --kubeconfig names another
-  /etc/kubecarp/key    on each node of a static group, its key (render)
+  /etc/kubecarp/key    on each node of a static group, its key (render, static-pod)
 
 \b
 environment:

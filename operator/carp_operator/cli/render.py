@@ -22,15 +22,9 @@ from .session import DONE, UNUSABLE
 from .static.configurations import Rendered, StaticSettings, render_static
 from .static.manifests import Manifest, read_documents, read_groups
 from .static.node_list import StaticNode, parse_node, read_node_documents
-from .static.pod import PodSettings, static_pod
+from .static.pod import CONFIG_FOLDER, MANIFEST_FOLDER, METRICS_ADDRESS, POD_FILE, PROBE_PORT, STATE_DIR, PodSettings, static_pod
 from .terminal import Screen, rows
 from .text import clean, count, listed, unknown
-
-_CONFIG_FOLDER = "/etc/kubecarp"
-_STATE_DIR, _METRICS_ADDRESS, _PROBE_PORT = "/var/lib/kubecarp-static", "127.0.0.1:10115", 9113
-"""Not those of the agent pods of the chart: both run beside each other on a control plane."""
-_POD_FILE = "kubecarp.yaml"
-_MANIFEST_FOLDER = "/etc/kubernetes/manifests"
 
 _HELP = f"""Turns CarpGroups and a list of nodes into a configuration for the sidecar of each node. It needs no API server, so the address
 of a control plane can run as a static pod, or as a systemd unit, before the cluster exists. It checks the manifests like an API server
@@ -52,7 +46,7 @@ If the files on your nodes have `virtual_mac`, release 0.1a rendered them. To ke
 \b
 files, with -o DIR:
   DIR/NODE/sidecar.toml     for --config-dir on NODE
-  DIR/NODE/{_POD_FILE}    with --static-pod, for {_MANIFEST_FOLDER} on NODE
+  DIR/NODE/{POD_FILE}    with --static-pod, for {MANIFEST_FOLDER} on NODE
 
 \b
 examples:
@@ -94,10 +88,10 @@ def _parse_nodes(_context: click.Context, _parameter: click.Parameter, values: S
 @click.option("--static-pod", "pods", is_flag=True, help="write the manifest of a static pod for each node too (with -o)")
 @click.option("--image", default=f"kubecarp:{__version__}", metavar="IMAGE", help=f"its image (default: kubecarp:{__version__})")
 @click.option("--selinux", is_flag=True, help="let the static pod open its folders on nodes that enforce SELinux")
-@click.option("--config-dir", default=_CONFIG_FOLDER, metavar="DIR", help=f"where the configuration will be (default: {_CONFIG_FOLDER})")
-@click.option("--state-dir", default=_STATE_DIR, metavar="DIR", help=f"where a sidecar keeps its state (default: {_STATE_DIR})")
-@click.option("--metrics-address", default=_METRICS_ADDRESS, metavar="HOST:PORT", help=f"of its metrics (default: {_METRICS_ADDRESS})")
-@click.option("--probe-port", type=click.IntRange(0, 65535), default=_PROBE_PORT, metavar="PORT", help=f"UDP port (default: {_PROBE_PORT})")
+@click.option("--config-dir", default=CONFIG_FOLDER, metavar="DIR", help=f"where the configuration will be (default: {CONFIG_FOLDER})")
+@click.option("--state-dir", default=STATE_DIR, metavar="DIR", help=f"where a sidecar keeps its state (default: {STATE_DIR})")
+@click.option("--metrics-address", default=METRICS_ADDRESS, metavar="HOST:PORT", help=f"of its metrics (default: {METRICS_ADDRESS})")
+@click.option("--probe-port", type=click.IntRange(0, 65535), default=PROBE_PORT, metavar="PORT", help=f"UDP port (default: {PROBE_PORT})")
 @click.option(
     "--mac-address",
     type=click.Choice([choice.value for choice in MacAddress]),
@@ -279,8 +273,8 @@ def _write(folder: Path, rendered: Rendered, language: str, name: str, pod: Mapp
             (place / name).write_text(_text(document, language), encoding="utf-8")
             yield place / name
             if pod is not None:
-                (place / _POD_FILE).write_text(yaml.safe_dump(dict(pod), sort_keys=False, width=120), encoding="utf-8")
-                yield place / _POD_FILE
+                (place / POD_FILE).write_text(yaml.safe_dump(dict(pod), sort_keys=False, width=120), encoding="utf-8")
+                yield place / POD_FILE
     except OSError as error:
         raise OperatorError(f"{error.filename} cannot be written: {error.strerror}") from error
 
@@ -298,7 +292,7 @@ def _next_steps(folder: Path, rendered: Rendered, name: str, config_dir: str, *,
     yield f"  on every node, from {shown}/NODE:"
     yield f"    install -D -m 644 {name} {config_path}"
     if pods:
-        yield f"    install -D -m 600 {_POD_FILE} {_MANIFEST_FOLDER}/{_POD_FILE}      (on nodes that join a cluster, after `kubeadm join`)"
+        yield f"    install -D -m 600 {POD_FILE} {MANIFEST_FOLDER}/{POD_FILE}      (on nodes that join a cluster, after `kubeadm join`)"
         yield "  Talos has no shell, so put key and configuration into machine.files, and the pod into machine.pods (docs/distributions.md)"
     else:
         yield f"    carp-sidecar check {config_path}"

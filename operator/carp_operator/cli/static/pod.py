@@ -1,6 +1,6 @@
 """The manifest of a static pod with a sidecar, for nodes without a cluster: the agent pod of the chart without agent and token. No IO."""
 
-__all__ = ["PodSettings", "static_pod"]
+__all__ = ["CONFIG_FOLDER", "MANIFEST_FOLDER", "METRICS_ADDRESS", "POD_FILE", "PROBE_PORT", "STATE_DIR", "PodSettings", "static_pod"]
 
 from dataclasses import dataclass
 from typing import Any
@@ -8,6 +8,15 @@ from typing import Any
 from carp_protocol.host_port import parse_host_port
 
 Json = dict[str, Any]
+
+CONFIG_FOLDER = "/etc/kubecarp"
+MANIFEST_FOLDER = "/etc/kubernetes/manifests"
+POD_FILE = "kubecarp.yaml"
+
+# These three differ from those of the chart's agent pods, which may run on the same nodes.
+STATE_DIR = "/var/lib/kubecarp-static"
+METRICS_ADDRESS = "127.0.0.1:10115"
+PROBE_PORT = 9113
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,140 @@
+"""``kubectl carp static-pod``: writes the static pod for the address of a control plane, on its node."""
+
+__all__ = ["command"]
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+import tomli_w
+import yaml
+
+from carp_common.atomic_files import replace_file
+from carp_common.output import shell_word
+from carp_common.user_files import MB, BadFile, read_bytes
+from carp_operator import __version__
+from carp_operator.api.errors import OperatorError
+from carp_protocol.config_reader import read_document
+from carp_protocol.errors import ConfigError
+from carp_protocol.user_text import secret_bytes
+
+from .session import DONE, UNUSABLE
+from .static.pod import CONFIG_FOLDER, MANIFEST_FOLDER, METRICS_ADDRESS, POD_FILE, PROBE_PORT, STATE_DIR, PodSettings, static_pod
+from .text import clean
+
+_CONFIG = f"{CONFIG_FOLDER}/sidecar.toml"
+_KEY = f"{CONFIG_FOLDER}/key"
+_MANIFEST = f"{MANIFEST_FOLDER}/{POD_FILE}"
+_IMAGE = f"kubecarp:{__version__}"
+_ETCD_PORT = 2381
+"""kubeadm's etcd answers health checks here, without credentials."""
+_PATIENCE = {"period": "1s", "timeout": "5s", "failure_threshold": 2}
+"""A busy server gets ten seconds, and one that refuses connections two."""
+
+_HELP = f"""Gives a control plane a virtual address. Run it on each of its nodes, with the same arguments and the same key in {_KEY}.
+It writes a static pod and its configuration. It needs no cluster and no list of nodes, and the files are the same on every node.
+
+The address stays with a node whose API server and etcd answer. For priorities, unicast or more groups, use `render`.
+
+\b
+files:
+  {_CONFIG}
+  {_MANIFEST}
+
+\b
+examples:
+  kubectl carp static-pod 10.0.0.10
+  kubectl carp static-pod 10.0.0.10 fd00::10 --interface eth1 --no-etcd-check
+"""
+
+
+@click.command("static-pod", help=_HELP, short_help="give a control plane an address, on each of its nodes")
+@click.argument("addresses", nargs=-1, required=True, metavar="ADDRESS...")
+@click.option("--root", default="/", type=click.Path(path_type=Path), metavar="DIR", help="the folder that has the node's etc (default: /)")
+@click.option("--interface", default="", metavar="NAME", help="the interface for the address (default: the one in its subnet)")
+@click.option("--vhid", type=click.IntRange(1, 255), default=250, metavar="VHID", help="unique on the network (default: 250)")
+@click.option("--port", type=click.IntRange(1, 65535), default=6443, metavar="PORT", help="of the API server (default: 6443)")
+@click.option("--no-etcd-check", is_flag=True, help="for nodes without an etcd of their own")
+@click.option("--image", default=_IMAGE, metavar="IMAGE", help=f"of the pod (default: {_IMAGE})")
+@click.option("--selinux", is_flag=True, help="let the pod open its folders on nodes that enforce SELinux")
+@click.option("--force", is_flag=True, help="replace a different configuration")
+def command(
+    *,
+    addresses: Sequence[str],
+    root: Path,
+    interface: str,
+    vhid: int,
+    port: int,
+    no_etcd_check: bool,
+    image: str,
+    selinux: bool,
+    force: bool,
+) -> int:
+    """The command."""
+    document = _document(addresses, interface, vhid, _health_checks(port, has_etcd=not no_etcd_check))
+    try:
+        read_document(document, load_key=lambda _: _read_key(root))
+    except ConfigError as error:
+        for problem in error.problems:
+            click.echo(clean(problem), err=True)
+        click.echo("nothing was written", err=True)
+        return UNUSABLE
+    settings = PodSettings(
+        image=image, config_path=_CONFIG, key_paths=(_KEY,), state_dir=STATE_DIR, metrics_address=METRICS_ADDRESS, selinux=selinux
+    )
+    # The manifest comes last, because the kubelet starts the pod as soon as it sees it.
+    _write(root, _CONFIG, tomli_w.dumps(document), may_replace=force)
+    _write(root, _MANIFEST, yaml.safe_dump(static_pod(settings), sort_keys=False), may_replace=True)
+    return DONE
+
+
+def _health_checks(port: int, *, has_etcd: bool) -> list[dict[str, Any]]:
+    """A 401 shows that the API server answers, but it comes before any check. So we ask etcd too."""
+    # The API server gives etcd only two seconds, which a busy node can miss.
+    path = "/livez?exclude=etcd" if has_etcd else "/livez"
+    requests: dict[str, dict[str, Any]] = {"api-server": {"port": port, "scheme": "HTTPS", "path": path, "statuses": [200, 401]}}
+    if has_etcd:
+        requests["etcd"] = {"port": _ETCD_PORT, "path": "/health?exclude=NOSPACE"}  # A full etcd is full everywhere.
+    return [{"name": name, "http_get": request} | _PATIENCE for name, request in requests.items()]
+
+
+def _document(addresses: Sequence[str], interface: str, vhid: int, checks: list[dict[str, Any]]) -> dict[str, Any]:
+    group: dict[str, Any] = {"name": "control-plane", "vhid": vhid, "addresses": list(addresses)}
+    if interface:
+        group["interface"] = interface
+    group["authentication"] = {"mode": "Strict", "key_file": _KEY}
+    group["health_checks"] = checks
+    return {"state_dir": STATE_DIR, "metrics_address": METRICS_ADDRESS, "probe_port": PROBE_PORT, "group": [group]}
+
+
+def _read_key(root: Path) -> bytes:
+    """Raises ValueError for a file that the sidecar would refuse.
+
+    We never make a key, because nodes with different keys would all take the address.
+    """
+    remedy = "make one with `openssl rand -hex 32`, and copy the same file to every node"
+    try:
+        data, mode = read_bytes(str(_below(root, _KEY)), MB, if_missing=remedy)
+    except BadFile as error:
+        raise ValueError(f"{_below(root, _KEY)} {error.sentence}") from error
+    if mode & 0o077:
+        raise ValueError(f"{_KEY} can be read by others; run: chmod 600 {shell_word(_KEY)}")
+    return secret_bytes(data)
+
+
+def _write(root: Path, path: str, text: str, *, may_replace: bool) -> None:
+    """Raises OperatorError."""
+    target = _below(root, path)
+    try:
+        if not may_replace and target.exists() and target.read_bytes() != text.encode():
+            raise OperatorError(f"{path} has another configuration, so nothing was written; add --force to replace it")
+        target.parent.mkdir(parents=True, exist_ok=True)
+        replace_file(target, text.encode())
+    except OSError as error:
+        raise OperatorError(f"{target} cannot be written: {error.strerror}") from error
+    click.echo(path)
+
+
+def _below(root: Path, path: str) -> Path:
+    return root / path.removeprefix("/")
