@@ -1,6 +1,7 @@
 """Fixtures of the cluster layer: one real cluster for all its tests. Before each of them every node has power."""
 
 import contextlib
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -39,8 +40,13 @@ def shared_cluster(request: pytest.FixtureRequest) -> Iterator[RealCluster]:
 
 @pytest.fixture(scope="session")
 def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
-    """Every file of `make release`, including the packages that a cluster does not need."""
-    return write_release(tmp_path_factory.mktemp("release"))
+    """Every file of `make release`, including the packages that a cluster does not need.
+
+    The plugin is built only for the Python that runs the tests, because each further version costs a run of pip.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("tools.packages.PYTHONS", (f"{sys.version_info.major}{sys.version_info.minor}",))
+        return write_release(tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture

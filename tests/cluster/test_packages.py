@@ -1,5 +1,6 @@
 """The packages of `make release` contain what their programs need, and kubectl-carp is a single file."""
 
+import contextlib
 import os
 import shutil
 import subprocess
@@ -8,10 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from carp_operator.api.crds import CRDS
+from lab.control_plane import ControlPlane
 from lab.image import ROOT
-from lab.real_cluster import RealCluster
+from lab.manifests import carp_group
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.needs("machines", "kubernetes", "helm4", "buildah"), pytest.mark.timeout(900)]
 
 INSTALL_S = 120
 
@@ -27,10 +30,12 @@ def test_each_file_has_the_packages_that_its_programs_need(release) -> None:
     assert on_a_host == {"carp_common", "carp_compat", "carp_protocol", "carp_sidecar"}
 
 
-def test_the_plugin_is_one_file(kubecarp: RealCluster, release, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_plugin_is_one_file(release, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It needs no other package, and kubectl finds it in the PATH."""
     shutil.copy(release.plugin, tmp_path)
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
     monkeypatch.delenv("PYTHONPATH", raising=False)
     monkeypatch.setenv("PEX_ROOT", str(tmp_path / "cache"))
-    assert "intranet" in kubecarp.plane.run("kubectl", "carp", "status", timeout_s=120)  # the first start unpacks it
+    with contextlib.closing(ControlPlane(CRDS)) as plane:
+        plane.api.create(carp_group("intranet"))
+        assert "intranet" in plane.run("kubectl", "carp", "status", timeout_s=120)  # the first start unpacks it
