@@ -50,6 +50,12 @@ def wait_node_ports(cluster, service):
     wait_until(all_connect, READY_S, f"every node serves {service}", 0.3)
 
 
+def _services_in(rules):
+    """The words in the set of the addresses of Services, in a listing of nft."""
+    found = re.search(r"set services \{[^}]*elements = \{([^}]*)\}", rules)
+    return found[1].replace(",", " ").split() if found else []
+
+
 def wait_detours(cluster, address):
     """Until every node has found all others alive, and would pass packets for this address to its master."""
     nodes, version = list(cluster.nodes.values()), ip_address(address).version
@@ -59,7 +65,7 @@ def wait_detours(cluster, address):
         status = detour(cluster, node.name)
         is_calm = status.get("active") and not status.get("avoidedHosts") and not status.get("unknownHosts")
         knows_master = node is master or (f"{address} : goto way-" in rules and f"dup to {master.host.address(version)} " in rules)
-        return is_calm and status.get("neighbors") and f"{address} timeout" in rules and knows_master
+        return is_calm and status.get("neighbors") and address in _services_in(rules) and knows_master
 
     def are_ready():
         masters = cluster.holders(address)
