@@ -243,12 +243,18 @@ class Hosts:
     def _examine_hosts_out_of_reach(self, silences: Silences, now: float) -> Iterator[str]:
         """Yields at most one address for the second kind of question. An answer shows that only pings are dropped."""
         doubtful = []
+        # One answer is enough for all. One by one, the first hosts would get the connections of the whole cluster.
+        only_pings_are_lost = any(
+            watched.state is HostState.OUT_OF_REACH and watched.silence.neighbor_answered and watched.host.name in silences.expired
+            for watched in self._watched.values()
+            if not watched.silence.is_given_up
+        )
         for watched in self._watched.values():
             silence = watched.silence
             if watched.state is not HostState.OUT_OF_REACH or silence.is_given_up:
                 continue
             has_expired = watched.host.name in silences.expired
-            if has_expired and silence.neighbor_answered:
+            if only_pings_are_lost:
                 self._set(watched, HostState.UNKNOWN)
             elif has_expired and silence.neighbor_questions > 1:  # The last question may have left just now.
                 silence.is_given_up = True

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from carp_sidecar.clients import stream
 from carp_sidecar.clients.stream import BadStream, Cipher, Header, Kind, Message
 from carp_sidecar.clients.table import Record
-from carp_sidecar.clients.tasks import in_batches, take_turn
+from carp_sidecar.clients.tasks import in_batches
 
 BROKEN = (OSError, EOFError, BadStream)
 """What ends a connection. A timeout is an OSError too."""
@@ -53,7 +53,9 @@ class Connection:
 
     async def read(self) -> tuple[Header, bytes]:
         """Wait for the next frame. An idle connection has none, and TCP's keep-alive notices a dead host."""
-        await take_turn()  # A reader with a full buffer never waits, and would keep the event loop.
+        # A reader with a full buffer never waits, and would keep the event loop. It does not use ``take_turn``,
+        # because it would get one frame for each round of all groups, which wait for these frames.
+        await asyncio.sleep(0)
         header = stream.parse_header_untrusted(await self._reader.readexactly(stream.HEADER_SIZE))
         return header, await self._reader.readexactly(header.size)
 

@@ -14,7 +14,7 @@ lost, so its IPv4 sockets are dead. But it can do that with IPv6, and a slow req
 answer. So an IPv6 socket stays until its client has sent a packet to the new master, which resets it.
 """
 
-__all__ = ["GroupClients", "Host", "Role"]
+__all__ = ["NO_PASSWORD", "GroupClients", "Host", "Role"]
 
 import asyncio
 import contextlib
@@ -32,6 +32,8 @@ from carp_sidecar.clients.tasks import Tasks, in_batches, take_turn
 
 _ASK_S = 0.2
 _POLL_S = 0.02
+_STALE_S = 10.0
+"""A backup that hears its master but cannot reach it drops its copy after this time."""
 _SUCCESSOR_S = 2.0
 """A former master waits this long for the question of its successor."""
 _ROUNDS = ((False, 0.2), (True, 0.8), (False, 1.0))
@@ -41,6 +43,8 @@ A host answers only a limited number of SYNs a second, so they come second. Linu
 tickle of a connection in half a second.
 """
 _TICKLES_AT_ONCE = 16
+NO_PASSWORD = b"\0"
+"""The key of a group that has none on its BSD members. It must not open the list."""
 
 
 class Role(NamedTuple):
@@ -108,6 +112,8 @@ class GroupClients:
         self._copy: Message | None = None
         """The last of BEGIN, COMPLETE and STANDBY in this subscription."""
 
+        self._in_touch_at = self._loop.time()
+
         self._is_unsettled = False
         """Whether this member has inherited clients for which it has not decided yet."""
         self._served_at = 0.0
@@ -132,7 +138,7 @@ class GroupClients:
     def configure(self, config: GroupConfig) -> None:
         self.config = config
         self.addresses = frozenset(address.packed for address in config.addresses)
-        self.keys = (config.authentication.key, *config.authentication.accept)
+        self.keys = tuple(key for key in (config.authentication.key, *config.authentication.accept) if key != NO_PASSWORD)
         self._audience.keep_only(self.keys)
 
     def review(self, heard: str = "") -> None:
@@ -146,6 +152,14 @@ class GroupClients:
             self.review()
         if self._is_master:
             self._audience.publish(self._table.observe(records))
+
+    def connections(self) -> list[bytes]:
+        """Return the keys of all connections in the list."""
+        return self._table.all_keys()
+
+    def give_up(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Remove these connections from the list, and return their numbers."""
+        return self._table.remove(keys)
 
     async def close(self) -> None:
         """Finish a handover that has begun, and end."""
@@ -201,6 +215,7 @@ class GroupClients:
                 self._take_over(role)
             elif not self._leaving:
                 self._subscribe(role)
+                self._drop_stale_copy(role)
         if self._is_master:
             self._audience.report_problem(self._host.kernel_problem)
             self._audience.choose()
@@ -255,6 +270,14 @@ class GroupClients:
             self._subscription.send(request)
         self._host.subscribe(self._subscription)
 
+    def _drop_stale_copy(self, role: Role) -> None:
+        """Such a master could not say that it still serves, so a split brain would reset its clients."""
+        now = self._loop.time()
+        if not (role.master and self._subscription and self._subscription.problem):
+            self._in_touch_at = now
+        elif now - self._in_touch_at > max(_STALE_S, 4 * self.config.advertisement_interval_s):
+            self._lasting_tasks.start(_free(self._table.clear()))
+
     def _unsubscribe(self) -> None:
         """The copy stays until another one begins, because the next master may die at once."""
         if self._subscription:
@@ -296,10 +319,15 @@ class GroupClients:
         await asyncio.sleep(self._backup_since + self.config.silence_limit_s - self._loop.time())
         sockets = await self._host.find_sockets(self._host.lacks(self.addresses))
         has_list = self._state_as_backup()[0] == "Copied"
-        dead = await self._take_out(sockets, lambda key: self._is_dead(key) or (has_list and key not in self._table))
+        dead = await self._take_out(sockets, lambda key: self._is_dead(key) or (has_list and self._has_ended(key)))
         await self._let_linger(sockets)
         await self._tell_master(Kind.DEAD, [(key, UNKNOWN) for key, _ in dead])
         await self._host.close_sockets(dead)
+
+    def _has_ended(self, key: bytes) -> bool:
+        """The master's list says nothing about a connection that this host had not listed either, such as a half-closed one."""
+        was_unlisted = key in self._lingering and self._lingering[key][1] == CLOSED
+        return key not in self._table and not was_unlisted
 
     async def _tell_master(self, kind: Kind, records: list[Record]) -> None:
         if self._subscription and self._subscription.channel:

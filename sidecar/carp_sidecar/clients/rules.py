@@ -33,6 +33,7 @@ _CLOSING_MS = 1000
 _BEFORE_CONNTRACK = -310
 _AFTER_SOURCE_NAT = 300
 _FIN, _SYN, _RST = 0x1, 0x2, 0x4
+_TCP_SEQUENCE_AT = 4
 _TCP_FLAGS_AT = 13
 _LOOPBACK = struct.pack("=I", 1)
 
@@ -138,8 +139,10 @@ class Rules:
         yield table.rule(chain, is_tcp, is_due, client, _change(reported, _ADD, _REPEAT_MS), report)
 
         is_from_virtual = version.load_address(source=True) + nft.lookup(virtual)
-        # nft: tcp flags fin,rst ip saddr @addresses4 log group 9112 snaplen 36 update @reported4 { TO_CLIENT timeout 1s }
-        yield table.rule("sent", is_tcp, _has_flag(_FIN | _RST), is_from_virtual, report, to_client, note_end)
+        # The reset that refuses a SYN has the sequence number 0.
+        is_no_refusal = nft.match(nft.payload(nft.TRANSPORT_HEADER, _TCP_SEQUENCE_AT, 4), bytes(4), nft.NOT_EQUAL)
+        # nft: tcp flags fin,rst tcp sequence != 0 ip saddr @addresses4 log group 9112 snaplen 36 update @reported4 { TO_CLIENT timeout 1s }
+        yield table.rule("sent", is_tcp, _has_flag(_FIN | _RST), is_no_refusal, is_from_virtual, report, to_client, note_end)
 
         # Connection tracking would take a tickle for a new connection, and then the detour would not pass the reply on.
         # The reply has to be reported, because it shows that the client is awake.

@@ -15,7 +15,7 @@ from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig
 from carp_sidecar.clients import sockets
 from carp_sidecar.clients.follower import Follower, Subscription
-from carp_sidecar.clients.group import GroupClients, Role
+from carp_sidecar.clients.group import NO_PASSWORD, GroupClients, Role
 from carp_sidecar.clients.reports import Reports
 from carp_sidecar.clients.rules import Rules
 from carp_sidecar.clients.server import Server
@@ -31,6 +31,10 @@ _REVIEW_S = 3.0
 """Events start a review at once. This one repeats what has failed, and catches changes that have no event."""
 _GROUPS_AT_ONCE = 8
 _CLOSE_LIMIT_S = 2.5
+
+
+def _wants_list(config: GroupConfig) -> bool:
+    return math.isfinite(config.silence_limit_s) and config.authentication.key != NO_PASSWORD
 
 
 class SilentClients:
@@ -81,6 +85,8 @@ class SilentClients:
             status = group.status()
             if status["state"] == "Unshared" and self._server.problem:
                 status["reason"] = self._server.problem
+        elif config.authentication.key == NO_PASSWORD:
+            status["reason"] = "the group has no password, so anyone could read the list"
         elif math.isinf(limit_s):
             status["reason"] = "reset_after is Never" + (", the default of a gateway" if config.reset_after_s is None else "")
         else:
@@ -102,7 +108,7 @@ class SilentClients:
     async def _run(self, configs: Sequence[GroupConfig], port: int) -> None:
         """Apply a configuration, then review it until the next one comes."""
         self.port = port
-        enabled = {config.name: config for config in configs if port and math.isfinite(config.silence_limit_s)}
+        enabled = {config.name: config for config in configs if port and _wants_list(config)}
         for name, group in list(self._groups.items()):
             if name not in enabled or enabled[name].vhid != group.config.vhid:
                 self._remove(name)
@@ -114,7 +120,10 @@ class SilentClients:
                 group = self._groups[config.name]
                 group.configure(config)
                 by_address |= dict.fromkeys(group.addresses, group)
+        former_groups = {group for address, group in self._by_address.items() if by_address.get(address) is not group}
         self._by_address = by_address
+        for group in former_groups:
+            self._tasks.start(self._move_clients(group))
         addresses = frozenset(by_address)
         while True:
             self._server.listen(port if enabled else 0)
@@ -123,6 +132,12 @@ class SilentClients:
                 for group in groups:
                     group.review()
             await asyncio.sleep(_REVIEW_S)
+
+    async def _move_clients(self, former: GroupClients) -> None:
+        """Pass the connections of addresses that have left a group on to their new group, if any."""
+        async for batch in in_batches(former.connections(), MOST_RECORDS):
+            moved = [key for key in batch if self._by_address.get(server_of(key)) is not former]
+            self._distribute(former.give_up(moved))
 
     def _remove(self, name: str) -> None:
         self._closing_groups.start(self._groups.pop(name).close())

@@ -104,6 +104,14 @@ class Table:
         self._quota.added(len(changes))
         return changes
 
+    def remove(self, keys: Iterable[bytes]) -> dict[bytes, bytes]:
+        """Forget these connections, and return the numbers of those that the table had."""
+        removed = {key: self.numbers(key) for key in keys if key in self}
+        for key in removed:
+            self.own.pop(key, None)
+            self.inherited.pop(key, None)
+        return removed
+
     def take_reset(self) -> list[Record]:
         """Return and forget the inherited connections that have ended here. Their former master may still have their sockets."""
         records = list(self._reset.items())

@@ -196,6 +196,19 @@ async def test_a_split_brain_wakes_no_client_until_the_former_master_falls_silen
 
 
 @on_virtual_clock
+async def test_a_backup_that_has_long_lacked_the_list_wakes_no_client_in_a_split_brain():
+    a, b = await members()
+    a.is_cut_off = True  # Only the stream. The adverts still arrive.
+    b.group._subscription.problem = "the port is closed"
+    for _ in range(5):
+        await asyncio.sleep(3)
+        b.group.review()
+    b.take_over()
+    await asyncio.sleep(60)
+    assert b.tickles == []
+
+
+@on_virtual_clock
 async def test_a_handover_wakes_only_the_clients_that_cannot_go_on():
     a, b = await members()
     b.take_over()
@@ -234,6 +247,17 @@ async def test_many_groups_wake_their_clients_in_different_turns_of_the_loop():
         await asyncio.sleep(0)
         counts.append(sum(bool(b.tickles) for _, b in pairs))
     assert set(counts) == set(range(len(pairs) + 1))
+
+
+@on_virtual_clock
+async def test_a_half_closed_ipv6_connection_outlasts_a_handover():
+    a, b = await members()
+    a.group.observe([(V6, CLOSED)])  # The client has sent its request and a FIN.
+    b.take_over()
+    a.follow(b, has_handed_over=True)
+    await asyncio.sleep(60)
+    assert a.sockets == {V6}
+    assert V6 not in b.woken
 
 
 @on_virtual_clock

@@ -115,6 +115,13 @@ def test_a_node_that_loses_only_its_pings_goes_back_to_all_pods_and_asks_few_nei
     assert set(network.run(1).values()) == {"Unknown"}
 
 
+def test_among_a_hundred_nodes_all_pods_are_used_again_as_soon_as_with_three():
+    network = Network([f"node-{number}" for number in range(99)])
+    network.filtering = set(network.names)
+    network.run(4)
+    assert not network.hosts.findings.verdicts.out_of_reach
+
+
 def test_hosts_that_die_one_after_the_other_are_all_avoided():
     network = Network("bc")
     network.run(12, off="b")
