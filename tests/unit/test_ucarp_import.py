@@ -150,3 +150,19 @@ def test_members_of_keepalived_that_cannot_reach_each_other_are_listed(tmp_path,
     (tmp_path / "file").write_text(KEEPALIVED % statements)
     assert main(["import", str(tmp_path / "file")]) == 1
     assert words in capsys.readouterr().err
+
+
+def test_a_shell_may_have_options_before_its_script():
+    assert settings({"ucarp.service": f"[Service]\nExecStart=/bin/sh -e -c 'exec {UCARP} -p secret -k 7'\n"}) == ("secret", 7, False)
+
+
+def test_a_file_that_the_unit_does_not_use_keeps_its_own_group():
+    unit = UNIT + "-p secret\nEnvironmentFile=-/etc/default/ucarp\n"
+    other = "BIND_INTERFACE=eth0\nSOURCE_ADDRESS=192.0.2.2\nPASSWORD=other\nVIP_ADDRESS=192.0.2.11\n"
+    documents, _ = convert({"ucarp.service": unit, "vip-002.conf": other})
+    assert sorted(group.vhid for group in read_groups(documents)) == [1, 2]
+
+
+def test_a_drop_in_of_one_of_two_units_needs_its_folder():
+    texts = {"a.service": UNIT + "-p secret\n", "b.service": UNIT + "-p secret -v 2\n", "override.conf": "[Service]\nExecStart=\n"}
+    assert "override.conf: this drop-in could belong to several of the units" in report(texts)

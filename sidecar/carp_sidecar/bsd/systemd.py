@@ -9,6 +9,7 @@ __all__ = ["Unit", "read_environment_file"]
 
 import re
 from collections.abc import Iterator, Mapping
+from itertools import takewhile
 from pathlib import PurePath
 from typing import NamedTuple
 
@@ -193,8 +194,10 @@ def _resolve_specifiers(word: str) -> str:
 def _through_shell(command: Command, variables: Mapping[str, Variable]) -> Iterator[Command]:
     """The commands of the script if this is ``sh -c SCRIPT``, and otherwise the command itself."""
     line, (program, *arguments) = command
-    if PurePath(program).name in _SHELLS and len(arguments) > 1 and re.fullmatch(r"-[a-z]*c[a-z]?", arguments[0]):
-        for inner in shell.read_script(line.file, arguments[1], dict(variables), replaced=lambda _old, _new: None):
+    options = list(takewhile(lambda word: re.fullmatch(r"-[a-z]+", word), arguments))
+    has_script = any("c" in option for option in options) and len(arguments) > len(options)
+    if PurePath(program).name in _SHELLS and has_script:
+        for inner in shell.read_script(line.file, arguments[len(options)], dict(variables), replaced=lambda _old, _new: None):
             yield Command(line, inner.words)
     else:
         yield command

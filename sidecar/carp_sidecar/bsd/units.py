@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import PurePath
 
 from carp_sidecar.bsd import ucarp
-from carp_sidecar.bsd.host import Host
+from carp_sidecar.bsd.host import Host, Unreadable
 from carp_sidecar.bsd.shell import Variable
 from carp_sidecar.bsd.systemd import Unit, read_environment_file
 
@@ -38,7 +38,7 @@ def read_units(units: Mapping[str, str], others: Mapping[str, str], host: Host) 
 
 
 def _with_drop_ins(texts: Mapping[str, str]) -> list[Unit]:
-    """A file ``*.conf`` belongs to the unit that its folder names, or else to the first one."""
+    """A file ``*.conf`` belongs to the unit that its folder names, or else to the only one. Raises Unreadable."""
     drop_ins = sorted((file for file in texts if file.endswith(".conf")), key=lambda file: PurePath(file).name)
     units = {file: Unit() for file in texts if file not in drop_ins}
     for file, unit in units.items():
@@ -46,14 +46,20 @@ def _with_drop_ins(texts: Mapping[str, str]) -> list[Unit]:
     by_folder = {f"{PurePath(file).name}.d": unit for file, unit in units.items()}
     all_units = list(units.values()) or [Unit()]
     for file in drop_ins:
-        by_folder.get(PurePath(file).parent.name, all_units[0]).read(file, texts[file])
+        folder = PurePath(file).parent.name
+        if folder not in by_folder and len(all_units) > 1:
+            remedy = "give it with its folder, as in ucarp.service.d/override.conf"
+            raise Unreadable(file, f"this drop-in could belong to several of the units; {remedy}")
+        by_folder.get(folder, all_units[0]).read(file, texts[file])
     return all_units
 
 
 def _find_environment_files(unit: Unit, others: Mapping[str, str]) -> dict[str, str]:
-    """The given file for each name in the unit. A single file counts even if the user has renamed it."""
+    """The given file for each name in the unit. A renamed one counts if it is the only one and the unit uses it."""
     names = list(unit.environment_files)
     if len(names) == len(others) == 1:
-        return {names[0]: next(iter(others))}
+        ((file, text),) = others.items()
+        if list(unit.commands(read_environment_file(file, text))) != list(unit.commands({})):
+            return {names[0]: file}
     by_name = {PurePath(file).name: file for file in others}
     return {name: by_name[name] for name in names if name in by_name}
