@@ -120,7 +120,7 @@ bench-apply: $(VENV)/.all ## measure the time from kubectl apply to the first re
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.apply
 
-bench-scale: $(VENV)/.all ## measure the operator with 1000 groups on 100 nodes (five minutes), or with 10 000 pods (ARGS=--marks)
+bench-scale: $(VENV)/.all ## measure the operator with 1000 groups on 100 nodes (five minutes), with 10 000 pods (ARGS=--marks), or count its requests (ARGS=--requests)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.scale $(ARGS)
 
 bench-simulation: $(VENV)/.all ## simulate 1000 networks of 100 nodes and 255 groups (seven minutes)
