@@ -8,6 +8,8 @@ import time
 
 import pytest
 
+from carp_sidecar.clients import reports
+from carp_sidecar.clients.table import MOST_CONNECTIONS
 from lab.detour import SOURCES
 from lab.detour_setups import Service, Setup
 from lab.namespace import wait_until
@@ -297,6 +299,42 @@ def test_connections_without_the_key_get_no_list_and_keep_no_backup_out(lab, cli
                 assert connection.recv(1) == b""
     assert a.group()["transitions"] == 2
     assert "Traceback" not in a.log()
+
+
+@pytest.mark.acceptance
+@pytest.mark.timeout(400)
+def test_a_flood_at_the_address_fills_the_list_only_to_its_limit(lab, clients):
+    """The firewall drops the segments, so no reset takes them out of the list again."""
+    lab["a"].namespace.run("nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 81 drop; }; }")
+    a, b = start(lab)
+
+    def flood(flags, numbers):
+        with lab.client.namespace.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
+            for number in numbers:
+                header = struct.pack("!B7xBB2xI4s", 0x45, 64, socket.IPPROTO_TCP, (10 << 24) + number, socket.inet_aton(VIP4))
+                raw.sendto(header + struct.pack("!HHIIBBH4x", 40000, 81, 1, 1, 0x50, flags, 1000), (VIP4, 0))
+
+    clients.connect(VIP4, "a")
+    flood(0x02, range(10_000))
+    clients.connect(VIP4, "a")
+    assert wait_copied(b, 2)["client_list"]["connections"] == 2
+    sent = 0
+    while not a.group()["client_list"]["evicted"]:
+        flood(0x10, range(sent, sent + 5000))
+        sent += 5000
+    assert max(member.group()["client_list"]["connections"] for member in (a, b)) <= MOST_CONNECTIONS
+    assert [member.group()["transitions"] for member in (a, b)] == [2, 1]
+
+
+@pytest.mark.acceptance
+def test_a_kernel_that_reports_nothing_is_named_and_a_handover_still_wakes_the_clients(lab, clients):
+    with lab["a"].namespace.call(reports._open_log, 9112):
+        a, b = start_cluster(lab, 2, **STEADY, **LATE)
+        wait_list(a, "Unshared", "NFLOG group 9112")
+        wait_list(b, "Missing", "NFLOG group 9112")
+        silent = clients.open(VIP4, QUIET)
+        hand_over(a, b)
+        wait_outcome(silent, "reset")
 
 
 @pytest.mark.acceptance

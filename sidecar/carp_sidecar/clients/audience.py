@@ -55,6 +55,7 @@ class Audience:
         """A new subscriber replaces an earlier one of the same host, whose connection may have died unnoticed."""
         for earlier in [one for one in self.subscribers.values() if one.peer == peer]:
             self.remove(earlier.channel)
+            earlier.channel.refuse()  # If it lives after all, its backup subscribes again.
         self.subscribers[channel] = Subscriber(channel, peer, rank)
 
     def remove(self, channel: Channel) -> None:

@@ -69,6 +69,9 @@ class Pipe:
     async def send_records(self, kind, records):
         self.send_encoded(encode(Message(kind, records=records)))
 
+    def refuse(self):
+        pass
+
     async def drain(self):
         pass
 
