@@ -325,6 +325,8 @@ class Engine:
             self._end_handover(self._handover_until, now)
         if self._advert_at is not None and now >= self._advert_at:
             if self.state is State.MASTER:
+                # An equal master steps down for this advert in silence, and clients may have its MAC.
+                self._effects += [Announce()] if self._tie.is_open(now) else []
                 self._advertise(now)
             else:
                 self._send_bow_out(now, self._successor_id)  # No successor has advertised, so the first one may have been lost.

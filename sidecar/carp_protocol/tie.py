@@ -35,9 +35,13 @@ class Tie:
         self._began_at = 0.0
         self._over_at = 0.0
 
+    def is_open(self, now: float) -> bool:
+        """Return whether an equal master may still be there."""
+        return now < self._over_at
+
     def receive_advert(self, rival: MasterSeen, sources: Sequence[str], dead_time_s: float, now: float) -> TieAction:
         """Decide about an advert of ``rival``. ``sources`` are the addresses of this member."""
-        is_new = now >= self._over_at
+        is_new = not self.is_open(now)
         self._over_at = now + dead_time_s
         if is_new:
             self._began_at = now

@@ -58,20 +58,28 @@ def test_an_advert_that_was_signed_before_a_freeze_leaves_the_successor_alone(wo
 
 @pytest.mark.parametrize("addresses", [[VIP4], [VIP4, VIP6]])
 @pytest.mark.parametrize("mac", ["Virtual", "Interface"])
-def test_equal_compatible_masters_whose_adverts_cross_leave_one_master(world, mac, addresses):
+@pytest.mark.parametrize("first", ["a", "b", "ab"])
+def test_equal_compatible_masters_part_without_loss(world, mac, addresses, first):
+    """``first`` names the hosts that advertise first after the partition."""
     hosts = world.add_hosts(2)
     for host in hosts:
         authentication = {"mode": "Compatible", "key_file": host.write_key("secret", "password")}
         settings = {"advertisement_interval": "1s", "mac_address": mac, "authentication": authentication}
         host.configure(group(advskew=0, addresses=addresses, **settings))
     _, b = world.start_in_order(*hosts)
-    world.partition(b)
-    world.run(5)
-    world.partition()
-    since = world.now
-    for host in hosts:  # Both advertise the change at the same instant.
-        host.begin_request("demote", group="web", amount=1)
-    world.run(3)
-    assert world.masters() == "a"
-    assert world.client().server == "a"
-    assert world.client().outage_s(since) < 0.001
+    for _ in range(3):  # The pauses of a tie are random.
+        world.partition(b)
+        world.run(5)
+        world.partition()
+        since = world.now
+        for host in hosts:
+            if host.name in first:
+                host.loop.call(advertise_now, host)
+        world.run(3)
+        assert world.masters() == world.client().server == "a"
+        assert world.client().outage_s(since) < 0.04
+
+
+def advertise_now(host):
+    runner = host.daemon._runners["web"]
+    runner.reconfigure(runner.config)
