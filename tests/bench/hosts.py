@@ -13,6 +13,7 @@ from statistics import median
 
 from bench.contenders import WIDE, Cell
 from bench.runs import Pair, run
+from bench.successors import measure, outage_after_an_advert_ms
 from carp_common.kernel.socket_buffers import widen
 from carp_sidecar.kernel.socket_options import attach, doctor_filter, drop_all
 from lab.namespace import become_root, wait_until
@@ -21,6 +22,7 @@ from lab.released import RELEASES, unpack
 from lab.sidecar import BURST_S, ENVIRONMENT, SOURCES, Sidecar, group
 
 CASES = ("pods", "reload", "death", "interfaces", "beside")
+ON_REQUEST = ("successors", "takeover")
 PODS = 40
 _SO_TIMESTAMP, _ETH_P_ALL = 29, 3
 _IPV4, _ARP = b"\x08\x00", b"\x08\x06"
@@ -196,9 +198,8 @@ def beside(options):
     outage_ms = median(seen["longest_ms"] for seen in _probed("keepalived", "host dies", options.runs))
     show("keepalived: median outage when the host dies", outage_ms, "ms")
     with tempfile.TemporaryDirectory() as folder:
-        other = Path(options.other) if Path(options.other).is_dir() else unpack(options.other, Path(folder))
         limit_ms = outage_ms
-        for name, sources in ((options.other, other.resolve() / "sidecar"), ("this checkout", SOURCES)):
+        for name, sources in _checkouts(options, Path(folder)):
             ENVIRONMENT["PYTHONPATH"] = str(sources)
             outage_ms = median(seen["longest_ms"] for seen in _probed("kubecarp", "host dies", options.runs))
             show(f"{name}: median outage when the host dies", outage_ms, "ms", limit_ms)
@@ -207,9 +208,39 @@ def beside(options):
             show(f"{name}: memory with 10 groups", _memory_mb(), "MB", 50)
 
 
+def successors(options):
+    """Groups of three and five members with equal priorities."""
+    for size in (3, 5):
+        moves, deaths = measure(size, options.moves)
+        for name, count in (("planned moves", moves), ("deaths", deaths)):
+            case = f"{size} members, {options.moves} {name}"
+            show(f"{case}: MASTER hooks", sum(count.hooks), limit=options.moves)
+            show(f"{case}: lost packets", count.lost, limit=0 if count is moves else None)
+        show(f"{size} members: longest outage after a death", deaths.longest_ms, "ms")
+
+
+def takeover(options):
+    """The master is cut off just after an advert. That is the worst moment, and it makes few runs comparable."""
+    show("keepalived: median outage after a death", outage_after_an_advert_ms("keepalived", options.runs), "ms")
+    with tempfile.TemporaryDirectory() as folder:
+        limit_ms = None
+        for name, sources in _checkouts(options, Path(folder)):
+            ENVIRONMENT["PYTHONPATH"] = str(sources)
+            outage_ms = outage_after_an_advert_ms("kubecarp", options.runs)
+            show(f"{name}: median outage after a death", outage_ms, "ms", limit_ms)
+            limit_ms = round(outage_ms) + 20
+
+
+def _checkouts(options, folder):
+    other = Path(options.other) if Path(options.other).is_dir() else unpack(options.other, folder)
+    return (options.other, other.resolve() / "sidecar"), ("this checkout", SOURCES)
+
+
 def main():
     parser = argparse.ArgumentParser(prog="make bench-hosts", description=__doc__)
-    parser.add_argument("cases", nargs="*", default=CASES, help=f"some of {', '.join(CASES)}; all if left out")
+    parser.add_argument(
+        "cases", nargs="*", default=CASES, help=f"some of {', '.join(CASES)}, which is the default, and {', '.join(ON_REQUEST)}"
+    )
     parser.add_argument("--groups", type=int, default=255)
     parser.add_argument("--addresses", type=int, default=32, help="of each group")
     parser.add_argument("--interval", type=int, default=200, help="of these groups, in milliseconds")
@@ -217,12 +248,17 @@ def main():
     parser.add_argument("--interfaces", type=int, default=1000)
     parser.add_argument("--other", default=RELEASES[-1], help="the commit or the folder of a checkout to compare with")
     parser.add_argument("--runs", type=int, default=7, help="of each fault in that comparison")
+    parser.add_argument("--moves", type=int, default=100, help="and deaths in the case successors")
     options = parser.parse_args()
-    if unknown := set(options.cases) - set(CASES):
-        parser.error(f"there is no case {min(unknown)}; choose from {', '.join(CASES)}")
+    if unknown := set(options.cases) - {*CASES, *ON_REQUEST}:
+        parser.error(f"there is no case {min(unknown)}; choose from {', '.join(CASES + ON_REQUEST)}")
     become_root()
     if "beside" in options.cases:  # first, because the kernel is busy for seconds after it has removed a large host
         beside(options)
+    if "takeover" in options.cases:
+        takeover(options)
+    if "successors" in options.cases:
+        successors(options)
     if large := [case for case in ("pods", "reload", "death") if case in options.cases]:
         with Lab.simple(2) as lab:
             pair = LargePair(lab, options)
