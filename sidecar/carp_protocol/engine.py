@@ -55,7 +55,7 @@ from .timing import (
     timing_of,
     widest_rank_delay_s,
 )
-from .turns import Bidding, Vacancy, may_collide
+from .turns import Bidding, Vacancy, bid_lead_s, is_close, may_collide
 
 _MULTICAST_TTL = 255  # a multicast advert with less has passed a router: it is not from this segment (CARP.md 1.4, row 3)
 _CONFIGURED = "configuration"
@@ -168,7 +168,10 @@ class Engine:
             # An unknown sender gets its answer too. Otherwise two members that have just started could never verify each other.
             if message.challenge:
                 master_for_s = now - self.since if self.state is State.MASTER else None
-                self._packets += self.strict.reply(self._current_rank(now), message, master_for_s, now)
+                replies = self.strict.reply(self._current_rank(now), message, master_for_s, now)
+                self._packets += replies
+                if replies and self._takeover and self._bidding.has_bid:
+                    self._packets.append(self.strict.bid(self._rank))  # The asker could not verify the first one.
             if not is_fresh:
                 self._doubt(self.strict, message, origin, now)  # after the reply, which may already prove that the sender lives
         if not is_fresh:
@@ -180,7 +183,7 @@ class Engine:
             self._note_overlap(message, origin, now, won=True)
             self.overlap_ends_at = now
             self._effects.append(Announce())  # Clients may still have the MAC of the loser.
-        elif message.kind is Kind.NOTICE and not message.peer_id:
+        elif message.is_bid:
             self._receive_bid(message.rank, now)
 
     def packets_sent(self, now: float) -> None:
@@ -599,6 +602,11 @@ class Engine:
 
     def _doubt(self, strict: StrictCodec, message: Message, origin: Origin, now: float) -> None:
         """The digest is right, but the packet may be a recording. Ask the sender, and wait a moment before acting against it."""
+        if message.is_bid and message.trust is Trust.UNKNOWN and self._takeover:
+            # In a large group, there would be too many packets if every backup asked every bidder.
+            if is_close(self._rank, message.rank.advskew):
+                self._packets += strict.challenge(self._rank, message, now)
+            return
         if message.kind is not Kind.ADVERT:
             self._packets += strict.challenge_newcomer(self._rank, message, now) if self.state is State.BACKUP else []
             return
@@ -704,18 +712,25 @@ class Engine:
     def _bid_at(self) -> float | None:
         """When this backup decides whether it bids for its turn."""
         knows_backup = self.strict and len(self.strict.peers) > bool(self.master)
-        may_bid = knows_backup and self._bidding.is_pending and self._may_be_master
+        may_bid = (knows_backup or self._has_time_to_bid) and self._bidding.is_pending and self._may_be_master
         if not may_bid or (turn_at := self._turn_at()) is None:
             return None
         due = self._bidding.due_at(turn_at, self._timing.interval_s)
         return max(due, min(self._takeover.noticed_at, turn_at)) if self._takeover else due
+
+    @property
+    def _has_time_to_bid(self) -> bool:
+        """Whether the turn is so late that a bid costs no time. It may reach backups that are not on record."""
+        if not (self.strict and self._takeover):
+            return False
+        return self._takeover.at - self._takeover.noticed_at >= bid_lead_s(self._timing.interval_s)
 
     def _bid(self, strict: StrictCodec, now: float) -> None:
         self._bidding.is_pending = False
         master_id = self._vacancy.former_id if self._vacancy else 0
         if self.master:
             master_id = self.master.rank.sender_id
-        if may_collide(self._rank, strict.peers.values(), master_id):
+        if self._has_time_to_bid or may_collide(self._rank, strict.peers.values(), master_id):
             self._packets.append(strict.bid(self._rank))
             self._bidding.sent(self._timing.interval_s, now)
 

@@ -62,6 +62,11 @@ class Message(NamedTuple):
     is_delayed: bool = False
     """This advert was signed long before it was read, so its sender may not be master any more."""
 
+    @property
+    def is_bid(self) -> bool:
+        """Whether a backup announces that it is about to take over."""
+        return self.kind is Kind.NOTICE and not self.peer_id
+
 
 class MasterSeen(NamedTuple):
     """The last advert of another master."""

@@ -11,6 +11,8 @@ The turns may be too close together for an advert to arrive in between. A backup
 such a competitor therefore sends a *bid* shortly before its turn. A backup that receives the bid
 of a better member postpones its own turn. Only living members bid, and they bid while they wait
 anyway. So a dead member on record delays no takeover, as it would with a fixed order.
+Backups that started during a fault of the network may not have each other on record. So a backup
+whose turn is late enough always bids, and repeats its bid for those who ask it to prove itself.
 
 The best backup may also miss its turn, because its process was not scheduled. So each backup
 remembers a *vacancy*, and looks a second later at who has filled it. If that member is worse,
@@ -20,7 +22,7 @@ Both only add to the election. If a bid is lost, or a member of version 0.3 send
 backups take over and the worse one steps down again.
 """
 
-__all__ = ["Bidding", "Vacancy", "may_collide"]
+__all__ = ["Bidding", "Vacancy", "bid_lead_s", "is_close", "may_collide"]
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -35,21 +37,26 @@ _SAFE_ADVSKEW_STEP = 16
 _BID_LEAD_S = 0.048
 """A bid leaves this long before the turn, if there is time. Most members of a large group never
 send theirs, because a better one has taken over by then."""
-_BID_WAIT_S = 0.016
-"""The least time between a bid and the takeover. Only priorities above 223 wait longer for it."""
+_BID_WAIT_S = 0.012
+"""The least time between a bid and the takeover. Only priorities above 231 wait longer for it."""
 _SETTLE_S = 1.0
 """After this time, a backup has read the packets that were waiting, and races are decided."""
 _LATE_LIMIT_S = 10.0
 """A backup that was away for longer than this, and four intervals, counts as one that returns."""
 
 
-def may_collide(mine: Rank, peers: Iterable[Peer], master_id: int) -> bool:
-    """Return whether another backup on record may have its turn at about the same time.
+def is_close(mine: Rank, advskew: int) -> bool:
+    """Return whether a backup with this advskew may have its turn at about the same time.
 
     Backups do not report changes of their demotion, and the turns of demoted members are close
     together. So a demoted member expects a collision with any other backup.
     """
-    return any(mine.demotion or abs(peer.advskew - mine.advskew) < _SAFE_ADVSKEW_STEP for peer in peers if peer.sender_id != master_id)
+    return bool(mine.demotion) or abs(advskew - mine.advskew) < _SAFE_ADVSKEW_STEP
+
+
+def may_collide(mine: Rank, peers: Iterable[Peer], master_id: int) -> bool:
+    """Return whether the turn of another backup on record is close to this member's."""
+    return any(is_close(mine, peer.advskew) for peer in peers if peer.sender_id != master_id)
 
 
 @dataclass(slots=True)
@@ -60,22 +67,27 @@ class Bidding:
     """The earliest time at which this member may take over."""
     is_pending: bool = True
     """Whether this member still has to decide if it bids."""
+    has_bid: bool = False
+    """Whether it has bid, and no better member has."""
 
     def due_at(self, turn_at: float, interval_s: float) -> float:
         """Return when the bid for a turn at ``turn_at`` is due."""
-        return max(turn_at - _lead_s(interval_s), self.not_before)
+        return max(turn_at - bid_lead_s(interval_s), self.not_before)
 
     def sent(self, interval_s: float, now: float) -> None:
         """Leave time for the bids of the others to arrive."""
-        self.not_before = now + min(_BID_WAIT_S, _lead_s(interval_s))
+        self.has_bid = True
+        self.not_before = now + min(_BID_WAIT_S, bid_lead_s(interval_s))
 
     def outbid(self, interval_s: float, now: float) -> None:
         """Wait for the better member that has bid. If it fails, the others bid again."""
-        self.not_before = now + _lead_s(interval_s) + widest_rank_delay_s(interval_s)
+        self.not_before = now + bid_lead_s(interval_s) + widest_rank_delay_s(interval_s)
         self.is_pending = True
+        self.has_bid = False
 
 
-def _lead_s(interval_s: float) -> float:
+def bid_lead_s(interval_s: float) -> float:
+    """Return how long before its turn a backup bids, if there is time."""
     return min(_BID_LEAD_S, interval_s / 2)
 
 

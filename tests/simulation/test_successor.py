@@ -62,6 +62,21 @@ def test_priorities_that_became_equal_by_a_reload_have_one_successor():
     assert len(takeovers(world, since)) == 1
 
 
+@pytest.mark.parametrize("leave", ["handover", "stop", "death"])
+def test_backups_that_have_never_met_have_one_successor(leave):
+    for seed in SEEDS:
+        world = established((100,) * 5, seed)
+        world.set_weather(jitter_s=0.0)
+        for number in range(2, 6):
+            peers = world.engine(number).strict.peers
+            for peer in [peer for peer in peers.values() if peer.source != "10.0.0.1"]:
+                del peers[peer.sender_id]
+        since = world.now
+        LEAVES[leave](world, 1)
+        world.run(2)
+        assert len(takeovers(world, since)) == 1
+
+
 def test_demoted_members_have_one_successor():
     world = established((200, 150, 100))
     for number in (2, 3):

@@ -159,14 +159,11 @@ def replace_master(world, how, late_s=0.0):
 
 
 HOW = ("death", "stop", "handover")
-SECOND_SUCCESSOR = pytest.mark.xfail(
-    reason="backups whose turns are less than a millisecond apart both take over", raises=AssertionError, strict=False
-)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("count", [3, 5])
-@pytest.mark.parametrize("priorities", ["far apart", *(pytest.param(name, marks=SECOND_SUCCESSOR) for name in ("close", "equal"))])
+@pytest.mark.parametrize("priorities", PRIORITIES)
 def test_without_preemption_one_master_remains_and_has_one_successor(world, priorities, count, seed):
     start_members(world, count, priorities)
     cause_faults(world)
