@@ -13,13 +13,14 @@ from statistics import median
 
 from bench.contenders import WIDE, Cell
 from bench.runs import Pair, run
-from bench.successors import measure, outage_after_an_advert_ms
+from bench.successors import measure
 from carp_common.kernel.socket_buffers import widen
 from carp_sidecar.kernel.socket_options import attach, doctor_filter, drop_all
 from lab.namespace import become_root, wait_until
 from lab.network import Lab
+from lab.peers import Keepalived
 from lab.released import RELEASES, unpack
-from lab.sidecar import BURST_S, ENVIRONMENT, SOURCES, Sidecar, group
+from lab.sidecar import BURST_S, ENVIRONMENT, SOURCES, VIP4, Sidecar, group
 
 CASES = ("pods", "reload", "death", "interfaces", "beside")
 ON_REQUEST = ("successors", "takeover")
@@ -42,14 +43,14 @@ def show(what, value, unit="", limit=None):
 
 
 @contextlib.contextmanager
-def recorded(host):
+def recorded(host, interface=WIDE):
     """Adverts and ARP with the kernel's time. They are read afterwards, so that recording takes no processor from the sidecars."""
     frames = []
     with host.namespace.socket(socket.AF_PACKET, socket.SOCK_RAW) as wire:
         attach(wire, doctor_filter(0))
         widen(wire, receive=256 << 20)
         wire.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMP, 1)
-        wire.bind((WIDE, _ETH_P_ALL))
+        wire.bind((interface, _ETH_P_ALL))
         yield frames
         attach(wire, drop_all())
         ended = time.time()
@@ -220,15 +221,46 @@ def successors(options):
 
 
 def takeover(options):
-    """The master is cut off just after an advert. That is the worst moment, and it makes few runs comparable."""
-    show("keepalived: median outage after a death", outage_after_an_advert_ms("keepalived", options.runs), "ms")
+    """Three members with equal priorities, at 200 ms. The time runs from the master's last advert to the first announcement."""
+
+    def median_ms(make, priority):
+        return median(_takeover_ms(make, priority) for _ in range(options.runs))
+
+    def keepalived(lab, host, priority):
+        return Keepalived(host, lab.directory, VIP4, priority=priority, interval_s=0.2, preempt=False)
+
+    def kubecarp(lab, host, priority):
+        return Sidecar(lab, host, [group(priority=priority)])
+
     with tempfile.TemporaryDirectory() as folder:
-        limit_ms = None
-        for name, sources in _checkouts(options, Path(folder)):
-            ENVIRONMENT["PYTHONPATH"] = str(sources)
-            outage_ms = outage_after_an_advert_ms("kubecarp", options.runs)
-            show(f"{name}: median outage after a death", outage_ms, "ms", limit_ms)
-            limit_ms = round(outage_ms) + 20
+        checkouts = _checkouts(options, Path(folder))
+        for priority in (100, 254):
+            show(f"priority {priority}, keepalived: median takeover", median_ms(keepalived, priority), "ms")
+            limit_ms = None
+            for name, sources in checkouts:
+                ENVIRONMENT["PYTHONPATH"] = str(sources)
+                takeover_ms = median_ms(kubecarp, priority)
+                show(f"priority {priority}, {name}: median takeover", takeover_ms, "ms", limit_ms)
+                limit_ms = round(takeover_ms + 20, 1)
+
+
+def _takeover_ms(make, priority):
+    with Lab.simple(3) as lab:
+        members = [make(lab, host, priority) for host in lab.members()]
+        members[0].start()
+        members[0].wait_state("MASTER", 30)
+        for backup in members[1:]:
+            backup.start()
+        time.sleep(2)
+        (master,) = (member.host for member in members if member.state == "MASTER")
+        with recorded(lab.client, "eth0") as frames:
+            time.sleep(0.5)
+            lab.cut(master)
+            time.sleep(1.2)
+    source = socket.inet_aton(master.address())
+    died = max(when for when, frame in frames if frame[12:14] == _IPV4 and frame[26:30] == source)
+    announcements = (when for when, frame in frames if frame[12:14] == _ARP and frame[28:32] == frame[38:42])
+    return (min(when for when in announcements if when > died) - died) * 1000
 
 
 def _checkouts(options, folder):

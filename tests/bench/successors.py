@@ -1,26 +1,21 @@
 """Count lost packets and MASTER hooks while members with equal priorities take over from each other.
 
-Run it with ``make bench-hosts ARGS="successors takeover"``. A client pings the address every millisecond.
+Run it with ``make bench-hosts ARGS=successors``. A client pings the address every millisecond.
 """
 
-__all__ = ["Count", "measure", "outage_after_an_advert_ms"]
+__all__ = ["Count", "measure"]
 
 import random
-import socket
 import time
 from dataclasses import dataclass, field
-from statistics import median
 
 from lab.namespace import wait_until
 from lab.network import Lab
-from lab.peers import Keepalived
 from lab.prober import Prober
 from lab.sidecar import VIP4, Sidecar, group, wait_single_master
 
 INTERVAL_S = 0.2
 LIMIT_S = 30
-ETH_P_ALL = 3
-PROTOCOL_CARP = 112
 
 
 @dataclass
@@ -96,41 +91,3 @@ def measure(size, times):
     with Lab.simple(size) as lab:
         members = Members(lab)
         return members.repeat(members.hand_over, times), members.repeat(members.disconnect, times)
-
-
-def outage_after_an_advert_ms(program, runs):
-    """Return the median outage in a group of three with equal priorities, at the default interval."""
-    return median(_outage_ms(program) for _ in range(runs))
-
-
-def _outage_ms(program):
-    with Lab.simple(3) as lab:
-        members = [_member(program, lab, host) for host in lab.members()]
-        members[0].start()
-        members[0].wait_state("MASTER", LIMIT_S)
-        for backup in members[1:]:
-            backup.start()
-        time.sleep(2)
-        (master,) = (member for member in members if member.state == "MASTER")
-        with Prober(lab.client, VIP4) as prober:
-            prober.wait_answering()
-            _wait_for_advert(lab.client)
-            lab.cut(master.host)
-            time.sleep(6 * INTERVAL_S)
-            prober.wait_answering()
-            return prober.stop().longest_ms
-
-
-def _member(program, lab, host):
-    if program == "keepalived":
-        return Keepalived(host, lab.directory, VIP4, priority=100, interval_s=INTERVAL_S, preempt=False)
-    return Sidecar(lab, host, [group()])
-
-
-def _wait_for_advert(host):
-    """VRRP and CARP have the same protocol number."""
-    with host.namespace.socket(socket.AF_PACKET, socket.SOCK_RAW) as wire:
-        wire.bind((host.port().interface, ETH_P_ALL))
-        wire.settimeout(LIMIT_S)
-        while (frame := wire.recv(64))[12:14] != b"\x08\x00" or frame[23] != PROTOCOL_CARP:
-            pass
