@@ -604,7 +604,7 @@ class Engine:
         """The digest is right, but the packet may be a recording. Ask the sender, and wait a moment before acting against it."""
         if message.is_bid and message.trust is Trust.UNKNOWN and self._takeover:
             # In a large group, there would be too many packets if every backup asked every bidder.
-            if is_close(self._rank, message.rank.advskew):
+            if is_close(self._rank, message.rank.advskew) and self._is_outranked_by(message.rank):
                 self._packets += strict.challenge(self._rank, message, now)
             return
         if message.kind is not Kind.ADVERT:
@@ -736,9 +736,11 @@ class Engine:
 
     def _receive_bid(self, bidder: Rank, now: float) -> None:
         """Let a better backup go first, even if this one has not noticed yet that the master is gone."""
-        is_better = gives_way(self._rank, bidder, Mode.STRICT, self.config.authentication.dialect)
-        if self.state is State.BACKUP and is_better:
+        if self.state is State.BACKUP and self._is_outranked_by(bidder):
             self._bidding.outbid(self._timing.interval_s, now)
+
+    def _is_outranked_by(self, backup: Rank) -> bool:
+        return gives_way(self._rank, backup, Mode.STRICT, self.config.authentication.dialect)
 
     def _take_over(self, reason: Reason, noticed_at: float, now: float) -> None:
         self._takeover, self.noticed_at = None, noticed_at
