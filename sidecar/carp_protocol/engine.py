@@ -62,8 +62,8 @@ _CONFIGURED = "configuration"
 _ELECTION = (Kind.ADVERT, Kind.SOLICIT, Kind.NOTICE)
 _OPEN_TO_ALL = (Reason.MASTER_BOWED_OUT, Reason.MASTER_DEMOTED)
 """For these reasons every backup takes over, also without preemption."""
-_OVERDUE_INTERVALS = 1.125
-"""After this time without an advert, the other backups begin to look for a dead master."""
+_MISSED_TIMER_S = 0.01
+"""A timer that is later than this shows that the process stood still."""
 _PENDING_EFFECTS = 1024
 """``carp_sidecar`` takes all effects after every input. The limit is for a caller that does not."""
 _RECORD_TRUSTED_S = 30.0
@@ -324,6 +324,7 @@ class Engine:
         """Call when ``next_timer`` has come, with a time not before it."""
         # Several timers may be due, and a step may cancel or set later ones. So each is read only when its turn has come.
         self._step_down_if_stalled(now)
+        self._note_missed_timer(now)
         if self._handover_until is not None and now >= self._handover_until:
             self._end_handover(self._handover_until, now)
         if self._advert_at is not None and now >= self._advert_at:
@@ -339,6 +340,9 @@ class Engine:
             self._ask_successor(self.strict, self._preparation, now)
         if self._detector and self.state is State.BACKUP:
             self._ask_late_master(self._detector, now)
+        if self._dead_at is not None and now - max(self._dead_at, self._bidding.not_before) > self._timing.interval_s:
+            # This process was late, so it has not listened. Check this before a bid hides it.
+            self._dead_at = now + self._timing.interval_s
         if self.strict and (bid_at := self._bid_at()) is not None and now >= bid_at:
             self._bid(self.strict, now)
         if now < self._bidding.not_before:
@@ -346,7 +350,7 @@ class Engine:
         if self._takeover and now >= self._takeover.at:
             self._take_over(self._takeover.reason, self._takeover.noticed_at, now)
         if self._dead_at is not None and now >= self._dead_at:
-            self._master_timed_out(max(self._dead_at, self._bidding.not_before), now)
+            self._master_timed_out(self._dead_at, now)
 
     def next_timer(self) -> float | None:
         """When ``handle_timer`` is due; None: only an input can change anything."""
@@ -510,6 +514,9 @@ class Engine:
         if message.rank.is_bow_out:
             self._receive_bow_out(message, origin, now)
             return
+        if self.strict and self.master is None and self.reason is Reason.LINK_UP:
+            # Backups verify a member that asks for the master. Without that, they ignore its bids.
+            self._packets.append(self.strict.question(self._rank, now))
         was_overtaken = self._review_vacancy(message, now)
         master = _seen(self.master, message, origin, now)
         self._listen(master, message.interval_s, now)
@@ -533,10 +540,17 @@ class Engine:
                 was_overtaken = self.restraint.may_correct(self._vacancy.since, now)
             else:
                 self._vacancy = None
-        is_overdue = self.master and now - self.master.seen_at > _OVERDUE_INTERVALS * advert.interval_s
-        if is_overdue and self._vacancy is None:
-            self._note_vacancy(now)  # If this process stood still, it may have missed an election.
+        self._note_missed_timer(now)
         return was_overtaken
+
+    def _note_missed_timer(self, now: float) -> None:
+        """A backup whose process stood still may have missed an election.
+
+        Lost adverts do not count, because a bow-out that named the successor may be among them.
+        """
+        due = self.next_timer() if self.master and self._vacancy is None else None
+        if due is not None and now - due > _MISSED_TIMER_S:
+            self._note_vacancy(now)
 
     def _note_vacancy(self, now: float, chosen_id: int = 0) -> None:
         """The master that this Strict backup follows has left, or has to."""
@@ -683,8 +697,7 @@ class Engine:
             self._plan_takeover(verdict, now)
 
     def _master_timed_out(self, due: float, now: float) -> None:
-        late = now - due > self._timing.interval_s  # this process was late, and adverts of the master may wait to be read
-        if late or self._leaves_parked_addresses(now):
+        if self._leaves_parked_addresses(now):
             self._dead_at = now + self._timing.interval_s
         else:
             self._take_over(Reason.MASTER_TIMED_OUT, due, now)

@@ -83,3 +83,54 @@ def test_equal_compatible_masters_part_without_loss(world, mac, addresses, first
 def advertise_now(host):
     runner = host.daemon._runners["web"]
     runner.reconfigure(runner.config)
+
+
+def configure_members(world, advskews, **fields):
+    hosts = world.add_hosts(len(advskews))
+    for host, advskew in zip(hosts, advskews, strict=True):
+        host.configure(group(advskew=advskew, hook=["/hook"], **fields))
+    return hosts
+
+
+@pytest.mark.parametrize("detection", ["Probe", "DeadTime"])
+@pytest.mark.parametrize("advskews", [(155, 155, 155), (160, 150, 155)], ids=str)
+def test_a_backup_whose_machine_was_paused_does_not_take_over(world, advskews, detection):
+    a, b, _ = world.start_in_order(*configure_members(world, advskews, detection=detection))
+    a.wait_for_advert()
+    world.run(0.01)
+    b.freeze()
+    b.cut()
+    world.run(3)
+    b.heal()
+    b.thaw()
+    world.run(3)
+    assert b.takeovers() == []
+
+
+def test_a_named_handover_is_not_undone_by_a_backup_that_lost_packets(world):
+    a, b, c = world.start_group(3)
+    a.wait_for_advert()
+    world.run(0.15)
+    a.begin_request("handover", group="web", to=c.address)
+    b.port().is_deaf = True
+    world.until(c.takeovers)
+    world.run(0.015)
+    b.heal()
+    world.run(5)
+    assert world.masters() == "c"
+
+
+@pytest.mark.parametrize("advskew", [0, 155])
+@pytest.mark.parametrize("leave", LEAVES)
+def test_backups_whose_link_came_up_after_the_sidecar_have_one_successor(world, leave, advskew):
+    a, b, c = configure_members(world, (advskew,) * 3)
+    world.start_in_order(a, b)
+    b.unplug()
+    c.start()
+    world.run(3)
+    b.heal()
+    world.run(5)
+    since = world.now
+    LEAVES[leave](a)
+    world.run(4)
+    assert len(master_hooks(world, since)) == 1
