@@ -156,7 +156,7 @@ def test_a_bug_is_a_sentence_too_unless_its_place_is_wanted(monkeypatch: pytest.
 
 
 def test_a_closed_pipe_is_no_error() -> None:
-    command = f"{sys.executable} -c 'import sys; from carp_operator.cli.main import main; sys.exit(main([\"--help\"]))' | head -c 1"
+    command = f"'{sys.executable}' -c 'import sys; from carp_operator.cli.main import main; sys.exit(main([\"--help\"]))' | head -c 1"
     done = subprocess.run(["bash", "-c", command], capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT)
     assert done.stderr == ""
 
@@ -175,7 +175,7 @@ def test_kubectl_completes_commands_options_and_choices() -> None:
 
 def test_the_single_file_writes_the_program_that_kubectl_asks(tmp_path: Path) -> None:
     plugin, asked = tmp_path / "kubectl-carp", tmp_path / "kubectl_complete-carp"
-    plugin.write_text(f"#!{sys.executable}\nfrom carp_operator.scripts import kubectl_carp\nraise SystemExit(kubectl_carp())\n")
+    plugin.write_text(f"#!/usr/bin/env -S '{sys.executable}'\nfrom carp_operator.scripts import kubectl_carp\nraise SystemExit(kubectl_carp())\n")
     plugin.chmod(0o755)
     environment = ENVIRONMENT | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
     asked.write_text(subprocess.run([plugin, "completion", "kubectl"], capture_output=True, text=True, check=True, env=environment).stdout)
