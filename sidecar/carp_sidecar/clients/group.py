@@ -36,11 +36,12 @@ _STALE_S = 10.0
 """A backup that hears its master but cannot reach it drops its copy after this time."""
 _SUCCESSOR_S = 2.0
 """A former master waits this long for the question of its successor."""
-_ROUNDS = ((False, 0.2), (True, 0.8), (False, 1.0))
+_ROUNDS = ((False, 0.2), (True, 0.8), (False, 2.0), (True, 4.0), (False, 8.0), (True, 16.0), (False, 1.0))
 """For each round of tickles: whether they have the flag SYN, and how long the clients get to reply.
 
 A host answers only a limited number of SYNs a second, so they come second. Linux replies to only one
-tickle of a connection in half a second.
+tickle of a connection in half a second. The later rounds reach a client whose switch port did not
+forward at first, which can take 30 s with spanning tree.
 """
 _TICKLES_AT_ONCE = 16
 NO_PASSWORD = b"\0"

@@ -162,14 +162,14 @@ async def test_the_clients_of_a_dead_master_are_woken_after_three_seconds_the_la
 
 
 @on_virtual_clock
-async def test_a_client_that_never_replies_gets_three_tickles_and_is_forgotten():
+async def test_a_client_that_never_replies_is_tickled_for_half_a_minute_and_is_forgotten():
     a, b, c = await members(3)
     a.is_cut_off = True
     b.deaf = {V4}
     b.take_over()
     c.follow(b)
     await asyncio.sleep(60)
-    assert [with_syn for key, _, with_syn in b.tickles if key == V4] == [False, True, False]
+    assert [with_syn for key, _, with_syn in b.tickles if key == V4] == [False, True] * 3 + [False]
     assert b.group.status()["connections"] == c.group.status()["connections"] == 0
 
 
