@@ -523,7 +523,9 @@ class Engine:
         self.restraint.master_advertised(master.source, master.rank, now)
         self._provisional_until = now + (message.rank.provisional_s or 0)  # Its successor is provisional for as long.
         healthy_s = 0.0 if self.demotions.total else now - self.since
-        preempt = self.restraint.may_preempt(self.config.preemption, bool(message.rank.provisional_s), healthy_s, now)
+        # Only a higher priority displaces a provisional master. The ids that break ties are no reason to move an address.
+        is_displaceable = bool(message.rank.provisional_s) and self._rank.advskew < message.rank.advskew
+        preempt = self.restraint.may_preempt(self.config.preemption, is_displaceable, healthy_s, now)
         if reason := self._reason_to_take_over(message.rank, now, preempt=preempt or was_overtaken):
             # A demoted BSD may have been quicker than a healthy backup. The member that has handed over lets that one go first.
             is_last_resort = self.restraint.handed_over and self.strict is None

@@ -291,3 +291,10 @@ def test_the_logs_of_the_members_tell_a_failover_in_its_order(world, capsys):
     assert "<h1>b took over web</h1>" in page
     assert '<td class="MASTER"></td><td class="BACKUP">an advert is late' in page
     assert '<td class=""></td><td class="MASTER">BACKUP -&gt; MASTER: the host of the master does not answer</td>' in page
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_backup_with_the_same_priority_leaves_a_provisional_master_alone(world, seed):
+    """The random ids break ties between such members, and differ with the seed."""
+    world.start_group(2, step=0, advertisement_interval="1s")
+    assert world.watch(40) == ["a"]

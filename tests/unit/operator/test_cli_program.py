@@ -175,7 +175,9 @@ def test_kubectl_completes_commands_options_and_choices() -> None:
 
 def test_the_single_file_writes_the_program_that_kubectl_asks(tmp_path: Path) -> None:
     plugin, asked = tmp_path / "kubectl-carp", tmp_path / "kubectl_complete-carp"
-    plugin.write_text(f"#!/usr/bin/env -S '{sys.executable}'\nfrom carp_operator.scripts import kubectl_carp\nraise SystemExit(kubectl_carp())\n")
+    plugin.write_text(
+        f"#!/usr/bin/env -S '{sys.executable}'\nfrom carp_operator.scripts import kubectl_carp\nraise SystemExit(kubectl_carp())\n"
+    )
     plugin.chmod(0o755)
     environment = ENVIRONMENT | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
     asked.write_text(subprocess.run([plugin, "completion", "kubectl"], capture_output=True, text=True, check=True, env=environment).stdout)
