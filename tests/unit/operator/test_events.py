@@ -300,4 +300,5 @@ def test_every_reason_of_an_event_is_told_somewhere_here() -> None:
     here = Path(__file__).read_text()
     of_services = {EventReason.ADDRESS_NOT_ASSIGNED, EventReason.ADDRESS_SERVED, EventReason.UNSERVED}  # tests/api/test_services.py
     of_marks = {EventReason.PODS_MARKED}  # tests/chart/test_mark_pods.py
-    assert {reason for reason in EventReason if f'"{reason}"' not in here} == of_services | of_marks
+    of_writes = {EventReason.WRITE_UNDONE}  # test_undone_writes.py
+    assert {reason for reason in EventReason if f'"{reason}"' not in here} == of_services | of_marks | of_writes
