@@ -37,10 +37,14 @@ _BATCHES_PER_S = 400
 _BUFFER_BYTES = 4 << 20
 
 # linux/netlink.h, linux/netfilter/nfnetlink_log.h
-_NETLINK_NETFILTER, _SOL_NETLINK, _NETLINK_NO_ENOBUFS = 12, 270, 5
-_PACKET, _CONFIGURE = 0x400, 0x401
+_NETLINK_NETFILTER = 12
+_SOL_NETLINK = 270
+_NETLINK_NO_ENOBUFS = 5
+_PACKET = 0x400
+_CONFIGURE = 0x401
 _COMMAND, _MODE, _BUFFER_SIZE, _TIMEOUT, _THRESHOLD = range(1, 6)
-_BIND, _COPY_PACKET = 1, 2
+_BIND = 1
+_COPY_PACKET = 2
 _START = struct.Struct("=IH10xB9xB")
 """The length and kind of a message, the family of its packet, and the hook in its first attribute."""
 _PRE_ROUTING = 0

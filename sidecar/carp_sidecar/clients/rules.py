@@ -32,16 +32,25 @@ _CLOSING_MS = 1000
 """The last acknowledgement of a connection must not bring it back into the list."""
 _BEFORE_CONNTRACK = -310
 _AFTER_SOURCE_NAT = 300
-_FIN, _SYN, _RST = 0x1, 0x2, 0x4
+_FIN = 0x1
+_SYN = 0x2
+_RST = 0x4
 _TCP_SEQUENCE_AT = 4
 _TCP_FLAGS_AT = 13
 _LOOPBACK = struct.pack("=I", 1)
 
 # linux/netfilter/nf_tables.h
-_META_PRIORITY, _META_IIF = 2, 4
-_DYNSET_SET_NAME, _DYNSET_OP, _DYNSET_SREG_KEY, _DYNSET_TIMEOUT = 1, 3, 4, 6
-_ADD, _UPDATE, _DELETE = 0, 1, 2
-_LOG_GROUP, _LOG_SNAPLEN = 1, 3
+_META_PRIORITY = 2
+_META_IIF = 4
+_DYNSET_SET_NAME = 1
+_DYNSET_OP = 3
+_DYNSET_SREG_KEY = 4
+_DYNSET_TIMEOUT = 6
+_ADD = 0
+_UPDATE = 1
+_DELETE = 2
+_LOG_GROUP = 1
+_LOG_SNAPLEN = 3
 
 
 class _Version(NamedTuple):

@@ -14,7 +14,8 @@ from carp_sidecar.clients.table import MOST_CONNECTIONS, client_of, is_ipv4, ser
 
 # linux/sock_diag.h, linux/inet_diag.h, net/tcp_states.h
 _NETLINK_SOCK_DIAG = 4
-_BY_FAMILY, _DESTROY = 20, 21
+_BY_FAMILY = 20
+_DESTROY = 21
 _REQUEST = struct.Struct("=BB2xI2s2s16s16s12s")
 """Family, protocol, states, both ports, both addresses, and the handle."""
 _ANSWER = struct.Struct("=B3x2s2s16s16s12s20x")
@@ -23,7 +24,8 @@ _OPEN_STATES = 1 << 1 | 1 << 4 | 1 << 5 | 1 << 8 | 1 << 9 | 1 << 11
 _FILTER = 1
 _OPERATION = struct.Struct("=BBH")
 """A code, and how far to jump if the condition holds and if it does not."""
-_JUMP, _SOURCE_IS = 1, 7
+_JUMP = 1
+_SOURCE_IS = 7
 _CONDITION = struct.Struct("=BB2xi")
 _ANY_PORT = -1
 _SOCKET_OPTIONS = 22
