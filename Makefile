@@ -3,7 +3,7 @@
 VENV   := .venv
 PY     := $(VENV)/bin/python
 RUN    := $(PY) tests/run.py
-PROVIDE := PYTHONPATH=tests $(PY) -m lab.programs
+PROVIDE := $(PY) -m tools.programs
 # The layers that need nothing but Python, those that need a kernel, and those that need Kubernetes.
 PURE_LAYERS := unit simulation virtual
 HOST_LAYERS := fuzz netns interop
@@ -29,11 +29,11 @@ demo: ## watch an address survive the failure of its host (half a minute, needs 
 
 release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (root)
 	@tests/setup.sh programs buildah mmdebstrap
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m tools.release
+	@PYTHONPATH=operator:sidecar $(PY) -m tools.release
 	@tests/setup.sh owner
 
 deb: $(VENV)/.all ## write only the Debian package and the wheel for plain hosts to dist/ (needs dpkg-deb, but no root)
-	@PYTHONPATH=operator:sidecar:tests $(PY) -m tools.release --only-deb
+	@PYTHONPATH=operator:sidecar $(PY) -m tools.release --only-deb
 
 cluster: $(VENV)/.all programs cluster-programs ## start a Kubernetes cluster of three nodes with kubecarp (root; without micromamba, the first run builds Kubernetes)
 	@$(PROVIDE)

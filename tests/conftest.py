@@ -15,7 +15,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from lab.machine import NEW as NEW_MACHINE
-from lab.programs import CONTROL_PLANE, NO_TRAEFIK, PROGRAMS, find, provide_traefik
+from tools.programs import CONTROL_PLANE, NO_TRAEFIK, PROGRAMS, find, provide_traefik
 
 # Deadlines and the check for slow generators look at the wall clock, so a busy machine would fail them.
 _UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from carp_sidecar import __version__
-from lab.programs import cache_folder, locked, say
+from tools.programs import cache_folder, locked, say
 from tools.publishing import OWNER, REPOSITORY
 
 ROOT = Path(__file__).resolve().parents[1]

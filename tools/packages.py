@@ -11,8 +11,8 @@ import tempfile
 from pathlib import Path
 
 from carp_sidecar import __version__
-from lab.programs import ProgramError
 from tools.image import DATE, ROOT
+from tools.programs import ProgramError
 
 DEBIAN = ROOT / "sidecar" / "debian"
 UNIT = ROOT / "examples" / "systemd" / "carp-sidecar.service"

@@ -20,9 +20,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from carp_sidecar import __version__
-from lab.programs import ProgramError, build, find, say
 from tools.image import DATE, ROOT, ImageError, kubecarp_image, write_tar
 from tools.packages import debian_package, kubectl_plugin
+from tools.programs import ProgramError, build, find, say
 from tools.sbom import materials_of
 
 DIST = ROOT / "dist"

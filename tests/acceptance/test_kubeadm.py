@@ -17,7 +17,7 @@ from lab.kubeadm import PROGRAMS, KubeadmNode, write_ssh
 from lab.namespace import wait_until
 from lab.network import Lab
 from lab.prober import Prober
-from lab.programs import find
+from tools.programs import find
 from tools.release import Release
 
 pytestmark = [

@@ -8,11 +8,11 @@ import yaml
 
 from lab.connections import NewConnections, OpenConnections
 from lab.namespace import wait_until
-from lab.programs import from_conda_forge
 from lab.real_cluster import CHART, NAMESPACE, READY_S, RELEASE, RealCluster
 from lab.services import assigned, carp_pool
 from lab.survival import hand_over, kubectl_carp, power_off, wait_all_pods, wait_detours
 from lab.web_server import ask, wait_served, wait_web_servers, web_server, web_service
+from tools.programs import from_conda_forge
 
 pytestmark = [pytest.mark.needs("machines", "kubernetes", "containerd", "buildah", "micromamba"), pytest.mark.timeout(1200)]
 

@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from lab import programs
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
+from tools import programs
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from lab import programs
 from lab.control_plane import ControlPlane
 from lab.groups import CARP_NODE, GROUP, NODES, entries, ready, wait_condition
 from lab.kube_client import Json, KubeClient
 from lab.operator_process import NAMESPACE
 from lab.stub_agents import StubAgents
+from tools import programs
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 

@@ -25,8 +25,8 @@ from lab.groups import GROUP, wait_condition
 from lab.manifests import carp_group
 from lab.namespace import wait_until
 from lab.prober import Prober
-from lab.programs import find
 from lab.sidecar import VIP4
+from tools.programs import find
 
 RUNS = 20
 STEPS = ("kubectl has ended", "first ARP answer", "first ping answer", "status says Ready")

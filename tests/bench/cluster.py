@@ -38,8 +38,8 @@ from lab.cni_plugins import choose_network
 from lab.manifests import carp_group
 from lab.namespace import LabError
 from lab.pod_network import DualStack, PodNetwork, WithPolicies
-from lab.programs import NO_TRAEFIK, build, provide_traefik
 from lab.real_cluster import VIP, RealCluster
+from tools.programs import NO_TRAEFIK, build, provide_traefik
 
 RUNS = 5
 GROUP = "intranet"

@@ -17,10 +17,10 @@ from lab.image import program_image
 from lab.kube_client import Json
 from lab.namespace import LabError, wait_until
 from lab.prober import Prober
-from lab.programs import find, source, version
 from lab.real_cluster import NAMESPACE, READY_S, VIP, RealCluster
 from lab.services import carp_pool
 from lab.web_server import group_of, wait_served, wait_web_servers, web_server, web_service
+from tools.programs import find, source, version
 
 APPLY_S = 60.0
 POOL = f"{VIP}-10.77.0.130"

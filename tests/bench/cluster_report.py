@@ -14,7 +14,7 @@ from bench.cluster_beside import PHASES
 from bench.cluster_contenders import CONTENDERS
 from bench.cluster_table import Table
 from lab.cluster_faults import FAULTS
-from lab.programs import locked, version
+from tools.programs import locked, version
 
 Runs = list[dict[str, Any]]
 Line = tuple[str, str, str]

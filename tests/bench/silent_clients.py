@@ -25,7 +25,7 @@ from typing import NamedTuple
 
 from bench import results, silent_costs
 from bench.machine import machine
-from lab import debian_programs, programs
+from lab import debian_programs
 from lab.control_plane import ControlPlane
 from lab.namespace import become_root, wait_until
 from lab.network import Lab
@@ -33,6 +33,7 @@ from lab.peers import Keepalived
 from lab.released import unpack
 from lab.sidecar import VIP4, Sidecar
 from lab.silent_clients import serve, wait_copied, wait_rules
+from tools import programs
 
 READY_S = 90
 QUICK_S = 7

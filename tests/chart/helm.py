@@ -13,7 +13,7 @@ import yaml
 
 from lab.control_plane import ControlPlane
 from lab.kube_client import Json
-from lab.programs import find
+from tools.programs import find
 
 CHART = Path(__file__).resolve().parents[2] / "charts" / "kubecarp"
 RELEASE, NAMESPACE = "kubecarp", "kubecarp-system"

@@ -9,10 +9,10 @@ import pytest
 
 from lab.manifests import carp_group
 from lab.pod_network import PodNetwork, WithPolicies
-from lab.programs import find
 from lab.real_cluster import NAMESPACE, VIP, RealCluster
 from lab.services import POOL, SERVICE, carp_pool
 from lab.web_server import wait_web_servers, web_server
+from tools.programs import find
 from tools.release import Release, write_release
 
 API_ADDRESS = "10.77.0.50"

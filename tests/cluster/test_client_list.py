@@ -7,13 +7,13 @@ import pytest
 
 from lab.control_plane import PORT
 from lab.namespace import wait_until
-from lab.programs import find
 from lab.real_cluster import READY_S
 from lab.services import assigned
 from lab.silent_clients import KINDS, Clients, Server, ask, wait_outcome
 from lab.survival import hand_over, power_off, wait_detours
 from lab.web_server import PORT as POD_PORT
 from lab.web_server import wait_served, wait_web_servers, web_server, web_service
+from tools.programs import find
 
 from .conftest import API_ADDRESS
 from .test_control_plane_address import CHECKED_S, control_planes, holders  # noqa: F401 - a fixture

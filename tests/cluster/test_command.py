@@ -12,7 +12,7 @@ import pytest
 
 from lab.image import kubecarp_image, pause_image
 from lab.namespace import wait_until
-from lab.programs import cache_folder
+from tools.programs import cache_folder
 
 pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"), pytest.mark.timeout(600)]
 

@@ -18,8 +18,8 @@ import yaml
 from lab.control_plane import PORT, REMOTE_ETCD
 from lab.image import KUBECARP
 from lab.namespace import wait_until
-from lab.programs import find
 from lab.real_cluster import VIP, RealCluster
+from tools.programs import find
 
 from .conftest import API_ADDRESS
 

@@ -25,7 +25,7 @@ from lab.namespace import COMMAND_TIMEOUT_S, LabError
 from lab.network import Host, Lab
 from lab.operator_process import NAMESPACE, Operator
 from lab.pod import FedSidecar
-from lab.programs import find
+from tools.programs import find
 
 ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "charts/kubecarp"

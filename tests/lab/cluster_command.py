@@ -21,7 +21,7 @@ from lab.cni_plugins import choose_network
 from lab.forward import Forward
 from lab.namespace import LabError, wait_until
 from lab.pki import kubeconfig
-from lab.programs import cache_folder, find
+from tools.programs import cache_folder, find
 
 if TYPE_CHECKING:
     from lab.real_cluster import RealCluster

@@ -27,7 +27,7 @@ from lab.kube_client import ApiError, Json, KubeClient
 from lab.namespace import COMMAND_TIMEOUT_S, LabError, Namespace, wait_until
 from lab.network import PREFIX, Host, Lab
 from lab.pki import Authority, kubeconfig, write_key
-from lab.programs import find
+from tools.programs import find
 
 ADDRESS, ADDRESS6 = "10.77.0.250", "fd77::250"
 PORT = 6443

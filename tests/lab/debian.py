@@ -7,7 +7,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from lab.programs import cache_folder, locked, say
+from tools.programs import cache_folder, locked, say
 
 PACKAGES = ("ca-certificates", "iproute2", "procps", "python3", "systemd")
 LIMIT_S = 600

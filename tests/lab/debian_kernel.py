@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from lab.debian_packages import unpacked
-from lab.programs import cache_folder, locked
+from tools.programs import cache_folder, locked
 
 PACKAGES = "linux-image-amd64", "busybox-static"
 DRIVERS = "virtio_pci", "9pnet_virtio", "9p"

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 from lab.namespace import LabError
-from lab.programs import cache_folder, locked, say
+from tools.programs import cache_folder, locked, say
 
 RELEASES = {11: "bullseye", 12: "bookworm", 13: "trixie"}
 DOWNLOAD_LIMIT_S = 600

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import sysconfig
 
-from lab.programs import cache_folder, locked, say
+from tools.programs import cache_folder, locked, say
 
 DOWNLOAD_LIMIT_S = 600
 

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from lab.programs import find, say, version
+from tools.programs import find, say, version
 
 # Scripts that start a cluster have only operator/, sidecar/ and tests/ on their path.
 sys.path.append(str(Path(__file__).resolve().parents[2]))
@@ -35,7 +35,7 @@ def program_image(program: str) -> tuple[str, Path]:
     """Name and archive of an image with nothing in it but one of the programs that are built from Go modules, which its PATH finds."""
     path = find(program)
     if path is None:
-        raise ImageError(f"{program} is not built. Build it with: python -m lab.programs {program}")
+        raise ImageError(f"{program} is not built. Build it with: python -m tools.programs {program}")
     image = f"kubecarp.test/{program}:{version(program)}"
     content = hashlib.sha256(path.read_bytes()).hexdigest()[:12]
     entry = ["--entrypoint", json.dumps([f"/{program}"]), "--env", "PATH=/"]

@@ -9,10 +9,10 @@ from typing import NamedTuple
 from lab.connections import SILENCE_S, Repeating, new_socket
 from lab.image import KUBECARP
 from lab.namespace import LabError, wait_until
-from lab.programs import provide_traefik
 from lab.real_cluster import READY_S, VIP
 from lab.services import SERVICE
 from lab.web_server import web_service
+from tools.programs import provide_traefik
 
 PER_S = 10
 PATIENCE_S = 3.0

@@ -15,7 +15,7 @@ from lab.machine import Machine
 from lab.namespace import wait_until
 from lab.network import Lab, Segment
 from lab.node import CONTAINERD, CTR, IMPORT_S, IN_A_MACHINE, LISTENS_S
-from lab.programs import version
+from tools.programs import version
 
 PROGRAMS = ("kubeadm", "kubectl", "kubelet")
 IMAGES = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")

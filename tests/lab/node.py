@@ -20,7 +20,7 @@ from lab.namespace import LabError, wait_until
 from lab.network import Host, Lab, Segment
 from lab.pki import kubeconfig
 from lab.pod_network import PodNetwork
-from lab.programs import find
+from tools.programs import find
 
 SOCKET = "/run/containerd/containerd.sock"
 CTR = ("ctr", "--address", SOCKET, "--namespace", "k8s.io")

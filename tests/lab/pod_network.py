@@ -9,7 +9,7 @@ import shutil
 from pathlib import Path
 
 from lab.namespace import LabError
-from lab.programs import ProgramError, build, find, version
+from tools.programs import ProgramError, build, find, version
 
 DEBIAN_PLUGINS = Path("/usr/lib/cni")
 GATEWAY6 = "fd77::254"

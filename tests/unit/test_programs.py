@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import programs
+from tools import programs
 
 BUILD = 'printf "#!/bin/sh\\n" >"$target"; chmod +x "$target"'
 

@@ -32,8 +32,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-SOURCES = Path(__file__).resolve().parents[1] / "kubernetes"
-SETUP = Path(__file__).resolve().parents[1] / "setup.sh"
+SOURCES = Path(__file__).resolve().parents[1] / "tests" / "kubernetes"
+SETUP = Path(__file__).resolve().parents[1] / "tests" / "setup.sh"
 GO_FLOOR = (1, 21)
 """The first Go that fetches the newer one a module asks for by itself."""
 GO_FOLDERS = ["/usr/local/go/bin", "/usr/lib/go/bin", f"{sysconfig.get_path('purelib')}/go/bin"]
