@@ -80,7 +80,9 @@ def missing(what: str) -> str:
 def _no_machines() -> str:
     """Why no machine of its own (lab.machine) can be made here."""
     try:
-        done = subprocess.run([*NEW_MACHINE, "mount", "-t", "proc", "proc", "/proc"], capture_output=True, timeout=10, check=False)
+        done = subprocess.run(
+            [*NEW_MACHINE, "mount", "-t", "proc", "proc", "/proc"], capture_output=True, timeout=10, check=False
+        )
     except OSError:
         return "the program unshare is not installed"
     return "machines with mounts of their own need root" if done.returncode or os.geteuid() else ""

@@ -126,7 +126,9 @@ def run_layers(layers: list[str], part: str) -> list[Row]:
     os.environ["LC_ALL"] = "C.UTF-8"  # Tests read files in UTF-8, and the English output of programs.
     try:
         with ThreadPoolExecutor() as threads:
-            checks = {name: threads.submit(run_check, command) for name, command in STATIC.items() if "static" in layers}
+            checks = {
+                name: threads.submit(run_check, command) for name, command in STATIC.items() if "static" in layers
+            }
             rows = [run_layer(layer, part) for layer in layers if layer != "static"]
             return [static_row(checks), *rows] if checks else rows
     finally:

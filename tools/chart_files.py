@@ -78,7 +78,10 @@ def _look_up(values: Any, path: list[str]) -> Any:
 
 def readme(old: str, values: str) -> str:
     """The README with its table made again."""
-    rows = [f"| `{path}` | `{json.dumps(default)}` | {description} |\n" for path, default, description in value_rows(values)]
+    rows = [
+        f"| `{path}` | `{json.dumps(default)}` | {description} |\n"
+        for path, default, description in value_rows(values)
+    ]
     head, _, rest = old.partition(BEGIN)
     _, _, tail = rest.partition(END)
     return "".join([head, BEGIN, "| value | default | |\n|---|---|---|\n", *rows, END, tail])

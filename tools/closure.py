@@ -19,7 +19,10 @@ def roots(pyproject: str, extras: Iterable[str] = (), *, build: bool = False) ->
     """The packages that pyproject.toml names for a purpose."""
     tables = tomllib.loads(pyproject)
     project = tables["project"]
-    named, waiting = list(tables["build-system"]["requires"] if build else project["dependencies"]), list(extras)
+    named, waiting = (
+        list(tables["build-system"]["requires"] if build else project["dependencies"]),
+        list(extras),
+    )
     for extra in waiting:
         for requirement in project["optional-dependencies"][extra]:
             if included := re.fullmatch(rf"{project['name']}\[(.+)\]", requirement):
@@ -31,10 +34,17 @@ def roots(pyproject: str, extras: Iterable[str] = (), *, build: bool = False) ->
 
 def closure(lock: str, wanted: set[str]) -> str:
     """The entries of ``wanted`` and of all that they need, in the order of the lock. An entry says below `# via` what it is there for."""
-    entries = {entry.partition("==")[0]: entry for entry in re.split(r"^(?=[a-z0-9])", lock, flags=re.MULTILINE) if "==" in entry}
+    entries = {
+        entry.partition("==")[0]: entry
+        for entry in re.split(r"^(?=[a-z0-9])", lock, flags=re.MULTILINE)
+        if "==" in entry
+    }
     if unknown := sorted(wanted - entries.keys()):
         raise KeyError(f"not in requirements.lock: {', '.join(unknown)}; run `make lock`")
-    users = {name: set(re.findall(r"^    #(?: via|  ) ([a-z0-9-]+)$", entry, re.MULTILINE)) for name, entry in entries.items()}
+    users = {
+        name: set(re.findall(r"^    #(?: via|  ) ([a-z0-9-]+)$", entry, re.MULTILINE))
+        for name, entry in entries.items()
+    }
     while more := {name for name in entries if users[name] & wanted} - wanted:
         wanted = wanted | more
     return "".join(entry for name, entry in entries.items() if name in wanted)
@@ -43,7 +53,9 @@ def closure(lock: str, wanted: set[str]) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("extras", nargs="*", metavar="EXTRA", help="an extra of pyproject.toml")
-    parser.add_argument("--build", action="store_true", help="what makes the wheel, and not what runs")
+    parser.add_argument(
+        "--build", action="store_true", help="what makes the wheel, and not what runs"
+    )
     arguments = parser.parse_args()
     wanted = roots(Path("pyproject.toml").read_text(), arguments.extras, build=arguments.build)
     sys.stdout.write(closure(Path("requirements.lock").read_text(), wanted))

@@ -11,7 +11,10 @@ from typing import Any
 
 _DATASOURCE = {"type": "prometheus", "uid": "${datasource}"}
 _WIDTH = 24
-_RED_FROM_1 = {"mode": "absolute", "steps": [{"color": "green", "value": None}, {"color": "red", "value": 1}]}
+_RED_FROM_1 = {
+    "mode": "absolute",
+    "steps": [{"color": "green", "value": None}, {"color": "red", "value": 1}],
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,12 +79,27 @@ def dashboard() -> str:
     for number, panel in enumerate(PANELS, 1):
         if column + panel.width > _WIDTH:
             column, row, tallest = 0, row + tallest, 0
-        panels.append(_panel(number, panel) | {"gridPos": {"x": column, "y": row, "w": panel.width, "h": panel.height}})
+        panels.append(
+            _panel(number, panel)
+            | {"gridPos": {"x": column, "y": row, "w": panel.width, "h": panel.height}}
+        )
         column, tallest = column + panel.width, max(tallest, panel.height)
-    names = {"name": "group", "label": "Group", "type": "query", "query": "label_values(carp_masters_seen, group)"}
+    names = {
+        "name": "group",
+        "label": "Group",
+        "type": "query",
+        "query": "label_values(carp_masters_seen, group)",
+    }
     variables = [
         {"name": "datasource", "label": "Prometheus", "type": "datasource", "query": "prometheus"},
-        names | {"datasource": _DATASOURCE, "multi": True, "includeAll": True, "allValue": ".*", "refresh": 2},
+        names
+        | {
+            "datasource": _DATASOURCE,
+            "multi": True,
+            "includeAll": True,
+            "allValue": ".*",
+            "refresh": 2,
+        },
     ]
     document = {
         "title": "kubecarp",
@@ -100,7 +118,12 @@ def _panel(number: int, panel: Panel) -> dict[str, Any]:
     defaults: dict[str, Any] = {"unit": panel.unit}
     if panel.title.startswith(("Groups with", "Agents with")):
         defaults["thresholds"] = _RED_FROM_1
-    target = {"refId": "A", "datasource": _DATASOURCE, "expr": panel.query, "legendFormat": panel.legend or "__auto"}
+    target = {
+        "refId": "A",
+        "datasource": _DATASOURCE,
+        "expr": panel.query,
+        "legendFormat": panel.legend or "__auto",
+    }
     return {
         "id": number,
         "title": panel.title,

@@ -5,7 +5,18 @@ mmdebstrap where no registry can be reached. The archives stay in a cache folder
 buildah's layers stay there too, so a change of our sources does not install every package again. Your own images are not touched.
 """
 
-__all__ = ["DATE", "KUBECARP", "ROOT", "SOURCES", "ImageError", "cached_archive", "commit_layer", "key_of", "kubecarp_image", "write_tar"]
+__all__ = [
+    "DATE",
+    "KUBECARP",
+    "ROOT",
+    "SOURCES",
+    "ImageError",
+    "cached_archive",
+    "commit_layer",
+    "key_of",
+    "kubecarp_image",
+    "write_tar",
+]
 
 import gzip
 import hashlib
@@ -64,8 +75,12 @@ class ImageError(Exception):
 
 def kubecarp_image(source: Path = ROOT, name: str = KUBECARP) -> Path:
     """The archive of the image that is built from ``source``, with its ``name`` in it."""
-    kind = "image" if source == ROOT else "other"  # kept apart, so that new builds do not push the images of releases out of the cache
-    return cached_archive(kind, f"{key_of(source)}-{_week()}", name, lambda: _build_kubecarp(source, name))
+    kind = (
+        "image" if source == ROOT else "other"
+    )  # kept apart, so that new builds do not push the images of releases out of the cache
+    return cached_archive(
+        kind, f"{key_of(source)}-{_week()}", name, lambda: _build_kubecarp(source, name)
+    )
 
 
 def _week() -> str:
@@ -78,7 +93,11 @@ def key_of(tree: Path) -> str:
     content = hashlib.sha256(os.uname().machine.encode())
     for name in SOURCES:
         found = tree / name
-        files = [found] if found.is_file() else sorted(path for path in found.rglob("*") if path.is_file())
+        files = (
+            [found]
+            if found.is_file()
+            else sorted(path for path in found.rglob("*") if path.is_file())
+        )
         for file in files:
             if "__pycache__" not in file.parts:
                 content.update(f"{file.relative_to(tree)} {file.stat().st_size}\n".encode())
@@ -95,7 +114,9 @@ def cached_archive(kind: str, key: str, image: str, build: Callable[[], None]) -
     with locked(cache_folder("buildah.lock")):
         if not archive.exists():
             _check_machine()
-            say(f"building the image {image} (once; a minute or two the first time, seconds after a change)")
+            say(
+                f"building the image {image} (once; a minute or two the first time, seconds after a change)"
+            )
             started = time.monotonic()
             build()
             unfinished = archive.with_suffix(".new")
@@ -103,7 +124,9 @@ def cached_archive(kind: str, key: str, image: str, build: Callable[[], None]) -
             _save(image, unfinished)
             unfinished.replace(archive)
             _tidy(kind)
-            say(f"{image} is ready after {time.monotonic() - started:.0f} s: {archive} ({archive.stat().st_size / 1e6:.0f} MB)")
+            say(
+                f"{image} is ready after {time.monotonic() - started:.0f} s: {archive} ({archive.stat().st_size / 1e6:.0f} MB)"
+            )
     return archive
 
 
@@ -116,17 +139,35 @@ def _save(image: str, target: Path) -> None:
     with tempfile.TemporaryDirectory(prefix="layout-", dir=target.parent) as folder:
         exported = Path(folder) / "exported"
         layout = Path(folder) / "layout"
-        _buildah("push", "--quiet", "--format=oci", "--disable-compression", image, f"dir:{exported}")
+        _buildah(
+            "push", "--quiet", "--format=oci", "--disable-compression", image, f"dir:{exported}"
+        )
         manifest = json.loads((exported / "manifest.json").read_text())
         _add_blob(layout, (exported / _hash(manifest["config"])).read_bytes())
         with ThreadPoolExecutor() as threads:
-            layers = threads.map(_compressed, [exported / _hash(layer) for layer in manifest["layers"]])
-            manifest["layers"] = [{"mediaType": f"{OCI}.layer.v1.tar+gzip"} | _add_blob(layout, layer) for layer in layers]
-        names = {"org.opencontainers.image.ref.name": image.rpartition(":")[2], "io.containerd.image.name": image}
-        descriptor = {"mediaType": f"{OCI}.manifest.v1+json", "annotations": names} | _add_blob(layout, json.dumps(manifest).encode())
-        older = {"Config": _blob(manifest["config"]), "RepoTags": [image], "Layers": [_blob(layer) for layer in manifest["layers"]]}
+            layers = threads.map(
+                _compressed, [exported / _hash(layer) for layer in manifest["layers"]]
+            )
+            manifest["layers"] = [
+                {"mediaType": f"{OCI}.layer.v1.tar+gzip"} | _add_blob(layout, layer)
+                for layer in layers
+            ]
+        names = {
+            "org.opencontainers.image.ref.name": image.rpartition(":")[2],
+            "io.containerd.image.name": image,
+        }
+        descriptor = {"mediaType": f"{OCI}.manifest.v1+json", "annotations": names} | _add_blob(
+            layout, json.dumps(manifest).encode()
+        )
+        older = {
+            "Config": _blob(manifest["config"]),
+            "RepoTags": [image],
+            "Layers": [_blob(layer) for layer in manifest["layers"]],
+        }
         (layout / "oci-layout").write_text(json.dumps({"imageLayoutVersion": "1.0.0"}))
-        (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [descriptor]}))
+        (layout / "index.json").write_text(
+            json.dumps({"schemaVersion": 2, "manifests": [descriptor]})
+        )
         (layout / "manifest.json").write_text(json.dumps([older]))
         with target.open("wb") as file:
             write_tar(file, layout)
@@ -174,12 +215,18 @@ def write_tar(file: IO[bytes], folder: Path, prefix: str = "") -> None:
 
 def _check_machine() -> None:
     if missing := [name for name in ("buildah", "mmdebstrap") if shutil.which(name) is None]:
-        raise ImageError(f"not installed: {', '.join(missing)}. On Debian or Ubuntu: sudo apt-get install {' '.join(missing)}")
+        raise ImageError(
+            f"not installed: {', '.join(missing)}. On Debian or Ubuntu: sudo apt-get install {' '.join(missing)}"
+        )
     if os.geteuid():
         raise ImageError("images are built as root: use sudo")
     layers = cache_folder("buildah")
     if layers.exists() and _megabytes(layers) > LAYERS_LIMIT_MB:
-        subprocess.run(["umount", "--quiet", "--lazy", layers / "root" / "overlay"], timeout=STEP_LIMIT_S, check=False)
+        subprocess.run(
+            ["umount", "--quiet", "--lazy", layers / "root" / "overlay"],
+            timeout=STEP_LIMIT_S,
+            check=False,
+        )
         shutil.rmtree(layers)
     free = shutil.disk_usage(cache_folder("")).free // 10**6
     if free < SPACE_MB:
@@ -189,7 +236,9 @@ def _check_machine() -> None:
 
 
 def _megabytes(folder: Path) -> int:
-    done = subprocess.run(["du", "-sm", folder], capture_output=True, text=True, timeout=STEP_LIMIT_S, check=True)
+    done = subprocess.run(
+        ["du", "-sm", folder], capture_output=True, text=True, timeout=STEP_LIMIT_S, check=True
+    )
     return int(done.stdout.split()[0])
 
 
@@ -206,8 +255,21 @@ def _build_kubecarp(source: Path, name: str) -> None:
         _make_base()
         made.touch()
     with tempfile.TemporaryDirectory(prefix="certificates-", dir=cache_folder("")) as folder:
-        options = ["--layers", f"--cache-ttl={DAYS_OF_A_LAYER * 24}h", "--pull=never", "--tag", name]
-        bundle = next((path for path in (os.environ.get("PIP_CERT"), *BUNDLES) if path and Path(path).exists()), None)
+        options = [
+            "--layers",
+            f"--cache-ttl={DAYS_OF_A_LAYER * 24}h",
+            "--pull=never",
+            "--tag",
+            name,
+        ]
+        bundle = next(
+            (
+                path
+                for path in (os.environ.get("PIP_CERT"), *BUNDLES)
+                if path and Path(path).exists()
+            ),
+            None,
+        )
         if bundle:
             # A folder that every base image has: for a mount point that is missing, an empty file would stay in the image.
             shutil.copy(bundle, Path(folder) / "ca.crt")
@@ -228,8 +290,17 @@ def _make_base() -> None:
     with tempfile.TemporaryDirectory(prefix="base-", dir=cache_folder("")) as folder:
         system = Path(folder) / "system.tar"
         options = [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in SLIM]
-        options.append('--customize-hook=rm -f "$1/etc/hostname" "$1/etc/resolv.conf"')  # this machine's
-        _run("mmdebstrap", "--quiet", "--variant=minbase", *options, BASE.rpartition(":")[2].removesuffix("-slim"), str(system))
+        options.append(
+            '--customize-hook=rm -f "$1/etc/hostname" "$1/etc/resolv.conf"'
+        )  # this machine's
+        _run(
+            "mmdebstrap",
+            "--quiet",
+            "--variant=minbase",
+            *options,
+            BASE.rpartition(":")[2].removesuffix("-slim"),
+            str(system),
+        )
         commit_layer(BASE, system, "/", "--cmd", "bash")
 
 
@@ -244,7 +315,15 @@ def commit_layer(image: str, source: Path, target: str, *configuration: str) -> 
 def _buildah(*arguments: str, limit_s: float = STEP_LIMIT_S) -> str:
     """buildah with images of its own."""
     layers = cache_folder("buildah")
-    return _run("buildah", "--root", str(layers / "root"), "--runroot", str(layers / "run"), *arguments, limit_s=limit_s)
+    return _run(
+        "buildah",
+        "--root",
+        str(layers / "root"),
+        "--runroot",
+        str(layers / "run"),
+        *arguments,
+        limit_s=limit_s,
+    )
 
 
 def _run(*command: str, limit_s: float = STEP_LIMIT_S) -> str:
@@ -277,6 +356,8 @@ def _run(*command: str, limit_s: float = STEP_LIMIT_S) -> str:
             timer.cancel()
     code = program.returncode
     if code:
-        ending = f"was ended after {limit_s:.0f} s" if code == -signal.SIGKILL else f"ended with {code}"
+        ending = (
+            f"was ended after {limit_s:.0f} s" if code == -signal.SIGKILL else f"ended with {code}"
+        )
         raise ImageError("\n".join([f"{command[0]} {ending}:", *lines[-20:]]))
     return "\n".join(lines).strip()

@@ -52,7 +52,16 @@ class ImageRoot:
                 shutil.rmtree(target)
             else:
                 target.unlink(missing_ok=True)
-        command = ["tar", "--extract", "--numeric-owner", f"--exclude={_WHITEOUT}*", "-C", str(self.folder), "-f", str(layer)]
+        command = [
+            "tar",
+            "--extract",
+            "--numeric-owner",
+            f"--exclude={_WHITEOUT}*",
+            "-C",
+            str(self.folder),
+            "-f",
+            str(layer),
+        ]
         subprocess.run(command, timeout=LIMIT_S, check=True)
 
     def command(self, *argv: str, user: int = USER, shared: Path | None = None) -> list[str]:
@@ -61,7 +70,9 @@ class ImageRoot:
         arguments = [str(self.folder), str(shared or ""), *self.config["Env"], *start]
         return ["unshare", "--mount", "--", "sh", "-ec", _ENTER, "sh", *arguments]
 
-    def run(self, *argv: str, user: int = USER, shared: Path | None = None) -> subprocess.CompletedProcess[str]:
+    def run(
+        self, *argv: str, user: int = USER, shared: Path | None = None
+    ) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             self.command(*argv, user=user, shared=shared),
             stdin=subprocess.DEVNULL,

@@ -16,12 +16,25 @@ from tools.programs import ProgramError
 
 DEBIAN = ROOT / "sidecar" / "debian"
 UNIT = ROOT / "examples" / "systemd" / "carp-sidecar.service"
-PROGRAM, LIBRARY, DOCUMENTATION = "usr/sbin/carp-sidecar", "usr/lib/kubecarp", "usr/share/doc/kubecarp"
+PROGRAM, LIBRARY, DOCUMENTATION = (
+    "usr/sbin/carp-sidecar",
+    "usr/lib/kubecarp",
+    "usr/share/doc/kubecarp",
+)
 SCRIPTS = ("postinst", "prerm", "postrm")
 SYSTEMS = os.environ.get("SYSTEMS", f"manylinux2014_{os.uname().machine}").split()
 """Where the plugin runs, because some of its packages are compiled. For each more, it takes a minute longer."""
 PYTHONS = ("311", "312", "313", "314")
-UNUSED = ("aiohttp", "aiohttp-retry", "aiohappyeyeballs", "aiosignal", "frozenlist", "multidict", "propcache", "yarl")
+UNUSED = (
+    "aiohttp",
+    "aiohttp-retry",
+    "aiohappyeyeballs",
+    "aiosignal",
+    "frozenlist",
+    "multidict",
+    "propcache",
+    "yarl",
+)
 """Packages of the asynchronous client of Kubernetes."""
 LIMIT_S = 300
 
@@ -43,29 +56,55 @@ def debian_package(wheel: Path, target: Path) -> None:
             _copy(DEBIAN / script, folder / "DEBIAN" / script, 0o755)
         size_kb = sum(path.stat().st_size for path in folder.rglob("*") if path.is_file()) // 1024
         control = (DEBIAN / "control").read_text()
-        (folder / "DEBIAN" / "control").write_text(f"Version: {__version__}\nInstalled-Size: {size_kb}\n{control}")
+        (folder / "DEBIAN" / "control").write_text(
+            f"Version: {__version__}\nInstalled-Size: {size_kb}\n{control}"
+        )
         _open_to_everybody(folder)
         _run("dpkg-deb", "--root-owner-group", "-Zxz", "--build", str(folder), str(target))
 
 
 def kubectl_plugin(target: Path) -> None:
     """Write the plugin with all packages that it needs, for each Python from 3.11 to 3.14."""
-    wanted = re.split(r"^(?=[a-z])", _run(sys.executable, "tools/closure.py", "kubectl"), flags=re.MULTILINE)
+    wanted = re.split(
+        r"^(?=[a-z])", _run(sys.executable, "tools/closure.py", "kubectl"), flags=re.MULTILINE
+    )
     with tempfile.NamedTemporaryFile("w", prefix="kubecarp-plugin-", suffix=".lock") as lock:
         lock.write("".join(entry for entry in wanted if entry.partition("==")[0] not in UNUSED))
         lock.flush()
-        ours = ["--sources-directory=operator", "--sources-directory=sidecar", "--entry-point=carp_operator.scripts:kubectl_carp"]
+        ours = [
+            "--sources-directory=operator",
+            "--sources-directory=sidecar",
+            "--entry-point=carp_operator.scripts:kubectl_carp",
+        ]
         packages = [f"--requirement={lock.name}", "--no-transitive", "--no-build", *_platforms()]
-        _run(str(Path(sys.executable).with_name("pex")), *ours, *packages, "--venv", "--sh-boot", f"--output-file={target}")
+        _run(
+            str(Path(sys.executable).with_name("pex")),
+            *ours,
+            *packages,
+            "--venv",
+            "--sh-boot",
+            f"--output-file={target}",
+        )
 
 
 def _platforms() -> list[str]:
-    return [f"--platform={system}-cp-{python}-cp{python}" for system in SYSTEMS for python in PYTHONS]
+    return [
+        f"--platform={system}-cp-{python}-cp{python}" for system in SYSTEMS for python in PYTHONS
+    ]
 
 
 def _install_python_packages(folder: Path, wheel: Path) -> None:
     """Install the wheel and the locked packages that it needs."""
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps", "--no-compile"]
+    pip = [
+        sys.executable,
+        "-m",
+        "pip",
+        "install",
+        "--quiet",
+        "--disable-pip-version-check",
+        "--no-deps",
+        "--no-compile",
+    ]
     lock = folder / "wanted.lock"
     folder.mkdir(parents=True, exist_ok=True)
     lock.write_text(_run(sys.executable, "tools/closure.py"))
@@ -92,7 +131,17 @@ def _copy(source: Path, target: Path, mode: int = 0o644) -> None:
 
 def _run(*command: str) -> str:
     environment = os.environ | {"SOURCE_DATE_EPOCH": str(DATE)}
-    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    done = subprocess.run(
+        command,
+        cwd=ROOT,
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=LIMIT_S,
+        check=False,
+    )
     if done.returncode:
-        raise ProgramError(f"{Path(command[0]).name} ended with {done.returncode}:\n{done.stderr or done.stdout}")
+        raise ProgramError(
+            f"{Path(command[0]).name} ended with {done.returncode}:\n{done.stderr or done.stdout}"
+        )
     return done.stdout

@@ -9,7 +9,14 @@ from typing import Any
 
 from carp_operator.api.crds import CRDS
 from carp_operator.api.group_schema import group_crd
-from carp_operator.api.reasons import ConditionType, EventReason, PoolReason, Reason, ServiceReason, SpreadReason
+from carp_operator.api.reasons import (
+    ConditionType,
+    EventReason,
+    PoolReason,
+    Reason,
+    ServiceReason,
+    SpreadReason,
+)
 from tools.publishing import ROOT, VERSIONED, chart_file, page
 from tools.settings_page import with_settings
 
@@ -19,7 +26,9 @@ Schema = dict[str, Any]
 def markdown_pages() -> list[str]:
     """The path of every page, from the root of the repository."""
     patterns = ("*.md", "docs/**/*.md", "examples/**/*.md", "charts/**/*.md", "sidecar/**/*.md")
-    return sorted(str(page.relative_to(ROOT)) for pattern in patterns for page in ROOT.glob(pattern))
+    return sorted(
+        str(page.relative_to(ROOT)) for pattern in patterns for page in ROOT.glob(pattern)
+    )
 
 
 def reference() -> str:
@@ -42,9 +51,18 @@ def reference() -> str:
             f"`kubectl get {names.get('shortNames', [names['singular']])[0]}`. {schema['description']}",
         ]
         for part in ("spec", "status"):
-            lines += ["", f"### {names['kind']}.{part}", "", schema["properties"][part]["description"], ""]
+            lines += [
+                "",
+                f"### {names['kind']}.{part}",
+                "",
+                schema["properties"][part]["description"],
+                "",
+            ]
             lines += ["| field | type | |", "|---|---|---|"]
-            lines += [f"| `{path}` | {kind} | {text} |" for path, kind, text in _fields(schema["properties"][part], "")]
+            lines += [
+                f"| `{path}` | {kind} | {text} |"
+                for path, kind, text in _fields(schema["properties"][part], "")
+            ]
         rules = schema.get("x-kubernetes-validations", [])
         if rules:
             lines += [
@@ -56,18 +74,27 @@ def reference() -> str:
     lines += ["", "## Conditions of a CarpGroup", "", "| type | |", "|---|---|"]
     lines += [f"| `{kind}` | {_comment(ConditionType, kind.name)} |" for kind in ConditionType]
     lines += ["", "Reasons: " + ", ".join(f"`{reason}`" for reason in Reason) + "."]
-    lines += ["", "Reasons of a CarpPool: " + ", ".join(f"`{reason}`" for reason in PoolReason) + "."]
+    lines += [
+        "",
+        "Reasons of a CarpPool: " + ", ".join(f"`{reason}`" for reason in PoolReason) + ".",
+    ]
     for condition, reasons in (("AddressAssigned", ServiceReason), ("Spread", SpreadReason)):
         words = ", ".join(f"`{reason}`" for reason in reasons)
         lines += ["", f"Reasons of the condition `kubecarp.io/{condition}` of a Service: {words}."]
-    lines += ["", "Reasons of Events: " + ", ".join(f"`{reason}`" for reason in EventReason) + ".", ""]
+    lines += [
+        "",
+        "Reasons of Events: " + ", ".join(f"`{reason}`" for reason in EventReason) + ".",
+        "",
+    ]
     return "\n".join(lines)
 
 
 def _comment(enum: type, name: str) -> str:
     """The string under a member of an enum, which Python itself does not keep."""
     source = (ROOT / "operator/carp_operator/api/reasons.py").read_text()
-    after = source.split(f"class {enum.__name__}", 1)[1].split(f"    {name} = ", 1)[1].split('"""', 2)
+    after = (
+        source.split(f"class {enum.__name__}", 1)[1].split(f"    {name} = ", 1)[1].split('"""', 2)
+    )
     return after[1]
 
 
@@ -80,7 +107,10 @@ def _fields(schema: Schema, path: str) -> Iterator[tuple[str, str, str]]:
         if here == "group":
             shared = ", ".join(f"`{child}`" for child in field["properties"])
             text += f" As in [CarpGroup.spec](#carpgroupspec): {shared}."
-            text += "".join(f" The default of `{child}` is `{json.dumps(default)}`." for child, default in _other_defaults(field))
+            text += "".join(
+                f" The default of `{child}` is `{json.dumps(default)}`."
+                for child, default in _other_defaults(field)
+            )
         yield here, _kind(field), text
         if here not in ("group", "conditions") and not name.endswith("Selector"):
             yield from _fields(field, here)
@@ -90,7 +120,11 @@ def _fields(schema: Schema, path: str) -> Iterator[tuple[str, str, str]]:
 def _other_defaults(template: Schema) -> list[tuple[str, Any]]:
     """The defaults in which a pool's ``group`` differs from a CarpGroup. All else is the same."""
     spec = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
-    return [(name, field["default"]) for name, field in template["properties"].items() if field != spec["properties"].get(name)]
+    return [
+        (name, field["default"])
+        for name, field in template["properties"].items()
+        if field != spec["properties"].get(name)
+    ]
 
 
 def _kind(field: Schema) -> str:
@@ -117,10 +151,17 @@ def _text(field: Schema, *, required: bool) -> str:
 
 
 PAGES: dict[str, Callable[[], str]] = {
-    **{path: partial(page, path) for path in (*markdown_pages(), *VERSIONED) if path != "CHANGELOG.md"},
+    **{
+        path: partial(page, path)
+        for path in (*markdown_pages(), *VERSIONED)
+        if path != "CHANGELOG.md"
+    },
     "docs/api-reference.md": reference,
     "docs/configuration.md": lambda: with_settings(page("docs/configuration.md")),
-    **{path: partial(chart_file, path) for path in ("charts/kubecarp/Chart.yaml", "charts/kubecarp/values.yaml")},
+    **{
+        path: partial(chart_file, path)
+        for path in ("charts/kubecarp/Chart.yaml", "charts/kubecarp/values.yaml")
+    },
 }
 
 if __name__ == "__main__":

@@ -24,7 +24,8 @@ VERSIONED = (
 )
 """The files beside pages and chart that repeat the version of ``carp_sidecar``."""
 _VERSION = re.compile(
-    r'(kubecarp[-_:]|image\.version="|^__version__ = "|"version": ?"|^version: |^appVersion: )\d+\.\d+\.\d+(?:(?:a|b|rc)\d+)?', re.MULTILINE
+    r'(kubecarp[-_:]|image\.version="|^__version__ = "|"version": ?"|^version: |^appVersion: )\d+\.\d+\.\d+(?:(?:a|b|rc)\d+)?',
+    re.MULTILINE,
 )
 _BEGIN, _END = "<!-- {}: make pages -->\n", "<!-- end -->\n"
 
@@ -91,7 +92,13 @@ def page(path: str, owner: str = OWNER) -> str:
     for name, part in (_PUBLISHED if owner else _BUILT).items():
         head, found, rest = text.partition(_BEGIN.format(name))
         if found:
-            text = head + found + part.replace("OWNER", owner).replace("VERSION", __version__) + _END + rest.partition(_END)[2]
+            text = (
+                head
+                + found
+                + part.replace("OWNER", owner).replace("VERSION", __version__)
+                + _END
+                + rest.partition(_END)[2]
+            )
     return text
 
 
@@ -99,4 +106,6 @@ def chart_file(path: str, repository: str = REPOSITORY) -> str:
     """values.yaml or Chart.yaml with the image that releases publish."""
     text = _with_version(path)
     text = re.sub(r"^(  repository: ).*$", rf"\g<1>{repository}", text, flags=re.MULTILINE)
-    return re.sub(r"^(      image: ).*$", rf"\g<1>{repository}:{__version__}", text, flags=re.MULTILINE)
+    return re.sub(
+        r"^(      image: ).*$", rf"\g<1>{repository}:{__version__}", text, flags=re.MULTILINE
+    )

@@ -112,9 +112,13 @@ def write_release(folder: Path, *, packages: bool = True) -> Release:
 def write_host_packages(folder: Path) -> Release:
     """Write only what a plain host installs: the Debian package, and the wheel of which it is made."""
     if not shutil.which("dpkg-deb"):
-        raise ProgramError("the Debian package is made by dpkg-deb. Install the package dpkg, or use pip as docs/install.md shows")
+        raise ProgramError(
+            "the Debian package is made by dpkg-deb. Install the package dpkg, or use pip as docs/install.md shows"
+        )
     release = Release(folder)
-    _run(sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(folder))
+    _run(
+        sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(folder)
+    )
     debian_package(release.wheel, release.debian_package)
     return release
 
@@ -129,7 +133,10 @@ def _write_packages(release: Release, image: Path) -> None:
     release.materials.write_text(json.dumps(materials_of(image), indent=1) + "\n")
     write_host_packages(release.folder)
     kubectl_plugin(release.plugin)
-    sums = [f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" for path in sorted(release.folder.iterdir())]
+    sums = [
+        f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
+        for path in sorted(release.folder.iterdir())
+    ]
     (release.folder / CHECKSUMS).write_text("".join(sums))
 
 
@@ -146,27 +153,43 @@ def _helm() -> str:
     try:
         build("helm4")
     except ProgramError as error:
-        raise ProgramError(f"the manifest is rendered by Helm. Install Helm 3 or 4, or what it takes to build it: {error}") from None
+        raise ProgramError(
+            f"the manifest is rendered by Helm. Install Helm 3 or 4, or what it takes to build it: {error}"
+        ) from None
     return str(find("helm4"))
 
 
 def _manifest(helm: str) -> str:
     """Render the chart, and remove the labels that say Helm manages the objects."""
-    options = ["--namespace", NAMESPACE, "--no-hooks", "--set", "crds.keep=false", "--kube-version", OLDEST_KUBERNETES]
+    options = [
+        "--namespace",
+        NAMESPACE,
+        "--no-hooks",
+        "--set",
+        "crds.keep=false",
+        "--kube-version",
+        OLDEST_KUBERNETES,
+    ]
     return HEADER + HELM_LABELS.sub("", _run(helm, "template", "kubecarp", str(CHART), *options))
 
 
 def _run(*command: str) -> str:
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    done = subprocess.run(
+        command, cwd=ROOT, capture_output=True, text=True, timeout=LIMIT_S, check=False
+    )
     if done.returncode:
-        raise ProgramError(f"{Path(command[0]).name} ended with {done.returncode}:\n{done.stderr or done.stdout}")
+        raise ProgramError(
+            f"{Path(command[0]).name} ended with {done.returncode}:\n{done.stderr or done.stdout}"
+        )
     return done.stdout
 
 
 def main() -> int:
     """0 when the files are written."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only-deb", action="store_true", help="write only the Debian package and the wheel")
+    parser.add_argument(
+        "--only-deb", action="store_true", help="write only the Debian package and the wheel"
+    )
     write = write_host_packages if parser.parse_args().only_deb else write_release
     try:
         release = write(DIST)

@@ -33,28 +33,55 @@ def bill_of_materials(root: Path, lock: str) -> Json:
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
         "version": 1,
-        "metadata": {"component": {"type": "container", "bom-ref": "image", "name": "kubecarp", "version": __version__}},
-        "components": sorted([*_debian(root), *_python(root, _hashes(lock))], key=lambda one: str(one["purl"])),
+        "metadata": {
+            "component": {
+                "type": "container",
+                "bom-ref": "image",
+                "name": "kubecarp",
+                "version": __version__,
+            }
+        },
+        "components": sorted(
+            [*_debian(root), *_python(root, _hashes(lock))], key=lambda one: str(one["purl"])
+        ),
     }
 
 
 def _debian(root: Path) -> Iterator[Json]:
-    release = dict(re.findall(r'^([A-Z_]+)="?([^"\n]*)"?$', (root / "etc/os-release").read_text(), re.MULTILINE))
+    release = dict(
+        re.findall(
+            r'^([A-Z_]+)="?([^"\n]*)"?$', (root / "etc/os-release").read_text(), re.MULTILINE
+        )
+    )
     distribution = f"{release['ID']}-{release['VERSION_ID']}"
-    yield _component("operating-system", release["ID"], release["VERSION_ID"], f"pkg:generic/{release['ID']}@{release['VERSION_ID']}")
+    yield _component(
+        "operating-system",
+        release["ID"],
+        release["VERSION_ID"],
+        f"pkg:generic/{release['ID']}@{release['VERSION_ID']}",
+    )
     for entry in (root / "var/lib/dpkg/status").read_text().split("\n\n"):
         fields = email.parser.Parser(policy=email.policy.compat32).parsestr(entry, headersonly=True)
         if fields["Status"] == INSTALLED:
             name, version = fields["Package"], fields["Version"]
             place = f"{release['ID']}/{quote(name, safe='')}@{quote(version, safe='')}"
-            yield _component("library", name, version, f"pkg:deb/{place}?arch={fields['Architecture']}&distro={distribution}")
+            yield _component(
+                "library",
+                name,
+                version,
+                f"pkg:deb/{place}?arch={fields['Architecture']}&distro={distribution}",
+            )
 
 
 def _python(root: Path, hashes: dict[str, list[str]]) -> Iterator[Json]:
     for metadata in (root / "opt/kubecarp/lib").glob("python3*/site-packages/*.dist-info/METADATA"):
-        fields = email.parser.Parser(policy=email.policy.compat32).parsestr(metadata.read_text(), headersonly=True)
+        fields = email.parser.Parser(policy=email.policy.compat32).parsestr(
+            metadata.read_text(), headersonly=True
+        )
         name, version = re.sub(r"[-_.]+", "-", fields["Name"]).lower(), fields["Version"]
-        component = _component("library", name, version, f"pkg:pypi/{name}@{quote(version, safe='')}")
+        component = _component(
+            "library", name, version, f"pkg:pypi/{name}@{quote(version, safe='')}"
+        )
         if expression := fields["License-Expression"]:
             component["licenses"] = [{"expression": expression}]
         elif (text := fields["License"]) and len(text) <= LICENSE_NAME:
@@ -62,7 +89,14 @@ def _python(root: Path, hashes: dict[str, list[str]]) -> Iterator[Json]:
         if locked := hashes.get(f"{name}=={version}"):
             files = [{"alg": "SHA-256", "content": one} for one in locked]
             comment = "one of these files was installed: one for each platform"
-            component["externalReferences"] = [{"type": "distribution", "url": component["purl"], "comment": comment, "hashes": files}]
+            component["externalReferences"] = [
+                {
+                    "type": "distribution",
+                    "url": component["purl"],
+                    "comment": comment,
+                    "hashes": files,
+                }
+            ]
         yield component
 
 
@@ -73,10 +107,16 @@ def _component(kind: str, name: str, version: str, purl: str) -> Json:
 def _hashes(lock: str) -> dict[str, list[str]]:
     """By ``name==version``."""
     entries = re.split(r"^(?=[a-z0-9])", lock, flags=re.MULTILINE)
-    return {re.split(r"[ \\]", entry)[0]: re.findall(r"--hash=sha256:([0-9a-f]{64})", entry) for entry in entries if "==" in entry}
+    return {
+        re.split(r"[ \\]", entry)[0]: re.findall(r"--hash=sha256:([0-9a-f]{64})", entry)
+        for entry in entries
+        if "==" in entry
+    }
 
 
 def materials_of(archive: Path) -> Json:
     """The document about the image in an archive."""
     with tempfile.TemporaryDirectory(prefix="kubecarp-sbom-") as folder:
-        return bill_of_materials(ImageRoot(archive, Path(folder)).folder, (ROOT / "requirements.lock").read_text())
+        return bill_of_materials(
+            ImageRoot(archive, Path(folder)).folder, (ROOT / "requirements.lock").read_text()
+        )

@@ -10,7 +10,11 @@ from carp_protocol.config_table import AUTHENTICATION, GROUP, HEALTH_CHECK
 from carp_protocol.config_writer import write_value
 
 _HEAD = "| key | default | meaning |\n|---|---|---|\n"
-_SECTIONS = {"## A group\n": GROUP, "### authentication\n": AUTHENTICATION, "### health_checks\n": HEALTH_CHECK}
+_SECTIONS = {
+    "## A group\n": GROUP,
+    "### authentication\n": AUTHENTICATION,
+    "### health_checks\n": HEALTH_CHECK,
+}
 
 
 def with_settings(page):

@@ -47,20 +47,54 @@ def _namespace() -> str:
     help="VHIDs to allocate from, where several clusters share a network (default: 1-255).",
 )
 @click.option(
-    "--metrics-address", default="", metavar="HOST:PORT", help="Where /metrics, /healthz and /readyz are served; empty: nowhere (default)."
-)
-@click.option("--leader-election/--no-leader-election", default=True, help="Act only while holding the lease (default).")
-@click.option("--services/--no-services", default=True, help="Give addresses to Services of type LoadBalancer (default).")
-@click.option("--classless/--no-classless", default=True, help="Also to those without a loadBalancerClass (default).")
-@click.option("--node-labels", is_flag=True, help="Label each Node with the addresses that it has. Needs the right to patch Nodes.")
-@click.option("--mark-pods", is_flag=True, help="Set the pods of a silent host to not ready. Needs the right to patch their status.")
-@click.option(
-    "--log-format", type=click.Choice(["auto", "json", "text"]), default="auto", help="auto: text on a terminal, else json (default)."
+    "--metrics-address",
+    default="",
+    metavar="HOST:PORT",
+    help="Where /metrics, /healthz and /readyz are served; empty: nowhere (default).",
 )
 @click.option(
-    "--log-level", type=click.Choice(["debug", "info", "warning", "error"]), default="info", help="Least severity to log (default: info)."
+    "--leader-election/--no-leader-election",
+    default=True,
+    help="Act only while holding the lease (default).",
 )
-@click.option("--kubeconfig", default=None, metavar="FILE", help="Outside a pod: the cluster to use (default: $KUBECONFIG).")
+@click.option(
+    "--services/--no-services",
+    default=True,
+    help="Give addresses to Services of type LoadBalancer (default).",
+)
+@click.option(
+    "--classless/--no-classless",
+    default=True,
+    help="Also to those without a loadBalancerClass (default).",
+)
+@click.option(
+    "--node-labels",
+    is_flag=True,
+    help="Label each Node with the addresses that it has. Needs the right to patch Nodes.",
+)
+@click.option(
+    "--mark-pods",
+    is_flag=True,
+    help="Set the pods of a silent host to not ready. Needs the right to patch their status.",
+)
+@click.option(
+    "--log-format",
+    type=click.Choice(["auto", "json", "text"]),
+    default="auto",
+    help="auto: text on a terminal, else json (default).",
+)
+@click.option(
+    "--log-level",
+    type=click.Choice(["debug", "info", "warning", "error"]),
+    default="info",
+    help="Least severity to log (default: info).",
+)
+@click.option(
+    "--kubeconfig",
+    default=None,
+    metavar="FILE",
+    help="Outside a pod: the cluster to use (default: $KUBECONFIG).",
+)
 def run(
     namespace: str,
     vhid_range: str,
@@ -114,7 +148,10 @@ def _exit_now(code: int) -> NoReturn:
 def _parse_range(text: str) -> tuple[int, int]:
     first, _, last = text.partition("-")
     if not (first.isdigit() and last.isdigit() and 1 <= int(first) <= int(last) <= 255):
-        raise click.BadParameter(f"{text!r} is not a range of VHIDs; write it as 1-255 or 128-255", param_hint="--vhid-range")
+        raise click.BadParameter(
+            f"{text!r} is not a range of VHIDs; write it as 1-255 or 128-255",
+            param_hint="--vhid-range",
+        )
     return int(first), int(last)
 
 

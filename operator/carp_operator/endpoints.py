@@ -27,7 +27,12 @@ _log = logging.getLogger(__name__)
 
 
 @contextlib.asynccontextmanager
-async def serve(address: str, metrics: Callable[[], bytes], trouble: Callable[[], str], problem: Callable[[], str]) -> AsyncIterator[None]:
+async def serve(
+    address: str,
+    metrics: Callable[[], bytes],
+    trouble: Callable[[], str],
+    problem: Callable[[], str],
+) -> AsyncIterator[None]:
     """Listens on HOST:PORT while inside; empty: nowhere.
 
     ``trouble`` says why the process should be restarted, ``problem`` why it is not ready. Both are empty if all is well.
@@ -50,9 +55,14 @@ async def serve(address: str, metrics: Callable[[], bytes], trouble: Callable[[]
     try:
         servers = await asyncio.to_thread(_listen, address, page)
     except (OSError, ValueError) as error:
-        raise OperatorError(f"--metrics-address {address} cannot be used: {error}; give HOST:PORT, or nothing for none") from error
+        raise OperatorError(
+            f"--metrics-address {address} cannot be used: {error}; give HOST:PORT, or nothing for none"
+        ) from error
     stop = os.eventfd(0)
-    threads = [threading.Thread(target=server.run, args=(stop,), name="endpoints", daemon=True) for server in servers]
+    threads = [
+        threading.Thread(target=server.run, args=(stop,), name="endpoints", daemon=True)
+        for server in servers
+    ]
     for thread in threads:
         thread.start()
     try:
@@ -66,14 +76,19 @@ async def serve(address: str, metrics: Callable[[], bytes], trouble: Callable[[]
 
 def _listen(address: str, page: Callable[[str, str], Page]) -> list[WebServer]:
     """One server for each address of the host, because a name may have one of each IP version. Raises OSError and ValueError."""
-    host, port = parse_host_port(address if ":" in address else f":{address}")  # A port alone means every address.
+    host, port = parse_host_port(
+        address if ":" in address else f":{address}"
+    )  # A port alone means every address.
     # Kubelet asks at the address of the pod like any other client, so a ration would let those get the operator restarted.
     listen = partial(WebServer, port=port, page=page, rationed=False)
     if not host:
         return [listen(host)]
     hosts = {str(found[0]) for *_, found in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
     with contextlib.ExitStack() as on_failure:
-        servers = [on_failure.enter_context(contextlib.closing(listen(one, dual_stack=False))) for one in hosts]
+        servers = [
+            on_failure.enter_context(contextlib.closing(listen(one, dual_stack=False)))
+            for one in hosts
+        ]
         on_failure.pop_all()
     return servers
 

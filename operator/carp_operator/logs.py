@@ -8,7 +8,12 @@ import sys
 from carp_common.logs import JsonFormatter, Logs
 from carp_common.output import escape_unencodable, printable
 
-_NOISY = {"kopf": logging.CRITICAL, "urllib3": logging.WARNING, "aiohttp": logging.WARNING, "asyncio": logging.WARNING}
+_NOISY = {
+    "kopf": logging.CRITICAL,
+    "urllib3": logging.WARNING,
+    "aiohttp": logging.WARNING,
+    "asyncio": logging.WARNING,
+}
 """Libraries whose logs repeat ours. kopf logs a traceback when a watch fails, and we log the cause."""
 
 

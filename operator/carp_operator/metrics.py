@@ -15,26 +15,77 @@ class Metrics:
 
     def __init__(self) -> None:
         self._registry = CollectorRegistry()
-        self.reconciles = Counter("carp_operator_reconcile", "Plans carried out", ["result"], registry=self._registry)
+        self.reconciles = Counter(
+            "carp_operator_reconcile", "Plans carried out", ["result"], registry=self._registry
+        )
         self.duration = Histogram(
-            "carp_operator_reconcile_duration_seconds", "From the change to everything written", buckets=_SECONDS, registry=self._registry
+            "carp_operator_reconcile_duration_seconds",
+            "From the change to everything written",
+            buckets=_SECONDS,
+            registry=self._registry,
         )
-        self.writes = Counter("carp_operator_api_writes", "Objects written to the API server", ["kind", "result"], registry=self._registry)
-        self.objects = Gauge("carp_operator_objects", "Objects known", ["kind"], registry=self._registry)
-        self.leader = Gauge("carp_operator_leader", "1 while this operator acts on changes", registry=self._registry)
-        self.groups = Gauge("carp_operator_groups", "Groups by condition", ["condition", "status"], registry=self._registry)
-        self.members = Gauge("carp_operator_group_members", "Nodes that should run a group", ["group"], registry=self._registry)
-        self.pools = Gauge("carp_operator_pool_addresses", "Addresses of a CarpPool", ["pool", "state"], registry=self._registry)
-        self.waiting = Gauge("carp_operator_services_waiting", "Services that wait for an address", ["reason"], registry=self._registry)
+        self.writes = Counter(
+            "carp_operator_api_writes",
+            "Objects written to the API server",
+            ["kind", "result"],
+            registry=self._registry,
+        )
+        self.objects = Gauge(
+            "carp_operator_objects", "Objects known", ["kind"], registry=self._registry
+        )
+        self.leader = Gauge(
+            "carp_operator_leader", "1 while this operator acts on changes", registry=self._registry
+        )
+        self.groups = Gauge(
+            "carp_operator_groups",
+            "Groups by condition",
+            ["condition", "status"],
+            registry=self._registry,
+        )
+        self.members = Gauge(
+            "carp_operator_group_members",
+            "Nodes that should run a group",
+            ["group"],
+            registry=self._registry,
+        )
+        self.pools = Gauge(
+            "carp_operator_pool_addresses",
+            "Addresses of a CarpPool",
+            ["pool", "state"],
+            registry=self._registry,
+        )
+        self.waiting = Gauge(
+            "carp_operator_services_waiting",
+            "Services that wait for an address",
+            ["reason"],
+            registry=self._registry,
+        )
         self.unserved = Gauge(
-            "carp_operator_unserved", "1 while clients get no answer", ["group", "name", "reason"], registry=self._registry
+            "carp_operator_unserved",
+            "1 while clients get no answer",
+            ["group", "name", "reason"],
+            registry=self._registry,
         )
-        self.marking = Gauge("carp_operator_marking", "1 while this operator would mark the pods of a silent host", registry=self._registry)
-        self.pod_marks = Counter("carp_operator_pod_marks", "Writes that set a pod to not ready", ["result"], registry=self._registry)
-        for result in ("ok", "error"):  # Prometheus sees no increase in a series that begins with it.
+        self.marking = Gauge(
+            "carp_operator_marking",
+            "1 while this operator would mark the pods of a silent host",
+            registry=self._registry,
+        )
+        self.pod_marks = Counter(
+            "carp_operator_pod_marks",
+            "Writes that set a pod to not ready",
+            ["result"],
+            registry=self._registry,
+        )
+        for result in (
+            "ok",
+            "error",
+        ):  # Prometheus sees no increase in a series that begins with it.
             self.pod_marks.labels(result)
         self.last_reconcile = Gauge(
-            "carp_operator_last_reconcile_timestamp_seconds", "When the last plan was carried out", registry=self._registry
+            "carp_operator_last_reconcile_timestamp_seconds",
+            "When the last plan was carried out",
+            registry=self._registry,
         )
 
     def text(self, world: World | None) -> bytes:
@@ -67,7 +118,11 @@ class Metrics:
         for group in world.groups.values():
             if not (outages := read_outages(group.status.raw)):
                 continue
-            names = [one.key for one in world.services.values() if group.status.addresses.intersection(map(str, one.addresses))]
+            names = [
+                one.key
+                for one in world.services.values()
+                if group.status.addresses.intersection(map(str, one.addresses))
+            ]
             for name in names or [""]:
                 if outage := outage_of(name, outages):
                     self.unserved.labels(group.name, name, outage.reason).set(1)

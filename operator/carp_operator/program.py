@@ -22,7 +22,14 @@ from carp_operator.controller.cache import Cache
 from carp_operator.controller.marker import marking
 from carp_operator.controller.node_labels import NodeLabels
 from carp_operator.controller.reconciler import Reconciler
-from carp_operator.controller.watch import SERVICES, WatchError, Watches, check_definitions, learn_api_servers, relist
+from carp_operator.controller.watch import (
+    SERVICES,
+    WatchError,
+    Watches,
+    check_definitions,
+    learn_api_servers,
+    relist,
+)
 from carp_operator.endpoints import serve
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.lease import Lease
@@ -74,7 +81,9 @@ class _Term:
     def __init__(self, settings: Settings, api: Api, metrics: Metrics, identity: str) -> None:
         self.cache = Cache(settings.first_vhid, settings.last_vhid)
         planner = ServicePlanner(classless=settings.classless) if settings.services else None
-        self.reconciler = Reconciler(api, self.cache, Planner(make_key), metrics, settings.namespace, identity, planner)
+        self.reconciler = Reconciler(
+            api, self.cache, Planner(make_key), metrics, settings.namespace, identity, planner
+        )
         self._labels = NodeLabels(api, self.cache, enabled=settings.node_labels)
         self._needs_list = asyncio.Event()
         watches = partial(Watches, api, self.cache, self._wake, self._needs_list.set)
@@ -104,10 +113,17 @@ class _Term:
         for one in self.watches:
             await one.has_listed.wait()
         world = self.cache.world
-        _log.info("carp-operator %s knows %d groups and %d nodes", __version__, len(world.groups), len(world.nodes))
+        _log.info(
+            "carp-operator %s knows %d groups and %d nodes",
+            __version__,
+            len(world.groups),
+            len(world.nodes),
+        )
         self.reconciler.last_step_s = time.monotonic()
         self.learnt = True
-        await _until_one_ends(self.reconciler.run(), self._labels.run(), self._relist_now_and_then())
+        await _until_one_ends(
+            self.reconciler.run(), self._labels.run(), self._relist_now_and_then()
+        )
 
     def _wake(self) -> None:
         self.reconciler.wake()
@@ -136,7 +152,11 @@ class _Leader:
 
     def __init__(self, settings: Settings, api: Api, metrics: Metrics) -> None:
         self._identity = f"{socket.gethostname()}_{os.getpid()}_{secrets.token_hex(4)}"
-        self.lease = Lease(api, settings.namespace, self._identity, marks_pods=settings.mark_pods) if settings.leader_election else None
+        self.lease = (
+            Lease(api, settings.namespace, self._identity, marks_pods=settings.mark_pods)
+            if settings.leader_election
+            else None
+        )
         self._new_term = partial(_Term, settings, api, metrics, self._identity)
         self._term: _Term | None = None
         self._problem = ""
@@ -215,7 +235,12 @@ async def run(settings: Settings, api: Api) -> int:
     leader = _Leader(settings, api, metrics)
     lease = leader.lease
     async with (
-        serve(settings.metrics_address, lambda: metrics.text(leader.world()), leader.trouble, leader.problem),
+        serve(
+            settings.metrics_address,
+            lambda: metrics.text(leader.world()),
+            leader.trouble,
+            leader.problem,
+        ),
         marking(api, metrics, enabled=settings.mark_pods),
     ):
         while not lease or await _unless_stopped(lease.acquire(), stop):

@@ -28,5 +28,7 @@ def _run(module: str, extra: str) -> object:
     except ModuleNotFoundError as error:
         if (error.name or "").startswith("carp_"):
             raise
-        sys.exit(f"The Python package {error.name} is missing. In a clone of kubecarp, run: pip install '.[{extra}]'")
+        sys.exit(
+            f"The Python package {error.name} is missing. In a clone of kubecarp, run: pip install '.[{extra}]'"
+        )
     return program.main()

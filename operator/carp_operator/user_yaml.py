@@ -19,22 +19,33 @@ _VALUE_BYTES = 32
 _FAST_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
-def read_yaml(path: str, loader: type[yaml.SafeLoader] = yaml.SafeLoader) -> tuple[list[Any], list[Problem]]:
+def read_yaml(
+    path: str, loader: type[yaml.SafeLoader] = yaml.SafeLoader
+) -> tuple[list[Any], list[Problem]]:
     """The documents in a file or ``-``, and the lines with characters that were probably not meant. Raises ConfigError."""
     text = read_text(path, _MAX_BYTES, stdin=True)
-    oddities = [Problem(path, f"line {number} {sentence}") for number, sentence in odd_characters(text)]
+    oddities = [
+        Problem(path, f"line {number} {sentence}") for number, sentence in odd_characters(text)
+    ]
     try:
         try:
             _measure(yaml.parse(text, _FAST_LOADER))
         except yaml.YAMLError:  # The parser in C is much faster, but it rejects a few files that the one in Python accepts.
             _measure(yaml.parse(text, loader))
-        return [document for document in yaml.load_all(text, loader) if document is not None], oddities
+        return [
+            document for document in yaml.load_all(text, loader) if document is not None
+        ], oddities
     except _BeyondLimit as error:
         sentence = str(error)
     except yaml.MarkedYAMLError as error:
         where = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
         sentence = f"{where}{error.problem or 'not valid YAML'}"
-    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # The last two come from a wrong tag, as in !!bool maybe.
+    except (
+        yaml.YAMLError,
+        ValueError,
+        LookupError,
+        AttributeError,
+    ) as error:  # The last two come from a wrong tag, as in !!bool maybe.
         sentence = f"is not valid YAML: {' '.join(str(error).split())}"
     raise ConfigError([*oddities, Problem(path, sentence)])
 
@@ -73,13 +84,19 @@ def _measure(events: Iterable[Any]) -> None:
             value = anchors.get(event.anchor, _Value())  # The loader reports an unknown one.
             added += value.size
             if not value.complete:
-                raise _BeyondLimit(f"{line(event)}: the alias *{event.anchor} is inside of what it names; remove it")
+                raise _BeyondLimit(
+                    f"{line(event)}: the alias *{event.anchor} is inside of what it names; remove it"
+                )
             if added > _MAX_BYTES:
-                raise _BeyondLimit(f"{line(event)}: aliases expand to more than {_MAX_BYTES // MB} MB; use fewer of them")
+                raise _BeyondLimit(
+                    f"{line(event)}: aliases expand to more than {_MAX_BYTES // MB} MB; use fewer of them"
+                )
         else:
             continue
         if len(unfinished) - 1 + value.depth > MAX_DEPTH:
-            raise _BeyondLimit(f"{line(event)}: is nested more than {MAX_DEPTH} levels deep; look for brackets that are not closed")
+            raise _BeyondLimit(
+                f"{line(event)}: is nested more than {MAX_DEPTH} levels deep; look for brackets that are not closed"
+            )
         if value.complete:
             parent = unfinished[-1]
             parent.size += value.size

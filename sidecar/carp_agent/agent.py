@@ -76,7 +76,9 @@ class Agent:
         self._applier = Worker("applier", self._inbox, log)
         self._writer = Worker("reporter", self._inbox, log, self._report_connection.close)
         self._watcher = Watcher(self._connection(), settings.node, self, log)
-        self._follower = Follower(options.control_socket, partial(self._inbox.put, "sidecar"), log.warning)
+        self._follower = Follower(
+            options.control_socket, partial(self._inbox.put, "sidecar"), log.warning
+        )
         # A refusal of these requests is no outage of the API server, so they have a contact of their own, which logs none.
         connect = partial(Connection, options.server, Contact(None), _USER_AGENT)
         self._view_file = ViewFile(
@@ -88,9 +90,13 @@ class Agent:
             always_probe=options.detour_always_probe,
             on_change=partial(self._inbox.put, "view"),
         )
-        self._detour_status = DetourStatus(options.detour_folder, partial(self._inbox.put, "detour"))
+        self._detour_status = DetourStatus(
+            options.detour_folder, partial(self._inbox.put, "detour")
+        )
         sidecar_folder = str(Path(options.config).parent)
-        self._departure = Departure(options.detour_folder, options.daemon_set, connect, log, sidecar_folder=sidecar_folder)
+        self._departure = Departure(
+            options.detour_folder, options.daemon_set, connect, log, sidecar_folder=sidecar_folder
+        )
         self._rollout = Rollout(options.gone_after_s)
         self._reporter = Reporter()
         self._handovers = Handovers()
@@ -130,7 +136,10 @@ class Agent:
 
     def run(self) -> int:
         """Until ``stop``; the exit code."""
-        self._log.info(f"carp-agent {__version__} follows CarpNode {self._options.settings.node}", config=self._options.config)
+        self._log.info(
+            f"carp-agent {__version__} follows CarpNode {self._options.settings.node}",
+            config=self._options.config,
+        )
         self._applier.start()
         self._writer.start()
         start_thread("watcher", self._watcher.run, self._inbox, self._log)
@@ -145,14 +154,23 @@ class Agent:
             for kind, value in news.items():
                 self._handle(kind, value, now)
             self._decide(now)
-        for part in (self._watcher, self._follower, self._applier, self._writer, self._view_file, self._detour_status):
+        for part in (
+            self._watcher,
+            self._follower,
+            self._applier,
+            self._writer,
+            self._view_file,
+            self._detour_status,
+        ):
             part.end()
         self._log.info("stopped; the sidecar is not touched by it")
         return self._exit_code
 
     def _wait_s(self, now: float) -> float:
         times = [now + _BEAT_S, self._rollout.next_at(now)]
-        times += [at for at in (self._reporter.due, self._report_at, self._urgent_report_at) if at > now]
+        times += [
+            at for at in (self._reporter.due, self._report_at, self._urgent_report_at) if at > now
+        ]
         if self._stop_at is not None:
             times.append(self._stop_at)
         return max(0.0, min(times) - now)
@@ -250,15 +268,23 @@ class Agent:
             self.stats.applies["failed" if outcome.problems else "ok"] += 1
         generation = node.generation if node else None
         if outcome.problems and outcome.problems != said:
-            self._log.warning(f"the newest configuration does not run: {'; '.join(outcome.problems)}", generation=generation)
+            self._log.warning(
+                f"the newest configuration does not run: {'; '.join(outcome.problems)}",
+                generation=generation,
+            )
         elif outcome.reloaded:
             count = len(node.groups) if node else 0
-            self._log.info(f"the sidecar runs the configuration with {count} group{'' if count == 1 else 's'}", generation=generation)
+            self._log.info(
+                f"the sidecar runs the configuration with {count} group{'' if count == 1 else 's'}",
+                generation=generation,
+            )
 
     def _hand_over(self, request: Request) -> str:
         """In the applier's thread: the refusal, empty when it has begun."""
         try:
-            sidecar.handover(self._options.control_socket, request.group, request.to, force=request.force)
+            sidecar.handover(
+                self._options.control_socket, request.group, request.to, force=request.force
+            )
         except (SidecarRefused, SidecarGone, BadAnswer) as error:
             return str(error) or "the sidecar does not run"
         return ""
@@ -267,7 +293,12 @@ class Agent:
         self._applier.busy = False
         self._handovers.done(request, refusal)
         outcome = f"was refused: {refusal}" if refusal else "has begun"
-        self._log.info(f"the handover that was asked for {outcome}", group=request.group, id=request.id, to=request.to or None)
+        self._log.info(
+            f"the handover that was asked for {outcome}",
+            group=request.group,
+            id=request.id,
+            to=request.to or None,
+        )
 
     # ---- status up --------------------------------------------------------------------------------------------
 
@@ -282,18 +313,24 @@ class Agent:
             self._log.warning(self._reporter.gateways.problem)
         self.stats.connected = not self._reporter.absent
         if was != self.stats.connected:
-            self._log.info("the sidecar answers" if self.stats.connected else "the sidecar does not run")
+            self._log.info(
+                "the sidecar answers" if self.stats.connected else "the sidecar does not run"
+            )
 
     def _report(self, now: float) -> None:
         try:
             public_key = self._configurator.key_chain.public_key
-            report = self._reporter.next_untrusted(self._rollout, self._handovers.results, public_key, write_time(time.time()), now)
+            report = self._reporter.next_untrusted(
+                self._rollout, self._handovers.results, public_key, write_time(time.time()), now
+            )
         except BadAnswer as error:
             self._complain(str(error))
             return
         if report:
             self._report_began = now
-            self._writer.do("written", lambda: (report, reporter.write(self._report_connection, report)))
+            self._writer.do(
+                "written", lambda: (report, reporter.write(self._report_connection, report))
+            )
 
     def _written(self, report: Report, error: ApiError | None, now: float) -> None:
         self._writer.busy = False

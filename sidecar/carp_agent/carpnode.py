@@ -35,7 +35,11 @@ class CarpNode:
     def groups(self) -> list[dict[str, Any]]:
         """``spec.groups``, without anything that is not an object."""
         groups = self.spec.get("groups")
-        return [group for group in groups if isinstance(group, dict)] if isinstance(groups, list) else []
+        return (
+            [group for group in groups if isinstance(group, dict)]
+            if isinstance(groups, list)
+            else []
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +59,9 @@ def parse_list_untrusted(data: bytes, name: str) -> tuple[CarpNode | None, str]:
     document = _load_untrusted(data)
     items = document.get("items")
     if not isinstance(items, list) or len(items) > 1:
-        raise BadAnswer(f"a list of one object has {len(items) if isinstance(items, list) else 'no'} items")
+        raise BadAnswer(
+            f"a list of one object has {len(items) if isinstance(items, list) else 'no'} items"
+        )
     return (_node_untrusted(items[0], name) if items else None), _version_untrusted(document)
 
 
@@ -98,7 +104,11 @@ def _version_untrusted(content: dict[str, Any]) -> str:
 
 def _node_untrusted(content: object, name: str) -> CarpNode:
     metadata = content.get("metadata") if isinstance(content, dict) else None
-    if not isinstance(content, dict) or not isinstance(metadata, dict) or metadata.get("name") != name:
+    if (
+        not isinstance(content, dict)
+        or not isinstance(metadata, dict)
+        or metadata.get("name") != name
+    ):
         raise BadAnswer(f"the object is not the CarpNode {name}")
     uid = metadata.get("uid")
     generation = metadata.get("generation")

@@ -72,9 +72,13 @@ examples:
 
 def build_parser() -> argparse.ArgumentParser:
     """The parser."""
-    parser = argparse.ArgumentParser(_PROGRAM, description=_DESCRIPTION, epilog=_EPILOG, formatter_class=_Formatter)
+    parser = argparse.ArgumentParser(
+        _PROGRAM, description=_DESCRIPTION, epilog=_EPILOG, formatter_class=_Formatter
+    )
     parser.add_argument("--version", action="version", version=f"{_PROGRAM} {__version__}")
-    commands = parser.add_subparsers(prog=_PROGRAM, dest="command", metavar="COMMAND", required=True, title="commands")
+    commands = parser.add_subparsers(
+        prog=_PROGRAM, dest="command", metavar="COMMAND", required=True, title="commands"
+    )
     run = commands.add_parser(
         "run",
         help="run the agent in the foreground",
@@ -93,37 +97,76 @@ class _Formatter(argparse.RawDescriptionHelpFormatter):
 
 def _add_arguments(run: argparse.ArgumentParser) -> None:
     node = run.add_argument_group("node")
-    node.add_argument("--node", metavar="NAME", default=os.environ.get("NODE_NAME", ""), help="the node (default: $NODE_NAME)")
-    text = "what $(NODE_IP) in health checks stands for (default: $NODE_IP)"
-    node.add_argument("--node-ip", metavar="ADDRESS", default=os.environ.get("NODE_IP", ""), help=text)
     node.add_argument(
-        "-c", "--config", metavar="FILE", default=_DEFAULT_CONFIG, help=f"the sidecar's configuration (default: {_DEFAULT_CONFIG})"
+        "--node",
+        metavar="NAME",
+        default=os.environ.get("NODE_NAME", ""),
+        help="the node (default: $NODE_NAME)",
+    )
+    text = "what $(NODE_IP) in health checks stands for (default: $NODE_IP)"
+    node.add_argument(
+        "--node-ip", metavar="ADDRESS", default=os.environ.get("NODE_IP", ""), help=text
+    )
+    node.add_argument(
+        "-c",
+        "--config",
+        metavar="FILE",
+        default=_DEFAULT_CONFIG,
+        help=f"the sidecar's configuration (default: {_DEFAULT_CONFIG})",
     )
     text = f"the sidecar's control socket (default: {DEFAULT_CONTROL_SOCKET})"
-    node.add_argument("-s", "--control-socket", metavar="PATH", default=DEFAULT_CONTROL_SOCKET, help=text)
+    node.add_argument(
+        "-s", "--control-socket", metavar="PATH", default=DEFAULT_CONTROL_SOCKET, help=text
+    )
     text = "how long the CarpNode must be gone before the sidecar stops all groups (default: %(default)g)"
-    node.add_argument("--gone-after", metavar="SECONDS", type=_seconds, default=_GONE_AFTER_S, help=text)
+    node.add_argument(
+        "--gone-after", metavar="SECONDS", type=_seconds, default=_GONE_AFTER_S, help=text
+    )
     api = run.add_argument_group("API server", "Inside a Pod nothing of this is needed.")
     api.add_argument("--server", metavar="URL", default="", help="https://HOST:PORT")
-    api.add_argument("--token-file", metavar="FILE", default=f"{_ACCOUNT}/token", help="a bearer token, read for every request")
     api.add_argument(
-        "--ca-file", metavar="FILE", default=f"{_ACCOUNT}/ca.crt", help="the certificates of the API server, read again when they change"
+        "--token-file",
+        metavar="FILE",
+        default=f"{_ACCOUNT}/token",
+        help="a bearer token, read for every request",
     )
-    api.add_argument("--namespace", metavar="NAME", help="old, and without effect: the agent reads no Secrets any more")
+    api.add_argument(
+        "--ca-file",
+        metavar="FILE",
+        default=f"{_ACCOUNT}/ca.crt",
+        help="the certificates of the API server, read again when they change",
+    )
+    api.add_argument(
+        "--namespace",
+        metavar="NAME",
+        help="old, and without effect: the agent reads no Secrets any more",
+    )
     observed = run.add_argument_group("observability")
     text = "HOST:PORT of the agent's endpoints; empty: none (default: %(default)s)"
-    observed.add_argument("--metrics-address", metavar="ADDRESS", default="127.0.0.1:10113", help=text)
-    observed.add_argument("--log-level", choices=tuple(LEVELS), default="info", help="(default: info)")
+    observed.add_argument(
+        "--metrics-address", metavar="ADDRESS", default="127.0.0.1:10113", help=text
+    )
+    observed.add_argument(
+        "--log-level", choices=tuple(LEVELS), default="info", help="(default: info)"
+    )
     passed = run.add_argument_group("passed on to the sidecar")
     text = "HOST:PORT of the sidecar's endpoints; empty: none (default: %(default)s)"
-    passed.add_argument("--sidecar-metrics-address", metavar="ADDRESS", default="127.0.0.1:10112", help=text)
+    passed.add_argument(
+        "--sidecar-metrics-address", metavar="ADDRESS", default="127.0.0.1:10112", help=text
+    )
     text = "UDP port at which sidecars ask each other whether they are alive; 0: none (default: %(default)s)"
     passed.add_argument("--sidecar-probe-port", metavar="PORT", type=_port, default=9112, help=text)
     detour = run.add_argument_group("detour around dead hosts")
     text = "watch Nodes, Services and EndpointSlices for the carp-detour that uses this folder (default: none)"
     detour.add_argument("--detour-folder", metavar="FOLDER", default="", help=text)
-    detour.add_argument("--detour-cluster-ips", action="store_true", help="include the ClusterIPs of all Services")
-    detour.add_argument("--detour-always-probe", action="store_true", help="probe the nodes even if no Service has an address of kubecarp")
+    detour.add_argument(
+        "--detour-cluster-ips", action="store_true", help="include the ClusterIPs of all Services"
+    )
+    detour.add_argument(
+        "--detour-always-probe",
+        action="store_true",
+        help="probe the nodes even if no Service has an address of kubecarp",
+    )
     text = "the DaemonSet of this pod; while it exists, rules and parked addresses stay for the next pod (default: none)"
     detour.add_argument("--daemon-set", metavar="NAMESPACE/NAME", default="", help=text)
 
@@ -157,7 +200,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run(arguments: argparse.Namespace) -> int:
     log = Log(arguments.log_level)
     if arguments.namespace is not None:
-        log.warning("--namespace is old and has no effect, because the agent reads no Secrets any more; you can leave it out")
+        log.warning(
+            "--namespace is old and has no effect, because the agent reads no Secrets any more; you can leave it out"
+        )
     agent = Agent(_options(arguments), log)
     if arguments.metrics_address:
         agent.serve(Endpoints(arguments.metrics_address, agent.stats, log))
@@ -178,15 +223,23 @@ def _run(arguments: argparse.Namespace) -> int:
 def _options(arguments: argparse.Namespace) -> Options:
     """Raises UsageError."""
     if not _NAME.fullmatch(arguments.node):
-        raise UsageError(f"{arguments.node!r} is not the name of a node; give --node, or NODE_NAME in the environment")
+        raise UsageError(
+            f"{arguments.node!r} is not the name of a node; give --node, or NODE_NAME in the environment"
+        )
     if arguments.detour_cluster_ips and not arguments.detour_folder:
         raise UsageError("--detour-cluster-ips has no effect alone; give --detour-folder too")
     if arguments.detour_always_probe and not arguments.detour_folder:
         raise UsageError("--detour-always-probe has no effect alone; give --detour-folder too")
-    if arguments.daemon_set and not all(map(_NAME.fullmatch, arguments.daemon_set.partition("/")[::2])):
-        raise UsageError(f"{arguments.daemon_set!r} does not name a DaemonSet; give --daemon-set as NAMESPACE/NAME")
+    if arguments.daemon_set and not all(
+        map(_NAME.fullmatch, arguments.daemon_set.partition("/")[::2])
+    ):
+        raise UsageError(
+            f"{arguments.daemon_set!r} does not name a DaemonSet; give --daemon-set as NAMESPACE/NAME"
+        )
     # The settings go into the configuration of the sidecar, which needs no entry for its default socket.
-    own_socket = arguments.control_socket if arguments.control_socket != DEFAULT_CONTROL_SOCKET else ""
+    own_socket = (
+        arguments.control_socket if arguments.control_socket != DEFAULT_CONTROL_SOCKET else ""
+    )
     settings = Settings(
         arguments.node,
         metrics_address=arguments.sidecar_metrics_address,
@@ -195,7 +248,11 @@ def _options(arguments: argparse.Namespace) -> Options:
         control_socket=str(Path(own_socket).absolute()) if own_socket else "",
     )
     return Options(
-        server=Server(arguments.server or _server_of_the_pod(), token_file=arguments.token_file, ca_file=arguments.ca_file),
+        server=Server(
+            arguments.server or _server_of_the_pod(),
+            token_file=arguments.token_file,
+            ca_file=arguments.ca_file,
+        ),
         settings=settings,
         config=arguments.config,
         control_socket=arguments.control_socket,
@@ -208,7 +265,12 @@ def _options(arguments: argparse.Namespace) -> Options:
 
 
 def _server_of_the_pod() -> str:
-    host, port = os.environ.get("KUBERNETES_SERVICE_HOST", ""), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
+    host, port = (
+        os.environ.get("KUBERNETES_SERVICE_HOST", ""),
+        os.environ.get("KUBERNETES_SERVICE_PORT", "443"),
+    )
     if not host:
-        raise UsageError("this is no Pod (KUBERNETES_SERVICE_HOST is not set); give --server, --token-file and --ca-file")
+        raise UsageError(
+            "this is no Pod (KUBERNETES_SERVICE_HOST is not set); give --server, --token-file and --ca-file"
+        )
     return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"

@@ -54,7 +54,12 @@ class Collection(ListWatch, Generic[Summary]):
     """``run`` it in a thread of its own, which also calls ``changed``. An object is left out if ``summarize`` cannot read it."""
 
     def __init__(
-        self, connection: Connection, path: str, labels: str, summarize: Callable[[Any], Summary], changed: Callable[[], None]
+        self,
+        connection: Connection,
+        path: str,
+        labels: str,
+        summarize: Callable[[Any], Summary],
+        changed: Callable[[], None],
     ) -> None:
         super().__init__(connection)
         self._path = path
@@ -125,7 +130,9 @@ class Collection(ListWatch, Generic[Summary]):
         first_token = listing.following
         while True:
             try:
-                data = self._connection.request("GET", self._url({"limit": listing.limit, "continue": listing.following}))
+                data = self._connection.request(
+                    "GET", self._url({"limit": listing.limit, "continue": listing.following})
+                )
             except TooLong:
                 # Each object may have 256 kB of annotations, so we ask for the same page with fewer objects.
                 if listing.limit == 1:
@@ -168,7 +175,14 @@ class Collection(ListWatch, Generic[Summary]):
     @_as_bad_answer()
     def _watch_untrusted(self) -> None:
         assert self._summaries is not None
-        url = self._url({"watch": 1, "resourceVersion": self._version, "allowWatchBookmarks": "true", "timeoutSeconds": WATCH_S})
+        url = self._url(
+            {
+                "watch": 1,
+                "resourceVersion": self._version,
+                "allowWatchBookmarks": "true",
+                "timeoutSeconds": WATCH_S,
+            }
+        )
         lines = self._open_watch(url)
         self.problem = ""
         self.delay = ""
@@ -182,10 +196,14 @@ class Collection(ListWatch, Generic[Summary]):
                 self._version = ""
                 return
             self._version = body["metadata"]["resourceVersion"]
-            if kind in {"ADDED", "MODIFIED", "DELETED"} and self._note_untrusted(self._summaries, body, deleted=kind == "DELETED"):
+            if kind in {"ADDED", "MODIFIED", "DELETED"} and self._note_untrusted(
+                self._summaries, body, deleted=kind == "DELETED"
+            ):
                 self._changed()
 
-    def _note_untrusted(self, summaries: dict[str, Summary], body: Any, *, deleted: bool = False) -> bool:
+    def _note_untrusted(
+        self, summaries: dict[str, Summary], body: Any, *, deleted: bool = False
+    ) -> bool:
         """Whether that has changed anything."""
         key = f"{body['metadata'].get('namespace', '')}/{body['metadata']['name']}"
         before = summaries.get(key)

@@ -55,20 +55,34 @@ class Configurator:
             try:
                 files.replace(self._path, data)
             except OSError as error:
-                return Outcome((f"{self._path} cannot be written: {error.strerror}; the sidecar makes its folder when it starts",))
+                return Outcome(
+                    (
+                        f"{self._path} cannot be written: {error.strerror}; the sidecar makes its folder when it starts",
+                    )
+                )
         elif running is None or not self._is_behind(node, running):
-            return Outcome(problems)  # The sidecar runs this file already, or will read it when it starts.
+            return Outcome(
+                problems
+            )  # The sidecar runs this file already, or will read it when it starts.
         outcome = self._reload(document, before, problems)
         if has_changed:
-            files.sync_folder(self._path)  # Only now, so that the reload does not wait for the disk once more.
+            files.sync_folder(
+                self._path
+            )  # Only now, so that the reload does not wait for the disk once more.
         return outcome
 
     def _is_behind(self, node: CarpNode | None, running: Mapping[str, Any]) -> bool:
         """Whether the sidecar runs something else than the file: another generation, or what it read before the file was replaced."""
         loaded = read_time(running.get("loaded"))
-        return running.get("generation") != (node.generation if node else 0) or loaded is None or loaded < files.written_at(self._path)
+        return (
+            running.get("generation") != (node.generation if node else 0)
+            or loaded is None
+            or loaded < files.written_at(self._path)
+        )
 
-    def _reload(self, document: dict[str, Any], before: bytes | None, problems: tuple[str, ...]) -> Outcome:
+    def _reload(
+        self, document: dict[str, Any], before: bytes | None, problems: tuple[str, ...]
+    ) -> Outcome:
         """Have the sidecar read the file; what it refuses is put back."""
         try:
             refused, sentences = sidecar.reload(self._control_socket)

@@ -21,7 +21,15 @@ _ANSWER_S = 5.0
 class Departure:
     """``daemon_set``: NAMESPACE/NAME. Without it, nothing is reported. ``folder`` is that of the detour, if there is one."""
 
-    def __init__(self, folder: str, daemon_set: str, connect: Callable[[], Connection], log: Log, *, sidecar_folder: str = "") -> None:
+    def __init__(
+        self,
+        folder: str,
+        daemon_set: str,
+        connect: Callable[[], Connection],
+        log: Log,
+        *,
+        sidecar_folder: str = "",
+    ) -> None:
         self._folder, self._daemon_set, self._connect, self._log = folder, daemon_set, connect, log
         self._sidecar_folder = sidecar_folder
         self._is_removed = self._loses_detour = self._has_announced = False
@@ -57,13 +65,17 @@ class Departure:
         try:
             files.replace(f"{folder}/{DEPARTURE_FILE}", report)
         except OSError as error:
-            self._log.warning(f"connections may break when this pod is replaced, because {folder} cannot be written: {error.strerror}")
+            self._log.warning(
+                f"connections may break when this pod is replaced, because {folder} cannot be written: {error.strerror}"
+            )
 
     def _ask(self) -> None:
         namespace, _, name = self._daemon_set.partition("/")
         try:
             with contextlib.closing(self._connect()) as connection:
-                answer = connection.request("GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}")
+                answer = connection.request(
+                    "GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}"
+                )
         except ApiError as error:
             self._is_removed = error.status in _GONE
         else:

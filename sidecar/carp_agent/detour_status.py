@@ -16,7 +16,10 @@ _LOOK_S = 0.1
 """Clients behind an ingress controller wait for the operator, and the operator waits for this report."""
 _SILENT_S = 15.0
 """The detour writes its status every second, unless it waits for the kernel."""
-_GONE = {"active": False, "reason": "carp-detour hangs or does not run; look at the container detour of the node's pod"}
+_GONE = {
+    "active": False,
+    "reason": "carp-detour hangs or does not run; look at the container detour of the node's pod",
+}
 
 
 class DetourStatus:

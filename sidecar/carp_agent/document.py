@@ -48,7 +48,9 @@ def _keys_of_untrusted(group: dict[str, Any]) -> list[KeyName]:
     return [(owner, name) for name in names]
 
 
-def render_untrusted(node: CarpNode | None, keys: Mapping[KeyName, str], settings: Settings) -> tuple[dict[str, Any], dict[str, str]]:
+def render_untrusted(
+    node: CarpNode | None, keys: Mapping[KeyName, str], settings: Settings
+) -> tuple[dict[str, Any], dict[str, str]]:
     """The document for the sidecar, without a CarpNode one that runs no group; and by name of a group why it is not in there."""
     document: dict[str, Any] = {
         "node": settings.node,
@@ -72,7 +74,10 @@ def render_untrusted(node: CarpNode | None, keys: Mapping[KeyName, str], setting
 def encode(document: dict[str, Any]) -> bytes:
     """The file; the same groups give the same bytes."""
     ordered = sorted(document["group"], key=lambda group: str(group.get("name")))
-    return json.dumps(document | {"group": ordered}, sort_keys=True, separators=(",", ":")).encode() + b"\n"
+    return (
+        json.dumps(document | {"group": ordered}, sort_keys=True, separators=(",", ":")).encode()
+        + b"\n"
+    )
 
 
 def keep_entries(document: dict[str, Any], names: Iterable[str], before: bytes | None) -> None:
@@ -82,10 +87,14 @@ def keep_entries(document: dict[str, Any], names: Iterable[str], before: bytes |
         last = {group["name"]: group for group in groups if group["name"] in names}
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return  # a damaged file, which is about to be replaced
-    document["group"] = [group for group in document["group"] if group.get("name") not in last] + list(last.values())
+    document["group"] = [
+        group for group in document["group"] if group.get("name") not in last
+    ] + list(last.values())
 
 
-def _group_untrusted(group: dict[str, Any], keys: Mapping[KeyName, str], node_ip: str) -> dict[str, Any]:
+def _group_untrusted(
+    group: dict[str, Any], keys: Mapping[KeyName, str], node_ip: str
+) -> dict[str, Any]:
     names = _keys_of_untrusted(group)
     if any(name not in keys for name in names):
         raise BadNode("the operator has not sent the key of the group to this node yet")
@@ -98,7 +107,11 @@ def _group_untrusted(group: dict[str, Any], keys: Mapping[KeyName, str], node_ip
         raise BadNode("the entry is nested too deeply") from error
     # The CarpNode only names the keys, and the sidecar needs the keys themselves.
     signing, *accepted = (keys[name] for name in names)
-    authentication = {key: value for key, value in translated["authentication"].items() if key not in _NAMES_OF_KEYS}
+    authentication = {
+        key: value
+        for key, value in translated["authentication"].items()
+        if key not in _NAMES_OF_KEYS
+    }
     authentication["key"] = signing
     if accepted:
         authentication["accept_keys"] = accepted
@@ -108,4 +121,8 @@ def _group_untrusted(group: dict[str, Any], keys: Mapping[KeyName, str], node_ip
 def _at_node_ip_untrusted(checks: object, node_ip: str) -> dict[str, Any]:
     """The health checks, if one asks at the address of the node."""
     text = json.dumps(checks)
-    return {"health_checks": json.loads(text.replace(_NODE_IP, node_ip))} if node_ip and _NODE_IP in text else {}
+    return (
+        {"health_checks": json.loads(text.replace(_NODE_IP, node_ip))}
+        if node_ip and _NODE_IP in text
+        else {}
+    )

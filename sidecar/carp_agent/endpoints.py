@@ -48,7 +48,11 @@ def page(path: str, stats: Stats, now: float) -> tuple[int, str]:
     """Status and text of a page."""
     if path == "/healthz":
         silent_s = now - stats.beat
-        return (200, "ok\n") if silent_s < _HUNG_S else (503, f"the loop has not turned for {silent_s:.0f} s\n")
+        return (
+            (200, "ok\n")
+            if silent_s < _HUNG_S
+            else (503, f"the loop has not turned for {silent_s:.0f} s\n")
+        )
     if path == "/readyz":
         return (200, "ok\n") if stats.connected else (503, "the sidecar does not answer\n")
     if path == "/metrics":
@@ -75,15 +79,25 @@ def _agent_metrics(stats: Stats, now: float) -> Iterator[Metric]:
     contact = stats.contact
     yield _family(GaugeMetricFamily, "build_info", "always 1", ["version"], {(__version__,): 1})
     yield _gauge("sidecar_up", "1 if the sidecar answers", stats.connected)
-    yield _gauge("view_outdated", "1 if the view of Services and their pods is old", stats.view_is_outdated)
-    requests = {(verb, str(code)): count for (verb, code), count in sorted(contact.counts().items())}
+    yield _gauge(
+        "view_outdated", "1 if the view of Services and their pods is old", stats.view_is_outdated
+    )
+    requests = {
+        (verb, str(code)): count for (verb, code), count in sorted(contact.counts().items())
+    }
     meaning = "requests to the API server, by verb and HTTP status; 0: no answer"
     yield _family(CounterMetricFamily, "api_requests_total", meaning, ["verb", "code"], requests)
     if contact.last is not None:
         meaning = "time since the API server answered last; a watch alone is no answer"
         yield _gauge("api_last_answer_seconds", meaning, round(now - contact.last, 3))
-    yield _by_result("reports_total", "reports to the status of the CarpNode, by result", stats.reports)
-    yield _by_result("configurations_total", "attempts to make the sidecar run a configuration, by result", stats.applies)
+    yield _by_result(
+        "reports_total", "reports to the status of the CarpNode, by result", stats.reports
+    )
+    yield _by_result(
+        "configurations_total",
+        "attempts to make the sidecar run a configuration, by result",
+        stats.applies,
+    )
 
 
 def _detour_metrics(status: dict[str, Any]) -> Iterator[Metric]:
@@ -91,19 +105,34 @@ def _detour_metrics(status: dict[str, Any]) -> Iterator[Metric]:
         return
     works = bool(status.get("active")) and not status.get("problems")
     yield _gauge("detour_active", "1 if the detour works on this node", works)
-    yield _gauge("detour_unknown_hosts", "hosts whose death this node would not notice", len(status.get("unknownHosts", ())))
-    yield _gauge("detour_translated_services", "Services that are led around a host now", status.get("translatedServices", 0))
+    yield _gauge(
+        "detour_unknown_hosts",
+        "hosts whose death this node would not notice",
+        len(status.get("unknownHosts", ())),
+    )
+    yield _gauge(
+        "detour_translated_services",
+        "Services that are led around a host now",
+        status.get("translatedServices", 0),
+    )
     meaning = "open connections at addresses that this node has handed over"
     yield _gauge("detour_older_connections", meaning, status.get("olderConnections", 0))
-    avoided = {(host["name"], host["state"]): read_time(host["since"]) or 0.0 for host in status.get("avoidedHosts", ())}
+    avoided = {
+        (host["name"], host["state"]): read_time(host["since"]) or 0.0
+        for host in status.get("avoidedHosts", ())
+    }
     meaning = "since when new connections avoid a host, as Unix time"
-    yield _family(GaugeMetricFamily, "detour_avoided_since_seconds", meaning, ["host", "state"], avoided)
+    yield _family(
+        GaugeMetricFamily, "detour_avoided_since_seconds", meaning, ["host", "state"], avoided
+    )
     shares = {
         (address, node["name"]): node["slots"] / SLOTS
         for spread in status.get("spread", ())
         for address, node in product(spread["addresses"], spread["nodes"])
     }
-    meaning = "the share of the clients of a spread address that a node serves, as its master reports it"
+    meaning = (
+        "the share of the clients of a spread address that a node serves, as its master reports it"
+    )
     yield _family(GaugeMetricFamily, "detour_share", meaning, ["address", "member"], shares)
 
 
@@ -112,11 +141,21 @@ def _gauge(name: str, meaning: str, value: float) -> Metric:
 
 
 def _by_result(name: str, meaning: str, counts: Mapping[str, int]) -> Metric:
-    return _family(CounterMetricFamily, name, meaning, ["result"], {(result,): count for result, count in counts.items()})
+    return _family(
+        CounterMetricFamily,
+        name,
+        meaning,
+        ["result"],
+        {(result,): count for result, count in counts.items()},
+    )
 
 
 def _family(
-    kind: type[GaugeMetricFamily | CounterMetricFamily], name: str, meaning: str, labels: list[str], samples: Mapping[Any, float]
+    kind: type[GaugeMetricFamily | CounterMetricFamily],
+    name: str,
+    meaning: str,
+    labels: list[str],
+    samples: Mapping[Any, float],
 ) -> Metric:
     """``samples``: by the values of their labels."""
     family = kind(f"carp_agent_{name}", meaning, labels=labels)
@@ -132,7 +171,9 @@ class Endpoints:
         try:
             self._host, self._port = parse_host_port(address)
         except ValueError as error:
-            raise UsageError(f'{address!r} is not HOST:PORT; write for example "127.0.0.1:10113", or "" for no endpoints') from error
+            raise UsageError(
+                f'{address!r} is not HOST:PORT; write for example "127.0.0.1:10113", or "" for no endpoints'
+            ) from error
         self._stats = stats
         self._log = log
         self.bound: tuple[str, int] | None = None
@@ -142,7 +183,13 @@ class Endpoints:
         """Serve without end. If the address is not available, try again."""
         never = threading.Event()
         server = listen_when_possible(
-            self._host, self._port, self._page, retry_s=_BIND_RETRY_S, stop=never, complain=self._log.warning, rationed=False
+            self._host,
+            self._port,
+            self._page,
+            retry_s=_BIND_RETRY_S,
+            stop=never,
+            complain=self._log.warning,
+            rationed=False,
         )
         assert server is not None
         self.bound = server.bound

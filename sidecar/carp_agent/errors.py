@@ -3,7 +3,16 @@
 No text of theirs holds a key or a token.
 """
 
-__all__ = ["AgentError", "ApiError", "BadAnswer", "BadNode", "SidecarGone", "SidecarRefused", "TooLong", "UsageError"]
+__all__ = [
+    "AgentError",
+    "ApiError",
+    "BadAnswer",
+    "BadNode",
+    "SidecarGone",
+    "SidecarRefused",
+    "TooLong",
+    "UsageError",
+]
 
 
 class AgentError(Exception):
@@ -28,7 +37,14 @@ class ApiError(AgentError):
     ``status`` is its HTTP status, or 0 when there was no answer; ``unreachable`` says that not even a connection was made.
     """
 
-    def __init__(self, sentence: str, *, status: int = 0, unreachable: bool = False, retry_after_s: float = 0.0) -> None:
+    def __init__(
+        self,
+        sentence: str,
+        *,
+        status: int = 0,
+        unreachable: bool = False,
+        retry_after_s: float = 0.0,
+    ) -> None:
         super().__init__(sentence)
         self.status = status
         self.unreachable = unreachable

@@ -31,7 +31,9 @@ def written_at(path: str) -> float:
 
 def replace(path: str, data: bytes) -> None:
     """The file is the old one or the new one, whatever happens, and the new one is on the disk. Raises OSError."""
-    atomic_files.replace_file(Path(path), data, for_group=True)  # The sidecar reads it as a member of the agent's group.
+    atomic_files.replace_file(
+        Path(path), data, for_group=True
+    )  # The sidecar reads it as a member of the agent's group.
 
 
 def remove(path: str) -> None:

@@ -68,7 +68,11 @@ def default_gateways() -> list[str]:
     if objects:
         found.update(_gateways_of(objects))
     # A route that leads only to a device has left an empty address.
-    texts = (socket.inet_ntop(_FAMILIES[len(address)], address) for address in found if len(address) in _FAMILIES)
+    texts = (
+        socket.inet_ntop(_FAMILIES[len(address)], address)
+        for address in found
+        if len(address) in _FAMILIES
+    )
     return sorted(text for text in texts if not text.startswith("fe80:"))
 
 
@@ -85,7 +89,9 @@ def _gateways_of(objects: set[bytes]) -> Iterator[bytes]:
         hop = dict(attributes(message[_NEXT_HOP_SIZE:]))
         gateways[hop[_NHA_ID]] = hop.get(_NHA_GATEWAY, b"")
         if hop[_NHA_ID] in objects:
-            wanted.update(member for (member,) in struct.iter_unpack("4s4x", hop.get(_NHA_GROUP, b"")))
+            wanted.update(
+                member for (member,) in struct.iter_unpack("4s4x", hop.get(_NHA_GROUP, b""))
+            )
     return (gateways.get(number, b"") for number in wanted)
 
 

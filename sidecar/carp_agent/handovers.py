@@ -40,7 +40,11 @@ class Handovers:
         groups = node.status.get("groups")
         for group in groups if isinstance(groups, list) else []:
             handover = group.get("handover") if isinstance(group, dict) else None
-            if isinstance(handover, dict) and isinstance(handover.get("id"), str) and isinstance(group.get("name"), str):
+            if (
+                isinstance(handover, dict)
+                and isinstance(handover.get("id"), str)
+                and isinstance(group.get("name"), str)
+            ):
                 self._remember(group["name"], handover["id"])
                 self.results.setdefault(group["name"], handover)
 

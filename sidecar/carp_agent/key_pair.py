@@ -31,10 +31,18 @@ def public_key(private: X25519PrivateKey) -> str:
     return base64.b64encode(private.public_key().public_bytes_raw()).decode()
 
 
-def open_untrusted(private: X25519PrivateKey, context: str, text: str) -> dict[tuple[str, str], str]:
+def open_untrusted(
+    private: X25519PrivateKey, context: str, text: str
+) -> dict[tuple[str, str], str]:
     """The keys, by the UID of the CarpGroup and their name there. Empty if they were not encrypted for this private key and context."""
     try:
-        groups = json.loads(_SUITE.decrypt(base64.b64decode(text, validate=True), private, context.encode()))
-        return {(str(owner), str(name)): str(key)[:_MAX_KEY_CHARS] for owner, keys in groups.items() for name, key in keys.items()}
+        groups = json.loads(
+            _SUITE.decrypt(base64.b64decode(text, validate=True), private, context.encode())
+        )
+        return {
+            (str(owner), str(name)): str(key)[:_MAX_KEY_CHARS]
+            for owner, keys in groups.items()
+            for name, key in keys.items()
+        }
     except (InvalidTag, ValueError, AttributeError, RecursionError):
         return {}

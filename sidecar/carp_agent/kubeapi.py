@@ -15,7 +15,14 @@ import ssl
 import threading
 import time
 from collections.abc import Iterator
-from http.client import HTTPException, HTTPResponse, HTTPSConnection, IncompleteRead, NotConnected, RemoteDisconnected
+from http.client import (
+    HTTPException,
+    HTTPResponse,
+    HTTPSConnection,
+    IncompleteRead,
+    NotConnected,
+    RemoteDisconnected,
+)
 from typing import Any, Self
 
 from carp_agent.errors import ApiError, TooLong, UsageError
@@ -40,7 +47,9 @@ _KEEPALIVE_IDLE_S, _KEEPALIVE_EVERY_S = 15, 5
 _UNACKNOWLEDGED_MS = 2000
 """Even the kernel of a busy server acknowledges at once. The report of a dead node must not wait for an API server that died with it."""
 _TOKEN = re.compile(r"[\x21-\x7e]+")
-_SERVER = re.compile(r"https://(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9][-A-Za-z0-9._]*)(?::(\d{1,5}))?(/[^\s?#]*)?")
+_SERVER = re.compile(
+    r"https://(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9][-A-Za-z0-9._]*)(?::(\d{1,5}))?(/[^\s?#]*)?"
+)
 _RETRY_AFTER = re.compile(r"\d{1,4}")
 _MAX_SAID_CHARS = 300
 _CLOSED = "the connection was closed in the middle of an answer"
@@ -52,7 +61,9 @@ class Server:
     def __init__(self, url: str, *, token_file: str, ca_file: str) -> None:
         found = _SERVER.fullmatch(url)
         if not found or int(found[2] or 443) > 65_535:
-            raise UsageError(f"{url!r} is not an address of an API server; write it as https://HOST:PORT")
+            raise UsageError(
+                f"{url!r} is not an address of an API server; write it as https://HOST:PORT"
+            )
         self.host = found[1].strip("[]")
         self.port = int(found[2] or 443)
         self.host_header = f"{found[1]}:{self.port}"
@@ -79,7 +90,9 @@ class Server:
                 if self._context is None or state != self._ca_state:
                     self._context, self._ca_state = _trusting(self._ca_file), state
             except OSError as error:
-                raise ApiError(f"the CA file {self._ca_file} cannot be used: {error.strerror or error}") from error
+                raise ApiError(
+                    f"the CA file {self._ca_file} cannot be used: {error.strerror or error}"
+                ) from error
             return self._context
 
 
@@ -135,7 +148,10 @@ class Contact:
         if out and began is None:
             self._log.warning(f"the API server cannot be used: {why}; what runs goes on without it")
         elif not out and began is not None:
-            self._log.info(f"the API server answers again, after {now - began:.1f} s", outage_s=round(now - began, 1))
+            self._log.info(
+                f"the API server answers again, after {now - began:.1f} s",
+                outage_s=round(now - began, 1),
+            )
 
 
 class Connection:
@@ -156,7 +172,15 @@ class Connection:
             self._http.close()
         self._http = self._socket = None
 
-    def request(self, method: str, path: str, body: object = None, *, media_type: str = "", accept: str = "application/json") -> bytes:
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        *,
+        media_type: str = "",
+        accept: str = "application/json",
+    ) -> bytes:
         """Ask, and give the body of the answer."""
         deadline = time.monotonic() + APPLY_TIMEOUT_S
         content = None if body is None else json.dumps(body, separators=(",", ":")).encode()
@@ -220,13 +244,27 @@ class Connection:
         if self._socket is not None:
             self._socket.settimeout(seconds)
 
-    def _begin(self, method: str, path: str, content: bytes | None, media_type: str, accept: str, deadline: float) -> HTTPResponse:
+    def _begin(
+        self,
+        method: str,
+        path: str,
+        content: bytes | None,
+        media_type: str,
+        accept: str,
+        deadline: float,
+    ) -> HTTPResponse:
         """Send a request and read the head of its answer; once more on a new connection if a kept one proves dead."""
-        headers = {"Authorization": f"Bearer {self._server.token()}", "Accept": accept, "User-Agent": self._user_agent}
+        headers = {
+            "Authorization": f"Bearer {self._server.token()}",
+            "Accept": accept,
+            "User-Agent": self._user_agent,
+        }
         if content is not None:
             headers["Content-Type"] = media_type
         if self._http is not None and time.monotonic() - self._used_at < _MAX_IDLE_S:
-            with contextlib.suppress(OSError, HTTPException):  # The server has closed it meanwhile, or its host has died.
+            with contextlib.suppress(
+                OSError, HTTPException
+            ):  # The server has closed it meanwhile, or its host has died.
                 return self._exchange(self._http, method, path, content, headers, deadline)
         self.close()
         self._http = self._connect(deadline)
@@ -239,10 +277,14 @@ class Connection:
         server = self._server
         context = server.context()
         try:
-            with _open_socket(server, min(deadline, time.monotonic() + _CONNECT_TIMEOUT_S)) as plain:
+            with _open_socket(
+                server, min(deadline, time.monotonic() + _CONNECT_TIMEOUT_S)
+            ) as plain:
                 self._socket = context.wrap_socket(plain, server_hostname=server.host)
         except OSError as error:
-            raise ApiError(f"no connection to {server.host_header}: {_phrase(error)}", unreachable=True) from error
+            raise ApiError(
+                f"no connection to {server.host_header}: {_phrase(error)}", unreachable=True
+            ) from error
         connection = HTTPSConnection(server.host, server.port, context=context)
         connection.auto_open = 0  # or it would connect again without a limit
         connection.sock = self._socket
@@ -253,7 +295,13 @@ class Connection:
         return connection
 
     def _exchange(
-        self, connection: HTTPSConnection, method: str, path: str, content: bytes | None, headers: dict[str, str], deadline: float
+        self,
+        connection: HTTPSConnection,
+        method: str,
+        path: str,
+        content: bytes | None,
+        headers: dict[str, str],
+        deadline: float,
     ) -> HTTPResponse:
         self._wait_at_most(deadline - time.monotonic())
         connection.request(method, self._server.prefix + path, body=content, headers=headers)
@@ -313,7 +361,11 @@ def _refusal(answer: HTTPResponse, body: bytes) -> ApiError:
     after = answer.headers.get("Retry-After", "")
     retry_after_s = float(after) if _RETRY_AFTER.fullmatch(after) else 0.0
     said = _message_untrusted(body)
-    return ApiError(f"HTTP status {answer.status}{f': {said}' if said else ''}", status=answer.status, retry_after_s=retry_after_s)
+    return ApiError(
+        f"HTTP status {answer.status}{f': {said}' if said else ''}",
+        status=answer.status,
+        retry_after_s=retry_after_s,
+    )
 
 
 def _message_untrusted(body: bytes) -> str:
@@ -336,7 +388,9 @@ def _phrase(error: Exception) -> str:
         return _CLOSED
     if isinstance(error, HTTPException):
         return "the answer is not HTTP"
-    has_own_numbers = isinstance(error, (ssl.SSLError, socket.gaierror))  # Their errno is not one of the system.
+    has_own_numbers = isinstance(
+        error, (ssl.SSLError, socket.gaierror)
+    )  # Their errno is not one of the system.
     if isinstance(error, OSError) and error.errno and not has_own_numbers:
         return os.strerror(error.errno)
     # An SSLError has its short form in ``reason``, and a place in the source in ``strerror``. An error of the resolver has only that.

@@ -62,7 +62,9 @@ class ListWatch(ABC):
             self._version = ""
         if isinstance(error, BadAnswer):
             return self._backoff.next_s()
-        own_wait_s = self._backoff.next_s(longest_s=_UNREACHABLE_WAIT_S if error.unreachable else None)
+        own_wait_s = self._backoff.next_s(
+            longest_s=_UNREACHABLE_WAIT_S if error.unreachable else None
+        )
         asked_wait_s = min(error.retry_after_s, _LONGEST_ASKED_S)
         return max(own_wait_s, asked_wait_s)
 

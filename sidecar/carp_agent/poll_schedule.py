@@ -60,7 +60,9 @@ class PollSchedule:
         settling = self._first_change is not None
         self._took_s = took_s
         self._first_change = None
-        self._look_at = now + (_SETTLE_S if settling else min(max(_POLL_S, _SHARE * took_s), _LONGEST_POLL_S))
+        self._look_at = now + (
+            _SETTLE_S if settling else min(max(_POLL_S, _SHARE * took_s), _LONGEST_POLL_S)
+        )
 
     def ask_by(self, due: float) -> None:
         """The status will have changed by then, without an event."""

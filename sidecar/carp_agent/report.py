@@ -19,7 +19,13 @@ _NO_ADDRESS = ("0.0.0.0", "::")
 _GONE = "sidecar-gone"
 """The reason of groups while no sidecar runs."""
 
-_MAX_GROUPS, _MAX_INTERFACES, _MAX_ADDRESSES, _MAX_OWN_ADDRESSES, _MAX_GATEWAYS = 1024, 64, 32, 64, 16
+_MAX_GROUPS, _MAX_INTERFACES, _MAX_ADDRESSES, _MAX_OWN_ADDRESSES, _MAX_GATEWAYS = (
+    1024,
+    64,
+    32,
+    64,
+    16,
+)
 _MAX_HOST_PORTS = 128
 _MAX_PROBLEMS, _MAX_REASONS, _MAX_CHECKS, _MAX_WARNINGS, _MAX_SERVICES = 32, 32, 8, 16, 128
 _SENTENCE, _WORD, _NAME, _SHORT = 1024, 64, 63, 32
@@ -67,12 +73,24 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
             same_run = _dict(previous.get("sidecar")).get("started") == document["started"]
             if not same_run:
                 known = {}  # A new sidecar counts its transitions from 0, so an equal count does not mean the same state.
-            groups = [_group(group, known.get(group["name"], {}), given) for group in document["groups"][:_MAX_GROUPS]]
+            groups = [
+                _group(group, known.get(group["name"], {}), given)
+                for group in document["groups"][:_MAX_GROUPS]
+            ]
             _limit_sentences(groups)
             in_use = document.get("vhids_in_use", {})
-            interfaces = [_interface(entry, in_use) for entry in document.get("interfaces", ())[:_MAX_INTERFACES]]
-            host_ports = [_host_port(entry) for entry in document.get("host_ports", ())[:_MAX_HOST_PORTS]]
-            sidecar = {"running": True, "version": _text(document["version"], _SHORT), "started": document["started"]}
+            interfaces = [
+                _interface(entry, in_use)
+                for entry in document.get("interfaces", ())[:_MAX_INTERFACES]
+            ]
+            host_ports = [
+                _host_port(entry) for entry in document.get("host_ports", ())[:_MAX_HOST_PORTS]
+            ]
+            sidecar = {
+                "running": True,
+                "version": _text(document["version"], _SHORT),
+                "started": document["started"],
+            }
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise unreadable(error) from error
     # A new agent repeats the key of its predecessor until it has read it, or the operator would have none to encrypt with.
@@ -90,7 +108,9 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
     if given.generation:
         status["observedGeneration"] = given.generation
     if given.problems:
-        status["problems"] = [_text(problem, _SENTENCE) for problem in list(given.problems)[:_MAX_PROBLEMS]]
+        status["problems"] = [
+            _text(problem, _SENTENCE) for problem in list(given.problems)[:_MAX_PROBLEMS]
+        ]
     return status
 
 
@@ -103,7 +123,11 @@ def _limit_sentences(groups: Sequence[Entry]) -> None:
     """Leave out the sentences that do not fit, so that the states still arrive."""
     room = _SENTENCES_BYTES
     for group in groups:
-        places = [(group, "warnings"), (group.get("fence", {}), "reason"), *((check, "message") for check in group.get("healthChecks", ()))]
+        places = [
+            (group, "warnings"),
+            (group.get("fence", {}), "reason"),
+            *((check, "message") for check in group.get("healthChecks", ())),
+        ]
         for entry, key in places:
             room -= len(str(entry.get(key, "")).encode(errors="replace"))
             if room < 0:
@@ -112,11 +136,17 @@ def _limit_sentences(groups: Sequence[Entry]) -> None:
 
 def _without_sidecar(before: Mapping[str, Any], given: StatusInput) -> Entry:
     """A group while no sidecar runs."""
-    entry: Entry = {key: before[key] for key in ("name", "version", "vhid", "parked") if key in before}
+    entry: Entry = {
+        key: before[key] for key in ("name", "version", "vhid", "parked") if key in before
+    }
     stays = before.get("state") == "Init"
     entry |= {"state": "Init", "since": before.get("since", given.time) if stays else given.time}
     entry["reason"] = before.get("reason", _GONE) if stays else _GONE
-    entry["addresses"] = [found | {"held": False} for found in _list(before.get("addresses")) if isinstance(found, dict)]
+    entry["addresses"] = [
+        found | {"held": False}
+        for found in _list(before.get("addresses"))
+        if isinstance(found, dict)
+    ]
     return _with_handover(entry, given)
 
 
@@ -126,7 +156,11 @@ def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInp
     state = _STATES[group["state"]]
     transitions = int(group["transitions"])
     # Without a transition we keep the time that we have reported, because every difference costs a write to the API server.
-    stays = before.get("state") == state and before.get("transitions") == transitions and "since" in before
+    stays = (
+        before.get("state") == state
+        and before.get("transitions") == transitions
+        and "since" in before
+    )
     # The numbers in this function are limits of the schema of CarpNode too, like the constants above.
     entry: Entry = {
         "name": name,
@@ -138,7 +172,8 @@ def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInp
         "advskew": group["advskew"],
         "demotion": _demotion(group["demotion"]),
         "addresses": [
-            {"address": _text(found["address"], 49), "held": bool(found["held"])} for found in group["addresses"][:_MAX_ADDRESSES]
+            {"address": _text(found["address"], 49), "held": bool(found["held"])}
+            for found in group["addresses"][:_MAX_ADDRESSES]
         ],
         "mastersSeen": min(int(group["masters_seen"]), 255),
         "transitions": transitions,
@@ -147,7 +182,9 @@ def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInp
     missing = [_text(one["address"], _WORD) for one in group["addresses"] if not one["held"]]
     if missing and state == "Master":  # A backup is not meant to have them.
         entry["missingAddresses"] = missing[:_MAX_ADDRESSES]
-    if group.get("fitness", "able") != "able" and group["mode"] == "Strict":  # It counts only there, and no earlier release has it.
+    if (
+        group.get("fitness", "able") != "able" and group["mode"] == "Strict"
+    ):  # It counts only there, and no earlier release has it.
         entry["fitness"] = _text(group["fitness"], 16).capitalize()
     if group.get("parked"):  # not in an earlier release
         entry["parked"] = True
@@ -158,7 +195,9 @@ def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInp
     if group["interface"]:
         entry["interface"] = _text(group["interface"], 15)
     if source := group.get("source"):  # not in an earlier release
-        if source in _NO_ADDRESS:  # all members in a VLAN without addresses have this source, so a handover needs the id
+        if (
+            source in _NO_ADDRESS
+        ):  # all members in a VLAN without addresses have this source, so a handover needs the id
             source = group.get("id") or source
         entry["source"] = _text(source, _WORD)
     if master := group["master"]:
@@ -166,7 +205,10 @@ def _group(group: Mapping[str, Any], before: Mapping[str, Any], given: StatusInp
     if group.get("wrong_key"):  # not in an earlier release
         entry["authenticationFailed"] = True
     if owner := group.get("other_owner"):
-        entry["addressConflict"] = {"mac": _text(owner["host"], _SHORT), "at": _text(owner["since"], _SHORT)}
+        entry["addressConflict"] = {
+            "mac": _text(owner["host"], _SHORT),
+            "at": _text(owner["since"], _SHORT),
+        }
     if checks := group["health_checks"]:
         entry["healthChecks"] = [_check(check) for check in checks[:_MAX_CHECKS]]
     if fence := group.get("fence"):  # not in an earlier release
@@ -182,7 +224,11 @@ def _with_services(entry: Entry, given: StatusInput) -> Entry:
     """Only the master names the Services without pods, so that one pod does not change the reports of all members."""
     own = {found["address"].partition("/")[0] for found in entry["addresses"]}
     services = sorted({service for service, address in given.without_pods if address in own})
-    return entry | {"servicesWithoutPods": services[:_MAX_SERVICES]} if services and entry["state"] == "Master" else entry
+    return (
+        entry | {"servicesWithoutPods": services[:_MAX_SERVICES]}
+        if services and entry["state"] == "Master"
+        else entry
+    )
 
 
 def _with_handover(entry: Entry, given: StatusInput) -> Entry:
@@ -197,7 +243,11 @@ def _demotion(demotion: Mapping[str, Any]) -> Entry:
         if reason["amount"] is not None:
             shown["amount"] = int(reason["amount"])
         reasons.append(shown)
-    return {"total": int(demotion["total"]), "excluded": bool(demotion["excluded"]), "reasons": reasons}
+    return {
+        "total": int(demotion["total"]),
+        "excluded": bool(demotion["excluded"]),
+        "reasons": reasons,
+    }
 
 
 def _check(check: Mapping[str, Any]) -> Entry:
@@ -212,12 +262,20 @@ def _check(check: Mapping[str, Any]) -> Entry:
 
 
 def _host_port(entry: Mapping[str, Any]) -> Entry:
-    return {"port": int(entry["port"]), "protocol": _text(entry["protocol"], 4), "legacy": bool(entry["legacy"])}
+    return {
+        "port": int(entry["port"]),
+        "protocol": _text(entry["protocol"], 4),
+        "legacy": bool(entry["legacy"]),
+    }
 
 
 def _interface(entry: Mapping[str, Any], in_use: Mapping[str, Any]) -> Entry:
     addresses = [_text(address, 49) for address in entry["addresses"][:_MAX_OWN_ADDRESSES]]
-    interface: Entry = {"name": _text(entry["name"], 15), "state": _INTERFACE_STATES[entry["state"]], "addresses": addresses}
+    interface: Entry = {
+        "name": _text(entry["name"], 15),
+        "state": _INTERFACE_STATES[entry["state"]],
+        "addresses": addresses,
+    }
     if users := in_use.get(entry["name"]):
         interface["vhidsInUse"] = [int(user["vhid"]) for user in users]
     return interface
@@ -237,4 +295,8 @@ def _list(value: object) -> list[Any]:
 
 def _by_name(value: object) -> dict[str, Mapping[str, Any]]:
     """The entries of a list by their names."""
-    return {entry["name"]: entry for entry in _list(value) if isinstance(entry, dict) and isinstance(entry.get("name"), str)}
+    return {
+        entry["name"]: entry
+        for entry in _list(value)
+        if isinstance(entry, dict) and isinstance(entry.get("name"), str)
+    }

@@ -89,7 +89,11 @@ class Reporter:
     def receive_untrusted(self, document: Mapping[str, Any] | None) -> None:
         """A status of the sidecar, or none because it has ended. Raises BadAnswer, and then keeps the status before."""
         try:
-            self.groups = frozenset(str(group["name"]) for group in document["groups"]) if document else frozenset()
+            self.groups = (
+                frozenset(str(group["name"]) for group in document["groups"])
+                if document
+                else frozenset()
+            )
         except (KeyError, TypeError) as error:
             raise unreadable(error) from error
         self.document, self.absent = document, document is None
@@ -110,7 +114,12 @@ class Reporter:
         self._written = node.status  # not what we sent: etcd may have been restored from a backup, or an old definition dropped a field
 
     def next_untrusted(
-        self, rollout: Rollout, handovers: Mapping[str, dict[str, Any]], public_key: str, time: str, now: float
+        self,
+        rollout: Rollout,
+        handovers: Mapping[str, dict[str, Any]],
+        public_key: str,
+        time: str,
+        now: float,
     ) -> Report | None:
         """What to write now. Raises BadAnswer."""
         node = rollout.node
@@ -176,6 +185,8 @@ class Reporter:
 def _silent_hosts(detour: Any) -> set[str]:
     """Anyone may have changed the status, and one of another shape names no host."""
     try:
-        return {host["name"] for host in detour["avoidedHosts"] if host["state"] in ("Silent", "Dead")}
+        return {
+            host["name"] for host in detour["avoidedHosts"] if host["state"] in ("Silent", "Dead")
+        }
     except (KeyError, TypeError):
         return set()

@@ -58,10 +58,18 @@ class Rollout:
 
     def found(self, node: CarpNode) -> None:
         """The CarpNode as the API server has it now."""
-        if self.node is not None and node.version == self.node.version and node.spec != self.node.spec:
-            self._tried = self._settled = None  # after etcd was restored from a backup, a generation may come a second time
+        if (
+            self.node is not None
+            and node.version == self.node.version
+            and node.spec != self.node.spec
+        ):
+            self._tried = self._settled = (
+                None  # after etcd was restored from a backup, a generation may come a second time
+            )
         self.node, self._missing_since = node, None
-        if self._running_uid is None:  # after a start of the agent, we assume that what runs is of this object
+        if (
+            self._running_uid is None
+        ):  # after a start of the agent, we assume that what runs is of this object
             self._running_uid = node.uid
 
     def missing(self, now: float) -> None:

@@ -37,9 +37,13 @@ class KeyChain:
     def _decrypt_untrusted(self, node: str, sealed: str) -> None:
         """Raises OSError."""
         if not self._path.parent.is_dir():
-            raise FileNotFoundError(f"{self._path.parent} does not exist; the sidecar makes it when it starts")
+            raise FileNotFoundError(
+                f"{self._path.parent} does not exist; the sidecar makes it when it starts"
+            )
         try:
-            from carp_agent import key_pair  # `pip install kubecarp` installs the agent too, but not cryptography.
+            from carp_agent import (
+                key_pair,
+            )  # `pip install kubecarp` installs the agent too, but not cryptography.
         except ImportError as error:
             raise OSError(f"{error}; install kubecarp[operator]") from error
         private = key_pair.private_key(self._path)

@@ -67,17 +67,35 @@ class _Pod(NamedTuple):
 
 def read_node_untrusted(body: Any) -> Host:
     status = body.get("status", {})
-    addresses = tuple(str(ip_address(entry["address"])) for entry in status.get("addresses") or () if entry["type"] == "InternalIP")
-    return Host(body["metadata"]["name"], addresses, _condition_untrusted(body, "Ready").get("status") == "True")
+    addresses = tuple(
+        str(ip_address(entry["address"]))
+        for entry in status.get("addresses") or ()
+        if entry["type"] == "InternalIP"
+    )
+    return Host(
+        body["metadata"]["name"],
+        addresses,
+        _condition_untrusted(body, "Ready").get("status") == "True",
+    )
 
 
 def read_group_untrusted(body: Any) -> Spread:
     spread = body["status"]["spread"]
-    return Spread(tuple(str(ip_address(text)) for text in spread["addresses"]), tuple(sorted(set(map(str, spread.get("nodes", ()))))))
+    return Spread(
+        tuple(str(ip_address(text)) for text in spread["addresses"]),
+        tuple(sorted(set(map(str, spread.get("nodes", ()))))),
+    )
 
 
 def _condition_untrusted(body: Any, kind: str) -> Any:
-    return next((condition for condition in body.get("status", {}).get("conditions") or () if condition["type"] == kind), {})
+    return next(
+        (
+            condition
+            for condition in body.get("status", {}).get("conditions") or ()
+            if condition["type"] == kind
+        ),
+        {},
+    )
 
 
 def _is_assigned_untrusted(body: Any) -> bool:
@@ -95,8 +113,14 @@ def read_service_untrusted(body: Any) -> Service:
     if not cluster_ips:
         return Service((), (), False)  # kube-proxy ignores it, even if it has external addresses
     addresses = [Address(address.packed, False, internal_local) for address in cluster_ips]
-    addresses += [Address(ip_address(text).packed, True, external_local) for text in spec.get("externalIPs") or ()]
-    ranges = [_unmapped(ip_network(text.strip(), strict=False)) for text in spec.get("loadBalancerSourceRanges") or ()]
+    addresses += [
+        Address(ip_address(text).packed, True, external_local)
+        for text in spec.get("externalIPs") or ()
+    ]
+    ranges = [
+        _unmapped(ip_network(text.strip(), strict=False))
+        for text in spec.get("loadBalancerSourceRanges") or ()
+    ]
     assigned = []
     for address in _balancer_addresses_untrusted(body):
         # The source ranges guard only the addresses of a load balancer.
@@ -107,13 +131,19 @@ def read_service_untrusted(body: Any) -> Service:
     # kube-proxy serves an IP version only if the Service has a ClusterIP of it.
     sizes = {len(address.packed) for address in cluster_ips}
     proxied = tuple(address for address in addresses if len(address.packed) in sizes)
-    return Service(proxied, _ports_untrusted(spec), spec.get("sessionAffinity") == "ClientIP", tuple(assigned))
+    return Service(
+        proxied, _ports_untrusted(spec), spec.get("sessionAffinity") == "ClientIP", tuple(assigned)
+    )
 
 
 def _balancer_addresses_untrusted(body: Any) -> list[IPv4Address | IPv6Address]:
     """Without host names, and without the addresses of the mode Proxy, for which kube-proxy has no rules."""
     ingresses = body.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
-    return [ip_address(ingress["ip"]) for ingress in ingresses if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP"]
+    return [
+        ip_address(ingress["ip"])
+        for ingress in ingresses
+        if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP"
+    ]
 
 
 def _unmapped(network: IPv4Network | IPv6Network) -> IPv4Network | IPv6Network:
@@ -141,7 +171,11 @@ def read_slice_untrusted(node: str, body: Any) -> Slice:
             address = ip_address(endpoint["addresses"][0])  # kube-proxy uses only the first.
             for_nodes = [hint["name"] for hint in hints.get("forNodes", ())]
             for_zones = [hint["name"] for hint in hints.get("forZones", ())]
-            pods.append(_Pod(address.packed.hex(), endpoint.get("nodeName", ""), ready, for_nodes, for_zones))
+            pods.append(
+                _Pod(
+                    address.packed.hex(), endpoint.get("nodeName", ""), ready, for_nodes, for_zones
+                )
+            )
     metadata = body["metadata"]
     service = f"{metadata['namespace']}/{metadata['labels']['kubernetes.io/service-name']}"
     return Slice(service, _ports_untrusted(body), json.dumps(pods, separators=(",", ":")), own_zone)
@@ -149,7 +183,12 @@ def read_slice_untrusted(node: str, body: Any) -> Slice:
 
 def _ports_untrusted(parent: Any) -> tuple[Port, ...]:
     ports = (port for port in parent.get("ports") or () if 0 < port.get("port", 0) <= 0xFFFF)
-    return _shared(tuple(Port(port.get("name", ""), PROTOCOLS[port.get("protocol", "TCP")], port["port"]) for port in ports))
+    return _shared(
+        tuple(
+            Port(port.get("name", ""), PROTOCOLS[port.get("protocol", "TCP")], port["port"])
+            for port in ports
+        )
+    )
 
 
 @lru_cache
@@ -158,14 +197,20 @@ def _shared(ports: tuple[Port, ...]) -> tuple[Port, ...]:
     return ports
 
 
-def frontends(name: str, service: Service, slices: Sequence[Slice], node: str, zone: str) -> Iterator[Frontend]:
+def frontends(
+    name: str, service: Service, slices: Sequence[Slice], node: str, zone: str
+) -> Iterator[Frontend]:
     """One for each address and port, as this node sees it. ``zone`` is empty if it is unknown."""
     is_too_large = _is_too_large(service, slices)
     targets = {} if is_too_large else _targets(slices)
     for address in service.addresses:
         for port in service.ports:
-            frontend = Frontend(name, address.packed, port.protocol, port.number, (), address.external)
-            frontend = frontend._replace(policy_local=address.policy_local, has_affinity=service.has_affinity)
+            frontend = Frontend(
+                name, address.packed, port.protocol, port.number, (), address.external
+            )
+            frontend = frontend._replace(
+                policy_local=address.policy_local, has_affinity=service.has_affinity
+            )
             if is_too_large:
                 yield frontend._replace(obstacle=Obstacle.TOO_LARGE)
                 continue
@@ -177,7 +222,8 @@ def frontends(name: str, service: Service, slices: Sequence[Slice], node: str, z
             preferred_node = node if by_node else ""
             preferred_zone = zone if by_zone else ""
             endpoints = tuple(
-                Endpoint(*target, pod.node, _rank(pod, preferred_node, preferred_zone)) for target, pod in sorted(pods.items())
+                Endpoint(*target, pod.node, _rank(pod, preferred_node, preferred_zone))
+                for target, pod in sorted(pods.items())
             )
             # kube-proxy would choose by the zone of this node, and without it we cannot make the same choice.
             lacks_zone = bool(ready) and by_zone and not zone
@@ -187,14 +233,21 @@ def frontends(name: str, service: Service, slices: Sequence[Slice], node: str, z
 
 def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]:
     """Its addresses of kubecarp at which no port leads to a pod. The pods of a Service that is too large are not listed."""
-    served = {frontend.address for frontend in found if frontend.endpoints or frontend.obstacle is Obstacle.TOO_LARGE}
+    served = {
+        frontend.address
+        for frontend in found
+        if frontend.endpoints or frontend.obstacle is Obstacle.TOO_LARGE
+    }
     empty = {frontend.address for frontend in found} - served
     return tuple(text for packed, text in service.assigned if packed in empty)
 
 
 def with_hosts(frontend: Frontend, owners: Mapping[bytes, str]) -> Frontend:
     """Some endpoints name no node but have the address of one, as those of the API servers do."""
-    endpoints = (pod if pod.host else pod._replace(host=owners.get(pod.address, "")) for pod in frontend.endpoints)
+    endpoints = (
+        pod if pod.host else pod._replace(host=owners.get(pod.address, ""))
+        for pod in frontend.endpoints
+    )
     return frontend._replace(endpoints=tuple(endpoints))
 
 
@@ -219,7 +272,9 @@ def _targets(slices: Iterable[Slice]) -> dict[tuple[str, int], list[tuple[int, l
     return targets
 
 
-def _pods(targets: Iterable[tuple[int, list[_Pod]]], address_size: int) -> dict[tuple[bytes, int], _Pod]:
+def _pods(
+    targets: Iterable[tuple[int, list[_Pod]]], address_size: int
+) -> dict[tuple[bytes, int], _Pod]:
     """By address and port. A named port can have another number in each slice, and a pod can be in two slices for a moment."""
     found: dict[tuple[bytes, int], _Pod] = {}
     for number, pods in targets:

@@ -38,7 +38,9 @@ class Control(Connection):
     def _unreachable(self, error: OSError | ValueError) -> Exception:
         if isinstance(error, (FileNotFoundError, ConnectionRefusedError)):
             return SidecarGone("")
-        return SidecarGone(f"the control socket {self._path} cannot be used: {getattr(error, 'strerror', None) or error}")
+        return SidecarGone(
+            f"the control socket {self._path} cannot be used: {getattr(error, 'strerror', None) or error}"
+        )
 
     def _gone(self, silence: str = "") -> Exception:
         return SidecarGone(silence)
@@ -56,27 +58,44 @@ def reload(path: str) -> tuple[list[str], list[str]]:
         answer = control.ask(_RELOAD_S, command="reload")
     _expect_ok(answer)
     config = answer.get("result")
-    refused, problems = (config.get(key) for key in ("refused", "problems")) if isinstance(config, dict) else (None, None)
+    refused, problems = (
+        (config.get(key) for key in ("refused", "problems"))
+        if isinstance(config, dict)
+        else (None, None)
+    )
     return [str(name) for name in refused or ()], [str(problem) for problem in problems or ()]
 
 
 def handover(path: str, group: str, to: str | None, *, force: bool = False) -> None:
     """Begin a handover. Raises SidecarRefused, SidecarGone and BadAnswer."""
     with Control(path) as control:
-        _expect_ok(control.ask(_ANSWER_S, command="handover", group=group, to=to or None, force=force or None))
+        _expect_ok(
+            control.ask(
+                _ANSWER_S, command="handover", group=group, to=to or None, force=force or None
+            )
+        )
 
 
 def _expect_ok(answer: dict[str, Any]) -> None:
     if answer.get("ok") is not True:
         problems = answer.get("problems")
-        found = problems if isinstance(problems, list) and problems else [answer.get("error", "the sidecar refused")]
+        found = (
+            problems
+            if isinstance(problems, list) and problems
+            else [answer.get("error", "the sidecar refused")]
+        )
         raise SidecarRefused([str(problem) for problem in found])
 
 
 class Follower:
     """``run`` it in a thread of its own. It passes on each status, and None once when the sidecar has ended."""
 
-    def __init__(self, path: str, report: Callable[[dict[str, Any] | None], None], complain: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        path: str,
+        report: Callable[[dict[str, Any] | None], None],
+        complain: Callable[[str], None],
+    ) -> None:
         self._path = path
         self._report = report
         self._complain = complain
@@ -159,5 +178,7 @@ class Follower:
 def _document_untrusted(answer: dict[str, Any]) -> dict[str, Any]:
     document = answer.get("result")
     if answer.get("ok") is not True or not isinstance(document, dict):
-        raise BadAnswer(f"the sidecar refused to report its status: {str(answer.get('error'))[:200]}")
+        raise BadAnswer(
+            f"the sidecar refused to report its status: {str(answer.get('error'))[:200]}"
+        )
     return document

@@ -31,13 +31,25 @@ from carp_agent.services import (
     with_hosts,
     without_pods,
 )
-from carp_common.detour_view import API_SERVICE, REWRITE_S, VIEW_FILE, Host, Spread, View, encode, encode_frontend
+from carp_common.detour_view import (
+    API_SERVICE,
+    REWRITE_S,
+    VIEW_FILE,
+    Host,
+    Spread,
+    View,
+    encode,
+    encode_frontend,
+)
 from carp_common.logs import Log
 
 _NODES = "/api/v1/nodes", ""
 _SERVICES = "/api/v1/services", "!service.kubernetes.io/service-proxy-name"
 _SLICES = "/apis/discovery.k8s.io/v1/endpointslices", "!service.kubernetes.io/headless"
-_API_SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", "kubernetes.io/service-name=kubernetes"
+_API_SLICES = (
+    "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices",
+    "kubernetes.io/service-name=kubernetes",
+)
 _SPREAD_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/spread"
 _PAUSE_S = 0.5
 """Between two versions of the file. kube-proxy waits for 1 s."""
@@ -86,11 +98,19 @@ class ViewFile:
         self._cluster_ips = cluster_ips
         self._always_probe = always_probe
         self._changed, self._ended = threading.Event(), threading.Event()
-        self._services = Collection(connect(), *_SERVICES, read_service_untrusted, self._changed.set)
-        self._slices = Collection(connect(), *_SLICES, partial(read_slice_untrusted, node), self._changed.set)
-        self._api_slices = Collection(connect(), *_API_SLICES, partial(read_slice_untrusted, node), self._changed.set)
+        self._services = Collection(
+            connect(), *_SERVICES, read_service_untrusted, self._changed.set
+        )
+        self._slices = Collection(
+            connect(), *_SLICES, partial(read_slice_untrusted, node), self._changed.set
+        )
+        self._api_slices = Collection(
+            connect(), *_API_SLICES, partial(read_slice_untrusted, node), self._changed.set
+        )
         self._hosts = Collection(connect(), *_NODES, read_node_untrusted, self._changed.set)
-        self._spread = Collection(connect(), *_SPREAD_GROUPS, read_group_untrusted, self._changed.set)
+        self._spread = Collection(
+            connect(), *_SPREAD_GROUPS, read_group_untrusted, self._changed.set
+        )
         self._own_groups = frozenset[str]()
         self._watched: set[str] = set()
         """The names of the watches that have begun."""
@@ -138,7 +158,12 @@ class ViewFile:
         rewrite_at = 0.0
         while not ended.is_set():
             self._changed.clear()
-            problem = self._defect or self._services.problem or self._slices.problem or self._hosts.problem
+            problem = (
+                self._defect
+                or self._services.problem
+                or self._slices.problem
+                or self._hosts.problem
+            )
             lines = [encode(View(self._node, problem=problem))] if problem else self._render()
             # The detour drops a view that is not written now and then, because it takes the agent for dead.
             is_due = lines != self._written or time.monotonic() >= rewrite_at
@@ -165,8 +190,14 @@ class ViewFile:
 
     def _report(self, problem: str) -> None:
         services = {} if problem else self._lines
-        empty = tuple((name, address) for (name, *_), rendered in services.items() for address in rendered.without_pods)
-        news = ViewNews(problem or self._services.delay or self._slices.delay or self._hosts.delay, empty)
+        empty = tuple(
+            (name, address)
+            for (name, *_), rendered in services.items()
+            for address in rendered.without_pods
+        )
+        news = ViewNews(
+            problem or self._services.delay or self._slices.delay or self._hosts.delay, empty
+        )
         if news != self._news:
             self._news = news
             self._on_change(news)
@@ -187,7 +218,9 @@ class ViewFile:
         needs_pods = bool(ours) or self._cluster_ips
         slices = self._read_slices(needs_pods=needs_pods, has_api_service=API_SERVICE in services)
         if slices and not self._covers_api:
-            self._covers_api = pod_count(part for part in slices.values() if part.service == API_SERVICE) > 1
+            self._covers_api = (
+                pod_count(part for part in slices.values() if part.service == API_SERVICE) > 1
+            )
         if not (needs_pods or self._covers_api or self._always_probe):
             self._lines = {}
             return [encode(View(self._node))]
@@ -197,7 +230,12 @@ class ViewFile:
             return None
         with_address = tuple(sorted(host for host in hosts.values() if host.addresses))
         self._note_owners(with_address)
-        head = View(self._node, with_address, addresses=tuple(sorted(ours.values())), spread=self._own_spread())
+        head = View(
+            self._node,
+            with_address,
+            addresses=tuple(sorted(ours.values())),
+            spread=self._own_spread(),
+        )
         return [encode(head), *self._frontends(services, slices, set(ours))]
 
     def _read_slices(self, *, needs_pods: bool, has_api_service: bool) -> dict[str, Slice] | None:
@@ -213,7 +251,11 @@ class ViewFile:
     def _note_owners(self, hosts: tuple[Host, ...]) -> None:
         # If a new node has got the address of a lost one, the new one comes last and wins.
         by_readiness = sorted(hosts, key=lambda host: host.ready)
-        owners = {ip_address(address).packed: host.name for host in by_readiness for address in host.addresses}
+        owners = {
+            ip_address(address).packed: host.name
+            for host in by_readiness
+            for address in host.addresses
+        }
         if owners != self._owners:
             self._owners = owners
             self._lines = {}  # Each of them may name the former owner of an address.
@@ -221,9 +263,15 @@ class ViewFile:
     def _own_spread(self) -> tuple[Spread, ...]:
         """If the groups cannot be read, masters serve alone, and the rest of the detour works on."""
         groups = {} if self._spread.problem else self._spread.summaries() or {}
-        return tuple(spread for key, spread in sorted(groups.items()) if key.removeprefix("/") in self._own_groups)
+        return tuple(
+            spread
+            for key, spread in sorted(groups.items())
+            if key.removeprefix("/") in self._own_groups
+        )
 
-    def _frontends(self, services: dict[str, Service], slices: dict[str, Slice], ours: set[bytes]) -> list[bytes]:
+    def _frontends(
+        self, services: dict[str, Service], slices: dict[str, Slice], ours: set[bytes]
+    ) -> list[bytes]:
         # We learn the zone of this node from its pods. A slice that has none of them has an empty one.
         zone = max((part.own_zone for part in slices.values()), default="")
         slices_of = defaultdict(list)
@@ -233,11 +281,15 @@ class ViewFile:
         known = self._lines
         self._lines = {}
         for name, whole in sorted(services.items()):
-            addresses = tuple(address for address in whole.addresses if self._is_listed(name, address, ours))
+            addresses = tuple(
+                address for address in whole.addresses if self._is_listed(name, address, ours)
+            )
             if not addresses:
                 continue
             inputs = name, whole._replace(addresses=addresses), tuple(slices_of[name]), zone
-            self._lines[inputs] = known.pop(inputs) if inputs in known else self._render_service(*inputs)
+            self._lines[inputs] = (
+                known.pop(inputs) if inputs in known else self._render_service(*inputs)
+            )
         return [rendered.lines for rendered in self._lines.values()]
 
     def _is_listed(self, service: str, address: Address, ours: set[bytes]) -> bool:
@@ -246,6 +298,11 @@ class ViewFile:
             return address.packed in ours
         return self._cluster_ips or (service == API_SERVICE and self._covers_api)
 
-    def _render_service(self, name: str, service: Service, parts: tuple[Slice, ...], zone: str) -> _Rendered:
-        found = [with_hosts(frontend, self._owners) for frontend in frontends(name, service, parts, self._node, zone)]
+    def _render_service(
+        self, name: str, service: Service, parts: tuple[Slice, ...], zone: str
+    ) -> _Rendered:
+        found = [
+            with_hosts(frontend, self._owners)
+            for frontend in frontends(name, service, parts, self._node, zone)
+        ]
         return _Rendered(b"".join(map(encode_frontend, found)), without_pods(service, found))

@@ -83,7 +83,9 @@ class Watcher(ListWatch):
 
     def _watch_untrusted(self) -> None:
         """Until the server ends it. The next time lists again, which corrects everything that was missed."""
-        query = f"watch=1&fieldSelector=metadata.name%3D{self._node}&resourceVersion={self._version}"
+        query = (
+            f"watch=1&fieldSelector=metadata.name%3D{self._node}&resourceVersion={self._version}"
+        )
         path = f"{PATH}?{query}&allowWatchBookmarks=true&timeoutSeconds={WATCH_S}"
         try:
             lines = self._open_watch(path)

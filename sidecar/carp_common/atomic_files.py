@@ -10,7 +10,13 @@ _FOR_GROUP = 0o640
 
 
 def replace_file(
-    path: Path, data: bytes, *, mode: int = 0o600, for_group: bool = False, durable: bool = True, own_draft: Path | None = None
+    path: Path,
+    data: bytes,
+    *,
+    mode: int = 0o600,
+    for_group: bool = False,
+    durable: bool = True,
+    own_draft: Path | None = None,
 ) -> None:
     """Write a draft, and rename it to ``path``. Raises OSError, and then the old file stays.
 

@@ -127,7 +127,9 @@ class Subnet(NamedTuple):
 
     def has(self, other: bytes) -> bool:
         differences = int.from_bytes(self.address) ^ int.from_bytes(other)
-        return len(other) == len(self.address) and not differences >> (8 * len(other) - self.prefix_length)
+        return len(other) == len(self.address) and not differences >> (
+            8 * len(other) - self.prefix_length
+        )
 
 
 class View(NamedTuple):
@@ -165,7 +167,12 @@ class View(NamedTuple):
 
     def pods_on(self, host: str) -> frozenset[bytes]:
         """The addresses of the endpoints on a host."""
-        return frozenset(endpoint.address for frontend in self.frontends for endpoint in frontend.endpoints if endpoint.host == host)
+        return frozenset(
+            endpoint.address
+            for frontend in self.frontends
+            for endpoint in frontend.endpoints
+            if endpoint.host == host
+        )
 
     def sizes(self) -> set[int]:
         """The IP versions of the addresses, as their sizes."""
@@ -174,8 +181,14 @@ class View(NamedTuple):
     def node_addresses(self, size: int) -> dict[str, str]:
         """By node, its first InternalIP of this size. A kubelet may mistake the address of a Service for one."""
         of_services = set(self.addresses)
-        candidates = ((host.name, address) for host in self.hosts for address in reversed(host.addresses))
-        return {name: address for name, address in candidates if size_of(address) == size and address not in of_services}
+        candidates = (
+            (host.name, address) for host in self.hosts for address in reversed(host.addresses)
+        )
+        return {
+            name: address
+            for name, address in candidates
+            if size_of(address) == size and address not in of_services
+        }
 
 
 def size_of(address: str) -> int:
@@ -190,13 +203,19 @@ def packed(address: str) -> bytes:
 
 def encode(view: View) -> bytes:
     """The file. Further frontends can be appended."""
-    head = json.dumps([view.node, view.hosts, view.addresses, view.problem, view.spread], separators=(",", ":")).encode()
+    head = json.dumps(
+        [view.node, view.hosts, view.addresses, view.problem, view.spread], separators=(",", ":")
+    ).encode()
     return b"".join([head, b"\n", *map(encode_frontend, view.frontends)])
 
 
 def encode_frontend(frontend: Frontend) -> bytes:
     endpoints = [(str(ip_address(address)), *rest) for address, *rest in frontend.endpoints]
-    texts = {"address": str(ip_address(frontend.address)), "sources": list(map(str, frontend.sources)), "endpoints": endpoints}
+    texts = {
+        "address": str(ip_address(frontend.address)),
+        "sources": list(map(str, frontend.sources)),
+        "endpoints": endpoints,
+    }
     return json.dumps(frontend._asdict() | texts, separators=(",", ":")).encode() + b"\n"
 
 
@@ -206,13 +225,22 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
     try:
         lines = io.BytesIO(data)
         node, listed, addresses, problem, groups = json.loads(lines.readline())
-        hosts = tuple(Host(name, tuple(host_addresses), ready) for name, host_addresses, ready in listed)
-        spread = tuple(Spread(tuple(of_group), tuple(map(sys.intern, nodes))) for of_group, nodes in groups)
+        hosts = tuple(
+            Host(name, tuple(host_addresses), ready) for name, host_addresses, ready in listed
+        )
+        spread = tuple(
+            Spread(tuple(of_group), tuple(map(sys.intern, nodes))) for of_group, nodes in groups
+        )
         # The lines themselves would need much memory. Python's hash has 64 bits and a random key.
-        found = [(hash(line), known.get(hash(line)) or _frontend_untrusted(json.loads(line))) for line in lines]
+        found = [
+            (hash(line), known.get(hash(line)) or _frontend_untrusted(json.loads(line)))
+            for line in lines
+        ]
         known.clear()
         known.update(found)
-        return View(node, hosts, tuple(frontend for _, frontend in found), tuple(addresses), problem, spread)
+        return View(
+            node, hosts, tuple(frontend for _, frontend in found), tuple(addresses), problem, spread
+        )
     except (TypeError, KeyError, RecursionError) as error:
         raise ValueError(str(error)) from error
 
@@ -221,17 +249,32 @@ def _frontend_untrusted(fields: Any) -> Frontend:
     address = ip_address(fields["address"])
     address_of_family = type(address)
     sources = tuple(map(ip_network, fields["sources"]))
-    if fields["protocol"] not in PROTOCOLS.values() or any(source.version != address.version for source in sources):
+    if fields["protocol"] not in PROTOCOLS.values() or any(
+        source.version != address.version for source in sources
+    ):
         raise ValueError(f"the protocol or the source ranges do not fit {address}")
     endpoints = tuple(
-        Endpoint(address_of_family(text).packed, _port_untrusted(port), sys.intern(host), Rank(rank))
+        Endpoint(
+            address_of_family(text).packed, _port_untrusted(port), sys.intern(host), Rank(rank)
+        )
         for text, port, host, rank in fields["endpoints"]
     )
     obstacle = Obstacle(fields["obstacle"]) if fields["obstacle"] else None
     port = _port_untrusted(fields["port"])
-    external, policy_local, has_affinity = (bool(fields[name]) for name in ("external", "policy_local", "has_affinity"))
+    external, policy_local, has_affinity = (
+        bool(fields[name]) for name in ("external", "policy_local", "has_affinity")
+    )
     key = address.packed, int(fields["protocol"]), port
-    return Frontend(str(fields["service"]), *key, endpoints, external, sources, obstacle, policy_local, has_affinity)
+    return Frontend(
+        str(fields["service"]),
+        *key,
+        endpoints,
+        external,
+        sources,
+        obstacle,
+        policy_local,
+        has_affinity,
+    )
 
 
 @lru_cache(typed=True)  # so that the pods share one object

@@ -37,7 +37,9 @@ class Inbox:
 class Worker:
     """A thread that runs one job after the other and puts each result into the inbox, as news of the kind the job was given."""
 
-    def __init__(self, name: str, inbox: Inbox, log: Log, at_end: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self, name: str, inbox: Inbox, log: Log, at_end: Callable[[], None] = lambda: None
+    ) -> None:
         self._name = name
         self._at_end = at_end
         self._inbox = inbox

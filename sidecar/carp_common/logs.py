@@ -10,7 +10,12 @@ from typing import Any, TextIO
 from carp_common.output import json_text
 from carp_common.times import write_time
 
-LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
+LEVELS = {
+    "debug": logging.DEBUG,
+    "info": logging.INFO,
+    "warning": logging.WARNING,
+    "error": logging.ERROR,
+}
 
 _QUEUED_LINES = 1000
 """Lines that wait for a slow reader. Further lines are dropped and counted."""
@@ -33,7 +38,8 @@ class JsonFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         fields = getattr(record, "fields", {})
         line: dict[str, Any] = {
-            "time": fields.get("time") or write_time(record.created),  # A change is logged a moment after it happened.
+            "time": fields.get("time")
+            or write_time(record.created),  # A change is logged a moment after it happened.
             "level": record.levelname.lower(),
             "logger": record.name,
             "msg": record.getMessage(),
@@ -98,7 +104,9 @@ class Logs(logging.Handler):
         wanted = self._queued
         with self._progress:
             if self._writer.is_alive() and not self._reader_hangs:
-                self._reader_hangs = not self._progress.wait_for(lambda: self._written >= wanted, _FLUSH_S)
+                self._reader_hangs = not self._progress.wait_for(
+                    lambda: self._written >= wanted, _FLUSH_S
+                )
 
     def close(self) -> None:
         """Write what waits, for at most a second, and stop."""
@@ -146,7 +154,9 @@ class Logs(logging.Handler):
         self._dropped -= dropped  # Another thread may have dropped one more meanwhile.
         sentence = f"{dropped} log lines were dropped because the reader was too slow"
         if self._program:
-            sentence = self.format(logging.LogRecord(self._program, logging.WARNING, "", 0, sentence, None, None))
+            sentence = self.format(
+                logging.LogRecord(self._program, logging.WARNING, "", 0, sentence, None, None)
+            )
         return f"{sentence}\n"
 
 
@@ -174,7 +184,9 @@ class Log:
 
     def crash(self, what: str, error: BaseException) -> None:
         """An unexpected exception: a defect, with its traceback."""
-        self._logger.error("%s failed because of an internal error; please report it", what, exc_info=error)
+        self._logger.error(
+            "%s failed because of an internal error; please report it", what, exc_info=error
+        )
 
     def flush(self) -> None:
         """Wait until the lines so far are written, unless the reader hangs. Python does this when the process ends."""

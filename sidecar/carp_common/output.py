@@ -14,7 +14,9 @@ def printable(text: object) -> str:
     line = str(text)
     if line.isprintable():
         return line
-    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in line)
+    return "".join(
+        character if character.isprintable() else ascii(character)[1:-1] for character in line
+    )
 
 
 def shell_word(text: object) -> str:
@@ -24,7 +26,11 @@ def shell_word(text: object) -> str:
     word = str(text)
     if word.isprintable():
         return shlex.quote(word)
-    return "$'" + os.fsencode(word).decode("latin-1").encode("unicode_escape").decode().replace("'", r"\'") + "'"
+    return (
+        "$'"
+        + os.fsencode(word).decode("latin-1").encode("unicode_escape").decode().replace("'", r"\'")
+        + "'"
+    )
 
 
 def json_text(document: object, *, indent: int | None = None) -> str:

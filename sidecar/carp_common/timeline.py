@@ -17,7 +17,19 @@ _BEFORE_S, _AFTER_S = 2.0, 5.0
 """What happened this long before the last advert of the old master, and this long after the takeover, belongs to the failover."""
 _RACE_S = 1.0
 """A member that steps down this soon after it took over has lost a race."""
-_EVENTS = frozenset({"address-conflict", "demotion", "health", "link", "master", "race", "serving", "split-brain", "transition"})
+_EVENTS = frozenset(
+    {
+        "address-conflict",
+        "demotion",
+        "health",
+        "link",
+        "master",
+        "race",
+        "serving",
+        "split-brain",
+        "transition",
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,9 +60,15 @@ class Failover:
 
 def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | None:
     """The last failover of ``group`` in the ``logs`` of its members; None if they have none."""
-    changes = [(at, member, change) for member, lines in logs.items() for at, change in _changes(group, lines)]
+    changes = [
+        (at, member, change)
+        for member, lines in logs.items()
+        for at, change in _changes(group, lines)
+    ]
     takeovers = [
-        (at, member, change) for at, member, change in changes if _is_takeover(change) and not _was_race(at, member, change, changes)
+        (at, member, change)
+        for at, member, change in changes
+        if _is_takeover(change) and not _was_race(at, member, change, changes)
     ]
     if not takeovers:
         return None
@@ -69,7 +87,9 @@ def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | N
     moments.sort(key=lambda moment: moment.after_s)
     # The sentence is "BACKUP -> MASTER: why". We only show its end, and decide nothing by it.
     reason = str(takeover.get("msg", "")).partition(": ")[2]
-    return Failover(group, datetime.fromtimestamp(began, UTC), master, reason, tuple(moments), states)
+    return Failover(
+        group, datetime.fromtimestamp(began, UTC), master, reason, tuple(moments), states
+    )
 
 
 def groups_in(lines: Iterable[str]) -> set[str]:
@@ -88,24 +108,39 @@ def _changes(group: str, lines: Iterable[str]) -> Iterator[tuple[float, dict[str
         _, brace, rest = line.partition("{")  # a container runtime may have put the time in front
         try:
             change = json.loads(brace + rest)
-            if change["event"] == "host" or (change["group"] == group and change["event"] in _EVENTS):
+            if change["event"] == "host" or (
+                change["group"] == group and change["event"] in _EVENTS
+            ):
                 yield datetime.fromisoformat(change["time"]).timestamp(), change
         except (KeyError, TypeError, ValueError, RecursionError):
             continue
 
 
 def _is_takeover(change: Mapping[str, Any]) -> bool:
-    return change["event"] == "transition" and (change.get("from"), change.get("to")) == ("BACKUP", "MASTER")
+    return change["event"] == "transition" and (change.get("from"), change.get("to")) == (
+        "BACKUP",
+        "MASTER",
+    )
 
 
-def _was_race(at: float, member: str, _: Mapping[str, Any], changes: Iterable[tuple[float, str, Mapping[str, Any]]]) -> bool:
+def _was_race(
+    at: float,
+    member: str,
+    _: Mapping[str, Any],
+    changes: Iterable[tuple[float, str, Mapping[str, Any]]],
+) -> bool:
     """Whether the member stepped down a moment later, because a better one took over at the same time."""
-    return any(one == member and 0 <= when - at <= _RACE_S and change.get("reason") == "better-master" for when, one, change in changes)
+    return any(
+        one == member and 0 <= when - at <= _RACE_S and change.get("reason") == "better-master"
+        for when, one, change in changes
+    )
 
 
 def _silence(master: str, takeover: Mapping[str, Any]) -> Iterator[Moment]:
     """The last advert of the old master and the first question to it, from the fields of the transition."""
-    source, silent_s, asked_s = (takeover.get(name) for name in ("predecessor", "silent_s", "asked_s"))
+    source, silent_s, asked_s = (
+        takeover.get(name) for name in ("predecessor", "silent_s", "asked_s")
+    )
     if source and isinstance(silent_s, float):
         yield Moment(-silent_s, master, f"the last advert of {source} before the takeover")
     if source and isinstance(asked_s, float):

@@ -54,7 +54,9 @@ def timeline_page(failover: Failover) -> str:
         cells = []
         for member in members:
             # A master that has died cannot log it. So after the takeover, one that logs nothing more loses its colour.
-            is_former_master = moment.after_s >= 0 and member != failover.master and states[member] == "MASTER"
+            is_former_master = (
+                moment.after_s >= 0 and member != failover.master and states[member] == "MASTER"
+            )
             if is_former_master and last_row.get(member, -1) < number:
                 states[member] = ""
             text = moment.text if member == moment.member else ""

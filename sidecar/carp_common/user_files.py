@@ -22,8 +22,15 @@ _WRITER_S = 0.25
 """A program has this long to open the other end of a named pipe."""
 _SILENCE_S = 300.0
 """A pipe that has a writer may be silent this long. In ``<(sops -d FILE)``, somebody may have to type a passphrase first."""
-_FLAGS = os.O_RDONLY | getattr(os, "O_NONBLOCK", 0) | getattr(os, "O_BINARY", 0)  # Windows has only the last one.
-_NO_FILES = {stat.S_IFDIR: "a directory", stat.S_IFCHR: "a device", stat.S_IFBLK: "a device", stat.S_IFSOCK: "a socket"}
+_FLAGS = (
+    os.O_RDONLY | getattr(os, "O_NONBLOCK", 0) | getattr(os, "O_BINARY", 0)
+)  # Windows has only the last one.
+_NO_FILES = {
+    stat.S_IFDIR: "a directory",
+    stat.S_IFCHR: "a device",
+    stat.S_IFBLK: "a device",
+    stat.S_IFSOCK: "a socket",
+}
 
 
 class BadFile(ConfigError):
@@ -51,7 +58,9 @@ def read_text(path: str, limit: int, *, stdin: bool = False, damaged: bool = Fal
         raise BadFile(path, str(error)) from error
 
 
-def read_bytes(path: str, limit: int, *, if_missing: str = "give the right path") -> tuple[bytes, int]:
+def read_bytes(
+    path: str, limit: int, *, if_missing: str = "give the right path"
+) -> tuple[bytes, int]:
     """The content and the permissions of a file or a pipe. Raises BadFile."""
     try:
         # We look before we open, because opening a device can have an effect: /dev/watchdog would restart the host.
@@ -66,18 +75,25 @@ def read_bytes(path: str, limit: int, *, if_missing: str = "give the right path"
         finally:
             os.close(file)
     except PermissionError as error:
-        raise UnreadableFile(path, f"cannot be read: {error.strerror}; {_how_to_allow(path)}") from error
+        raise UnreadableFile(
+            path, f"cannot be read: {error.strerror}; {_how_to_allow(path)}"
+        ) from error
     except OSError as error:
         raise UnreadableFile(path, f"cannot be read: {error.strerror}; {if_missing}") from error
     except ValueError as error:
-        raise UnreadableFile(path, "cannot be read: a path cannot have such characters here; give the right path") from error
+        raise UnreadableFile(
+            path, "cannot be read: a path cannot have such characters here; give the right path"
+        ) from error
     _check_size(path, len(data), limit)
     return bytes(data), mode
 
 
 def _check_size(path: str, size: int, limit: int) -> None:
     if size > limit:
-        raise BadFile(path, f"is larger than {limit / MB:g} MB, the limit for such a file; check that it is the right one")
+        raise BadFile(
+            path,
+            f"is larger than {limit / MB:g} MB, the limit for such a file; check that it is the right one",
+        )
 
 
 def _content(file: int, limit: int) -> bytearray:
@@ -91,7 +107,9 @@ def _content(file: int, limit: int) -> bytearray:
         except BlockingIOError:
             has_writer = True
             if not _readable(file, _SILENCE_S):
-                raise OSError(errno.ETIMEDOUT, f"it is a pipe that was silent for {_SILENCE_S:g} s") from None
+                raise OSError(
+                    errno.ETIMEDOUT, f"it is a pipe that was silent for {_SILENCE_S:g} s"
+                ) from None
             continue
         if not chunk:
             break
@@ -130,6 +148,8 @@ def _how_to_allow(path: str) -> str:
         return f"run this command with sudo, or {advice}" if user else advice
     if owner == user:
         return f"run: chmod u+r {shell_word(path)}"
-    if owner == 0:  # Giving root's key away would help this command, and keep the service from reading it.
+    if (
+        owner == 0
+    ):  # Giving root's key away would help this command, and keep the service from reading it.
         return "it belongs to root, so run this command with sudo"
     return f"it belongs to user {owner}, and this process runs as user {user}: let it belong to user {user}"

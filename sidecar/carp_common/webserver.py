@@ -58,10 +58,15 @@ class WebServer:
     second, which protects the elections of a process. But it also lets a busy client hold up all others at its socket.
     """
 
-    def __init__(self, host: str, port: int, page: _Pages, *, dual_stack: bool = True, rationed: bool = True) -> None:
+    def __init__(
+        self, host: str, port: int, page: _Pages, *, dual_stack: bool = True, rationed: bool = True
+    ) -> None:
         if not host:
             host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"
-        self._servers = [_Server(listening, page, rationed=rationed) for listening in _listen(host, port, dual_stack=dual_stack)]
+        self._servers = [
+            _Server(listening, page, rationed=rationed)
+            for listening in _listen(host, port, dual_stack=dual_stack)
+        ]
 
     @property
     def bound(self) -> tuple[str, int]:
@@ -97,7 +102,14 @@ class WebServer:
 
 
 def listen_when_possible(
-    host: str, port: int, page: _Pages, *, retry_s: float, stop: threading.Event, complain: Callable[[str], None], rationed: bool = True
+    host: str,
+    port: int,
+    page: _Pages,
+    *,
+    retry_s: float,
+    stop: threading.Event,
+    complain: Callable[[str], None],
+    rationed: bool = True,
 ) -> WebServer | None:
     """Try until it works, because the address may belong to an interface that comes later. None if ``stop`` is set before that."""
     complained = False
@@ -106,7 +118,9 @@ def listen_when_possible(
             return WebServer(host, port, page, rationed=rationed)
         except OSError as error:
             if not complained:
-                complain(f"cannot listen on {host}:{port} for metrics: {error.strerror or error}; trying again")
+                complain(
+                    f"cannot listen on {host}:{port} for metrics: {error.strerror or error}; trying again"
+                )
             complained = True
         stop.wait(retry_s)
     return None
@@ -115,7 +129,12 @@ def listen_when_possible(
 def _listen(host: str, port: int, *, dual_stack: bool) -> list[socket.socket]:
     """A socket for all hosts and, at the same port, one for this host. TCP prefers the one with the more specific address."""
     family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
-    listen = partial(socket.create_server, family=family, backlog=_QUEUE, dualstack_ipv6=dual_stack and family == socket.AF_INET6)
+    listen = partial(
+        socket.create_server,
+        family=family,
+        backlog=_QUEUE,
+        dualstack_ipv6=dual_stack and family == socket.AF_INET6,
+    )
     listening = [listen(address)]
     if this_host := _THIS_HOST.get(str(address[0])):
         # Only now, so that a port of another program is refused and not shared.
@@ -189,7 +208,9 @@ class _Server:
             self._starts.append(now)
             connection, request = self.ready.popleft()
             try:
-                threading.Thread(target=self._answer, args=(connection, request), daemon=True).start()
+                threading.Thread(
+                    target=self._answer, args=(connection, request), daemon=True
+                ).start()
             except RuntimeError:  # The process has reached its limit of threads.
                 self._release(connection)
 
@@ -221,7 +242,9 @@ class _Server:
         request += data
         has_whole_head = b"\n\r\n" in request or b"\n\n" in request
         is_too_long = len(request) > _REQUEST_BYTES  # http.server then answers with an error.
-        has_ended_after_a_line = not data and request.endswith(b"\n")  # as with `echo GET /healthz | nc`
+        has_ended_after_a_line = not data and request.endswith(
+            b"\n"
+        )  # as with `echo GET /healthz | nc`
         if has_whole_head or is_too_long or has_ended_after_a_line:
             del self.silent[connection]
             self.ready.append((connection, bytes(request)))

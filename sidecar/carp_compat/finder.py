@@ -17,7 +17,9 @@ from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES
 class OldImportFinder:
     """An entry of ``sys.meta_path``. It leaves all modules that are not in the table to the other finders."""
 
-    def find_spec(self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None, /) -> ModuleSpec | None:
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None, /
+    ) -> ModuleSpec | None:
         """How to load ``fullname``, if it or one of its names has moved."""
         if fullname not in MOVED_MODULES and fullname not in MOVED_NAMES:
             return None

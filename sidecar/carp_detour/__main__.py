@@ -40,18 +40,29 @@ def build_parser() -> argparse.ArgumentParser:
     """The parser."""
     parser = argparse.ArgumentParser("carp-detour", description=_DESCRIPTION)
     parser.add_argument("--version", action="version", version=f"carp-detour {__version__}")
-    commands = parser.add_subparsers(dest="command", metavar="COMMAND", required=True, title="commands")
+    commands = parser.add_subparsers(
+        dest="command", metavar="COMMAND", required=True, title="commands"
+    )
     run = commands.add_parser("run", help="run in the foreground until SIGTERM or SIGINT")
-    run.add_argument("--folder", required=True, type=_folder, help="the folder that `carp-agent run --detour-folder` names")
+    run.add_argument(
+        "--folder",
+        required=True,
+        type=_folder,
+        help="the folder that `carp-agent run --detour-folder` names",
+    )
     text = f"reset the clients that wait for a host which has been silent for so long (default: {RESET_AFTER_S:g}s)"
-    run.add_argument("--reset-after", metavar="DURATION", type=_reset_after_s, default=RESET_AFTER_S, help=text)
+    run.add_argument(
+        "--reset-after", metavar="DURATION", type=_reset_after_s, default=RESET_AFTER_S, help=text
+    )
     run.add_argument("--log-level", choices=tuple(LEVELS), default="info", help="(default: info)")
     return parser
 
 
 def _folder(text: str) -> Path:
     if not (os.access(text, os.W_OK | os.X_OK) and Path(text).is_dir()):
-        raise argparse.ArgumentTypeError(f"{printable(text)} is no folder that this user can write to; create it, or give another one")
+        raise argparse.ArgumentTypeError(
+            f"{printable(text)} is no folder that this user can write to; create it, or give another one"
+        )
     return Path(text)
 
 
@@ -59,7 +70,9 @@ def _reset_after_s(text: str) -> float:
     with contextlib.suppress(ValueError):
         if (seconds := parse_duration_s(text)) >= _SHORTEST_RESET_S:
             return seconds
-    raise argparse.ArgumentTypeError(f"{printable(text)} is no duration of 1s or more; write a number with its unit, such as 3s or 1m")
+    raise argparse.ArgumentTypeError(
+        f"{printable(text)} is no duration of 1s or more; write a number with its unit, such as 3s or 1m"
+    )
 
 
 def main() -> int:

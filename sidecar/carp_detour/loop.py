@@ -45,7 +45,9 @@ _NO_VIEW = "the agent has not listed the Services; if this lasts, look at its lo
 class Loop:
     """``run`` it in the main thread. A signal handler may call ``stop``."""
 
-    def __init__(self, folder: Path, parts: Sequence[Part], log: Log, reset_after_s: float = RESET_AFTER_S) -> None:
+    def __init__(
+        self, folder: Path, parts: Sequence[Part], log: Log, reset_after_s: float = RESET_AFTER_S
+    ) -> None:
         self._folder, self._parts, self._log = folder, parts, log
         self._inbox = Inbox()
         self._prober = Prober(partial(self._inbox.put, "findings"), reset_after_s)
@@ -124,7 +126,11 @@ class Loop:
         self._trust_proxy_until = time.monotonic() + _TRUST_PROXY_S
         before, self._obstacle = self._obstacle, find_obstacle(self._netfilter)
         if self._obstacle != before:
-            self._log.info(f"the detour only reports dead hosts, because {self._obstacle}" if self._obstacle else "the detour is on")
+            self._log.info(
+                f"the detour only reports dead hosts, because {self._obstacle}"
+                if self._obstacle
+                else "the detour is on"
+            )
 
     def _read_view(self) -> None:
         path = self._folder / VIEW_FILE
@@ -171,7 +177,9 @@ class Loop:
         self._applied = view, findings
         for part in self._parts:
             self._attempt(part, "changing the rules", partial(self._update, part, view, findings))
-        changes = self._report.follow(findings, write_time(time.time()), has_rules=not self._obstacle)
+        changes = self._report.follow(
+            findings, write_time(time.time()), has_rules=not self._obstacle
+        )
         for host, sentence in changes.items():
             self._log.info(sentence, event="host", host=host)
         return True
@@ -184,14 +192,21 @@ class Loop:
             return
         view, findings = self._applied
         for part in self._parts:
-            step = partial(self._update, part, view, findings) if part in self._problems else part.renew
+            step = (
+                partial(self._update, part, view, findings)
+                if part in self._problems
+                else part.renew
+            )
             self._attempt(part, "changing the rules", step)
 
     def _write_status(self) -> None:
         """Also without a change, so that the agent sees that this process works."""
         reason = self._obstacle or (self._applied[0].problem if self._applied else _NO_VIEW)
         is_probing = bool(self._applied and self._completed and self._completed.hosts)
-        status: dict[str, Any] = {"active": not reason, "probing": is_probing} | self._report.status()
+        status: dict[str, Any] = {
+            "active": not reason,
+            "probing": is_probing,
+        } | self._report.status()
         problems = [*self._problems.values(), self._prober.problem]
         for part in self._parts:
             status |= part.status()
@@ -199,5 +214,9 @@ class Loop:
         if reason:
             status["reason"] = reason[:_SENTENCE]
         if any(problems):
-            status["problems"] = [problem[:_SENTENCE] for problem in dict.fromkeys(problems) if problem][:_MAX_PROBLEMS]
-        replace_file(self._folder / STATUS_FILE, json.dumps(status).encode(), mode=0o644, durable=False)
+            status["problems"] = [
+                problem[:_SENTENCE] for problem in dict.fromkeys(problems) if problem
+            ][:_MAX_PROBLEMS]
+        replace_file(
+            self._folder / STATUS_FILE, json.dumps(status).encode(), mode=0o644, durable=False
+        )

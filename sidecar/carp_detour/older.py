@@ -112,10 +112,16 @@ class PassingBack:
         warnings = problems + self._handover_warnings(view, verdicts, rings, held)
         return status | ({"handoverWarnings": warnings} if warnings else {})
 
-    def _handover_warnings(self, view: View, verdicts: Verdicts, rings: list[Ring], held: frozenset[bytes]) -> list[str]:
+    def _handover_warnings(
+        self, view: View, verdicts: Verdicts, rings: list[Ring], held: frozenset[bytes]
+    ) -> list[str]:
         """Finding them looks at every address and node, which is too much for each second."""
         if (given := (view, verdicts, rings, held)) != self._warned_for:
-            found = (warning for ring in rings for warning in handover_warnings(view, verdicts, ring, held))
+            found = (
+                warning
+                for ring in rings
+                for warning in handover_warnings(view, verdicts, ring, held)
+            )
             self._warnings, self._warned_for = list(dict.fromkeys(found)), given
         return self._warnings
 
@@ -127,18 +133,24 @@ class PassingBack:
         self._with_slots = _may_get_slots(view)
         self._planned = view, verdicts
 
-    def _keep_tables(self, addresses: list[tuple[int, bytes]], held: frozenset[bytes], now: float) -> list[str]:
+    def _keep_tables(
+        self, addresses: list[tuple[int, bytes]], held: frozenset[bytes], now: float
+    ) -> list[str]:
         """Returns the problems."""
         problems = []
         for size, table in self._tables.items():
             in_use = (address for address in self._count.in_use | held if len(address) == size)
-            claimed = claims.of_addresses(in_use, (address for address in held if len(address) == size))
+            claimed = claims.of_addresses(
+                in_use, (address for address in held if len(address) == size)
+            )
             try:
                 table.keep(self._rings.get(size), claimed, addresses, now)
             except OSError as error:
                 cause = table.features.explain(error, Feature.DUP, Feature.FIB)
                 version = 4 if size == 4 else 6
-                problems.append(f"open connections over IPv{version} are reset in a move, because {cause}")
+                problems.append(
+                    f"open connections over IPv{version} are reset in a move, because {cause}"
+                )
         return problems
 
     def _leave_rules(self) -> None:
@@ -151,7 +163,11 @@ class PassingBack:
 
 
 def _rings_of(view: View, verdicts: Verdicts, *, is_last: bool = False) -> dict[int, Ring]:
-    return {size: ring for size in view.sizes() if (ring := ring_of(view, verdicts, size, is_last=is_last))}
+    return {
+        size: ring
+        for size in view.sizes()
+        if (ring := ring_of(view, verdicts, size, is_last=is_last))
+    }
 
 
 def _may_get_slots(view: View) -> set[bytes]:
@@ -185,7 +201,13 @@ class _Table:
         if self.exists():
             self._netfilter.commit(self._table.remove())
 
-    def keep(self, ring: Ring | None, claimed: claims.Claims, addresses: list[tuple[int, bytes]], now: float) -> None:
+    def keep(
+        self,
+        ring: Ring | None,
+        claimed: claims.Claims,
+        addresses: list[tuple[int, bytes]],
+        now: float,
+    ) -> None:
         """Write the rules if they differ or are gone, and otherwise renew their leases. Without a ring, remove them."""
         if ring is None:
             self.remove()
@@ -205,7 +227,10 @@ class _Table:
 
     def _write(self, ring: Ring, uplink: Uplink, claimed: claims.Claims) -> None:
         wanted = ring, uplink, claimed
-        if wanted == self._written and fingerprint(self._netfilter, self._table) == self._fingerprint:
+        if (
+            wanted == self._written
+            and fingerprint(self._netfilter, self._table) == self._fingerprint
+        ):
             ring_rules.LEASES[self._size].renew(self._netfilter, [self._size])
             if ring.awaited:
                 ring_rules.AWAITING[self._size].renew(self._netfilter, [self._size])
@@ -220,7 +245,9 @@ class _Table:
         held = cut.intersection(address for _, address in addresses)
         if held:
             waiting = tickles.waiting_clients(self._netfilter, self._size)
-            tickles.wake(self._size, [tickle for tickle in waiting.values() if tickle.source in held])
+            tickles.wake(
+                self._size, [tickle for tickle in waiting.values() if tickle.source in held]
+            )
 
     def _rehearse(self, ring: Ring, neighbor: bytes, now: float) -> None:
         """Shows the firewall of this node a packet like a copy (``call_rules``). Any port of a Service does for that."""

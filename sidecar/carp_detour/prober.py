@@ -19,7 +19,12 @@ class Prober:
 
     def __init__(self, on_change: Callable[[], None], reset_after_s: float = RESET_AFTER_S) -> None:
         self._on_change = on_change
-        self._hosts, self._calls, self._pings, self._neighbors = Hosts(reset_after_s), Calls(), Pings(), Neighbors()
+        self._hosts, self._calls, self._pings, self._neighbors = (
+            Hosts(reset_after_s),
+            Calls(),
+            Pings(),
+            Neighbors(),
+        )
         self.view: View | None = None
         self.findings: Findings | None = None
         """None until the hosts of the first view have had time to answer."""
@@ -73,8 +78,12 @@ class Prober:
 
     def _greet(self, view: View) -> None:
         """Let new hosts answer before they are reported, or each would be unknown for a moment."""
-        others = [host.addresses for host in view.hosts if host.addresses and host.name != view.node]
-        self._pings.send_from([own for size in (4, 16) if (own := view.node_addresses(size).get(view.node))])
+        others = [
+            host.addresses for host in view.hosts if host.addresses and host.name != view.node
+        ]
+        self._pings.send_from(
+            [own for size in (4, 16) if (own := view.node_addresses(size).get(view.node))]
+        )
         self._pings.keep_only({address for addresses in others for address in addresses})
         self._pings.send(addresses[0] for addresses in others)
         time.sleep(_ANSWER_S)

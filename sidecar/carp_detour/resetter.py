@@ -36,19 +36,27 @@ class Resetter:
     def update(self, view: View, verdicts: Verdicts) -> None:  # noqa: ARG002  the plan of the translator follows from them
         if view is not self._view:
             self._view = view
-            self._watched = frozenset([*map(packed, view.addresses), *(frontend.address for frontend in view.frontends)])
+            self._watched = frozenset(
+                [*map(packed, view.addresses), *(frontend.address for frontend in view.frontends)]
+            )
         self.renew()
 
     def renew(self) -> None:
         problems = []
         for size, table in self._tables.items():
             watched = frozenset(address for address in self._watched if len(address) == size)
-            dead = frozenset(target for target in self._translator.plan.reset if target.is_tcp and len(target.address) == size)
+            dead = frozenset(
+                target
+                for target in self._translator.plan.reset
+                if target.is_tcp and len(target.address) == size
+            )
             try:
                 table.keep(watched, dead, self._translator.plan.watches)
             except OSError as error:
                 cause = table.features.explain(error, Feature.REJECT)
-                problems.append(f"clients of a dead pod are not reset, which needs Linux 5.10 or later: {cause}")
+                problems.append(
+                    f"clients of a dead pod are not reset, which needs Linux 5.10 or later: {cause}"
+                )
         self._problems = problems
 
     def status(self) -> dict[str, Any]:
@@ -74,7 +82,12 @@ class _Table:
         self._look_at = 0.0
         self._fingerprint: list[bytes] = []
 
-    def keep(self, watched: frozenset[bytes], dead: frozenset[Target], watches: frozenset[Target] = frozenset()) -> None:
+    def keep(
+        self,
+        watched: frozenset[bytes],
+        dead: frozenset[Target],
+        watches: frozenset[Target] = frozenset(),
+    ) -> None:
         """``watches``: as in the ``Plan``."""
         found = fingerprint(self._netfilter, self._table)
         if found != self._fingerprint:
@@ -94,21 +107,38 @@ class _Table:
             self._forget(tickles.elements(self._netfilter, self._size, rules.ENDED))
 
     def _doom(self, dead: frozenset[Target], watches: frozenset[Target]) -> None:
-        doomed = {rules.key_of(connection): connection for connection in connections_to(self._netfilter, dead)} if dead else {}
+        doomed = (
+            {
+                rules.key_of(connection): connection
+                for connection in connections_to(self._netfilter, dead)
+            }
+            if dead
+            else {}
+        )
         if dead != self._dead or not doomed.keys() <= self._doomed.keys():
             self._netfilter.commit([*rules.doom(self._size, doomed), *rules.renew(self._size)])
         self._dead, self._doomed, self._look_at = dead, doomed, time.monotonic() + _LOOK_AGAIN_S
         if doomed:
-            self._count_as_waiting([key for key, connection in doomed.items() if target_of(connection) in watches])
-            waiting = {key: tickle for key, tickle in tickles.waiting_clients(self._netfilter, self._size).items() if key in doomed}
+            self._count_as_waiting(
+                [key for key, connection in doomed.items() if target_of(connection) in watches]
+            )
+            waiting = {
+                key: tickle
+                for key, tickle in tickles.waiting_clients(self._netfilter, self._size).items()
+                if key in doomed
+            }
             self._forget(waiting)
             tickles.wake(self._size, list(waiting.values()))
 
     def _count_as_waiting(self, keys: list[bytes]) -> None:
         if keys:
-            with contextlib.suppress(OSError):  # The set may be full. Those that are in it still have to be woken.
+            with contextlib.suppress(
+                OSError
+            ):  # The set may be full. Those that are in it still have to be woken.
                 self._netfilter.commit(rules.count_as_waiting(self._size, keys))
 
     def _forget(self, keys: Iterable[bytes]) -> None:
         """Some clients, such as that of NFS, connect again from the same port. The old entry would lead them to the dead pod."""
-        conntrack.forget(self._netfilter, [self._doomed.pop(key) for key in keys if key in self._doomed])
+        conntrack.forget(
+            self._netfilter, [self._doomed.pop(key) for key in keys if key in self._doomed]
+        )

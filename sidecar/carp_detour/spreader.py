@@ -42,9 +42,13 @@ class Spreader:
             of_version = [offer for offer in offers if size_of(offer.address) == size]
             addresses = view.node_addresses(size) if of_version else {}
             table.own, table.wanted = addresses.get(view.node, ""), {}
-            decide = cache(partial(_decide, view.node, addresses, verdicts))  # Thousands of addresses may have the same nodes.
+            decide = cache(
+                partial(_decide, view.node, addresses, verdicts)
+            )  # Thousands of addresses may have the same nodes.
             for offer in of_version:
-                self._shares[offer.address], route = decide(offer._replace(address="", frontends=()))
+                self._shares[offer.address], route = decide(
+                    offer._replace(address="", frontends=())
+                )
                 table.wanted |= dict.fromkeys(offer.frontends, route) if route else {}
         self.renew()
 
@@ -53,9 +57,15 @@ class Spreader:
         addresses = local_addresses() if shares else []
         for size, table in self._tables.items():
             if problem := _keep(table, addresses):
-                shares |= {address: Share(problem=problem) for address in shares if size_of(address) == size}
+                shares |= {
+                    address: Share(problem=problem)
+                    for address in shares
+                    if size_of(address) == size
+                }
         held = {address for _, address in addresses}
-        self._reports = _reports({address: share for address, share in shares.items() if packed(address) in held})
+        self._reports = _reports(
+            {address: share for address, share in shares.items() if packed(address) in held}
+        )
 
     def status(self) -> dict[str, Any]:
         """Only the master reports an address, so that a pod that starts changes one CarpNode."""
@@ -77,11 +87,15 @@ def _keep(table: "_Table", addresses: list[tuple[int, bytes]]) -> str:
     return _BRIDGE if is_bridge else ""
 
 
-def _decide(own: str, addresses: dict[str, str], verdicts: Verdicts, offer: Offer) -> tuple[Share, rules.Route | None]:
+def _decide(
+    own: str, addresses: dict[str, str], verdicts: Verdicts, offer: Offer
+) -> tuple[Share, rules.Route | None]:
     """There is no route if this node would pass nothing on."""
     share = share_out(offer, own, addresses, verdicts)
     nodes = tuple(None if node == own else packed(addresses[node]) for node in share.nodes)
-    return share, rules.Route(nodes, owners(share.nodes), by_address=offer.has_affinity) if any(nodes) else None
+    return share, rules.Route(nodes, owners(share.nodes), by_address=offer.has_affinity) if any(
+        nodes
+    ) else None
 
 
 def _reports(shares: dict[str, Share]) -> list[dict[str, Any]]:
@@ -92,8 +106,13 @@ def _reports(shares: dict[str, Share]) -> list[dict[str, Any]]:
     for share, addresses in list(alike.items())[:_MOST_REPORTS]:
         slots = Counter(owners(share.nodes))
         nodes = [{"name": name, "slots": slots[place]} for place, name in enumerate(share.nodes)]
-        nodes += [{"name": name, "slots": 0, "reason": reason.value} for name, reason in share.left_out]
-        reports.append({"addresses": addresses[:_MOST_ADDRESSES], "nodes": nodes} | ({"problem": share.problem} if share.problem else {}))
+        nodes += [
+            {"name": name, "slots": 0, "reason": reason.value} for name, reason in share.left_out
+        ]
+        reports.append(
+            {"addresses": addresses[:_MOST_ADDRESSES], "nodes": nodes}
+            | ({"problem": share.problem} if share.problem else {})
+        )
     return reports
 
 
@@ -117,7 +136,9 @@ class _Table:
         """Write what differs, and renew the lease. Raises OSError."""
         before, self._in_kernel = self._in_kernel, None
         if routes:
-            has_table = bool(before) and fingerprint(self._netfilter, self._table) == self._fingerprint
+            has_table = (
+                bool(before) and fingerprint(self._netfilter, self._table) == self._fingerprint
+            )
             if not has_table or routes != before:
                 self._write(routes, has_table=has_table)
                 self._fingerprint = fingerprint(self._netfilter, self._table)
@@ -148,6 +169,8 @@ class _Table:
             else:
                 self._chains[route] = f"slots-{next(self._numbers)}"
                 messages += rules.add_chain(self._size, self._chains[route], route, copier)
-        messages += rules.lead(self._size, {key: self._chains[route] for key, route in routes.items()})
+        messages += rules.lead(
+            self._size, {key: self._chains[route] for key, route in routes.items()}
+        )
         messages += map(self._table.remove_chain, unused.values())
         self._netfilter.commit(messages)

@@ -52,12 +52,16 @@ class Translator:
         if pods := self._proxy.poll(self._done.dropped, now):
             self._planner.proxy_still_uses(pods, now)
         may_have_taken_over = self._view.spread and self._verdicts.silences.overdue
-        held = frozenset(address for _, address in (local_addresses() if may_have_taken_over else ()))
+        held = frozenset(
+            address for _, address in (local_addresses() if may_have_taken_over else ())
+        )
         plan = self._planner.plan(self._view, self._verdicts, now, held)
         # The rules come first, or kube-proxy could give a forgotten connection the same pod again.
         self._write(plan.translated)
         self._forget(plan.retried - self._done.retried, unless=conntrack.SEEN_REPLY)
-        self._forget(frozenset(target for target in plan.reset - self._done.reset if not target.is_tcp))
+        self._forget(
+            frozenset(target for target in plan.reset - self._done.reset if not target.is_tcp)
+        )
         self._forget(plan.lost - self._done.lost)
         if plan.translated != self._done.translated:
             self._forget(stale_flows(self._done.translated, self._view))
@@ -67,7 +71,9 @@ class Translator:
         skipped = list(dict(self._done.skipped).items())[:_MOST_SKIPPED]
         return {
             "translatedServices": len({frontend.service for frontend in self._in_kernel or ()}),
-            "skippedServices": [{"name": name, "reason": obstacle.value} for name, obstacle in skipped],
+            "skippedServices": [
+                {"name": name, "reason": obstacle.value} for name, obstacle in skipped
+            ],
         } | ({"problems": [_NO_FIB]} if self._lacks_fib and self._in_kernel else {})
 
     def close(self, view: View | None) -> None:  # noqa: ARG002  these rules never outlast the process
@@ -76,7 +82,11 @@ class Translator:
 
     def _write(self, frontends: tuple[Frontend, ...]) -> None:
         before, self._in_kernel = self._in_kernel, None
-        if frontends and frontends == before and fingerprint(self._netfilter, rules.TABLE) == self._fingerprint:
+        if (
+            frontends
+            and frontends == before
+            and fingerprint(self._netfilter, rules.TABLE) == self._fingerprint
+        ):
             sizes = {len(frontend.address) for frontend in frontends}
             for lease in rules.leases():
                 lease.renew(self._netfilter, sizes)
@@ -127,7 +137,9 @@ class _ProxyReader:
             self._read_at = now + _READ_PROXY_S
         elif now >= self._read_at:
             self._read_at = now + _READ_PROXY_S
-            self._thread = threading.Thread(target=self._search, args=(pods,), name="proxy", daemon=True)
+            self._thread = threading.Thread(
+                target=self._search, args=(pods,), name="proxy", daemon=True
+            )
             self._thread.start()
         return found
 
@@ -137,14 +149,22 @@ class _ProxyReader:
             self._found = pods_in_rules(netfilter, pods)
 
 
-def connections_to(netfilter: Netfilter, targets: frozenset[Target], *, unless: int = 0) -> list[conntrack.Connection]:
+def connections_to(
+    netfilter: Netfilter, targets: frozenset[Target], *, unless: int = 0
+) -> list[conntrack.Connection]:
     """Without those that have the status bit ``unless``. Raises OSError."""
     pods = {target.address for target in targets}
-    found = conntrack.connections(netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED | unless, hints=pods)
+    found = conntrack.connections(
+        netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED | unless, hints=pods
+    )
     return [connection for connection in found if target_of(connection) in targets]
 
 
 def target_of(connection: conntrack.Connection) -> Target:
     """Returns the frontend and the pod of a connection."""
     original, reply = connection.original, connection.reply
-    return Target((original.destination, original.protocol, original.destination_port), reply.source, reply.source_port)
+    return Target(
+        (original.destination, original.protocol, original.destination_port),
+        reply.source,
+        reply.source_port,
+    )

@@ -26,19 +26,32 @@ class CompatibleDigest:
     """
 
     def __init__(
-        self, password: bytes, vhid: int, addresses: Iterable[IPv4Address | IPv6Address], *, signs_link_local: bool = True
+        self,
+        password: bytes,
+        vhid: int,
+        addresses: Iterable[IPv4Address | IPv6Address],
+        *,
+        signs_link_local: bool = True,
     ) -> None:
         # The BSDs hash each address once, in ascending order and without a scope such as %eth0.
-        without_scope = {IPv6Address(int(a)) if isinstance(a, IPv6Address) else a for a in addresses}
+        without_scope = {
+            IPv6Address(int(a)) if isinstance(a, IPv6Address) else a for a in addresses
+        }
         # They search for the next address between all zeros and all ones, so they never find these two.
         hashed = without_scope - set(_NEVER_HASHED)
         ipv4 = sorted(address for address in hashed if isinstance(address, IPv4Address))
         ipv6 = sorted(address for address in hashed if isinstance(address, IPv6Address))
         start = _VERSION_AND_TYPE + bytes([vhid]) + b"".join(address.packed for address in ipv4)
         with_link_local = start + b"".join(address.packed for address in ipv6)
-        without_link_local = start + b"".join(address.packed for address in ipv6 if not address.is_link_local)
+        without_link_local = start + b"".join(
+            address.packed for address in ipv6 if not address.is_link_local
+        )
         # ``sign`` uses the first form. Most groups have no link-local address, so both are equal and only one is kept.
-        forms = [with_link_local, without_link_local] if signs_link_local else [without_link_local, with_link_local]
+        forms = (
+            [with_link_local, without_link_local]
+            if signs_link_local
+            else [without_link_local, with_link_local]
+        )
         key = password[:PASSWORD_LENGTH]
         self._contexts = [hmac.new(key, form, hashlib.sha1) for form in dict.fromkeys(forms)]
 
@@ -48,7 +61,10 @@ class CompatibleDigest:
 
     def verify(self, counter: int, digest: bytes) -> bool:
         """Whether either form gives this digest."""
-        return any(hmac.compare_digest(self._digest(context, counter), digest) for context in self._contexts)
+        return any(
+            hmac.compare_digest(self._digest(context, counter), digest)
+            for context in self._contexts
+        )
 
     @staticmethod
     def _digest(context: "hmac.HMAC", counter: int) -> bytes:

@@ -47,7 +47,10 @@ class CompatibleCodec:
         # OpenBSD accepts both forms of the digest, but its interface also has an automatic link-local address that we do not know.
         signs_link_local = not self._is_openbsd
         self._digests, *former = (
-            [CompatibleDigest(key, config.vhid, addresses, signs_link_local=signs_link_local) for key in keys]
+            [
+                CompatibleDigest(key, config.vhid, addresses, signs_link_local=signs_link_local)
+                for key in keys
+            ]
             for addresses in self._addresses
         )
         self._former = [digest for digests in former for digest in digests]
@@ -84,7 +87,11 @@ class CompatibleCodec:
 
     def repeat(self, now: float) -> list[bytes]:
         """The last packet with the digests of former address lists, for members that have not been changed yet."""
-        return [self._signed(self._last, digest) for digest in self._former_signers] if self._last and now < self._former_until else []
+        return (
+            [self._signed(self._last, digest) for digest in self._former_signers]
+            if self._last and now < self._former_until
+            else []
+        )
 
     def _signed(self, header: Header, digest: CompatibleDigest) -> bytes:
         packet = header._replace(digest=digest.sign(header.counter)).encode()
@@ -93,7 +100,10 @@ class CompatibleCodec:
 
     def has_signed(self, header: Header, data: bytes) -> bool:  # noqa: ARG002 - Strict signs every byte
         """Whether the digest of the packet was made with one of our keys."""
-        return any(digest.verify(header.counter, header.digest) for digest in (*self._digests, *self._former))
+        return any(
+            digest.verify(header.counter, header.digest)
+            for digest in (*self._digests, *self._former)
+        )
 
     def receive_untrusted(self, data: bytes, origin: Origin, now: float) -> Message:
         """A verified advert of another member. Raises BadPacket: those of the header, vhid, bad-digest, echo or twin.

@@ -39,7 +39,14 @@ __all__ = [
 import math
 from dataclasses import dataclass, field
 from enum import Enum
-from ipaddress import IPv4Address, IPv4Interface, IPv4Network, IPv6Address, IPv6Interface, IPv6Network
+from ipaddress import (
+    IPv4Address,
+    IPv4Interface,
+    IPv4Network,
+    IPv6Address,
+    IPv6Interface,
+    IPv6Network,
+)
 
 from .errors import Problem
 from .routes import Route, Rule
@@ -236,7 +243,9 @@ class Network:
 
     def serves(self, address: IPv4Address | IPv6Address) -> bool:
         """Whether the replies from this address have a way to some clients."""
-        return any(address in subnet for subnet in self.subnets) or any(route.to.version == address.version for route in self.routes)
+        return any(address in subnet for subnet in self.subnets) or any(
+            route.to.version == address.version for route in self.routes
+        )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -291,7 +300,9 @@ class GroupConfig:
     @property
     def may_be_fenced(self) -> bool:
         """Whether a fence is wanted and can keep up with the interval."""
-        return self.fence is not Fence.LIFETIME and self.advertisement_interval_s >= SHORTEST_FENCED_S
+        return (
+            self.fence is not Fence.LIFETIME and self.advertisement_interval_s >= SHORTEST_FENCED_S
+        )
 
     @property
     def silence_limit_s(self) -> float:

@@ -37,7 +37,11 @@ class Reading:
 
 
 def read_agent_document(
-    document: Mapping[str, Any], *, load_key: LoadKey, running: Iterable[GroupConfig] = (), allow_exec: bool = False
+    document: Mapping[str, Any],
+    *,
+    load_key: LoadKey,
+    running: Iterable[GroupConfig] = (),
+    allow_exec: bool = False,
 ) -> Reading:
     """Never fails: a group whose entry is refused stays as it is in ``running``, the groups of this process."""
     known = {group.name: group for group in running}
@@ -58,33 +62,46 @@ def read_agent_document(
         else:
             refused[group.name] = before
         for problem in own.found:
-            consequence = _without_setting(problem) if group.name in newest else _without_newest(before)
+            consequence = (
+                _without_setting(problem) if group.name in newest else _without_newest(before)
+            )
             problems.add(problem.place, f"{problem.message}; the group {consequence}")
         problems.ignored += own.ignored
     if not _names_all_groups(document):
-        problems.add("group", "this release cannot read which groups should run, so the groups that run now keep running")
+        problems.add(
+            "group",
+            "this release cannot read which groups should run, so the groups that run now keep running",
+        )
         order |= dict.fromkeys(known)
         refused |= {name: group for name, group in known.items() if name not in newest}
     _resolve_clashes(newest, refused, known, problems)
     chosen = newest | {name: group for name, group in refused.items() if group}
     config = read_settings(top, tuple(chosen[name] for name in order if name in chosen))
-    return Reading(config=config, problems=(*problems.found, *problems.ignored), refused=tuple(refused))
+    return Reading(
+        config=config, problems=(*problems.found, *problems.ignored), refused=tuple(refused)
+    )
 
 
 def _names_all_groups(document: Mapping[str, Any]) -> bool:
     """Whether a group that is not in the document is one that should not run."""
     entries = document.get("group")
-    return isinstance(entries, list) and all(isinstance(entry, Mapping) and is_name(entry.get("name")) for entry in entries)
+    return isinstance(entries, list) and all(
+        isinstance(entry, Mapping) and is_name(entry.get("name")) for entry in entries
+    )
 
 
-def _read_entry(table: object, index: int, problems: Problems, load_key: LoadKey, *, allow_exec: bool) -> GroupConfig:
+def _read_entry(
+    table: object, index: int, problems: Problems, load_key: LoadKey, *, allow_exec: bool
+) -> GroupConfig:
     """One group, without what is dispensable and cannot be read, and without programs that may not run."""
     name = table.get("name") if isinstance(table, Mapping) else None
     place = f"group[{name if is_name(name) else index}]"
     group = read_group(Fields(table, place, problems), load_key)
     # ``read_group`` fills in stand-ins for what it cannot read, such as a test of TCP port 1, and these must not run.
     # The checks are one dispensable setting, so the group does without all of them.
-    has_unreadable_check = any(_setting_of(problem) == "health_checks" for problem in problems.found)
+    has_unreadable_check = any(
+        _setting_of(problem) == "health_checks" for problem in problems.found
+    )
     checks = () if has_unreadable_check else group.health_checks
     if not allow_exec:
         forbidden_checks = [check.name for check in checks if isinstance(check.action, Exec)]
@@ -109,7 +126,11 @@ def _setting_of(problem: Problem) -> str:
 
 
 def _without_setting(problem: Problem) -> str:
-    return "runs without any health check" if _setting_of(problem) == "health_checks" else "runs without it"
+    return (
+        "runs without any health check"
+        if _setting_of(problem) == "health_checks"
+        else "runs without it"
+    )
 
 
 def _without_newest(before: GroupConfig | None) -> str:
@@ -117,15 +138,27 @@ def _without_newest(before: GroupConfig | None) -> str:
 
 
 def _resolve_clashes(
-    newest: dict[str, GroupConfig], refused: dict[str, GroupConfig | None], known: Mapping[str, GroupConfig], problems: Problems
+    newest: dict[str, GroupConfig],
+    refused: dict[str, GroupConfig | None],
+    known: Mapping[str, GroupConfig],
+    problems: Problems,
 ) -> None:
     """Two groups want the same address or VHID: what runs has it. What runs never clashes, so every round refuses a newer entry.
 
     Groups of a sync group may have different priorities while the operator carries on with an old version of one of them.
     """
-    while clash := next((one for one in find_clashes([*filter(None, refused.values()), *newest.values()]) if one[1] != "priority"), None):
+    while clash := next(
+        (
+            one
+            for one in find_clashes([*filter(None, refused.values()), *newest.values()])
+            if one[1] != "priority"
+        ),
+        None,
+    ):
         index, field, message = clash
         name = [*filter(None, refused.values()), *newest.values()][index].name
         del newest[name]
         refused[name] = known.get(name)
-        problems.add(f"group[{name}].{field}", f"{message}; the group {_without_newest(refused[name])}")
+        problems.add(
+            f"group[{name}].{field}", f"{message}; the group {_without_newest(refused[name])}"
+        )

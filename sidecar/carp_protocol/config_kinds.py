@@ -1,6 +1,18 @@
 """What a row of ``config_table`` consists of."""
 
-__all__ = ["Choice", "Duration", "Flag", "Kind", "ListOf", "Number", "Old", "Reach", "Setting", "Table", "Text"]
+__all__ = [
+    "Choice",
+    "Duration",
+    "Flag",
+    "Kind",
+    "ListOf",
+    "Number",
+    "Old",
+    "Reach",
+    "Setting",
+    "Table",
+    "Text",
+]
 
 from collections.abc import Callable, Iterable
 from dataclasses import KW_ONLY, MISSING, dataclass
@@ -54,7 +66,9 @@ class Choice:
     """One member of an enumeration, or one of some words."""
 
     def __init__(self, values: Iterable[Enum | str]) -> None:
-        self.by_word: dict[str, Enum | str] = {str(getattr(value, "value", value)): value for value in values}
+        self.by_word: dict[str, Enum | str] = {
+            str(getattr(value, "value", value)): value for value in values
+        }
 
 
 @dataclass

@@ -22,7 +22,14 @@ import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
-from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_address, ip_interface
+from ipaddress import (
+    IPv4Address,
+    IPv4Interface,
+    IPv6Address,
+    IPv6Interface,
+    ip_address,
+    ip_interface,
+)
 from typing import Any, TypeVar
 
 from carp_protocol.host_port import parse_host_port
@@ -50,7 +57,18 @@ from .config import (
     default_failure_threshold,
 )
 from .config_kinds import Choice, Duration, Flag, Kind, ListOf, Number, Setting, Table, Text
-from .config_table import ACTIONS, AUTHENTICATION, GROUP, HEALTH_CHECK, HTTP_GET, MAX_ADDRESSES, MAX_PATTERN, NETWORK, NEVER, PEERS
+from .config_table import (
+    ACTIONS,
+    AUTHENTICATION,
+    GROUP,
+    HEALTH_CHECK,
+    HTTP_GET,
+    MAX_ADDRESSES,
+    MAX_PATTERN,
+    NETWORK,
+    NEVER,
+    PEERS,
+)
 from .document import Fields, Problems
 from .durations import parse_duration_s
 from .errors import ConfigError
@@ -123,7 +141,11 @@ def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
         GROUP,
         {"detection": DEFAULT_DETECTION[authentication.mode]},
         addresses=tuple(addresses),
-        subnets=tuple(subnet for subnet in addresses.values() if subnet and subnet.network.prefixlen < subnet.max_prefixlen),
+        subnets=tuple(
+            subnet
+            for subnet in addresses.values()
+            if subnet and subnet.network.prefixlen < subnet.max_prefixlen
+        ),
         interface_pattern=_read_interface_pattern(fields),
         advskew=_read_advskew(fields),
         advertisement_interval_s=_read_interval_s(fields, authentication.mode),
@@ -149,19 +171,27 @@ def _check_combinations(fields: Fields, group: GroupConfig) -> None:
         fields.problem("required_checks", sentence)
     if group.fence is Fence.REQUIRED and not group.may_be_fenced:
         shortest = f"{SHORTEST_FENCED_S * 1000:g}ms"
-        fields.problem("fence", f"Required needs an advertisement_interval of at least {shortest}; lengthen it, or write Auto")
-    if group.prepare and authentication.mode is Mode.COMPATIBLE:
-        fields.problem("prepare", "a planned handover can wait for the successor in Strict mode only; remove it, and use the hook instead")
-    # A sync group moves by demotion. This dialect can only send a demotion as a worse advskew, which a backup ignores unless it preempts.
-    demotes_by_advskew = authentication.mode is Mode.COMPATIBLE and authentication.dialect is Dialect.COMMON
-    if group.sync_group and demotes_by_advskew and not group.preemption.enabled:
-        sentence = (
-            "in Compatible mode, a host takes over from a demoted one only with preemption = { enabled = true }; write it into each group"
+        fields.problem(
+            "fence",
+            f"Required needs an advertisement_interval of at least {shortest}; lengthen it, or write Auto",
         )
+    if group.prepare and authentication.mode is Mode.COMPATIBLE:
+        fields.problem(
+            "prepare",
+            "a planned handover can wait for the successor in Strict mode only; remove it, and use the hook instead",
+        )
+    # A sync group moves by demotion. This dialect can only send a demotion as a worse advskew, which a backup ignores unless it preempts.
+    demotes_by_advskew = (
+        authentication.mode is Mode.COMPATIBLE and authentication.dialect is Dialect.COMMON
+    )
+    if group.sync_group and demotes_by_advskew and not group.preemption.enabled:
+        sentence = "in Compatible mode, a host takes over from a demoted one only with preemption = { enabled = true }; write it into each group"
         fields.problem("sync_group", sentence)
 
 
-def _read_table(fields: Fields, table: Table, defaults: Mapping[str, Any] | None = None, **values: Any) -> Any:
+def _read_table(
+    fields: Fields, table: Table, defaults: Mapping[str, Any] | None = None, **values: Any
+) -> Any:
     """An object of the table's class. The caller has read the attributes in ``values``, and knows ``defaults`` that depend on them."""
     _respell(fields, table)
     for setting in table.settings:
@@ -181,14 +211,20 @@ def _read_table(fields: Fields, table: Table, defaults: Mapping[str, Any] | None
 def _respell(fields: Fields, table: Table) -> None:
     for setting in table.settings:
         if (old := setting.old) and old.key and fields.has(old.key):
-            fields.respell(old.key, setting.key, old.translate(_read_value(fields, old.key, old.kind, None)))
+            fields.respell(
+                old.key, setting.key, old.translate(_read_value(fields, old.key, old.kind, None))
+            )
 
 
 def _read_required(fields: Fields, setting: Setting) -> Any:
     before = len(fields.problems.found)
-    value = _read_value(fields, setting.key, setting.kind, "" if isinstance(setting.kind, Text) else None)
+    value = _read_value(
+        fields, setting.key, setting.kind, "" if isinstance(setting.kind, Text) else None
+    )
     if value in ("", ()) and len(fields.problems.found) == before:
-        fields.problem(setting.key, f"is missing; give {setting.meaning[0].lower()}{setting.meaning[1:-1]}")
+        fields.problem(
+            setting.key, f"is missing; give {setting.meaning[0].lower()}{setting.meaning[1:-1]}"
+        )
     return value
 
 
@@ -223,11 +259,16 @@ def _read_text(fields: Fields, key: str, kind: Text, default: str | None) -> str
     return text
 
 
-def _read_addresses(fields: Fields) -> dict[IPv4Address | IPv6Address, IPv4Interface | IPv6Interface | None]:
+def _read_addresses(
+    fields: Fields,
+) -> dict[IPv4Address | IPv6Address, IPv4Interface | IPv6Interface | None]:
     """Each address, with its subnet if it has a prefix length."""
     texts = fields.texts("addresses")
     if not 1 <= len(texts) <= MAX_ADDRESSES:
-        fields.problem("addresses", f'{len(texts)} addresses; a group has 1 to {MAX_ADDRESSES}, such as ["192.0.2.10"]')
+        fields.problem(
+            "addresses",
+            f'{len(texts)} addresses; a group has 1 to {MAX_ADDRESSES}, such as ["192.0.2.10"]',
+        )
     found: dict[IPv4Address | IPv6Address, IPv4Interface | IPv6Interface | None] = {}
     for index, text in enumerate(texts):
         place = f"addresses[{index}]"
@@ -237,10 +278,16 @@ def _read_addresses(fields: Fields) -> dict[IPv4Address | IPv6Address, IPv4Inter
             interface = ip_interface(text) if has_prefix_or_scope else None
             address = interface.ip if interface else ip_address(text)
         except ValueError:
-            fields.problem(place, f"{text!r} is not an IP address; write it as 192.0.2.10, 192.0.2.10/24 or 2001:db8::10")
+            fields.problem(
+                place,
+                f"{text!r} is not an IP address; write it as 192.0.2.10, 192.0.2.10/24 or 2001:db8::10",
+            )
             continue
         if address.is_multicast or address.is_unspecified or address.is_loopback:
-            fields.problem(place, f"{text} cannot be a virtual address: it is a multicast, loopback or unspecified one")
+            fields.problem(
+                place,
+                f"{text} cannot be a virtual address: it is a multicast, loopback or unspecified one",
+            )
         elif address in found:
             fields.problem(place, f"{address} is listed twice; remove one")
         else:
@@ -263,10 +310,16 @@ def _read_all(fields: Fields, key: str, parse: Callable[[str], _Parsed]) -> tupl
 
 
 def _read_network(fields: Fields, addresses: list[IPv4Address | IPv6Address]) -> Network:
-    subnets, routes = _read_all(fields, "subnets", parse_subnet), _read_all(fields, "routes", parse_reply_route)
+    subnets, routes = (
+        _read_all(fields, "subnets", parse_subnet),
+        _read_all(fields, "routes", parse_reply_route),
+    )
     for route in routes:
         if route.via in addresses:
-            fields.problem("routes", f"{route.via} is an address of the group; write the address of the router after via")
+            fields.problem(
+                "routes",
+                f"{route.via} is an address of the group; write the address of the router after via",
+            )
     network: Network = _read_table(fields, NETWORK, subnets=subnets, routes=routes)
     return network
 
@@ -303,7 +356,9 @@ def pattern_problem(pattern: str) -> str | None:
 
 def _read_advskew(fields: Fields) -> int:
     if fields.has("advskew") and fields.has("priority"):
-        fields.problem("priority", "advskew is given too; keep one of them (advskew = 255 - priority)")
+        fields.problem(
+            "priority", "advskew is given too; keep one of them (advskew = 255 - priority)"
+        )
     if fields.has("priority"):
         return 255 - fields.integer("priority", 255, 0, 255)
     return fields.integer("advskew", 0, 0, 255)
@@ -313,7 +368,10 @@ def _read_interval_s(fields: Fields, mode: Mode) -> float:
     interval_s = fields.duration_s("advertisement_interval", DEFAULT_INTERVAL_S[mode])
     shortest, longest = _STRICT_INTERVAL_S
     if mode is Mode.STRICT and not shortest <= interval_s <= longest:
-        fields.problem("advertisement_interval", f"{interval_s:g}s is outside 10ms to 60s, the range of Strict mode")
+        fields.problem(
+            "advertisement_interval",
+            f"{interval_s:g}s is outside 10ms to 60s, the range of Strict mode",
+        )
     if mode is Mode.COMPATIBLE and (interval_s != int(interval_s) or not 1 <= interval_s <= 254):
         fields.problem(
             "advertisement_interval",
@@ -334,7 +392,8 @@ def _read_reset_after_s(fields: Fields) -> float | None:
             return seconds
     shortest = f"{SHORTEST_RESET_AFTER_S * 1000:g}ms"
     fields.problem(
-        "reset_after", f'is not a duration of at least {shortest}; write one in quotes, such as "3s", or "{NEVER}" to switch it off'
+        "reset_after",
+        f'is not a duration of at least {shortest}; write one in quotes, such as "3s", or "{NEVER}" to switch it off',
     )
     return None
 
@@ -345,13 +404,25 @@ def _read_peers(fields: Fields) -> Peers:
     for index, text in enumerate(addresses):
         try:
             if ip_address(text.partition("%")[0]).is_multicast:
-                fields.problem(f"addresses[{index}]", f"{text} is a multicast address; list the peers' own addresses")
+                fields.problem(
+                    f"addresses[{index}]",
+                    f"{text} is a multicast address; list the peers' own addresses",
+                )
         except ValueError:
-            fields.problem(f"addresses[{index}]", f"{text!r} is not an IP address; list the peers' own addresses")
+            fields.problem(
+                f"addresses[{index}]",
+                f"{text!r} is not an IP address; list the peers' own addresses",
+            )
     if mode is PeerMode.UNICAST and not addresses:
-        fields.problem("addresses", "mode is Unicast but no peer is listed; give the address of every other member")
+        fields.problem(
+            "addresses",
+            "mode is Unicast but no peer is listed; give the address of every other member",
+        )
     if mode is PeerMode.MULTICAST and addresses:
-        fields.problem("addresses", 'peers are listed but mode is Multicast; set mode = "Unicast" or remove the addresses')
+        fields.problem(
+            "addresses",
+            'peers are listed but mode is Multicast; set mode = "Unicast" or remove the addresses',
+        )
     return peers
 
 
@@ -359,7 +430,9 @@ def _read_authentication(fields: Fields, load_key: LoadKey) -> Authentication:
     keyless: Authentication = _read_table(fields, AUTHENTICATION, key=b"", accept=())
     mode = keyless.mode
     if fields.has("dialect") and mode is Mode.STRICT:
-        fields.problem("dialect", 'only Compatible mode has dialects; remove it or set mode = "Compatible"')
+        fields.problem(
+            "dialect", 'only Compatible mode has dialects; remove it or set mode = "Compatible"'
+        )
     key = b""
     if fields.has("key") == fields.has("key_file"):
         fields.problem("key_file", f"give exactly one of key_file and key; {how_to_get_a_key()}")
@@ -367,9 +440,13 @@ def _read_authentication(fields: Fields, load_key: LoadKey) -> Authentication:
         key = _checked_key(fields, "key", fields.text("key", "").encode(), mode)
     else:
         key = _loaded_key(fields, "key_file", fields.text("key_file", ""), mode, load_key)
-    accept = [_checked_key(fields, f"accept_keys[{i}]", text.encode(), mode) for i, text in enumerate(fields.texts("accept_keys"))]
+    accept = [
+        _checked_key(fields, f"accept_keys[{i}]", text.encode(), mode)
+        for i, text in enumerate(fields.texts("accept_keys"))
+    ]
     accept += [
-        _loaded_key(fields, f"accept_key_files[{i}]", path, mode, load_key) for i, path in enumerate(fields.texts("accept_key_files"))
+        _loaded_key(fields, f"accept_key_files[{i}]", path, mode, load_key)
+        for i, path in enumerate(fields.texts("accept_key_files"))
     ]
     return replace(keyless, key=key, accept=tuple(accept))
 
@@ -400,7 +477,9 @@ def read_key(data: bytes, mode: Mode) -> bytes:
     line = data.split(b"\n", 1)[0].strip(b"\r")
     if mode is Mode.COMPATIBLE:
         if not 1 <= len(line) <= PASSWORD_LENGTH:
-            raise ValueError(f"the password has {len(line)} bytes; carp(4) uses 1 to {PASSWORD_LENGTH}, the first line counts")
+            raise ValueError(
+                f"the password has {len(line)} bytes; carp(4) uses 1 to {PASSWORD_LENGTH}, the first line counts"
+            )
         return line
     try:
         key = (
@@ -412,10 +491,14 @@ def read_key(data: bytes, mode: Mode) -> bytes:
         key = b""
     if len(key) != STRICT_KEY_LENGTH:
         if len(line) > STRICT_KEY_LENGTH and (oddity := secret_oddity(line.strip())):
-            raise ValueError(f"the key has {oddity}; a Strict key is 32 bytes, as 64 hex digits or base64, and nothing else")
+            raise ValueError(
+                f"the key has {oddity}; a Strict key is 32 bytes, as 64 hex digits or base64, and nothing else"
+            )
         if data.strip() and not line.strip():
             raise ValueError("the first line is empty; a Strict key has to be in the first line")
-        raise ValueError(f"a Strict key is 32 bytes, as 64 hex digits or base64; {how_to_get_a_key()}")
+        raise ValueError(
+            f"a Strict key is 32 bytes, as 64 hex digits or base64; {how_to_get_a_key()}"
+        )
     return key
 
 
@@ -425,14 +508,19 @@ def read_health_checks(group: Fields) -> tuple[HealthCheck, ...]:
         fields = Fields(table, f"{group.place}.health_checks[{index}]", group.problems)
         checks.append(_read_check(fields))
         if checks[-1].name in [check.name for check in checks[:-1]]:
-            fields.problem("name", f"{checks[-1].name!r} is the name of another check of this group; names must differ")
+            fields.problem(
+                "name",
+                f"{checks[-1].name!r} is the name of another check of this group; names must differ",
+            )
     return tuple(checks)
 
 
 def _read_check(fields: Fields) -> HealthCheck:
     action = _read_action(fields)
     defaults = {"failure_threshold": default_failure_threshold(action)}
-    check: HealthCheck = _read_table(fields, HEALTH_CHECK, defaults, action=action, demotion=_read_demotion(fields))
+    check: HealthCheck = _read_table(
+        fields, HEALTH_CHECK, defaults, action=action, demotion=_read_demotion(fields)
+    )
     for key, value in (("period", check.period_s), ("timeout", check.timeout_s)):
         if value < 0.01:
             fields.problem(key, f"{value:g}s is too short; give at least 10ms")
@@ -442,7 +530,9 @@ def _read_check(fields: Fields) -> HealthCheck:
 def _read_action(fields: Fields) -> Action:
     given = [key for key in ACTIONS if fields.has(key)]
     if len(given) != 1:
-        fields.problem("", f"{len(given)} actions are given; give exactly one of {', '.join(ACTIONS)}")
+        fields.problem(
+            "", f"{len(given)} actions are given; give exactly one of {', '.join(ACTIONS)}"
+        )
     if not given:
         return TcpSocket(port=1)
     if given[0] == "http_get":
@@ -453,7 +543,9 @@ def _read_action(fields: Fields) -> Action:
 
 def _read_http_get(fields: Fields) -> HttpGet:
     request: HttpGet = _read_table(fields, HTTP_GET, headers=tuple(_read_headers(fields)))
-    if not request.path.startswith("/") or any(ord(char) <= 32 or ord(char) == 127 for char in request.path):
+    if not request.path.startswith("/") or any(
+        ord(char) <= 32 or ord(char) == 127 for char in request.path
+    ):
         fields.problem("path", f"{request.path!r} must begin with / and hold no spaces")
     return request
 
@@ -486,7 +578,11 @@ def find_clashes(groups: Iterable[GroupConfig]) -> Iterator[tuple[int, str, str]
     first_of_sync_group: dict[str, GroupConfig] = {}
     for index, group in enumerate(groups):
         if group.name in names:
-            yield index, "name", f"{group.name!r} is the name of another group too; names must differ"
+            yield (
+                index,
+                "name",
+                f"{group.name!r} is the name of another group too; names must differ",
+            )
         names.add(group.name)
         # An interface that is found at run time is looked at then: groups of different subnets may have the same VHID.
         uses = {"adverts": group.advert_interface or group.interface, "addresses": group.interface}
@@ -498,11 +594,17 @@ def find_clashes(groups: Iterable[GroupConfig]) -> Iterator[tuple[int, str, str]
         for owner in interface_of_owner.keys() - {group.name}:
             where = f"VHID {group.vhid} on interface {interface_of_owner[owner]}"
             yield index, "vhid", f"{where} is taken by group {owner!r}; give each group its own"
-        first = first_of_sync_group.setdefault(group.sync_group, group) if group.sync_group else group
+        first = (
+            first_of_sync_group.setdefault(group.sync_group, group) if group.sync_group else group
+        )
         if first.advskew != group.advskew:
             sentence = f"{group.priority}, but group {first.name!r} of the same sync_group has {first.priority}; give both the same"
             yield index, "priority", f"is {sentence}, or they would prefer different hosts"
         for position, address in enumerate(group.addresses):
             owner = owners.setdefault(str(address), group.name)
             if owner != group.name:
-                yield index, f"addresses[{position}]", f"{address} belongs to group {owner!r} already; remove one"
+                yield (
+                    index,
+                    f"addresses[{position}]",
+                    f"{address} belongs to group {owner!r} already; remove one",
+                )

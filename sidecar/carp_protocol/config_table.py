@@ -3,7 +3,18 @@
 A new setting needs a row here, and an attribute with its default in ``config``.
 """
 
-__all__ = ["ACTIONS", "AUTHENTICATION", "GROUP", "HEALTH_CHECK", "HTTP_GET", "MAX_ADDRESSES", "MAX_PATTERN", "NETWORK", "NEVER", "PEERS"]
+__all__ = [
+    "ACTIONS",
+    "AUTHENTICATION",
+    "GROUP",
+    "HEALTH_CHECK",
+    "HTTP_GET",
+    "MAX_ADDRESSES",
+    "MAX_PATTERN",
+    "NETWORK",
+    "NEVER",
+    "PEERS",
+]
 
 from . import config
 from .config_kinds import Choice, Duration, Flag, ListOf, Number, Old, Reach, Setting, Table, Text

@@ -3,7 +3,15 @@
 What is default is left out, except what a reader wants to see of a group. No key gets into a document unless the caller puts it there.
 """
 
-__all__ = ["WriteKeys", "camel", "group_to_document", "key_texts", "snake", "to_document", "write_value"]
+__all__ = [
+    "WriteKeys",
+    "camel",
+    "group_to_document",
+    "key_texts",
+    "snake",
+    "to_document",
+    "write_value",
+]
 
 import math
 from collections.abc import Callable, Mapping
@@ -35,7 +43,11 @@ WriteKeys = Callable[[GroupConfig], Mapping[str, Any]]
 def to_document(config: SidecarConfig, keys: WriteKeys) -> dict[str, Any]:
     """What ``read_document`` reads as ``config``; ``keys`` may be ``key_texts``."""
     settings = [field for field in fields(config) if field.compare and field.name != "groups"]
-    document = {field.name: value for field in settings if (value := getattr(config, field.name)) != field.default}
+    document = {
+        field.name: value
+        for field in settings
+        if (value := getattr(config, field.name)) != field.default
+    }
     if config.groups:
         document["group"] = [_with_keys(group, keys) for group in config.groups]
     return document
@@ -45,7 +57,9 @@ def key_texts(group: GroupConfig) -> dict[str, Any]:
     """The keys of a group in the document itself; ValueError if a password is no text."""
     authentication = group.authentication
     accepted = [_key_text(key, group) for key in authentication.accept]
-    return {"key": _key_text(authentication.key, group)} | ({"accept_keys": accepted} if accepted else {})
+    return {"key": _key_text(authentication.key, group)} | (
+        {"accept_keys": accepted} if accepted else {}
+    )
 
 
 def group_to_document(group: GroupConfig) -> dict[str, Any]:
@@ -109,11 +123,15 @@ def _key_text(key: bytes, group: GroupConfig) -> str:
     try:
         return key.decode()
     except UnicodeDecodeError as error:
-        raise ValueError(f"group {group.name}: the password is not UTF-8 text; hand it over in a key file") from error
+        raise ValueError(
+            f"group {group.name}: the password is not UTF-8 text; hand it over in a key file"
+        ) from error
 
 
 def _health_check(check: HealthCheck) -> dict[str, Any]:
-    document = _write_table(check, HEALTH_CHECK, {"failure_threshold": default_failure_threshold(check.action)})
+    document = _write_table(
+        check, HEALTH_CHECK, {"failure_threshold": default_failure_threshold(check.action)}
+    )
     for key, table in ACTIONS.items():
         if isinstance(check.action, table.shape):
             document[key] = write_value(check.action, table)

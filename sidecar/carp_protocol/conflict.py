@@ -35,7 +35,11 @@ class ConflictDetector:
     def claimed(self, mac: str, now: float) -> None:
         """Another host with this ``mac`` claims an address while this member is master."""
         if self._claim is None and now >= self._quiet_until:
-            self._claim = _Claim(mac, now, max(_PATIENCE_S, _INTERVALS * self._engine.config.advertisement_interval_s))
+            self._claim = _Claim(
+                mac,
+                now,
+                max(_PATIENCE_S, _INTERVALS * self._engine.config.advertisement_interval_s),
+            )
 
     def next_timer(self) -> float | None:
         """When ``judge`` is due; None: no address is claimed."""

@@ -44,7 +44,9 @@ class Counter:
     def next(self) -> int:
         self._value += 1
         if self._value & _LAST_SEQUENCE == _LAST_SEQUENCE:
-            self._value += 2  # past the bow-out that was signed in advance for the epoch that ends here
+            self._value += (
+                2  # past the bow-out that was signed in advance for the epoch that ends here
+            )
         return self._value
 
     def presigned_bow_out(self) -> int:
@@ -53,4 +55,6 @@ class Counter:
 
     def jump_past(self, remembered: int) -> None:
         """Continue in an epoch above the last counter that a peer remembers of us."""
-        self._value = max(self._value, min((remembered >> _SEQUENCE_BITS) + 1, _LAST_EPOCH) << _SEQUENCE_BITS)
+        self._value = max(
+            self._value, min((remembered >> _SEQUENCE_BITS) + 1, _LAST_EPOCH) << _SEQUENCE_BITS
+        )

@@ -81,10 +81,18 @@ class Fields:
                 continue
             name = _UNWRITABLE.sub("?", str(key))
             if self.problems.ignore_unknown:
-                self.problems.ignored.append(Problem(self._place_of(name), "this release does not know the field and ignores it"))
+                self.problems.ignored.append(
+                    Problem(
+                        self._place_of(name), "this release does not know the field and ignores it"
+                    )
+                )
                 continue
             near = difflib.get_close_matches(str(key), self._seen, n=1)
-            hint = f"did you mean {near[0]!r}?" if near else f"known here: {', '.join(sorted(self._seen))}"
+            hint = (
+                f"did you mean {near[0]!r}?"
+                if near
+                else f"known here: {', '.join(sorted(self._seen))}"
+            )
             self.problem(name, f"unknown key; {hint}")
 
     def ignore(self, *keys: str) -> None:
@@ -92,14 +100,18 @@ class Fields:
         self._seen.update(keys)
 
     def table(self, key: str) -> "Fields":
-        return Fields(self._get(key, {}), f"{self.place}.{key}" if self.place else key, self.problems)
+        return Fields(
+            self._get(key, {}), f"{self.place}.{key}" if self.place else key, self.problems
+        )
 
     def tables(self, key: str) -> list[Any]:
         value = self._get(key, [])
         if isinstance(value, list):
             return value
         header = re.sub(r"\[.*?\]", "", self._place_of(key))
-        self.problem(key, f"is {_kind(value)}; there may be several, so each begins with [[{header}]]")
+        self.problem(
+            key, f"is {_kind(value)}; there may be several, so each begins with [[{header}]]"
+        )
         return []
 
     def text(self, key: str, default: str) -> str:
@@ -119,7 +131,10 @@ class Fields:
     def name(self, key: str) -> str:
         value = self.text(key, "")
         if not is_name(value):
-            self.problem(key, f"{value!r} is not a name: 1 to 63 letters, digits, '-', '_' or '.', with a letter or digit at both ends")
+            self.problem(
+                key,
+                f"{value!r} is not a name: 1 to 63 letters, digits, '-', '_' or '.', with a letter or digit at both ends",
+            )
         return value
 
     def choice(self, key: str, default: str, choices: Iterable[str]) -> str:
@@ -145,15 +160,24 @@ class Fields:
         value = self._get(key, default)
         if isinstance(value, int) and not isinstance(value, bool) and lowest <= value <= highest:
             return value
-        shown = value if isinstance(value, int | float) and not isinstance(value, bool) else _kind(value)
+        shown = (
+            value
+            if isinstance(value, int | float) and not isinstance(value, bool)
+            else _kind(value)
+        )
         self.problem(key, f"is {shown}; give a whole number from {lowest} to {highest}")
         return lowest if default is None else default
 
     def integers(self, key: str, lowest: int, highest: int) -> tuple[int, ...]:
         value = self._get(key, [])
-        if isinstance(value, list) and all(type(one) is int and lowest <= one <= highest for one in value):
+        if isinstance(value, list) and all(
+            type(one) is int and lowest <= one <= highest for one in value
+        ):
             return tuple(value)
-        self.problem(key, f"is {value!r}; give a list of whole numbers from {lowest} to {highest}, in brackets")
+        self.problem(
+            key,
+            f"is {value!r}; give a list of whole numbers from {lowest} to {highest}, in brackets",
+        )
         return ()
 
     def duration_s(self, key: str, default_s: float) -> float:
@@ -163,7 +187,10 @@ class Fields:
         try:
             return parse_duration_s(value)
         except (TypeError, ValueError):
-            self.problem(key, f'{value!r} is not a duration; write a number with its unit in quotes, such as "500ms", "1s" or "2m"')
+            self.problem(
+                key,
+                f'{value!r} is not a duration; write a number with its unit in quotes, such as "500ms", "1s" or "2m"',
+            )
             return default_s
 
     def _get(self, key: str, default: object) -> Any:
@@ -176,7 +203,14 @@ def _is_usable_text(value: object) -> bool:
 
 
 def _kind(value: object) -> str:
-    kinds = {bool: "true or false", int: "a number", float: "a number", str: "text", list: "a list", dict: "a table"}
+    kinds = {
+        bool: "true or false",
+        int: "a number",
+        float: "a number",
+        str: "text",
+        list: "a list",
+        dict: "a table",
+    }
     if isinstance(value, str) and not _is_usable_text(value):
         return f"text of more than {_MAX_TEXT} characters, or with one that cannot be written"
     return kinds.get(type(value), type(value).__name__)

@@ -27,12 +27,22 @@ def format_duration_s(seconds: float) -> str:
     elif seconds == int(seconds):
         minutes, rest = divmod(int(seconds), 60)
         hours, minutes = divmod(minutes, 60)
-        text = "".join(f"{number}{unit}" for number, unit in ((hours, "h"), (minutes, "m"), (rest, "s")) if number)
+        text = "".join(
+            f"{number}{unit}"
+            for number, unit in ((hours, "h"), (minutes, "m"), (rest, "s"))
+            if number
+        )
     else:
         text = ""
-    return text if _DURATION.fullmatch(text) and parse_duration_s(text) == seconds else f"{_decimal(seconds)}s"
+    return (
+        text
+        if _DURATION.fullmatch(text) and parse_duration_s(text) == seconds
+        else f"{_decimal(seconds)}s"
+    )
 
 
 def _decimal(number: float) -> str:
     """The shortest decimal fraction, without an exponent, that is exactly this number."""
-    return next(text for digits in itertools.count() if float(text := f"{number:.{digits}f}") == number)
+    return next(
+        text for digits in itertools.count() if float(text := f"{number:.{digits}f}") == number
+    )

@@ -178,7 +178,9 @@ class Takeover:
     held: bool = False
 
 
-def own_rank(config: GroupConfig, demotion: int, sender_id: int, fitness: Fitness | None = None) -> Rank:
+def own_rank(
+    config: GroupConfig, demotion: int, sender_id: int, fitness: Fitness | None = None
+) -> Rank:
     """The rank of a member with this configuration. ``advbase`` of a Strict advert is for tcpdump; the interval is in the extension."""
     advbase = min(BOW_OUT - 1, max(1, round(config.advertisement_interval_s)))
     authentication = config.authentication
@@ -206,10 +208,16 @@ def gives_way(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> bool:
     if mode is Mode.STRICT:
         # An earlier version compares ranks only. Then this member has to do the same, so that exactly one of the two steps down.
         both_know = mine.provisional_s is not None and theirs.provisional_s is not None
-        only_one_is_provisional = both_know and bool(theirs.provisional_s) != bool(mine.provisional_s)
+        only_one_is_provisional = both_know and bool(theirs.provisional_s) != bool(
+            mine.provisional_s
+        )
         if only_one_is_provisional and theirs.demotion == mine.demotion:
             return bool(mine.provisional_s)
-        return (theirs.demotion, theirs.advskew, theirs.sender_id) < (mine.demotion, mine.advskew, mine.sender_id)
+        return (theirs.demotion, theirs.advskew, theirs.sender_id) < (
+            mine.demotion,
+            mine.advskew,
+            mine.sender_id,
+        )
     # carp(4) has no tie-break, so this also holds for an equal master.
     not_faster = (mine.advbase, mine.advskew) >= (theirs.advbase, theirs.advskew)
     if not_faster and theirs.demotion <= mine.demotion:
@@ -223,7 +231,9 @@ def as_master(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> Reason 
     return Reason.BETTER_MASTER if gives_way(mine, theirs, mode, dialect) else None
 
 
-def as_backup(mine: Rank, theirs: Rank, mode: Mode, preempt: bool, tolerated: int = 0) -> Reason | None:
+def as_backup(
+    mine: Rank, theirs: Rank, mode: Mode, preempt: bool, tolerated: int = 0
+) -> Reason | None:
     """Why a BACKUP takes over from a master of rank ``theirs``; None: it stays BACKUP (CARP.md 3.3, rows BACKUP).
 
     ``tolerated``: the master was demoted by this much already when this member handed the addresses to it. That counts
@@ -237,7 +247,11 @@ def as_backup(mine: Rank, theirs: Rank, mode: Mode, preempt: bool, tolerated: in
     if is_fitter(mine.fitness, theirs.fitness) or theirs.demotion > max(mine.demotion, tolerated):
         return Reason.MASTER_DEMOTED
     if mode is Mode.STRICT:
-        better = (mine.demotion, mine.advskew, mine.sender_id) < (theirs.demotion, theirs.advskew, theirs.sender_id)
+        better = (mine.demotion, mine.advskew, mine.sender_id) < (
+            theirs.demotion,
+            theirs.advskew,
+            theirs.sender_id,
+        )
         return Reason.PREEMPTED_WORSE if preempt and better else None
     is_faster = (mine.advbase, mine.advskew) < (theirs.advbase, theirs.advskew)
     if preempt and is_faster and theirs.demotion >= mine.demotion:

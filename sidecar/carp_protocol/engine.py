@@ -33,7 +33,17 @@ from .effects import (
     SuccessorReady,
     TakeAddresses,
 )
-from .election import Demotions, Rank, Takeover, as_backup, as_master, gives_way, may, next_state, own_rank
+from .election import (
+    Demotions,
+    Rank,
+    Takeover,
+    as_backup,
+    as_master,
+    gives_way,
+    may,
+    next_state,
+    own_rank,
+)
 from .errors import BadPacket
 from .failure_detector import FailureDetector, ProbeAnswer
 from .fitness import Fitness, is_fitter
@@ -76,7 +86,9 @@ class Engine:
     ``random_bits(n)`` gives n random bits, from the operating system outside tests.
     """
 
-    def __init__(self, config: GroupConfig, identity: Identity, random_bits: Callable[[int], int]) -> None:
+    def __init__(
+        self, config: GroupConfig, identity: Identity, random_bits: Callable[[int], int]
+    ) -> None:
         self.config = config
         self.state = State.INIT
         self.reason = Reason.STARTED
@@ -104,9 +116,13 @@ class Engine:
         self.demotions.set(_CONFIGURED, config.demotion)
         self._random_bits = random_bits
         strict = config.authentication.mode is Mode.STRICT
-        self.strict = StrictCodec(config, identity, random_bits, self._identity_changed) if strict else None
+        self.strict = (
+            StrictCodec(config, identity, random_bits, self._identity_changed) if strict else None
+        )
         """The codec of a Strict group, for its identity and the peers on record."""
-        self._codec: StrictCodec | CompatibleCodec = self.strict or CompatibleCodec(config, random_bits)
+        self._codec: StrictCodec | CompatibleCodec = self.strict or CompatibleCodec(
+            config, random_bits
+        )
         self._effects: deque[Effect] = deque(maxlen=_PENDING_EFFECTS)
         self._packets: list[bytes] = []
         self._reassertions, self._probes = (TokenBucket(rate_per_s=20, burst=20) for _ in range(2))
@@ -171,9 +187,13 @@ class Engine:
                 replies = self.strict.reply(self._current_rank(now), message, master_for_s, now)
                 self._packets += replies
                 if replies and self._takeover and self._bidding.has_bid:
-                    self._packets.append(self.strict.bid(self._rank))  # The asker could not verify the first one.
+                    self._packets.append(
+                        self.strict.bid(self._rank)
+                    )  # The asker could not verify the first one.
             if not is_fresh:
-                self._doubt(self.strict, message, origin, now)  # after the reply, which may already prove that the sender lives
+                self._doubt(
+                    self.strict, message, origin, now
+                )  # after the reply, which may already prove that the sender lives
         if not is_fresh:
             return
         if message.kind is Kind.ADVERT:
@@ -199,7 +219,9 @@ class Engine:
     def is_signed_untrusted(self, data: bytes, source: str, destination: str) -> bool:
         """Whether one of our keys has signed the packet, which may be a recording. This changes nothing."""
         try:
-            return self._codec.has_signed(decode_untrusted(data, source=source, destination=destination), data)
+            return self._codec.has_signed(
+                decode_untrusted(data, source=source, destination=destination), data
+            )
         except BadPacket:
             return False
 
@@ -215,12 +237,18 @@ class Engine:
 
     def learn_of_death(self, dead: MasterDead, now: float) -> None:
         """Another group of this host found a master dead; if ours was on the same host and is silent too, it is."""
-        if self._detector and self._detector.source == dead.source and self._detector.confirms(dead.reason, dead.silent_since):
+        if (
+            self._detector
+            and self._detector.source == dead.source
+            and self._detector.confirms(dead.reason, dead.silent_since)
+        ):
             self._plan_takeover(dead.reason, now)
 
     def address_answered(self, owner: str) -> None:
         """Another host answers for an address of the group: a master, or a host without CARP. Listen for the dead time."""
-        if self._solicit_at is not None or (self._takeover and self._takeover.reason is Reason.NOBODY_THERE):
+        if self._solicit_at is not None or (
+            self._takeover and self._takeover.reason is Reason.NOBODY_THERE
+        ):
             self._foreign_owner = owner
             self._stop_soliciting()
 
@@ -240,12 +268,20 @@ class Engine:
     def lease_ends_at(self, now: float) -> float | None:
         """When the fence silences the addresses unless this member advertises before. None: it does not have them, or was late."""
         self._step_down_if_stalled(now)
-        return self._advertised_at + self._timing.lease_s(self.state) if self.state.holds_addresses else None
+        return (
+            self._advertised_at + self._timing.lease_s(self.state)
+            if self.state.holds_addresses
+            else None
+        )
 
     def call_backups(self, now: float) -> None:
         """Ask who could take over from this Strict master. The answers put their senders on record, and begin no preparation."""
         if self.state is State.MASTER and self.strict:
-            self._packets.append(self.strict.prepare(self._rank._replace(advbase=BOW_OUT, advskew=BOW_OUT), 0.0, 0, now))
+            self._packets.append(
+                self.strict.prepare(
+                    self._rank._replace(advbase=BOW_OUT, advskew=BOW_OUT), 0.0, 0, now
+                )
+            )
 
     def prepare(self, now: float, successor_id: int = 0, demotion: int | None = None) -> None:
         """Let the successor of a Strict master prepare for a planned handover. ``SuccessorReady`` follows within 30 s.
@@ -254,7 +290,11 @@ class Engine:
         """
         self._step_down_if_stalled(now)
         if self.state is State.MASTER and self.strict:
-            rank = self._rank._replace(advbase=BOW_OUT, advskew=BOW_OUT) if demotion is None else self._rank._replace(demotion=demotion)
+            rank = (
+                self._rank._replace(advbase=BOW_OUT, advskew=BOW_OUT)
+                if demotion is None
+                else self._rank._replace(demotion=demotion)
+            )
             self._preparation = Preparation(rank, now - self.since, successor_id, now)
             self._ask_successor(self.strict, self._preparation, now)
         else:
@@ -284,7 +324,9 @@ class Engine:
             self._fitness_counts = counts
             self._derive()
 
-    def set_demotion(self, name: str, amount: int | None, now: float, fitness: Fitness = Fitness.ABLE) -> None:
+    def set_demotion(
+        self, name: str, amount: int | None, now: float, fitness: Fitness = Fitness.ABLE
+    ) -> None:
         """Set, change or (amount 0) lift one named demotion; None takes the member out of the election. ``fitness``: what it implies."""
         self._step_down_if_stalled(now)
         could_be_master = self._may_be_master
@@ -333,14 +375,19 @@ class Engine:
                 self._effects += [Announce()] if self._tie.is_open(now) else []
                 self._advertise(now)
             else:
-                self._send_bow_out(now, self._successor_id)  # No successor has advertised, so the first one may have been lost.
+                self._send_bow_out(
+                    now, self._successor_id
+                )  # No successor has advertised, so the first one may have been lost.
         if self._solicit_at is not None and now >= self._solicit_at:
             self._solicit(now)
         if self._preparation and self.strict and now >= self._preparation.next_timer():
             self._ask_successor(self.strict, self._preparation, now)
         if self._detector and self.state is State.BACKUP:
             self._ask_late_master(self._detector, now)
-        if self._dead_at is not None and now - max(self._dead_at, self._bidding.not_before) > self._timing.interval_s:
+        if (
+            self._dead_at is not None
+            and now - max(self._dead_at, self._bidding.not_before) > self._timing.interval_s
+        ):
             # This process was late, so it has not listened. Check this before a bid hides it.
             self._dead_at = now + self._timing.interval_s
         if self.strict and (bid_at := self._bid_at()) is not None and now >= bid_at:
@@ -359,7 +406,13 @@ class Engine:
             due = self._turn_at()
         detector_at = self._detector.next_timer() if self._detector else None
         preparation_at = self._preparation.next_timer() if self._preparation else None
-        for timer in (self._advert_at, self._handover_until, self._solicit_at, detector_at, preparation_at):
+        for timer in (
+            self._advert_at,
+            self._handover_until,
+            self._solicit_at,
+            detector_at,
+            preparation_at,
+        ):
             if timer is not None and (due is None or timer < due):
                 due = timer
         return due
@@ -392,17 +445,25 @@ class Engine:
         if result := preparation.handle_timer(now):
             self._end_preparation(result)
         else:
-            self._packets.append(strict.prepare(preparation.rank, preparation.master_for_s, preparation.successor_id, now))
+            self._packets.append(
+                strict.prepare(
+                    preparation.rank, preparation.master_for_s, preparation.successor_id, now
+                )
+            )
 
     def _end_preparation(self, result: SuccessorReady) -> None:
         self._preparation = None
         self._effects.append(result)
 
-    def _receive_preparation(self, strict: StrictCodec, message: Message, origin: Origin, now: float) -> None:
+    def _receive_preparation(
+        self, strict: StrictCodec, message: Message, origin: Origin, now: float
+    ) -> None:
         """The master is about to leave and asks this member, or a member answers such a question."""
         if message.kind is Kind.PREPARE:
             self._answer_leaving_master(strict, message, now)
-        elif self._preparation and (result := self._preparation.receive(message, origin.source, now)):
+        elif self._preparation and (
+            result := self._preparation.receive(message, origin.source, now)
+        ):
             self._end_preparation(result)
 
     def _answer_leaving_master(self, strict: StrictCodec, question: Message, now: float) -> None:
@@ -428,7 +489,9 @@ class Engine:
         current = self._assignment
         if current is None or not (current.answer is Kind.PREPARING or current.is_for(question)):
             answer = Kind.PREPARING if self.config.prepare else Kind.PREPARED
-            current = self._assignment = Assignment(question.rank.sender_id, question.master_for_s, answer)
+            current = self._assignment = Assignment(
+                question.rank.sender_id, question.master_for_s, answer
+            )
             self._effects += [Prepare()] if self.config.prepare else []
         return current.answer
 
@@ -438,7 +501,9 @@ class Engine:
         if self.state is State.MASTER and not message.rank.is_bow_out:
             self._meet_master(message, origin, now)
         elif self.state is State.HANDOVER and not (message.rank.is_bow_out or message.is_delayed):
-            self.restraint.succeeded_by(message.rank.demotion, is_synced=bool(self.config.sync_group))
+            self.restraint.succeeded_by(
+                message.rank.demotion, is_synced=bool(self.config.sync_group)
+            )
             self._change(Reason.SUCCESSOR_HEARD, now)
         if self.state is State.BACKUP:
             self._follow(message, origin, now)
@@ -478,7 +543,11 @@ class Engine:
     def _current_rank(self, now: float) -> Rank:
         """The rank for a packet. Only a Strict master adds whether it is provisional."""
         is_strict_master = self.strict and self.state is State.MASTER
-        return self._rank._replace(provisional_s=self.provisional_s(now)) if is_strict_master else self._rank
+        return (
+            self._rank._replace(provisional_s=self.provisional_s(now))
+            if is_strict_master
+            else self._rank
+        )
 
     def _note_overlap(self, message: Message, origin: Origin, now: float, *, won: bool) -> None:
         """Report a race if the later master lost it, and a split brain once, also if it began as a race.
@@ -487,13 +556,17 @@ class Engine:
         """
         last_rival = self.rival
         self.rival = _seen(last_rival, message, origin, now)
-        is_same_overlap = last_rival and last_rival.source == self.rival.source and now < self.overlap_ends_at
+        is_same_overlap = (
+            last_rival and last_rival.source == self.rival.source and now < self.overlap_ends_at
+        )
         self.overlap_ends_at = now + self._own_dead_time_s
         if not is_same_overlap:
             self._is_split_brain_reported = False
         our_s = now - self.since
         their_s = message.master_for_s
-        if their_s is None:  # Compatible adverts carry no age, so the winner counts as the later master.
+        if (
+            their_s is None
+        ):  # Compatible adverts carry no age, so the winner counts as the later master.
             their_s = math.inf if won else 0.0
         race = min(our_s, their_s) < RACE_S
         if is_same_overlap and (race or self._is_split_brain_reported):
@@ -521,15 +594,25 @@ class Engine:
         master = _seen(self.master, message, origin, now)
         self._listen(master, message.interval_s, now)
         self.restraint.master_advertised(master.source, master.rank, now)
-        self._provisional_until = now + (message.rank.provisional_s or 0)  # Its successor is provisional for as long.
+        self._provisional_until = now + (
+            message.rank.provisional_s or 0
+        )  # Its successor is provisional for as long.
         healthy_s = 0.0 if self.demotions.total else now - self.since
         # Only a higher priority displaces a provisional master. The ids that break ties are no reason to move an address.
-        is_displaceable = bool(message.rank.provisional_s) and self._rank.advskew < message.rank.advskew
-        preempt = self.restraint.may_preempt(self.config.preemption, is_displaceable, healthy_s, now)
+        is_displaceable = (
+            bool(message.rank.provisional_s) and self._rank.advskew < message.rank.advskew
+        )
+        preempt = self.restraint.may_preempt(
+            self.config.preemption, is_displaceable, healthy_s, now
+        )
         if reason := self._reason_to_take_over(message.rank, now, preempt=preempt or was_overtaken):
             # A demoted BSD may have been quicker than a healthy backup. The member that has handed over lets that one go first.
             is_last_resort = self.restraint.handed_over and self.strict is None
-            self._plan_takeover(reason, now, 2 * widest_rank_delay_s(self._timing.interval_s) if is_last_resort else None)
+            self._plan_takeover(
+                reason,
+                now,
+                2 * widest_rank_delay_s(self._timing.interval_s) if is_last_resort else None,
+            )
         elif not self._has_jumped_the_queue(message.rank):
             self._takeover = None
             self._bidding = Bidding()
@@ -569,7 +652,12 @@ class Engine:
 
         The BSDs do not wait, whatever their advskew is.
         """
-        if self.strict or self.restraint.handed_over or self._takeover is None or self._takeover.reason not in _OPEN_TO_ALL:
+        if (
+            self.strict
+            or self.restraint.handed_over
+            or self._takeover is None
+            or self._takeover.reason not in _OPEN_TO_ALL
+        ):
             return False
         authentication = self.config.authentication
         return as_master(self._rank, master, authentication.mode, authentication.dialect) is None
@@ -588,7 +676,9 @@ class Engine:
     def _knows_fitter_member(self, now: float) -> bool:
         if self.strict is None or self._rank.fitness is Fitness.ABLE:
             return False
-        recent = (peer for peer in self.strict.peers.values() if now - peer.seen_at < _RECORD_TRUSTED_S)
+        recent = (
+            peer for peer in self.strict.peers.values() if now - peer.seen_at < _RECORD_TRUSTED_S
+        )
         return any(is_fitter(peer.fitness, self._rank.fitness) for peer in recent)
 
     def _receive_bow_out(self, message: Message, origin: Origin, now: float) -> None:
@@ -597,17 +687,26 @@ class Engine:
             return
         self._note_vacancy(now, message.peer_id)
         self.master = self._detector = None
-        self._provisional_until = now  # The master leaves on purpose, so its successor is not provisional.
+        self._provisional_until = (
+            now  # The master leaves on purpose, so its successor is not provisional.
+        )
         chosen = self.strict is not None and message.peer_id == self.strict.sender_id
         if chosen:
             self._bidding = Bidding(is_pending=False)
         behind_s = widest_rank_delay_s(self._timing.interval_s) if message.peer_id else 0.0
-        self._plan_takeover(Reason.MASTER_BOWED_OUT, now, 0.0 if chosen else behind_s + self._timing.rank_delay_s(self._rank))
+        self._plan_takeover(
+            Reason.MASTER_BOWED_OUT,
+            now,
+            0.0 if chosen else behind_s + self._timing.rank_delay_s(self._rank),
+        )
 
     def _listen(self, master: MasterSeen, interval_s: float, now: float) -> None:
         self.master, self._advert_at = master, None
         self._wait_for_death(interval_s if self.strict else self._timing.interval_s, now)
-        if not (self._uses_detector and self._may_be_master) or master.source in self._unprobeable_sources:
+        if (
+            not (self._uses_detector and self._may_be_master)
+            or master.source in self._unprobeable_sources
+        ):
             self._detector = None
             return
         if self._detector is None or self._detector.source != master.source:
@@ -624,11 +723,19 @@ class Engine:
                 self._packets += strict.challenge(self._rank, message, now)
             return
         if message.kind is not Kind.ADVERT:
-            self._packets += strict.challenge_newcomer(self._rank, message, now) if self.state is State.BACKUP else []
+            self._packets += (
+                strict.challenge_newcomer(self._rank, message, now)
+                if self.state is State.BACKUP
+                else []
+            )
             return
-        self._effects.append(PacketRejected(message.trust.value, origin.source, f"{message.rank.sender_id:016x}"))
+        self._effects.append(
+            PacketRejected(message.trust.value, origin.source, f"{message.rank.sender_id:016x}")
+        )
         self._packets += strict.challenge(self._rank, message, now)
-        verified_at = now + VERIFY_WAIT_S + self._timing.rank_delay_s(self._rank)  # or all members would act at the same time
+        verified_at = (
+            now + VERIFY_WAIT_S + self._timing.rank_delay_s(self._rank)
+        )  # or all members would act at the same time
         if self._takeover and not self._takeover.held:
             self._takeover.at, self._takeover.held = max(self._takeover.at, verified_at), True
         if self._dead_at is not None and not self._dead_held:
@@ -640,7 +747,9 @@ class Engine:
             self._change(Reason.STALLED, now)
 
     def _is_stalled(self, now: float) -> bool:
-        limit_s = 2 * HANDOVER_LIMIT_S if self.state is State.HANDOVER else self._timing.stall_limit_s
+        limit_s = (
+            2 * HANDOVER_LIMIT_S if self.state is State.HANDOVER else self._timing.stall_limit_s
+        )
         return self.state.holds_addresses and now - self._advertised_at > limit_s
 
     def _advertise(self, now: float, *, again: bool = False) -> None:
@@ -654,7 +763,10 @@ class Engine:
     def _wait_for_death(self, master_interval_s: float, now: float) -> None:
         """Start the dead time. carp(4) has no tie-break, so a random part of a step of advskew separates equal members."""
         jitter_s = 0.0 if self.strict else self._random_bits(8) / 256 / 256
-        self._dead_at, self._dead_held = now + self._timing.dead_time_s(master_interval_s) + jitter_s, False
+        self._dead_at, self._dead_held = (
+            now + self._timing.dead_time_s(master_interval_s) + jitter_s,
+            False,
+        )
 
     def _seek(self, now: float) -> None:
         """No master is known. Ask for one, and listen for the dead time in case the answers are lost."""
@@ -667,7 +779,9 @@ class Engine:
 
     def _solicit(self, now: float) -> None:
         """Ask whether there is a master. If no member answers, the best of those who asked takes over."""
-        late = self._solicit_at is not None and now - self._solicit_at > SOLICIT_SPACING_S  # answers may wait to be read
+        late = (
+            self._solicit_at is not None and now - self._solicit_at > SOLICIT_SPACING_S
+        )  # answers may wait to be read
         if self.strict and (self._solicits_left or late):
             self._solicits_left = max(0, self._solicits_left - (not late))
             self._packets.append(self.strict.question(self._rank, now))
@@ -687,14 +801,18 @@ class Engine:
             return
         ask, verdict = detector.handle_timer(now)
         if ask and detector.process_answered and self.strict and self.master:
-            self._packets.append(self.strict.question(self._rank, now, self.master))  # for an advert
+            self._packets.append(
+                self.strict.question(self._rank, now, self.master)
+            )  # for an advert
         elif ask:
             self._effects.append(ProbeMaster(detector.source))
         self._conclude(detector, verdict, now)
 
     def _conclude(self, detector: FailureDetector, verdict: Reason | None, now: float) -> None:
         if verdict and detector.silent_since is not None:
-            if self._takeover is None or self._takeover.reason is not verdict:  # else the other groups know it already
+            if (
+                self._takeover is None or self._takeover.reason is not verdict
+            ):  # else the other groups know it already
                 self._effects.append(MasterDead(detector.source, verdict, detector.silent_since))
             self._plan_takeover(verdict, now)
 
@@ -706,7 +824,9 @@ class Engine:
 
     def _leaves_parked_addresses(self, now: float) -> bool:
         """A host that answers for an address without adverts may have parked it. A member that cannot serve would only do harm."""
-        may_be_parked = bool(self._foreign_owner) and self.strict is not None and now - self.since < PARKED_S
+        may_be_parked = (
+            bool(self._foreign_owner) and self.strict is not None and now - self.since < PARKED_S
+        )
         return may_be_parked and self.demotions.fitness.is_unable
 
     def _plan_takeover(self, reason: Reason, now: float, delay_s: float | None = None) -> None:
@@ -727,7 +847,11 @@ class Engine:
     def _bid_at(self) -> float | None:
         """When this backup decides whether it bids for its turn."""
         knows_backup = self.strict and len(self.strict.peers) > bool(self.master)
-        may_bid = (knows_backup or self._has_time_to_bid) and self._bidding.is_pending and self._may_be_master
+        may_bid = (
+            (knows_backup or self._has_time_to_bid)
+            and self._bidding.is_pending
+            and self._may_be_master
+        )
         if not may_bid or (turn_at := self._turn_at()) is None:
             return None
         due = self._bidding.due_at(turn_at, self._timing.interval_s)
@@ -764,7 +888,10 @@ class Engine:
             return
         if self._foreign_owner:
             self._effects.append(AddressConflict(self._foreign_owner))
-        self.predecessor, self.asked_since = self.master, self._detector.silent_since if self._detector else None
+        self.predecessor, self.asked_since = (
+            self.master,
+            self._detector.silent_since if self._detector else None,
+        )
         self._change(reason, now)
 
     def _change(self, reason: Reason, now: float) -> None:
@@ -779,7 +906,9 @@ class Engine:
             self.since = now
         self._effects.append(StateChanged(old, new, reason))
         # No timer outlives its state. The new state sets those that it needs.
-        self._takeover = self._detector = self._dead_at = self._advert_at = self._handover_until = self._solicit_at = None
+        self._takeover = self._detector = self._dead_at = self._advert_at = self._handover_until = (
+            self._solicit_at
+        ) = None
         self._bidding = Bidding()
         self._vacancy = None
         self._tie = Tie()
@@ -804,7 +933,9 @@ class Engine:
         self.master, self._foreign_owner = None, ""
         self.overlap_ends_at = now
         self.restraint.became_master()
-        self._provisional_until = max(self._provisional_until, self.restraint.doubtful_until(self.reason, now))
+        self._provisional_until = max(
+            self._provisional_until, self.restraint.doubtful_until(self.reason, now)
+        )
         self._effects.append(TakeAddresses())
         self._advertise(now, again=True)
 
@@ -833,11 +964,16 @@ class Engine:
         self._packets += self._with_copies(packet, now)
 
     def _with_copies(self, packet: bytes, now: float) -> list[bytes]:
-        return [packet, *(self._codec.repeat(now) if isinstance(self._codec, CompatibleCodec) else [])]
+        return [
+            packet,
+            *(self._codec.repeat(now) if isinstance(self._codec, CompatibleCodec) else []),
+        ]
 
     def _end_handover(self, due: float, now: float) -> None:
         """No successor took over. A member that has to leave does so, and one that was only asked to stays master."""
-        if now - due > HANDOVER_LIMIT_S / 4:  # this process was late, and adverts of the successor may wait to be read
+        if (
+            now - due > HANDOVER_LIMIT_S / 4
+        ):  # this process was late, and adverts of the successor may wait to be read
             self._handover_until = now + HANDOVER_LIMIT_S / 4
         else:
             stays = Reason.NO_SUCCESSOR if self._may_be_master else Reason.EXCLUDED
@@ -860,10 +996,15 @@ class Engine:
             self._take_over_if_fitter(self.master.rank, now)
 
     def _is_pausing(self, master: MasterSeen, now: float) -> bool:
-        return master.rank.advbase > self._rank.advbase or now - master.seen_at > self._timing.interval_s
+        return (
+            master.rank.advbase > self._rank.advbase
+            or now - master.seen_at > self._timing.interval_s
+        )
 
     def _take_over_if_fitter(self, master: Rank, now: float) -> None:
-        if is_fitter(self._rank.fitness, master.fitness) and (reason := self._reason_to_take_over(master, now, preempt=False)):
+        if is_fitter(self._rank.fitness, master.fitness) and (
+            reason := self._reason_to_take_over(master, now, preempt=False)
+        ):
             self._plan_takeover(reason, now)
 
     def _identity_changed(self, epoch: int, twin: bool) -> None:
@@ -874,13 +1015,19 @@ class Engine:
         """What follows from configuration, demotions and identity: computed when they change, not with every packet."""
         self._may_be_master = self.config.priority > 0 and not self.demotions.excluded
         fitness = self.demotions.ranked_fitness if self._fitness_counts else None
-        self._rank = own_rank(self.config, self.demotions.total, self.strict.sender_id if self.strict else 0, fitness)
+        self._rank = own_rank(
+            self.config, self.demotions.total, self.strict.sender_id if self.strict else 0, fitness
+        )
         # A carp(4) master of both families sends from two addresses in turn, so neither of them is late when the master is.
         self._uses_detector = self.config.detection is Detection.PROBE and (
             self.strict is not None or len({a.version for a in self.config.addresses}) == 1
         )
         # A master that sends from a virtual address, or from none, cannot be asked whether it is alive.
-        self._unprobeable_sources = {"0.0.0.0", "::", *(str(address) for address in self.config.addresses)}
+        self._unprobeable_sources = {
+            "0.0.0.0",
+            "::",
+            *(str(address) for address in self.config.addresses),
+        }
         self._timing = timing_of(self.config)
 
 

@@ -94,7 +94,11 @@ class FailureDetector:
         self._expected_at = now + interval_s
         margin = max(interval_s / 8, _JITTER_FACTOR * self._jitter_s, _MIN_MARGIN_S)
         self._timer = self._expected_at + min(margin, interval_s)
-        if not self._calibrations or now < self._calibrate_at or (self.host_answers and self.process_answers):
+        if (
+            not self._calibrations
+            or now < self._calibrate_at
+            or (self.host_answers and self.process_answers)
+        ):
             return False
         self._calibrations -= 1
         self._calibrate_at = now + _CALIBRATION_GAP_S
@@ -119,7 +123,9 @@ class FailureDetector:
             self._round.reminders -= 1
             self._timer = now + self._interval_s / 2 if self._round.reminders else None
             return True, None
-        late = now - due > 2 * self._spacing_s  # this process was late, and answers may wait to be read: ask again, at most eight times
+        late = (
+            now - due > 2 * self._spacing_s
+        )  # this process was late, and answers may wait to be read: ask again, at most eight times
         if self._round.asked < (2 * _QUESTIONS if late else _QUESTIONS):
             self._round.asked += 1
             self._timer = now + self._spacing_s
@@ -135,11 +141,17 @@ class FailureDetector:
             return None
         if answer is ProbeAnswer.PORT_UNREACHABLE:
             self._round.host_answered = True
-            return Reason.MASTER_PROCESS_DEAD if self.process_answers and not self._round.process_answered else None
+            return (
+                Reason.MASTER_PROCESS_DEAD
+                if self.process_answers and not self._round.process_answered
+                else None
+            )
         if answer is ProbeAnswer.PROCESS_ANSWERED and not self._round.process_answered:
             self._round.process_answered = True
             # The master lives, so the dead time decides. If its last advert is long ago, the reminders begin now.
-            self._timer = max(self._received_at + _FIRST_REMINDER * self._interval_s, self._round.began)
+            self._timer = max(
+                self._received_at + _FIRST_REMINDER * self._interval_s, self._round.began
+            )
         self._round.host_answered = True
         return None
 

@@ -93,7 +93,9 @@ def of_checks(failing: int, recovering: int) -> Fitness:
     return Fitness.RECOVERING if failing + recovering >= SERIOUS else Fitness.ABLE
 
 
-def handover_obstacle(master: Fitness, successor: Fitness | None, demotion: int, name: str, *, prepares: bool) -> str:
+def handover_obstacle(
+    master: Fitness, successor: Fitness | None, demotion: int, name: str, *, prepares: bool
+) -> str:
     """Why a planned move must not go to the successor with this ``demotion`` and ``name``, a phrase. Empty if it may.
 
     ``prepares``: the successor starts its service only for the handover, so its checks cannot pass before.
@@ -101,5 +103,9 @@ def handover_obstacle(master: Fitness, successor: Fitness | None, demotion: int,
     if prepares and not (successor and successor.is_about_host):
         return ""
     if successor is None:
-        return f"{name} is demoted by {demotion}, and its version does not report whether it can serve" if demotion >= SERIOUS else ""
+        return (
+            f"{name} is demoted by {demotion}, and its version does not report whether it can serve"
+            if demotion >= SERIOUS
+            else ""
+        )
     return successor.describe(name) if successor.is_unable or is_fitter(master, successor) else ""

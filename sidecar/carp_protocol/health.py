@@ -50,7 +50,9 @@ class Thresholds:
     @property
     def is_recovering(self) -> bool:
         """Whether it would count as passing if it had not failed so often."""
-        return self.passing is False and self._last is True and self.consecutive >= self._needed[True]
+        return (
+            self.passing is False and self._last is True and self.consecutive >= self._needed[True]
+        )
 
     @property
     def recovered_at(self) -> float:
@@ -75,20 +77,26 @@ class Thresholds:
         return True
 
 
-def health_demotions(standings: Collection[tuple[HealthCheck, Standing]], required: int, *, demoted: bool) -> dict[str, int | None]:
+def health_demotions(
+    standings: Collection[tuple[HealthCheck, Standing]], required: int, *, demoted: bool
+) -> dict[str, int | None]:
     """How much each check demotes the member, by its name: 0 for not at all, None for out of the election.
 
     ``required``: how many have to pass, so that the others do not count; 0 for all. ``demoted``: whether checks demote the member now.
     A check without a result changes nothing: it neither demotes a member nor makes up for a check that fails.
     """
     good = {Standing.PASSING} if demoted else {Standing.PASSING, Standing.UNKNOWN}
-    enough = min(required or len(standings), len(standings))  # a node may leave out checks that run programs
+    enough = min(
+        required or len(standings), len(standings)
+    )  # a node may leave out checks that run programs
     if sum(standing in good for _, standing in standings) >= enough:
         return {check.name: 0 for check, _ in standings}
     return {check.name: _demotion(check, standing) for check, standing in standings}
 
 
-def health_fitness(standings: Collection[tuple[HealthCheck, Standing]], demotions: Mapping[str, int | None]) -> Fitness:
+def health_fitness(
+    standings: Collection[tuple[HealthCheck, Standing]], demotions: Mapping[str, int | None]
+) -> Fitness:
     """What the checks mean for the member. ``demotions``: the result of ``health_demotions``."""
     sums = dict.fromkeys(Standing, 0)
     for check, standing in standings:
@@ -101,4 +109,8 @@ def _demotion(check: HealthCheck, standing: Standing) -> int | None:
     """A member that recovers may have the address if all others are out of the election. Otherwise no host would have it for minutes."""
     if standing in (Standing.PASSING, Standing.UNKNOWN):
         return 0
-    return HealthCheck.demotion if check.demotion is None and standing is Standing.RECOVERING else check.demotion
+    return (
+        HealthCheck.demotion
+        if check.demotion is None and standing is Standing.RECOVERING
+        else check.demotion
+    )

@@ -17,5 +17,7 @@ def parse_host_port(text: str) -> tuple[str, int]:
     if not colon or _NOT_IN_A_HOST.search(host) or not 0 <= port <= _LAST_PORT:
         raise ValueError(f"{text!r} is not HOST:PORT")
     if ":" in host and not written_host.startswith("["):
-        IPv6Address(host)  # This refuses an IPv6 address without a port, whose last group we have taken for one.
+        IPv6Address(
+            host
+        )  # This refuses an IPv6 address without a port, whose last group we have taken for one.
     return host, port

@@ -20,7 +20,10 @@ def doubtful_settings(config: GroupConfig) -> Iterator[tuple[str, str]]:
         yield from _election_beside_freebsd(config)
     has_named_interface = config.interface is not None or config.interface_pattern is not None
     if config.addresses[0].is_link_local and not has_named_interface:
-        yield "interface", f"every interface is in the subnet of {config.addresses[0]}, so the group may run on the wrong one; name it"
+        yield (
+            "interface",
+            f"every interface is in the subnet of {config.addresses[0]}, so the group may run on the wrong one; name it",
+        )
 
 
 def _network_beside_freebsd(config: GroupConfig) -> Iterator[tuple[str, str]]:
@@ -48,13 +51,19 @@ def _election_beside_freebsd(config: GroupConfig) -> Iterator[tuple[str, str]]:
         yield "advskew", f"{cause}; choose an advskew below {DEMOTED_ADVSKEW}"
     if config.health_checks and not config.preemption.enabled:
         cause = "a failing health check moves the addresses only to a member that preempts"
-        yield "preemption", f"{cause}; write preemption = {{ enabled = true }}, and on a BSD set net.inet.carp.preempt=1"
+        yield (
+            "preemption",
+            f"{cause}; write preemption = {{ enabled = true }}, and on a BSD set net.inet.carp.preempt=1",
+        )
 
 
 def _beside_openbsd(config: GroupConfig) -> Iterator[tuple[str, str]]:
     has_ipv6 = any(address.version == 6 for address in config.addresses)
     if config.peers.mode is PeerMode.UNICAST and (has_ipv6 or len(config.peers.addresses) > 1):
-        yield "peers", "OpenBSD sends unicast adverts to a single IPv4 peer; use multicast for IPv6 or for more than two members"
+        yield (
+            "peers",
+            "OpenBSD sends unicast adverts to a single IPv4 peer; use multicast for IPv6 or for more than two members",
+        )
 
 
 def rank_warnings(config: GroupConfig, master: MasterSeen) -> Iterator[str]:
@@ -66,5 +75,7 @@ def rank_warnings(config: GroupConfig, master: MasterSeen) -> Iterator[str]:
     elif theirs.advskew == DEMOTED_ADVSKEW > config.advskew and not config.preemption.enabled:
         yield f"{master.source} sends the advskew {DEMOTED_ADVSKEW}, so it is probably demoted: turn preemption on to take over from it"
     elif theirs.advskew == config.advskew:
-        consequence = "so the source address or chance decides which of the two is master after a split"
+        consequence = (
+            "so the source address or chance decides which of the two is master after a split"
+        )
         yield f"{master.source} sends the advskew {theirs.advskew} of this host, {consequence}: give each member its own"

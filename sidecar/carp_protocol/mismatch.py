@@ -29,7 +29,9 @@ def has_two_digests(config: GroupConfig) -> bool:
     return config.authentication.mode is Mode.COMPATIBLE and bool(_link_local(config))
 
 
-def search_untrusted(config: GroupConfig, data: bytes, origin: Origin, *, is_accepted: bool = False) -> Iterator[str]:
+def search_untrusted(
+    config: GroupConfig, data: bytes, origin: Origin, *, is_accepted: bool = False
+) -> Iterator[str]:
     """Yields an empty string for each guess that fails, so that the caller can pause. The last item may be a sentence with the cause.
 
     There is no sentence if the advert is signed as we sign, or if nothing can be learned from it. ``is_accepted``: the advert fits
@@ -42,13 +44,17 @@ def search_untrusted(config: GroupConfig, data: bytes, origin: Origin, *, is_acc
     host, is_plain = origin.source, len(data) == HEADER_LENGTH
     if config.authentication.mode is Mode.COMPATIBLE and is_plain:
         yield from _search_settings(config, header, host, is_accepted=is_accepted)
-    elif config.authentication.mode is Mode.COMPATIBLE and not _fits(config, header, config.addresses):
+    elif config.authentication.mode is Mode.COMPATIBLE and not _fits(
+        config, header, config.addresses
+    ):
         yield f"{host} seems to use Strict mode: give all members the same mode, or the two groups different VHIDs"
     elif config.authentication.mode is Mode.STRICT and is_plain:
         yield f"{host} sends the CARP of the BSDs: to share the addresses with it, use Compatible mode, and otherwise another VHID"
 
 
-def _search_settings(config: GroupConfig, header: Header, host: str, *, is_accepted: bool) -> Iterator[str]:
+def _search_settings(
+    config: GroupConfig, header: Header, host: str, *, is_accepted: bool
+) -> Iterator[str]:
     """The cheap guesses come first. The password is blamed last, because only the failure of all other guesses points to it."""
     ours = config.addresses
     if _fits(config, header, ours):
@@ -62,7 +68,11 @@ def _search_settings(config: GroupConfig, header: Header, host: str, *, is_accep
     for lacking in ours:
         the_others = [address for address in ours if address != lacking]
         fits = _fits(config, header, the_others)
-        yield f"{host} has the same password, but lacks {lacking}: add that address there, or remove it here" if fits else ""
+        yield (
+            f"{host} has the same password, but lacks {lacking}: add that address there, or remove it here"
+            if fits
+            else ""
+        )
     for extra in _nearby(ours, host):
         if _fits(config, header, [*ours, extra]):
             yield f"{host} has the same password, but also has {extra}: add that address here, or remove it there"
@@ -80,7 +90,9 @@ def _other_dialect(config: GroupConfig, header: Header, host: str) -> str:
     """We accept both forms of the digest, but a BSD that sends the other form rejects ours."""
     is_openbsd = config.authentication.dialect is Dialect.OPENBSD
     for key in _keys(config):
-        own_form = CompatibleDigest(key, config.vhid, config.addresses, signs_link_local=not is_openbsd)
+        own_form = CompatibleDigest(
+            key, config.vhid, config.addresses, signs_link_local=not is_openbsd
+        )
         if own_form.sign(header.counter) == header.digest:
             return ""
     names = ", ".join(map(str, _link_local(config)))
@@ -90,7 +102,10 @@ def _other_dialect(config: GroupConfig, header: Header, host: str) -> str:
 
 
 def _fits(config: GroupConfig, header: Header, addresses: Sequence[_Address]) -> bool:
-    return any(CompatibleDigest(key, config.vhid, addresses).verify(header.counter, header.digest) for key in _keys(config))
+    return any(
+        CompatibleDigest(key, config.vhid, addresses).verify(header.counter, header.digest)
+        for key in _keys(config)
+    )
 
 
 def _keys(config: GroupConfig) -> list[bytes]:
@@ -98,7 +113,9 @@ def _keys(config: GroupConfig) -> list[bytes]:
 
 
 def _link_local(config: GroupConfig) -> list[_Address]:
-    return [address for address in config.addresses if address.version == 6 and address.is_link_local]
+    return [
+        address for address in config.addresses if address.version == 6 and address.is_link_local
+    ]
 
 
 def _nearby(ours: Sequence[_Address], host: str) -> Iterator[_Address]:
@@ -106,6 +123,8 @@ def _nearby(ours: Sequence[_Address], host: str) -> Iterator[_Address]:
     anchors: list[_Address] = [_USUAL_LINK_LOCAL, *ours]
     with suppress(ValueError):
         anchors.insert(0, ip_address(host))
-    subnets = dict.fromkeys(ip_network((anchor, anchor.max_prefixlen - _NEAR_BITS), strict=False) for anchor in anchors)
+    subnets = dict.fromkeys(
+        ip_network((anchor, anchor.max_prefixlen - _NEAR_BITS), strict=False) for anchor in anchors
+    )
     for subnet in list(subnets)[:_MOST_SUBNETS]:
         yield from (address for address in subnet if address not in ours)

@@ -57,7 +57,14 @@ _INTERVALS_FOR_KERNEL, _SHORTEST_LIMIT_S = 2, 0.5
 YIELDING_S = 0.04
 """A successor announces the addresses again 7, 15 and 31 ms after the first time. That corrects a switch that a late answer misled."""
 _REMOVE_AGAIN_S = 0.5
-_LIVE_PREDECESSOR = frozenset({Reason.MASTER_BOWED_OUT, Reason.MASTER_DEMOTED, Reason.MASTER_PROCESS_DEAD, Reason.PREEMPTED_WORSE})
+_LIVE_PREDECESSOR = frozenset(
+    {
+        Reason.MASTER_BOWED_OUT,
+        Reason.MASTER_DEMOTED,
+        Reason.MASTER_PROCESS_DEAD,
+        Reason.PREEMPTED_WORSE,
+    }
+)
 _SUCCESSOR_THERE = frozenset({Reason.SUCCESSOR_HEARD, Reason.BETTER_MASTER})
 _PATIENCE = 2
 """After this many refusals in a row, the member pauses before it asks the kernel again. The first ones may be a lack of memory."""
@@ -102,7 +109,11 @@ TRANSITIONS: dict[Possession, dict[_Event, Possession]] = {
         _Event.UNWANTED: Possession.DROPPING,
     },
     Possession.YIELDING: {_Event.WANTED: Possession.TAKING, _Event.UNWANTED: Possession.DROPPING},
-    Possession.DROPPING: {_Event.WANTED: Possession.TAKING, _Event.UNWANTED: Possession.DROPPING, _Event.REMOVED: Possession.FREE},
+    Possession.DROPPING: {
+        _Event.WANTED: Possession.TAKING,
+        _Event.UNWANTED: Possession.DROPPING,
+        _Event.REMOVED: Possession.FREE,
+    },
 }
 
 
@@ -168,7 +179,12 @@ class Ownership:
     def next_timer(self) -> float | None:
         """When ``handle_timer`` is due; None: only an input can change anything."""
         due = self._engine.next_timer()
-        for timer in (self._deadline, self._silent_until, self._retry_at, self._conflicts.next_timer()):
+        for timer in (
+            self._deadline,
+            self._silent_until,
+            self._retry_at,
+            self._conflicts.next_timer(),
+        ):
             if timer is not None and (due is None or timer < due):
                 due = timer
         return due
@@ -204,7 +220,9 @@ class Ownership:
         if due is not None and now >= due:
             self._engine.handle_timer(now)
 
-    def added(self, request: int, now: float, refusal: str = "", *, some_held: bool = False) -> None:
+    def added(
+        self, request: int, now: float, refusal: str = "", *, some_held: bool = False
+    ) -> None:
         """The kernel has answered ``AddAddresses``. ``refusal``: why it refused some, a sentence; ``some_held``: it has the others."""
         if request != self._request or self.state is not Possession.TAKING:
             return
@@ -288,7 +306,9 @@ class Ownership:
         if not error or received == self._received_at_step_down:
             self._advertised_at = now
             if error:
-                self.refusal = f"no advert can be sent ({error}), so no other member would take over; {remedy}"
+                self.refusal = (
+                    f"no advert can be sent ({error}), so no other member would take over; {remedy}"
+                )
             return True
         if (silent_s := now - self._advertised_at) > timing_of(self._engine.config).lease_s():
             self._received_at_step_down = received
@@ -313,8 +333,14 @@ class Ownership:
                 is_new_master = self._decided_at is not None
                 if is_new_master and self._reason in _LIVE_PREDECESSOR:
                     # The predecessor leaves at our first advert, so that waits until the kernel answers for the addresses.
-                    self._silent_until = now + widest_rank_delay_s(self._engine.config.advertisement_interval_s)
-                    self._unanswered = {str(address) for address in self._engine.config.addresses if address.version == 6}
+                    self._silent_until = now + widest_rank_delay_s(
+                        self._engine.config.advertisement_interval_s
+                    )
+                    self._unanswered = {
+                        str(address)
+                        for address in self._engine.config.addresses
+                        if address.version == 6
+                    }
                 self._ask(now)
             case ReleaseAddresses():
                 self._release(now)
@@ -334,13 +360,17 @@ class Ownership:
 
     @property
     def _limit_s(self) -> float:
-        return max(_SHORTEST_LIMIT_S, _INTERVALS_FOR_KERNEL * self._engine.config.advertisement_interval_s)
+        return max(
+            _SHORTEST_LIMIT_S, _INTERVALS_FOR_KERNEL * self._engine.config.advertisement_interval_s
+        )
 
     def _send_waiting(self) -> None:
         """Let the packets go that wait. If the kernel has the addresses, they are announced first: then clients are here already."""
         self._silent_until, self._unanswered = None, set()
         if self.state is Possession.HELD and self._engine.state is State.MASTER:
-            self._effects.append(AddressesHeld(self.took_s if self._decided_at is not None else None))
+            self._effects.append(
+                AddressesHeld(self.took_s if self._decided_at is not None else None)
+            )
             self._decided_at = None
 
     def _release(self, now: float) -> None:
@@ -362,12 +392,16 @@ class Ownership:
     def _deadline_passed(self, due: float, now: float) -> None:
         if self.state is not Possession.TAKING:
             self._drop(now)
-        elif now - due > _SHORTEST_LIMIT_S / 4:  # this process was late itself, and the answer may be waiting to be read
+        elif (
+            now - due > _SHORTEST_LIMIT_S / 4
+        ):  # this process was late itself, and the answer may be waiting to be read
             self._deadline = now + _SHORTEST_LIMIT_S / 4
         else:
             self._deadline = None
             remedy = "look for a driver or program that blocks `ip link`"
-            self._may_stay(f"the kernel did not add the addresses within {self._limit_s:g} s; {remedy}", now)
+            self._may_stay(
+                f"the kernel did not add the addresses within {self._limit_s:g} s; {remedy}", now
+            )
 
     # ---- a kernel that refuses --------------------------------------------------------------------------------
 
@@ -385,7 +419,11 @@ class Ownership:
         if not stayed:
             self._effects.append(Trouble(refusal, severe=True))
         if self._incomplete and not stayed:
-            self._effects.append(Trouble("no other member can be master, so this one serves only the addresses that its kernel accepted"))
+            self._effects.append(
+                Trouble(
+                    "no other member can be master, so this one serves only the addresses that its kernel accepted"
+                )
+            )
         if not self._incomplete:
             self._engine.addresses_failed(now)
         if self._refusals > _PATIENCE:

@@ -53,7 +53,9 @@ class Header(NamedTuple):
     def unsigned(self) -> bytes:
         """The header with checksum and digest zeroed: ``signed_part`` of what ``encode`` gives, but for the trailer."""
         vhid, advskew, advbase, demotion, counter, _ = self
-        return _LAYOUT.pack(_VERSION_AND_TYPE, vhid, advskew, _AUTHLEN, demotion, advbase, 0, counter, _NO_DIGEST)
+        return _LAYOUT.pack(
+            _VERSION_AND_TYPE, vhid, advskew, _AUTHLEN, demotion, advbase, 0, counter, _NO_DIGEST
+        )
 
 
 def with_digest(unsigned: bytes, digest: bytes) -> bytes:
@@ -78,12 +80,21 @@ def decode_untrusted(data: bytes, *, source: str = "", destination: str = "") ->
     addresses are needed for the last. Raises BadPacket: short, version, vrrp, checksum or vhid.
     """
     if len(data) < HEADER_LENGTH:
-        raise BadPacket("vrrp" if looks_like_vrrp_untrusted(data) else "short", f"{len(data)} bytes")
+        raise BadPacket(
+            "vrrp" if looks_like_vrrp_untrusted(data) else "short", f"{len(data)} bytes"
+        )
     version = data[0] >> 4
     if version != 2:
         raise BadPacket("vrrp" if version == 3 else "version", str(version))
-    if checksum(data) and checksum(data[:HEADER_LENGTH]) and not _netbsd_checksum_fits(data, source, destination):
-        raise BadPacket("vrrp" if looks_like_vrrp_untrusted(data) else "checksum", data[_CHECKSUM_AT : _CHECKSUM_AT + 2].hex())
+    if (
+        checksum(data)
+        and checksum(data[:HEADER_LENGTH])
+        and not _netbsd_checksum_fits(data, source, destination)
+    ):
+        raise BadPacket(
+            "vrrp" if looks_like_vrrp_untrusted(data) else "checksum",
+            data[_CHECKSUM_AT : _CHECKSUM_AT + 2].hex(),
+        )
     _, vhid, advskew, _, demotion, advbase, _, counter, digest = _LAYOUT.unpack_from(data)
     if vhid == 0:
         raise BadPacket("vhid", "0")

@@ -98,7 +98,11 @@ class Restraint:
 
     def doubtful_until(self, reason: Reason, now: float) -> float:
         """Until when a new master is provisional because its own network may have paused, and not the master before it."""
-        return self.up_since + PROVISIONAL_S if reason in _SILENCES and now - self.up_since < _UNSETTLED_S else 0.0
+        return (
+            self.up_since + PROVISIONAL_S
+            if reason in _SILENCES and now - self.up_since < _UNSETTLED_S
+            else 0.0
+        )
 
     def lift(self) -> None:
         """The user wants this member to preempt again as configured."""
@@ -113,11 +117,15 @@ class Restraint:
             return Suspension.ADDRESS_FAILED
         return Suspension.DELAY if now < self.steady_since + delay_s else None
 
-    def may_preempt(self, config: Preemption, provisional_master: bool, healthy_s: float, now: float) -> bool:
+    def may_preempt(
+        self, config: Preemption, provisional_master: bool, healthy_s: float, now: float
+    ) -> bool:
         """``healthy_s``: for how long this member has been a backup that is not demoted."""
         if self.waits_for_first or now < self.patient_until or self.suspension(config.delay_s, now):
             return False
-        return config.enabled or (provisional_master and min(healthy_s, now - self.steady_since) >= _HEALTHY_S)
+        return config.enabled or (
+            provisional_master and min(healthy_s, now - self.steady_since) >= _HEALTHY_S
+        )
 
     def may_correct(self, vacant_since: float, now: float) -> bool:
         """Return whether this member may take over from a worse one that was quicker.

@@ -51,7 +51,11 @@ class Preparation:
         if now >= self._ends_at:
             return SuccessorReady(0, f"{self._source} was not ready within {PREPARE_LIMIT_S:g} s")
         if now >= self._silent_at:
-            return SuccessorReady(0, f"{self._source} does not answer any more") if self._source else SuccessorReady(self.successor_id)
+            return (
+                SuccessorReady(0, f"{self._source} does not answer any more")
+                if self._source
+                else SuccessorReady(self.successor_id)
+            )
         if self._candidates and not self.successor_id:
             ranks = self._candidates.values()
             self.successor_id = min(ranks, key=_preference).sender_id
@@ -87,4 +91,7 @@ class Assignment:
     answer: Kind
 
     def is_for(self, question: Message) -> bool:
-        return (self.master_id, self.master_for_s) == (question.rank.sender_id, question.master_for_s)
+        return (self.master_id, self.master_for_s) == (
+            question.rank.sender_id,
+            question.master_for_s,
+        )

@@ -41,7 +41,9 @@ class Budgets:
         self._buckets: dict[Hashable, TokenBucket] = {}
 
     def take(self, name: Hashable, now: float) -> bool:
-        bucket = self._buckets.pop(name, None) or TokenBucket(self._rate_per_s, self._burst, self._gap_s)
+        bucket = self._buckets.pop(name, None) or TokenBucket(
+            self._rate_per_s, self._burst, self._gap_s
+        )
         if len(self._buckets) >= _MAX_BUCKETS:
             del self._buckets[next(iter(self._buckets))]
         self._buckets[name] = bucket

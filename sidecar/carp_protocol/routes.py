@@ -1,6 +1,15 @@
 """Routes and rules that a master adds together with its addresses. They are written in the words of ``ip route`` and ``ip rule``."""
 
-__all__ = ["MAIN_TABLE", "RULE_PRIORITY", "Route", "Rule", "parse_reply_route", "parse_route", "parse_rule", "parse_subnet"]
+__all__ = [
+    "MAIN_TABLE",
+    "RULE_PRIORITY",
+    "Route",
+    "Rule",
+    "parse_reply_route",
+    "parse_route",
+    "parse_rule",
+    "parse_subnet",
+]
 
 import contextlib
 from collections.abc import Sequence
@@ -32,11 +41,18 @@ class Route:
 
     def __str__(self) -> str:
         words = [str(self.to) if self.to.prefixlen else "default"]
-        for name, value in (("via", self.via), ("dev", self.interface), ("src", self.source), ("metric", self.metric or None)):
+        for name, value in (
+            ("via", self.via),
+            ("dev", self.interface),
+            ("src", self.source),
+            ("metric", self.metric or None),
+        ):
             words += [] if value is None else [name, str(value)]
         words += [] if self.table == MAIN_TABLE else ["table", str(self.table)]
         words += ["onlink"] if self.on_link else []
-        return " ".join(words if self.to.prefixlen or self.via or self.source else [str(self.to), *words[1:]])
+        return " ".join(
+            words if self.to.prefixlen or self.via or self.source else [str(self.to), *words[1:]]
+        )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +76,13 @@ class Rule:
 
     def __str__(self) -> str:
         words = []
-        given = (("from", self.source), ("to", self.to), ("iif", self.interface), ("fwmark", self.mark), ("table", self.table))
+        given = (
+            ("from", self.source),
+            ("to", self.to),
+            ("iif", self.interface),
+            ("fwmark", self.mark),
+            ("table", self.table),
+        )
         for name, value in (*given, ("priority", self.priority)):
             words += [] if value is None else [name, str(value)]
         return " ".join(words)
@@ -70,10 +92,14 @@ def parse_route(text: str) -> Route:
     """``default via 198.51.100.9 table 100``. ValueError has a sentence that says what is wrong."""
     first, *words = text.split() or [""]
     on_link = "onlink" in words
-    paired_words = [word for word in words if word != "onlink"]  # Only this word has no value after it.
+    paired_words = [
+        word for word in words if word != "onlink"
+    ]  # Only this word has no value after it.
     # ``ip route`` and keepalived allow proto and scope, but the sidecar sets both itself. The protocol 112 marks a route as ours, and the
     # scope follows from the IP version and ``via``.
-    values = _pairs(paired_words, ("via", "dev", "src", "metric", "table", "proto", "scope"), "ip route")
+    values = _pairs(
+        paired_words, ("via", "dev", "src", "metric", "table", "proto", "scope"), "ip route"
+    )
     via = ip_address(values["via"]) if "via" in values else None
     source = ip_address(values["src"]) if "src" in values else None
     if first == "default":
@@ -99,10 +125,14 @@ def parse_reply_route(text: str) -> Route:
     """``default via 198.51.100.9``, without the words that would let it concern other interfaces or tables. Raises ValueError."""
     words = text.split()
     if len(words) != 3 or words[1] != "via" or "%" in text:
-        raise ValueError(f"{text!r} is not NETWORK via ROUTER; write default via 198.51.100.1, or 10.9.0.0/16 via 198.51.100.1")
+        raise ValueError(
+            f"{text!r} is not NETWORK via ROUTER; write default via 198.51.100.1, or 10.9.0.0/16 via 198.51.100.1"
+        )
     router = ip_address(words[2])
     if router.is_multicast or router.is_loopback or router.is_unspecified:
-        raise ValueError(f"{router} cannot be a router; write the address that the router has in this network")
+        raise ValueError(
+            f"{router} cannot be a router; write the address that the router has in this network"
+        )
     return parse_route(text)
 
 
@@ -111,16 +141,25 @@ def parse_subnet(text: str) -> IPv4Network | IPv6Network:
     if "/" in text and "%" not in text:
         with contextlib.suppress(ValueError):
             return ip_network(text, strict=False)
-    raise ValueError(f"{text!r} is not a subnet; write it with its prefix length, as 198.51.100.0/24")
+    raise ValueError(
+        f"{text!r} is not a subnet; write it with its prefix length, as 198.51.100.0/24"
+    )
 
 
 def parse_rule(text: str) -> Rule:
     """``from 198.51.100.10 table 100``. ValueError has a sentence that says what is wrong."""
-    values = _pairs(text.split(), ("from", "to", "iif", "fwmark", "table", "lookup", "priority", "pref"), "ip rule")
+    values = _pairs(
+        text.split(),
+        ("from", "to", "iif", "fwmark", "table", "lookup", "priority", "pref"),
+        "ip rule",
+    )
     table = values.get("table", values.get("lookup"))
     if table is None:
         raise ValueError(f"{text!r} names no table; write for example from 198.51.100.10 table 100")
-    source, to = (_network(values[name]) if values.get(name, "all") != "all" else None for name in ("from", "to"))
+    source, to = (
+        _network(values[name]) if values.get(name, "all") != "all" else None
+        for name in ("from", "to")
+    )
     if source and to and source.version != to.version:
         raise ValueError(f"{text!r} mixes IPv4 and IPv6; write a rule for each")
     priority = values.get("priority", values.get("pref"))
@@ -136,7 +175,9 @@ def parse_rule(text: str) -> Rule:
 
 def _pairs(words: Sequence[str], known: Sequence[str], program: str) -> dict[str, str]:
     if strange := [word for word in words[::2] if word not in known]:
-        raise ValueError(f"{strange[0]!r} is not understood here; of the words of {program}, a group knows {', '.join(known)}")
+        raise ValueError(
+            f"{strange[0]!r} is not understood here; of the words of {program}, a group knows {', '.join(known)}"
+        )
     if len(words) % 2:
         raise ValueError(f"{words[-1]!r} needs a value after it")
     return dict(zip(words[::2], words[1::2], strict=True))
@@ -146,7 +187,9 @@ def _network(text: str) -> IPv4Network | IPv6Network:
     try:
         return ip_network(text)
     except ValueError:
-        raise ValueError(f"{text!r} is not a network; write it as 10.9.0.0/16, with zeros behind the prefix") from None
+        raise ValueError(
+            f"{text!r} is not a network; write it as 10.9.0.0/16, with zeros behind the prefix"
+        ) from None
 
 
 def _table(text: str) -> int:

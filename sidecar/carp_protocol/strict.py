@@ -21,7 +21,16 @@ from .election import Rank
 from .errors import BadPacket
 from .fitness import Fitness
 from .messages import Kind, MasterSeen, Message, Origin, Trust
-from .packet import BOW_OUT, HEADER_LENGTH, Header, checksum, decode_untrusted, looks_like_vrrp_untrusted, signed_part, with_digest
+from .packet import (
+    BOW_OUT,
+    HEADER_LENGTH,
+    Header,
+    checksum,
+    decode_untrusted,
+    looks_like_vrrp_untrusted,
+    signed_part,
+    with_digest,
+)
 from .rate_limit import Budgets
 
 _LAYOUT = struct.Struct("!BBHIQIIQQQQ")
@@ -44,7 +53,9 @@ _KNOWS_PROVISIONAL, _PROVISIONAL_SECONDS = 0x8000, 0x0FFF
 """One bit says that the sender compares provisional masters, twelve hold the seconds. Earlier versions send zeros and ignore both."""
 _FITNESS_SHIFT, _FITNESS_MASK = 12, 0x7
 """The three bits between them hold the fitness of the sender. Earlier versions send 0 and ignore them."""
-_FITNESSES: dict[int, Fitness] = {fitness.value: fitness for fitness in Fitness if fitness is not Fitness.LIMITED}
+_FITNESSES: dict[int, Fitness] = {
+    fitness.value: fitness for fitness in Fitness if fitness is not Fitness.LIMITED
+}
 _FILLER_LENGTH = 2
 _OWN_ADDRESS = 1
 """The type of an option behind the extension, which its length and an address follow. Earlier versions ignore it."""
@@ -112,7 +123,9 @@ class Extension(NamedTuple):
         fitness = _FITNESSES.get(standing >> _FITNESS_SHIFT & _FITNESS_MASK)
         if fitness is Fitness.RECOVERING and data.startswith(_LIMITED, _LAYOUT.size):
             fitness = Fitness.LIMITED
-        return cls(kind, interval_ms, *fields)._replace(provisional_s=provisional_s, fitness=fitness)
+        return cls(kind, interval_ms, *fields)._replace(
+            provisional_s=provisional_s, fitness=fitness
+        )
 
 
 def _own_address_untrusted(option: bytes) -> IPv4Address | IPv6Address | None:
@@ -183,7 +196,9 @@ class StrictCodec:
         self._vhid = config.vhid
         self._interval_ms = round(config.advertisement_interval_s * 1000)
 
-    def advert(self, rank: Rank, master_for_s: float, now: float, answer_to: Message | None = None) -> bytes:
+    def advert(
+        self, rank: Rank, master_for_s: float, now: float, answer_to: Message | None = None
+    ) -> bytes:
         """A master's advert. As an answer it proves that we live, and asks the asker to prove the same."""
         fields = self._answer(answer_to) if answer_to else {}
         if answer_to and answer_to.trust is Trust.UNKNOWN:
@@ -203,7 +218,9 @@ class StrictCodec:
 
     def notice(self, rank: Rank, answer_to: Message, was_master_for_s: float = 0.0) -> bytes:
         """An answer of a member that is not master. After a split brain, it informs the winner for how long the loser was master."""
-        return self._encode(Kind.NOTICE, rank, master_for_ms=int(was_master_for_s * 1000), **self._answer(answer_to))
+        return self._encode(
+            Kind.NOTICE, rank, master_for_ms=int(was_master_for_s * 1000), **self._answer(answer_to)
+        )
 
     def bid(self, rank: Rank) -> bytes:
         """Announce that this backup is about to take over. Version 0.3 only records the sender."""
@@ -211,7 +228,11 @@ class StrictCodec:
 
     def challenge(self, rank: Rank, doubted: Message, now: float) -> list[bytes]:
         """Ask the sender of a doubtful packet whether it is alive, unless it was just asked."""
-        return [self.question(rank, now, doubted)] if self._questions.take(doubted.rank.sender_id, now) else []
+        return (
+            [self.question(rank, now, doubted)]
+            if self._questions.take(doubted.rank.sender_id, now)
+            else []
+        )
 
     def challenge_newcomer(self, rank: Rank, message: Message, now: float) -> list[bytes]:
         """Challenge an unknown sender that asks us. Backups that have verified each other accept a successor at once."""
@@ -220,21 +241,31 @@ class StrictCodec:
             return []
         newcomer = message.rank.sender_id
         if newcomer not in self._challenged:
-            room = _VERIFIED_IN_ADVANCE + (_GOOD_MEMBERS if message.rank.advskew < _GOOD_ADVSKEW else 0)
+            room = _VERIFIED_IN_ADVANCE + (
+                _GOOD_MEMBERS if message.rank.advskew < _GOOD_ADVSKEW else 0
+            )
             if len(self.peers) + len(self._challenged) >= room:
                 return []
             self._challenged.add(newcomer)
         return self.challenge(rank, message, now)
 
-    def reply(self, rank: Rank, message: Message, master_for_s: float | None, now: float) -> list[bytes]:
+    def reply(
+        self, rank: Rank, message: Message, master_for_s: float | None, now: float
+    ) -> list[bytes]:
         """Answer a question. A master answers all that may be for it; ``master_for_s`` None: we are not master.
 
         Other members answer a question that names them, or one whose sender has fallen behind with its counter.
         """
         master = master_for_s is not None and message.peer_id in (0, self.sender_id)
-        meant = master or message.peer_id == self.sender_id or (message.trust is Trust.STALE and message.peer_id == 0)
+        meant = (
+            master
+            or message.peer_id == self.sender_id
+            or (message.trust is Trust.STALE and message.peer_id == 0)
+        )
         # Fresh questions have a budget of their own, so a flood of recorded ones cannot displace them.
-        if not meant or not self._answers.take((message.rank.sender_id, message.trust is Trust.FRESH), now):
+        if not meant or not self._answers.take(
+            (message.rank.sender_id, message.trust is Trust.FRESH), now
+        ):
             return []
         if master_for_s is not None and master and message.kind is Kind.SOLICIT:
             return [self.advert(rank, master_for_s, now, answer_to=message)]
@@ -243,29 +274,56 @@ class StrictCodec:
     def prepare(self, rank: Rank, master_for_s: float, successor_id: int, now: float) -> bytes:
         """Ask who would take over from a master of this ``rank``, or whether ``successor_id`` is ready."""
         fields = {"peer_id": successor_id, "peer_counter": self._last_counter(successor_id)}
-        return self._encode(Kind.PREPARE, rank, master_for_ms=round(master_for_s * 1000), challenge=self._open_challenge(now), **fields)
+        return self._encode(
+            Kind.PREPARE,
+            rank,
+            master_for_ms=round(master_for_s * 1000),
+            challenge=self._open_challenge(now),
+            **fields,
+        )
 
     def prepare_answer(self, kind: Kind, rank: Rank, question: Message) -> bytes:
         """Answer ``prepare``. The number that identifies the handover is returned."""
-        return self._encode(kind, rank, master_for_ms=round((question.master_for_s or 0.0) * 1000), **self._answer(question))
+        return self._encode(
+            kind,
+            rank,
+            master_for_ms=round((question.master_for_s or 0.0) * 1000),
+            **self._answer(question),
+        )
 
     def bow_out(self, rank: Rank, successor_id: int) -> bytes:
         """The last advert of a master that leaves. ``successor_id``: who should take over; 0: the best backup."""
-        return self._encode(Kind.ADVERT, rank._replace(advbase=BOW_OUT, advskew=BOW_OUT), peer_id=successor_id)
+        return self._encode(
+            Kind.ADVERT, rank._replace(advbase=BOW_OUT, advskew=BOW_OUT), peer_id=successor_id
+        )
 
     def presigned_bow_out(self, rank: Rank) -> bytes:
         """A bow-out with the last counter of the epoch, signed in advance. The guardian sends it if this process is killed."""
-        header = Header(self._vhid, BOW_OUT, BOW_OUT, rank.demotion, self.counter.presigned_bow_out())
-        return self._sign(header, Extension(Kind.ADVERT, self._interval_ms, self.sender_id, self.generation))
+        header = Header(
+            self._vhid, BOW_OUT, BOW_OUT, rank.demotion, self.counter.presigned_bow_out()
+        )
+        return self._sign(
+            header, Extension(Kind.ADVERT, self._interval_ms, self.sender_id, self.generation)
+        )
 
     def _answer(self, message: Message) -> dict[str, int]:
         peer_id = message.rank.sender_id
-        return {"answer": message.challenge, "peer_id": peer_id, "peer_counter": self._last_counter(peer_id)}
+        return {
+            "answer": message.challenge,
+            "peer_id": peer_id,
+            "peer_counter": self._last_counter(peer_id),
+        }
 
     def _encode(self, kind: Kind, rank: Rank, **fields: int) -> bytes:
         header = Header(self._vhid, rank.advskew, rank.advbase, rank.demotion, self.counter.next())
         extension = Extension(
-            kind, self._interval_ms, self.sender_id, self.generation, provisional_s=rank.provisional_s, fitness=rank.fitness, **fields
+            kind,
+            self._interval_ms,
+            self.sender_id,
+            self.generation,
+            provisional_s=rank.provisional_s,
+            fitness=rank.fitness,
+            **fields,
         )
         return self._sign(header, extension)
 
@@ -304,7 +362,10 @@ class StrictCodec:
         extension = Extension.decode_untrusted(data[HEADER_LENGTH:])
         if extension.sender_id == self.sender_id:
             # Only a counter that this member cannot have signed proves that another one uses its id.
-            may_be_ours = header.counter <= self.counter.value or header.counter == self.counter.presigned_bow_out()
+            may_be_ours = (
+                header.counter <= self.counter.value
+                or header.counter == self.counter.presigned_bow_out()
+            )
             if may_be_ours:
                 raise BadPacket("echo", f"{extension.sender_id:016x}")
             self._change_identity()
@@ -317,11 +378,20 @@ class StrictCodec:
             self._note_objection(extension.sender_id, _own_address_untrusted(option), now)
         delay_s = 0.0
         if trust is Trust.FRESH and extension.kind is Kind.ADVERT:
-            delay_s = self.peers[extension.sender_id].note_advert(extension.master_for_ms / 1000, now)
+            delay_s = self.peers[extension.sender_id].note_advert(
+                extension.master_for_ms / 1000, now
+            )
         return Message(
             kind=extension.kind,
             trust=trust,
-            rank=Rank(header.advbase, header.advskew, header.demotion, extension.sender_id, extension.provisional_s, extension.fitness),
+            rank=Rank(
+                header.advbase,
+                header.advskew,
+                header.demotion,
+                extension.sender_id,
+                extension.provisional_s,
+                extension.fitness,
+            ),
             interval_s=extension.interval_ms / 1000,
             master_for_s=extension.master_for_ms / 1000,
             challenge=extension.challenge,
@@ -343,23 +413,37 @@ class StrictCodec:
             self._catch_up(extension.peer_counter)
         return Trust.FRESH
 
-    def _note_objection(self, sender_id: int, address: IPv4Address | IPv6Address | None, now: float) -> None:
+    def _note_objection(
+        self, sender_id: int, address: IPv4Address | IPv6Address | None, now: float
+    ) -> None:
         self.objections.pop(sender_id, None)
         if address and len(self.objections) < _MAX_PEERS:
             self.objections[sender_id] = address, now
 
     def _is_answered(self, extension: Extension, now: float) -> bool:
         in_time = now - self._challenge_at <= 2 * _CHALLENGE_LIFE_S
-        return in_time and extension.answer == self._challenge != 0 and extension.peer_id == self.sender_id
+        return (
+            in_time
+            and extension.answer == self._challenge != 0
+            and extension.peer_id == self.sender_id
+        )
 
-    def _record(self, peer: Peer | None, header: Header, extension: Extension, source: str, now: float) -> None:
+    def _record(
+        self, peer: Peer | None, header: Header, extension: Extension, source: str, now: float
+    ) -> None:
         if peer is None:
             self._challenged.discard(extension.sender_id)
             if len(self.peers) >= _MAX_PEERS:
                 del self.peers[min(self.peers.values(), key=lambda known: known.seen_at).sender_id]
-            peer = self.peers[extension.sender_id] = Peer(extension.sender_id, 0, source, now, header.advskew, 0, 0)
+            peer = self.peers[extension.sender_id] = Peer(
+                extension.sender_id, 0, source, now, header.advskew, 0, 0
+            )
         peer.counter, peer.source, peer.seen_at = header.counter, source, now
-        peer.demotion, peer.fitness, peer.generation = header.demotion, extension.fitness, extension.generation
+        peer.demotion, peer.fitness, peer.generation = (
+            header.demotion,
+            extension.fitness,
+            extension.generation,
+        )
         if not header.is_bow_out:
             peer.advskew = header.advskew
 

@@ -13,7 +13,15 @@ first group demotes itself by one, so that the others move to the master of the 
 preempt in the other groups. Otherwise an address would move back and forth between them.
 """
 
-__all__ = ["APART", "MOST_WHILE_ABLE", "SHARED", "UNABLE", "Situation", "SyncGroup", "shared_fitness"]
+__all__ = [
+    "APART",
+    "MOST_WHILE_ABLE",
+    "SHARED",
+    "UNABLE",
+    "Situation",
+    "SyncGroup",
+    "shared_fitness",
+]
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -52,7 +60,9 @@ class SyncGroup:
     def __init__(self) -> None:
         self._apart_since: float | None = None
 
-    def shared_demotions(self, situations: Sequence[Situation], interval_s: float, now: float) -> list[int]:
+    def shared_demotions(
+        self, situations: Sequence[Situation], interval_s: float, now: float
+    ) -> list[int]:
         """For each group, how much the others demote it. The order has to be the same on all hosts. ``interval_s``: the longest.
 
         Demotions with one name have one cause, such as maintenance of the host, so they count once.
@@ -72,7 +82,9 @@ class SyncGroup:
             shared.append(UNABLE if is_another_unable else rest + for_being_apart)
         return shared
 
-    def _demotion_for_being_apart(self, situations: Sequence[Situation], interval_s: float, now: float) -> int:
+    def _demotion_for_being_apart(
+        self, situations: Sequence[Situation], interval_s: float, now: float
+    ) -> int:
         """APART if this host has been master of some groups for a while, although another host has the first one."""
         is_apart = situations[0].follows and any(situation.is_master for situation in situations)
         if not is_apart:

@@ -39,7 +39,9 @@ class Tie:
         """Return whether an equal master may still be there."""
         return now < self._over_at
 
-    def receive_advert(self, rival: MasterSeen, sources: Sequence[str], dead_time_s: float, now: float) -> TieAction:
+    def receive_advert(
+        self, rival: MasterSeen, sources: Sequence[str], dead_time_s: float, now: float
+    ) -> TieAction:
         """Decide about an advert of ``rival``. ``sources`` are the addresses of this member."""
         is_new = not self.is_open(now)
         self._over_at = now + dead_time_s

@@ -79,7 +79,11 @@ class Timing:
         the dead time of a better backup, 3 U and a little, would forgive a master of low rank one lost advert, not two.
         """
         interval_s = self.interval_s if master_interval_s is None else master_interval_s
-        return interval_s if self.skew_unit_s is None else interval_s + self._skew_s(sent_advskew, interval_s)
+        return (
+            interval_s
+            if self.skew_unit_s is None
+            else interval_s + self._skew_s(sent_advskew, interval_s)
+        )
 
     def next_advert_at(self, sent_advskew: int, now: float) -> float:
         """When a master advertises again. A Strict one moves towards the ``phase`` of its group, and is never late.
@@ -97,7 +101,11 @@ class Timing:
         """Silence after which the master counts as dead: U(3 + 1/8 + s/256), U the interval of the master; carp(4) 3b + s/256."""
         skew_s = self._skew_s(self.advskew, master_interval_s)
         margin_s = _DEAD_MARGIN * master_interval_s if self.skew_unit_s is None else 0.0
-        return _DEAD_FACTOR * master_interval_s + margin_s + skew_s * (_DEAD_FACTOR if self.skewed_dead_time else 1)
+        return (
+            _DEAD_FACTOR * master_interval_s
+            + margin_s
+            + skew_s * (_DEAD_FACTOR if self.skewed_dead_time else 1)
+        )
 
     def _skew_s(self, advskew: int, interval_s: float) -> float:
         return advskew / 256 * (interval_s if self.skew_unit_s is None else self.skew_unit_s)
@@ -128,7 +136,9 @@ def timing_of(config: GroupConfig) -> Timing:
         phase = floor(config.vhid * _GOLDEN_RATIO % 1 * _BEATS) / _BEATS
         return Timing(config.advertisement_interval_s, config.advskew, phase=phase)
     openbsd = config.authentication.dialect is Dialect.OPENBSD
-    return Timing(config.advertisement_interval_s, config.advskew, skew_unit_s=1.0, skewed_dead_time=openbsd)
+    return Timing(
+        config.advertisement_interval_s, config.advskew, skew_unit_s=1.0, skewed_dead_time=openbsd
+    )
 
 
 def widest_rank_delay_s(interval_s: float) -> float:

@@ -49,7 +49,9 @@ def to_text(data: bytes, *, damaged: bool = False) -> str:
         try:
             text = data.decode(encoding)
         except UnicodeDecodeError as error:
-            raise ValueError(f"begins as {encoding[:6].upper()}, but is damaged at byte {error.start}; save it as UTF-8") from None
+            raise ValueError(
+                f"begins as {encoding[:6].upper()}, but is damaged at byte {error.start}; save it as UTF-8"
+            ) from None
     else:
         text = _narrow_text(data)
     if "\0" in text and not damaged:
@@ -60,7 +62,9 @@ def to_text(data: bytes, *, damaged: bool = False) -> str:
 
 
 def _wide_encoding(data: bytes) -> str | None:
-    return next((encoding for encoding, start in _WIDE_ENCODINGS.items() if re.match(start, data)), None)
+    return next(
+        (encoding for encoding, start in _WIDE_ENCODINGS.items() if re.match(start, data)), None
+    )
 
 
 def _narrow_text(data: bytes) -> str:
@@ -90,7 +94,9 @@ def odd_characters(text: str, *, comments: str = "#") -> list[tuple[int, str]]:
 
     found: list[tuple[int, str]] = []
     if text.startswith("```"):
-        found.append((1, "has the backticks of a code block in Markdown; remove them here and at the end"))
+        found.append(
+            (1, "has the backticks of a code block in Markdown; remove them here and at the end")
+        )
     for rest in islice(re.finditer(_ODD + ".*", text), _LINES_EXAMINED):
         line = text[text.rfind("\n", 0, rest.start()) + 1 : rest.end()]
         if sentence := _oddity(re.sub(string_or_comment, without_prose, line[:_LONGEST_LINE])):

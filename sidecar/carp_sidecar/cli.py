@@ -64,13 +64,20 @@ examples:
 `carp-sidecar COMMAND --help` says more about a command."""
 
 
-def build_parser(command: str = "") -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentParser]]:
+def build_parser(
+    command: str = "",
+) -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentParser]]:
     """The parser, and those of its commands by name; for ``run`` without the client commands, which cost its start some milliseconds."""
     parser = argparse.ArgumentParser(
-        _PROGRAM, description=_DESCRIPTION, epilog=_EPILOG, formatter_class=argparse.RawDescriptionHelpFormatter
+        _PROGRAM,
+        description=_DESCRIPTION,
+        epilog=_EPILOG,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--version", action="version", version=_VERSION)
-    commands = parser.add_subparsers(prog=_PROGRAM, dest="command", metavar="COMMAND", required=True, title="commands")
+    commands = parser.add_subparsers(
+        prog=_PROGRAM, dest="command", metavar="COMMAND", required=True, title="commands"
+    )
     _add_local_commands(commands)
     if command != "run":
         _add_client_commands(commands)
@@ -82,13 +89,20 @@ _Commands = Any
 """argparse's own type for sub-parsers is private."""
 
 
-def _add(commands: _Commands, name: str, summary: str, text: str, *, output: Sequence[str] = ()) -> argparse.ArgumentParser:
+def _add(
+    commands: _Commands, name: str, summary: str, text: str, *, output: Sequence[str] = ()
+) -> argparse.ArgumentParser:
     parser: argparse.ArgumentParser = commands.add_parser(
         name, help=summary, description=text, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     if output:
         parser.add_argument(
-            "-o", "--output", choices=output, default="table", metavar="FORMAT", help=f"{', '.join(output)} (default: table)"
+            "-o",
+            "--output",
+            choices=output,
+            default="table",
+            metavar="FORMAT",
+            help=f"{', '.join(output)} (default: table)",
         )
     return parser
 
@@ -129,14 +143,23 @@ def _add_local_commands(commands: _Commands) -> None:
         "Prints a script that completes commands, options and group names:\n\n  source <(carp-sidecar completion bash)",
     )  # fmt: skip
     completion.add_argument("shell", choices=("bash", "zsh"), help="bash or zsh")
-    _add(commands, "version", "print the version", "Prints the version of this program. `status -o json` has that of the running daemon.")
+    _add(
+        commands,
+        "version",
+        "print the version",
+        "Prints the version of this program. `status -o json` has that of the running daemon.",
+    )
 
 
 def _add_configuration(parser: argparse.ArgumentParser) -> None:
     """``run`` and ``check`` take their file in both ways, so that one word turns the one command into the other."""
     either = parser.add_mutually_exclusive_group()
-    either.add_argument("file", nargs="?", metavar="FILE", help=f"the configuration (default: {_DEFAULT_CONFIG})")
-    either.add_argument("-c", "--config", metavar="FILE", default=_DEFAULT_CONFIG, help="the same as FILE")
+    either.add_argument(
+        "file", nargs="?", metavar="FILE", help=f"the configuration (default: {_DEFAULT_CONFIG})"
+    )
+    either.add_argument(
+        "-c", "--config", metavar="FILE", default=_DEFAULT_CONFIG, help="the same as FILE"
+    )
 
 
 def _configuration(arguments: argparse.Namespace) -> str:
@@ -158,17 +181,38 @@ def _add_import(commands: _Commands) -> None:
         "Passwords of CARP are never printed. They go to files of mode 600 beside the new configuration:\n\n"
         "  carp-sidecar import rc.conf sysctl.conf --join -o /etc/kubecarp/sidecar.toml",
     )  # fmt: skip
-    parser.add_argument("file", nargs="?", metavar="FILE", default=_KEEPALIVED_CONFIG, help=f"default: {_KEEPALIVED_CONFIG}")
-    parser.add_argument("more_files", nargs="*", metavar="FILE", default=[], help="further files of the same host")
-    parser.add_argument("-o", "--output", metavar="FILE", default="", help="write the new configuration to FILE")
+    parser.add_argument(
+        "file",
+        nargs="?",
+        metavar="FILE",
+        default=_KEEPALIVED_CONFIG,
+        help=f"default: {_KEEPALIVED_CONFIG}",
+    )
+    parser.add_argument(
+        "more_files", nargs="*", metavar="FILE", default=[], help="further files of the same host"
+    )
+    parser.add_argument(
+        "-o", "--output", metavar="FILE", default="", help="write the new configuration to FILE"
+    )
     parser.add_argument_group("for keepalived").add_argument(
         "-i", "--config-id", metavar="NAME", default="",
         help="import the lines with @NAME, as keepalived does (default: the name of this host)",
     )  # fmt: skip
     carp = parser.add_argument_group("for the BSDs, OPNsense, pfSense and ucarp")
-    carp.add_argument("--join", action="store_true", help="become a backup of that host instead of replacing it")
-    carp.add_argument("--kubernetes", action="store_true", help="write CarpGroups, and Secrets into a file of their own")
-    carp.add_argument("--passwords", metavar="DIR", default="", help="write the passwords into DIR (default: the folder of --output)")
+    carp.add_argument(
+        "--join", action="store_true", help="become a backup of that host instead of replacing it"
+    )
+    carp.add_argument(
+        "--kubernetes",
+        action="store_true",
+        help="write CarpGroups, and Secrets into a file of their own",
+    )
+    carp.add_argument(
+        "--passwords",
+        metavar="DIR",
+        default="",
+        help="write the passwords into DIR (default: the folder of --output)",
+    )
 
 
 def _add_examinations(commands: _Commands) -> None:
@@ -179,7 +223,9 @@ def _add_examinations(commands: _Commands) -> None:
         "that, they are simulated, and the demo says why. It needs no configuration and no rights, and leaves\n"
         "the network of this machine alone. If a step ends with the wrong master, the exit code is 1.",
     )  # fmt: skip
-    demo.add_argument("--simulate", action="store_true", help="simulate the hosts even if real sidecars could run")
+    demo.add_argument(
+        "--simulate", action="store_true", help="simulate the hosts even if real sidecars could run"
+    )
     doctor = _add(
         commands, "doctor", "test the network for an address before you use it",
         "Tests between the hosts of a group what it will need: multicast, IP protocol 112, a virtual MAC, ARP.\n"
@@ -187,9 +233,19 @@ def _add_examinations(commands: _Commands) -> None:
         "sentence that says what to change. If there are any, the exit code is 1.",
         output=("table", "json"),
     )  # fmt: skip
-    doctor.add_argument("address", type=_ipv4, metavar="ADDRESS", help="the IPv4 address that the group will have")
-    doctor.add_argument("--vhid", type=int, default=0, metavar="N", help="the VHID that the group will have")
-    doctor.add_argument("--wait", type=float, default=60.0, metavar="SECONDS", help="how long to wait for the other hosts (default: 60)")
+    doctor.add_argument(
+        "address", type=_ipv4, metavar="ADDRESS", help="the IPv4 address that the group will have"
+    )
+    doctor.add_argument(
+        "--vhid", type=int, default=0, metavar="N", help="the VHID that the group will have"
+    )
+    doctor.add_argument(
+        "--wait",
+        type=float,
+        default=60.0,
+        metavar="SECONDS",
+        help="how long to wait for the other hosts (default: 60)",
+    )
     timeline = _add(
         commands, "timeline", "show what happened in the last failover of a group",
         "Shows the last failover of a group, as the logs of its members tell it. Without LOG, it reads the\n"
@@ -199,7 +255,12 @@ def _add_examinations(commands: _Commands) -> None:
         output=("table", "html"),
     )  # fmt: skip
     timeline.add_argument("group", metavar="GROUP")
-    timeline.add_argument("logs", nargs="*", metavar="LOG", help="the log file of a member, named after it; - is standard input")
+    timeline.add_argument(
+        "logs",
+        nargs="*",
+        metavar="LOG",
+        help="the log file of a member, named after it; - is standard input",
+    )
 
 
 def _add_client_commands(commands: _Commands) -> None:
@@ -223,8 +284,16 @@ def _add_client_commands(commands: _Commands) -> None:
         "waits for that. If no other host can serve or takes over, the exit code is 1.",
         output=("table", "json"),
     )  # fmt: skip
-    handover.add_argument("--to", metavar="PEER", help="the member that should take over, by its address; default: the best one")
-    handover.add_argument("--force", action="store_true", help="also to a host that cannot serve, which then has 30 s to recover")
+    handover.add_argument(
+        "--to",
+        metavar="PEER",
+        help="the member that should take over, by its address; default: the best one",
+    )
+    handover.add_argument(
+        "--force",
+        action="store_true",
+        help="also to a host that cannot serve, which then has 30 s to recover",
+    )
     handover.add_argument("--no-wait", action="store_true", help="do not wait for the successor")
     demote = _add(
         commands, "demote", "move the addresses off this host until `undemote`",
@@ -259,13 +328,23 @@ def _add_client_commands(commands: _Commands) -> None:
         output=("table", "json"),
     )  # fmt: skip
     for name in ("handover", "demote", "undemote", "resign"):
-        commands.choices[name].add_argument("group", metavar="GROUP", help="a group, or '*' for all")
+        commands.choices[name].add_argument(
+            "group", metavar="GROUP", help="a group, or '*' for all"
+        )
     how_much = demote.add_mutually_exclusive_group()
-    how_much.add_argument("amount", nargs="?", type=_amount, metavar="AMOUNT", help="the demotion, 1 to 254 (default: 128)")
+    how_much.add_argument(
+        "amount",
+        nargs="?",
+        type=_amount,
+        metavar="AMOUNT",
+        help="the demotion, 1 to 254 (default: 128)",
+    )
     how_much.add_argument("--exclude", action="store_true", help="leave the election altogether")
     for name in ("status", "watch", "handover", "demote", "undemote", "resign", "reload"):
         text = f"the control socket of the daemon (default: {DEFAULT_CONTROL_SOCKET})"
-        commands.choices[name].add_argument("-s", "--socket", metavar="PATH", default=DEFAULT_CONTROL_SOCKET, help=text)
+        commands.choices[name].add_argument(
+            "-s", "--socket", metavar="PATH", default=DEFAULT_CONTROL_SOCKET, help=text
+        )
 
 
 def _amount(text: str) -> int:
@@ -298,8 +377,12 @@ def main(argv: Sequence[str] | None = None, guardian: "Connection | None" = None
         if words and words[0] not in commands:
             _suggest_command(parser, words[0], commands)
         arguments, unknown = parser.parse_known_args(words)
-        if unknown:  # argparse would show the usage of the program, where no option of the command is
-            commands[arguments.command].error(f"unrecognized arguments: {printable(' '.join(unknown))}")
+        if (
+            unknown
+        ):  # argparse would show the usage of the program, where no option of the command is
+            commands[arguments.command].error(
+                f"unrecognized arguments: {printable(' '.join(unknown))}"
+            )
         code = _dispatch(arguments, commands, guardian)
         sys.stdout.flush()
         return code
@@ -329,13 +412,22 @@ def _complain(*sentences: str) -> None:
     sys.stderr.write("".join(f"{_PROGRAM}: {printable(sentence)}\n" for sentence in sentences))
 
 
-def _dispatch(arguments: argparse.Namespace, commands: dict[str, argparse.ArgumentParser], guardian: "Connection | None") -> int:
+def _dispatch(
+    arguments: argparse.Namespace,
+    commands: dict[str, argparse.ArgumentParser],
+    guardian: "Connection | None",
+) -> int:
     match arguments.command:
         case "run":
             gc.disable()  # until everything is loaded: collecting meanwhile costs a tenth of the start (measured)
             from carp_sidecar.daemon.process import run
 
-            return run(_configuration(arguments), arguments.agent_group, guardian, allow_exec=arguments.allow_exec)
+            return run(
+                _configuration(arguments),
+                arguments.agent_group,
+                guardian,
+                allow_exec=arguments.allow_exec,
+            )
         case "check":
             from carp_sidecar.check.command import check
 

@@ -14,7 +14,12 @@ pytestmark = [pytest.mark.needs("netns", "kubernetes"), pytest.mark.slow]
 
 
 def service(name):
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "default"}, "spec": {"ports": [{"port": 80}]}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": name, "namespace": "default"},
+        "spec": {"ports": [{"port": 80}]},
+    }
 
 
 def test_the_view_follows_a_restore_of_etcd_whether_the_agent_has_noticed_the_outage_or_not(monkeypatch):
@@ -23,7 +28,9 @@ def test_the_view_follows_a_restore_of_etcd_whether_the_agent_has_noticed_the_ou
     monkeypatch.setattr(collection, "WATCH_S", 2)
     with contextlib.closing(ControlPlane()) as plane, contextlib.ExitStack() as stack:
         plane.kubectl("create", "serviceaccount", "agent", "--namespace=default")
-        plane.kubectl("create", "clusterrolebinding", "agent", "--clusterrole=cluster-admin", "--serviceaccount=default:agent")
+        plane.kubectl(
+            "create", "clusterrolebinding", "agent", "--clusterrole=cluster-admin", "--serviceaccount=default:agent"
+        )
         folder = plane.credentials(plane.directory / "agent", "agent", "default")
         server = Server(LOCAL_SERVER, token_file=str(folder / "token"), ca_file=str(folder / "ca.crt"))
         views = {}
@@ -34,7 +41,9 @@ def test_the_view_follows_a_restore_of_etcd_whether_the_agent_has_noticed_the_ou
         plane.save_etcd()
         plane.kubectl("delete", "service", "restored", "--namespace=default")
         for number in range(100):
-            plane.api.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"c{number}", "namespace": "default"}})
+            plane.api.create(
+                {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"c{number}", "namespace": "default"}}
+            )
         plane.api.create(service("later"))
         for view in views.values():
             plane.namespace.call(view.once)

@@ -22,7 +22,9 @@ PARTITION = Strike("partition", (0,), 0.3, 3.0, 0.5)
 
 
 def test_what_is_sold_breaks_no_promise(tmp_path: Path) -> None:
-    result, ends = play(tmp_path, "none", STOP, Strike("partition", (1,), 4.0, 2.0, 0.5), Strike("kill", (2,), 5.0, 1.0, 0.5))
+    result, ends = play(
+        tmp_path, "none", STOP, Strike("partition", (1,), 4.0, 2.0, 0.5), Strike("kill", (2,), 5.0, 1.0, 0.5)
+    )
     assert [one.sentence for one in result.violations] == []
     assert result.troubles == ()
     assert ends == ()

@@ -9,7 +9,9 @@ from bench.cluster_ingress import INGRESS
 from lab.real_cluster import RealCluster
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "kube-router", "containerd", "buildah", "traefik"),
+    pytest.mark.needs(
+        "machines", "kubernetes", "kubelet", "kube-proxy", "kube-router", "containerd", "buildah", "traefik"
+    ),
     pytest.mark.timeout(900),
     pytest.mark.timing,
 ]

@@ -21,7 +21,9 @@ from tools.programs import find
 from tools.release import Release
 
 pytestmark = [
-    pytest.mark.needs("machines", "kubernetes", "kube-scheduler", "kubelet", "kubeadm", "containerd", "buildah", "curl"),
+    pytest.mark.needs(
+        "machines", "kubernetes", "kube-scheduler", "kubelet", "kubeadm", "containerd", "buildah", "curl"
+    ),
     pytest.mark.timeout(1200),
 ]
 
@@ -51,7 +53,10 @@ class Office:
         Release(checkout / "dist").image.symlink_to(kubecarp_image())
         lan = lab.segment("lan")
         nodes = yaml.safe_load_all((ROOT / EXAMPLE / "nodes.yaml").read_text())
-        self.nodes = {node["name"]: KubeadmNode(lab, lan, node["name"], node["addresses"][0].partition("@")[0], tools) for node in nodes}
+        self.nodes = {
+            node["name"]: KubeadmNode(lab, lan, node["name"], node["addresses"][0].partition("@")[0], tools)
+            for node in nodes
+        }
         with ThreadPoolExecutor() as pool:
             list(pool.map(KubeadmNode.import_images, self.nodes.values()))
         write_ssh(tools, self.nodes.values())
@@ -63,7 +68,15 @@ class Office:
             "HOME": str(lab.directory),
             "KUBECONFIG": f"{checkout}/admin.conf",
         }
-        self._shell = ["env", "-i", "-C", str(checkout), *(f"{name}={value}" for name, value in variables.items()), "sh", "-ec"]
+        self._shell = [
+            "env",
+            "-i",
+            "-C",
+            str(checkout),
+            *(f"{name}={value}" for name, value in variables.items()),
+            "sh",
+            "-ec",
+        ]
 
     def type(self, *commands: str, check: bool = True) -> str:
         """Run commands on the computer, in the checkout, and return what they printed."""
@@ -79,8 +92,15 @@ class Office:
 
     def wait_moved(self, *names: str) -> str:
         """Until one of these nodes alone has the address, and the API answers kubectl there. Returns that node."""
-        wait_until(lambda: self.holders() in ([name] for name in names), MOVED_S, f"one of {names} has the address", 0.1)
-        wait_until(lambda: self.shows("node/cp-3", "kubectl --request-timeout=2s get nodes -o name"), MOVED_S, "the API answers", 0.1)
+        wait_until(
+            lambda: self.holders() in ([name] for name in names), MOVED_S, f"one of {names} has the address", 0.1
+        )
+        wait_until(
+            lambda: self.shows("node/cp-3", "kubectl --request-timeout=2s get nodes -o name"),
+            MOVED_S,
+            "the API answers",
+            0.1,
+        )
         (holder,) = self.holders()
         return holder
 
@@ -121,7 +141,9 @@ def test_kubeadm_finds_its_address_which_leaves_a_stopped_api_server_and_a_dead_
     for name, state in {"cp-1": "MASTER", "cp-2": "BACKUP", "cp-3": "BACKUP"}.items():
         healthy = partial(office.shows, f"{state} .* 2/2", STATUS.replace("kubecarp-cp-1", f"kubecarp-{name}"))
         wait_until(healthy, REGISTERED_S, f"{name} is {state} and its API server healthy", 1)
-    assert re.search(r'ok.*"health":"true"', office.type_on("cp-1", code_blocks(PAGE, "The health checks")[0]), re.DOTALL)
+    assert re.search(
+        r'ok.*"health":"true"', office.type_on("cp-1", code_blocks(PAGE, "The health checks")[0]), re.DOTALL
+    )
 
     with Prober(office.computer, ADDRESS) as prober:
         prober.wait_answering()

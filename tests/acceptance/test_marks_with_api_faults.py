@@ -50,8 +50,17 @@ def operator(plane, tmp_path):
 
 
 def refuse_marks_of(api, pod):
-    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["pods/status"], "resourceNames": [pod]}
-    policy = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "false", "message": "not this one"}]}
+    rule = {
+        "apiGroups": [""],
+        "apiVersions": ["v1"],
+        "operations": ["UPDATE"],
+        "resources": ["pods/status"],
+        "resourceNames": [pod],
+    }
+    policy = {
+        "matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": "false", "message": "not this one"}],
+    }
     binding = {"policyName": "stubborn", "validationActions": ["Deny"]}
     for kind, spec in (("ValidatingAdmissionPolicy", policy), ("ValidatingAdmissionPolicyBinding", binding)):
         api.create({"apiVersion": ADMISSION, "kind": kind, "metadata": {"name": "stubborn"}, "spec": spec})
@@ -88,7 +97,9 @@ def test_a_new_pod_of_the_same_name_is_not_marked(plane, operator):
     report(plane.api, "ab", "c")
     wait_until(lambda: "PodsMarked" in operator.log(), WAIT_S, "the operator has marked", 0.1)
     assert marked_pods(plane.api) == {"web-2", "web-3"}
-    wait_until(lambda: "PodsMarked" in plane.kubectl("events", "--for", "node/c"), WAIT_S, "kubectl shows the Event", 0.5)
+    wait_until(
+        lambda: "PodsMarked" in plane.kubectl("events", "--for", "node/c"), WAIT_S, "kubectl shows the Event", 0.5
+    )
 
 
 def freeze_before_the_verdict(plane):

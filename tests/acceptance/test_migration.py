@@ -17,7 +17,10 @@ from lab.prober import Prober
 from lab.real_cluster import READY_S, VIP, RealCluster
 from lab.services import SERVICE, addresses_of, assignment, carp_pool
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"), pytest.mark.timeout(420)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.timeout(420),
+]
 
 PAGE = "docs/migrate-services.md"
 MOVES = {"MetalLB": code_blocks(PAGE, "Replace MetalLB"), "kube-vip": code_blocks(PAGE, "Replace kube-vip")}

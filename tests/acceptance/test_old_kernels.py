@@ -19,4 +19,6 @@ def test_all_tables_load_and_a_reset_a_handover_and_the_fence_work(debian, tmp_p
     program = Path(lab.old_kernel.__file__)
     said = run_python(program, tmp_path, f"{SOURCES}:{program.parents[1]}", LIMIT_S, release=debian)
     results = [json.loads(line) for line in said.splitlines() if line.startswith("{")]
-    assert {one["check"]: one["problem"] for one in results} == {check.__name__: "" for check in lab.old_kernel.CHECKS}, said
+    assert {one["check"]: one["problem"] for one in results} == {
+        check.__name__: "" for check in lab.old_kernel.CHECKS
+    }, said

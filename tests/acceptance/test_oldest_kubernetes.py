@@ -14,7 +14,10 @@ from lab.survival import hand_over, kubectl_carp, power_off, wait_all_pods, wait
 from lab.web_server import ask, wait_served, wait_web_servers, web_server, web_service
 from tools.programs import from_conda_forge
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "containerd", "buildah", "micromamba"), pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "containerd", "buildah", "micromamba"),
+    pytest.mark.timeout(1200),
+]
 
 OLDEST = "1.31.4"
 
@@ -34,10 +37,14 @@ def test_it_is_the_oldest_that_the_chart_accepts():
 @pytest.mark.usefixtures("oldest_programs")
 def test_a_service_is_served_and_survives_a_handover_an_upgrade_and_a_dead_node():
     with contextlib.closing(RealCluster(packages=False)) as cluster:
-        assert {node["status"]["nodeInfo"]["kubeletVersion"].partition("-")[0] for node in cluster.api.list("v1/Node")} == {f"v{OLDEST}"}
+        assert {
+            node["status"]["nodeInfo"]["kubeletVersion"].partition("-")[0] for node in cluster.api.list("v1/Node")
+        } == {f"v{OLDEST}"}
         values = {"detour": {"markPods": True}}
         cluster.install(values)
-        assert "Phase:          Succeeded" in cluster.helm("test", RELEASE, "--namespace", NAMESPACE, "--timeout", "120s")
+        assert "Phase:          Succeeded" in cluster.helm(
+            "test", RELEASE, "--namespace", NAMESPACE, "--timeout", "120s"
+        )
         cluster.apply(carp_pool("lan", "10.77.0.101-10.77.0.199"), web_server(), web_service("web"))
         wait_web_servers(cluster)
         (address,) = assigned(cluster.api)
@@ -61,4 +68,9 @@ def test_a_service_is_served_and_survives_a_handover_an_upgrade_and_a_dead_node(
             time.sleep(1.5)
         assert {call.answered for call in new.calls} == {True}
         events = ("events", "--for", f"node/{master}")
-        wait_until(lambda: "PodsMarked" in cluster.plane.kubectl(*events), READY_S, "the admission policy lets the marks pass", 0.5)
+        wait_until(
+            lambda: "PodsMarked" in cluster.plane.kubectl(*events),
+            READY_S,
+            "the admission policy lets the marks pass",
+            0.5,
+        )

@@ -24,7 +24,9 @@ INSTALL_S = 120
 
 def paste(system, commands):
     """apt asks nothing, and the test copies the key itself, because the hosts have no SSH."""
-    return system.run("bash", "-ec", f'apt() {{ command apt --yes "$@"; }}; scp() {{ :; }}; cd /\n{commands}', timeout_s=INSTALL_S)
+    return system.run(
+        "bash", "-ec", f'apt() {{ command apt --yes "$@"; }}; scp() {{ :; }}; cd /\n{commands}', timeout_s=INSTALL_S
+    )
 
 
 def status(system):
@@ -42,7 +44,9 @@ def hosts(tmp_path):
             shutil.copy(package, tmp_path / name / "written")
             system = stack.enter_context(Systemd.clean(lab[name], debian(release), tmp_path / name))
             paste(system, INSTALL)
-            assert system.show("ActiveState") == "inactive", "the administrator starts it, when there is a configuration"
+            assert system.show("ActiveState") == "inactive", (
+                "the administrator starts it, when there is a configuration"
+            )
             systems.append(system)
         paste(systems[0], MAKE_KEY)
         shutil.copy(tmp_path / "a/written" / KEY_FILE, tmp_path / "b/written" / KEY_FILE)

@@ -7,7 +7,10 @@ import pytest
 from lab.manifests import carp_group
 from lab.real_cluster import NAMESPACE, READY_S, VIP, RealCluster
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.timeout(600),
+]
 
 
 def drain(cluster, node):
@@ -40,7 +43,11 @@ def test_one_worker_beside_a_tainted_control_plane():
         cluster.apply(carp_group("intranet", VIP))
         for drained, other in (("node-2", "node-1"), ("node-1", "node-2")):
             drain(cluster, drained)
-            operators = "kubecarp-operator", lambda body: body["status"].get("readyReplicas") == 2, "runs on the other node"
+            operators = (
+                "kubecarp-operator",
+                lambda body: body["status"].get("readyReplicas") == 2,
+                "runs on the other node",
+            )
             cluster.api.wait("apps/v1/Deployment", *operators, namespace=NAMESPACE, timeout_s=READY_S)
             assert cluster.wait_ready("intranet", other_than=drained, address=VIP)["master"]["node"] == other
             cluster.plane.kubectl("uncordon", drained)

@@ -14,7 +14,10 @@ from lab.services import SERVICE, assigned, carp_pool
 from lab.survival import kubectl_carp
 from lab.web_server import ask, web_server, web_service
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"), pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.timeout(1200),
+]
 
 SEED = int(os.environ.get("KUBECARP_SEED", "1"))
 SILENCE_S = 10.0
@@ -30,7 +33,10 @@ class User:
         self.cluster, self.api = cluster, cluster.api
         self.random = random.Random(SEED)
         self.node = "node-1"
-        cluster.apply(carp_pool("lan", POOL), *(web_service(name, externalTrafficPolicy=policy) for name, policy in POLICIES.items()))
+        cluster.apply(
+            carp_pool("lan", POOL),
+            *(web_service(name, externalTrafficPolicy=policy) for name, policy in POLICIES.items()),
+        )
         self.addresses = {name: assigned(self.api, name)[0] for name in POLICIES}
         self.answered_at = dict.fromkeys(POLICIES, time.monotonic())
 
@@ -49,12 +55,19 @@ class User:
     def reasons(self):
         """Of the Services that have the condition."""
         conditions = {name: self.api.get(SERVICE, name, "default")["status"]["conditions"] for name in POLICIES}
-        return {name: one["reason"] for name in POLICIES for one in conditions[name] if one["type"] == "kubecarp.io/Unserved"}
+        return {
+            name: one["reason"]
+            for name in POLICIES
+            for one in conditions[name]
+            if one["type"] == "kubecarp.io/Unserved"
+        }
 
     def wait_outage(self, **reasons):
         def is_reported():
             (silent, status), found = self.look(), self.reasons()
-            print(time.strftime("%X"), "silent:", sorted(silent), found, [group["findings"] for group in status["groups"]])
+            print(
+                time.strftime("%X"), "silent:", sorted(silent), found, [group["findings"] for group in status["groups"]]
+            )
             return silent == set(reasons) and found == reasons
 
         wait_until(is_reported, READY_S, f"the Services report {reasons}", 0.5)
@@ -69,7 +82,9 @@ class User:
     def wait_rollout(self, *target):
         def is_done():
             self.look()
-            return "successfully rolled out" in self.cluster.plane.kubectl("rollout", "status", "--watch=false", *target)
+            return "successfully rolled out" in self.cluster.plane.kubectl(
+                "rollout", "status", "--watch=false", *target
+            )
 
         wait_until(is_done, 3 * READY_S, f"{target} is rolled out", 0.5)
 
@@ -77,7 +92,12 @@ class User:
         spec = web_server(grace_s=5)["spec"] | {"replicas": replicas}
         spec["template"]["spec"]["nodeName"] = self.node = node
         self.cluster.apply(
-            {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "default"}, "spec": spec}
+            {
+                "apiVersion": "apps/v1",
+                "kind": "Deployment",
+                "metadata": {"name": "web", "namespace": "default"},
+                "spec": spec,
+            }
         )
         self.wait_rollout("deployment/web")
 
@@ -85,7 +105,11 @@ class User:
         return [name for name in self.cluster.nodes if name != self.node]
 
     def warnings(self):
-        return {event["metadata"]["name"] for event in self.api.list("events.k8s.io/v1/Event", "default") if event["reason"] == "Unserved"}
+        return {
+            event["metadata"]["name"]
+            for event in self.api.list("events.k8s.io/v1/Event", "default")
+            if event["reason"] == "Unserved"
+        }
 
     # ---- everyday changes ---------------------------------------------------------------------------------------
 
@@ -113,7 +137,9 @@ class User:
 
     def prepare_to_work_on_the_node(self):
         for words in (("drain", "--simulate", self.node), ("maintenance", self.node, "on")):
-            assert "no other member has a ready pod" in " ".join(kubectl_carp(self.cluster, *words, check=False).split())
+            assert "no other member has a ready pod" in " ".join(
+                kubectl_carp(self.cluster, *words, check=False).split()
+            )
         self.wait_well()
         kubectl_carp(self.cluster, "maintenance", self.node, "off")
 

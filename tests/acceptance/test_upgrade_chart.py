@@ -29,7 +29,9 @@ SECRETS_ROLE = "rbac.authorization.k8s.io/v1/Role", "kubecarp-node", NAMESPACE
 
 
 def installed(helm):
-    return list(filter(None, yaml.load_all(helm.run("get", "manifest", RELEASE, "--namespace", NAMESPACE), yaml.CSafeLoader)))
+    return list(
+        filter(None, yaml.load_all(helm.run("get", "manifest", RELEASE, "--namespace", NAMESPACE), yaml.CSafeLoader))
+    )
 
 
 def names(objects):

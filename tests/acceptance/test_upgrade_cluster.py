@@ -17,17 +17,27 @@ from lab.spread import wait_spread
 from lab.survival import detour, wait_all_pods
 from lab.web_server import wait_served, wait_web_servers, web_server, web_service
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"), pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"),
+    pytest.mark.timeout(1200),
+]
 
 ADDRESSES = {"intranet": VIP, "checked": "10.77.0.101", "interface": "10.77.0.102"}
 CHECK = {"name": "program", "exec": {"command": ["/bin/true"]}}
 GROUPS = {
     "211f64c": [
-        carp_group("checked", "10.77.0.101/24", suspicion=False, healthChecks=[CHECK | {"periodSeconds": 2, "timeoutSeconds": 2}]),
+        carp_group(
+            "checked",
+            "10.77.0.101/24",
+            suspicion=False,
+            healthChecks=[CHECK | {"periodSeconds": 2, "timeoutSeconds": 2}],
+        ),
         carp_group("interface", "10.77.0.102", virtualMAC=False),
     ],
     "09c477a": [
-        carp_group("checked", "10.77.0.101", detection="DeadTime", healthChecks=[CHECK | {"period": "2s", "timeout": "2s"}]),
+        carp_group(
+            "checked", "10.77.0.101", detection="DeadTime", healthChecks=[CHECK | {"period": "2s", "timeout": "2s"}]
+        ),
         carp_group("interface", "10.77.0.102", macAddress="Interface"),
     ],
 }
@@ -44,7 +54,9 @@ PATIENT = ["--late-answer-ms", "1000"]
 
 
 def helm(cluster, command, *words):
-    cluster.helm(command, RELEASE, *map(str, words), "--namespace", NAMESPACE, "--wait", "--timeout", "300s", timeout_s=330)
+    cluster.helm(
+        command, RELEASE, *map(str, words), "--namespace", NAMESPACE, "--wait", "--timeout", "300s", timeout_s=330
+    )
 
 
 def image_of(tree):
@@ -59,7 +71,11 @@ def apply_manifests(cluster, release, tree):
 
 def vhids(cluster):
     found = {name: cluster.wait_ready(name)["vhid"] for name in ADDRESSES}
-    wait_until(lambda: all(len(cluster.holders(address)) == 1 for address in ADDRESSES.values()), READY_S, "each address has one master")
+    wait_until(
+        lambda: all(len(cluster.holders(address)) == 1 for address in ADDRESSES.values()),
+        READY_S,
+        "each address has one master",
+    )
     return found
 
 
@@ -75,7 +91,10 @@ def unnoticed(cluster, step, record_property):
     old_vhids, old_daemonset = vhids(cluster), daemonset(cluster)
     pods = {name: cluster.node_pod(name)["metadata"]["uid"] for name in cluster.nodes}
     with contextlib.ExitStack() as stack:
-        probers = {name: stack.enter_context(Prober(cluster.client, address, how=PATIENT)) for name, address in ADDRESSES.items()}
+        probers = {
+            name: stack.enter_context(Prober(cluster.client, address, how=PATIENT))
+            for name, address in ADDRESSES.items()
+        }
         for prober in probers.values():
             prober.wait_answering()
         yield
@@ -103,7 +122,12 @@ def wait_services(cluster):
         wait_served(cluster, address)
     wait_spread(cluster, "spread")
     wait_all_pods(cluster, plain)
-    wait_until(lambda: all(detour(cluster, node).get("neighbors") for node in cluster.nodes), READY_S, "every detour has a neighbor", 0.3)
+    wait_until(
+        lambda: all(detour(cluster, node).get("neighbors") for node in cluster.nodes),
+        READY_S,
+        "every detour has a neighbor",
+        0.3,
+    )
     return spread, plain
 
 
@@ -133,7 +157,11 @@ def test_an_upgrade_loses_no_probe_and_no_connection(release, tmp_path, record_p
     ):
 
         def connections_kept(step):
-            return keeping_connections(cluster, connections, step, record_property) if has_detour else contextlib.nullcontext()
+            return (
+                keeping_connections(cluster, connections, step, record_property)
+                if has_detour
+                else contextlib.nullcontext()
+            )
 
         helm(cluster, "install", chart, "--create-namespace", *values)
         cluster.wait_agents()

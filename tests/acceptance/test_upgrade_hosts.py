@@ -42,7 +42,19 @@ class Installation(Sidecar):
         self.config_path.write_text(text)
 
     def run(self, tree):
-        return self.start(under=["unshare", "--mount", "sh", "-ec", MOUNTS, "sh", str(self.directory), "env", f"PYTHONPATH={tree}/sidecar"])
+        return self.start(
+            under=[
+                "unshare",
+                "--mount",
+                "sh",
+                "-ec",
+                MOUNTS,
+                "sh",
+                str(self.directory),
+                "env",
+                f"PYTHONPATH={tree}/sidecar",
+            ]
+        )
 
     def facts(self):
         """What neighbors know of each group."""
@@ -59,7 +71,11 @@ def wait_settled(members):
         is_healthy = all(check["passing"] for check in group["health_checks"]) and not group["demotion"]["reasons"]
         return is_healthy and group["master"] and group["since_s"] > 2
 
-    wait_until(lambda: all(is_ready(group) for member in members for group in member.status()["groups"]), 60, "all groups have settled")
+    wait_until(
+        lambda: all(is_ready(group) for member in members for group in member.status()["groups"]),
+        60,
+        "all groups have settled",
+    )
     for group in members[0].status()["groups"]:
         wait_single_master(members, group["name"])
 
@@ -86,7 +102,9 @@ def test_an_upgrade_and_a_rollback_lose_no_probe(release, example, tmp_path, rec
             lab.client.namespace.ip("addr add 203.0.113.1/24 dev eth1")
         for member in members:
             if example == "docker":  # Its health check asks a web server.
-                member.host.namespace.start([sys.executable, "-m", "http.server", "-d", str(tmp_path), "80"], member.directory / "web")
+                member.host.namespace.start(
+                    [sys.executable, "-m", "http.server", "-d", str(tmp_path), "80"], member.directory / "web"
+                )
             member.run(trees[release])
         members[0].stop()  # With 09c477a, the first host had no other member to test the virtual MAC with.
         members[0].run(trees[release])
@@ -94,7 +112,10 @@ def test_an_upgrade_and_a_rollback_lose_no_probe(release, example, tmp_path, rec
         before = [member.facts() for member in members]
         for step, tree in (("upgrade", TODAY), ("rollback", trees[ROLLBACK[release]])):
             with contextlib.ExitStack() as stack:
-                probers = [stack.enter_context(Prober(lab.client, address, interface=name)) for name, address in addresses.items()]
+                probers = [
+                    stack.enter_context(Prober(lab.client, address, interface=name))
+                    for name, address in addresses.items()
+                ]
                 for prober in probers:
                     prober.wait_answering()
                 for member in members:
@@ -116,7 +137,9 @@ def test_what_a_killed_master_left_is_taken_over_and_removed_in_the_end(lab, rel
     host = lab["a"].namespace
 
     def kernel():
-        return host.run("sh", "-c", "nft list ruleset; ip -br address; ip route; ip rule; grep . /proc/sys/net/ipv4/conf/*/arp_*")
+        return host.run(
+            "sh", "-c", "nft list ruleset; ip -br address; ip route; ip rule; grep . /proc/sys/net/ipv4/conf/*/arp_*"
+        )
 
     untouched = kernel()
     Sidecar(lab, lab["b"], []).start()  # 09c477a tests the virtual MAC with it.

@@ -76,7 +76,12 @@ def encrypted(node: str, public_key: str, names: tuple[str, ...]) -> Json:
 
 def program(api: KubeClient, node: str, *groups: Json, keys: tuple[str, ...] = ("web", "uplink")) -> int:
     """What should run on a node, with the keys of these groups; the generation that says so."""
-    body: Json = {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": node}, "spec": {"groups": []}}
+    body: Json = {
+        "apiVersion": "kubecarp.io/v1alpha1",
+        "kind": "CarpNode",
+        "metadata": {"name": node},
+        "spec": {"groups": []},
+    }
     if not api.find(CARP_NODE, node):
         api.apply(body)
     status = wait_status(api, node, lambda one: one["agent"]["publicKey"], "has a key pair")
@@ -85,14 +90,18 @@ def program(api: KubeClient, node: str, *groups: Json, keys: tuple[str, ...] = (
     return generation
 
 
-def wait_status(api: KubeClient, node: str, predicate: Callable[[Json], Any], what: str, timeout_s: float = LONG_S) -> Json:
+def wait_status(
+    api: KubeClient, node: str, predicate: Callable[[Json], Any], what: str, timeout_s: float = LONG_S
+) -> Json:
     """Until the status of a CarpNode is so; the status."""
     status: Json = api.wait(CARP_NODE, node, lambda one: predicate(one["status"]), what, timeout_s=timeout_s)["status"]
     return status
 
 
 def wait_running(api: KubeClient, node: str, generation: int) -> Json:
-    return wait_status(api, node, lambda status: status["observedGeneration"] == generation, f"runs generation {generation}")
+    return wait_status(
+        api, node, lambda status: status["observedGeneration"] == generation, f"runs generation {generation}"
+    )
 
 
 def wait_state(api: KubeClient, node: str, state: str, timeout_s: float = LONG_S) -> Json:
@@ -124,7 +133,10 @@ def test_from_the_object_to_the_wire_and_back(cluster: Cluster, member: KubeMemb
     found = member.config_file.stat()
     assert (stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid) == (0o640, AGENT, AGENT)
     assert member.config()["group"][0]["authentication"] == {"mode": "Strict", "key": KEY}
-    assert (status_of(member.agent_pid, "Uid"), status_of(member.agent_pid, "CapEff")) == ("\t".join([str(AGENT)] * 4), "0" * 16)
+    assert (status_of(member.agent_pid, "Uid"), status_of(member.agent_pid, "CapEff")) == (
+        "\t".join([str(AGENT)] * 4),
+        "0" * 16,
+    )
     assert sidecar.capabilities() == 1 << 12 | 1 << 13, "NET_ADMIN and NET_RAW"
     assert KEY not in member.agent_log()
 
@@ -210,7 +222,9 @@ def test_a_missing_key_is_told_and_waited_for(cluster: Cluster, member: KubeMemb
     wait_running(api, "a", first)
     groups = entry(), entry("uplink", 2, addresses=["10.77.0.101"])
     second = program(api, "a", *groups, keys=("web",))
-    status = wait_status(api, "a", lambda one: one["problems"] and one["observedGeneration"] == second, "runs what it can")
+    status = wait_status(
+        api, "a", lambda one: one["problems"] and one["observedGeneration"] == second, "runs what it can"
+    )
     assert status["problems"] == ["group[uplink]: the operator has not sent the key of the group to this node yet"]
     assert [one["name"] for one in member.config()["group"]] == ["web"]
     program(api, "a", *groups)
@@ -223,10 +237,14 @@ def test_a_refused_configuration_leaves_what_runs(cluster: Cluster, member: Kube
     program(api, "a", entry())
     wait_state(api, "a", "Master")
     generation = program(api, "a", entry(version="v2", advertisementInterval="1ms"))
-    status = wait_status(api, "a", lambda one: one["problems"] and one["observedGeneration"] == generation, "has a problem")
+    status = wait_status(
+        api, "a", lambda one: one["problems"] and one["observedGeneration"] == generation, "has a problem"
+    )
     assert "0.001s is outside 10ms to 60s" in status["problems"][0]
     assert (status["groups"][0]["version"], status["groups"][0]["state"]) == ("v1", "Master")
-    wait_until(lambda: member.config()["group"][0]["version"] == "v1", LONG_S, "a sidecar that starts now finds what is good")
+    wait_until(
+        lambda: member.config()["group"][0]["version"] == "v1", LONG_S, "a sidecar that starts now finds what is good"
+    )
     third = program(api, "a", entry(advertisementInterval="100ms"))
     assert "problems" not in wait_running(api, "a", third)
 
@@ -260,13 +278,19 @@ def test_a_master_dies_while_the_api_is_away(cluster: Cluster, control_plane: Co
     control_plane.start_api() if outage == "stopped" else control_plane.thaw_api()
     back = time.monotonic()
     status = wait_state(cluster.api, "b", "Master", RECOVERY_S + LONG_S)
-    goal("from the return of the API server to the status", (time.monotonic() - back) * 1000, limit_ms=RECOVERY_S * 1000)
+    goal(
+        "from the return of the API server to the status", (time.monotonic() - back) * 1000, limit_ms=RECOVERY_S * 1000
+    )
     told, happened = read_time(status["groups"][0]["since"]), read_time(since)
     assert told is not None
     assert happened is not None
     assert abs(told - happened) < 0.01
     if outage == "stopped":
-        wait_until(lambda: "the API server answers again" in cluster["b"].agent_log(), LONG_S, "the end of the outage is logged")
+        wait_until(
+            lambda: "the API server answers again" in cluster["b"].agent_log(),
+            LONG_S,
+            "the end of the outage is logged",
+        )
 
 
 def test_an_agent_that_is_killed_and_started_disturbs_nobody(cluster: Cluster, member: KubeMember) -> None:
@@ -274,7 +298,9 @@ def test_an_agent_that_is_killed_and_started_disturbs_nobody(cluster: Cluster, m
     before = cluster.api.get(CARP_NODE, "a")
     member.kill_agent()
     member.start_agent()
-    wait_until(lambda: member.agent_log().count("the sidecar answers") == 2, LONG_S, "the new agent follows the sidecar")
+    wait_until(
+        lambda: member.agent_log().count("the sidecar answers") == 2, LONG_S, "the new agent follows the sidecar"
+    )
     generation = program(cluster.api, "a", calm_entry(version="v2", detection="DeadTime"))
     status = wait_running(cluster.api, "a", generation)
     assert status["groups"][0]["since"] == before["status"]["groups"][0]["since"]
@@ -283,9 +309,13 @@ def test_an_agent_that_is_killed_and_started_disturbs_nobody(cluster: Cluster, m
     version = cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"]
     loaded = member.sidecar.status()["config"]["loaded"]
     member.start_agent()
-    wait_until(lambda: member.agent_log().count("the sidecar answers") == 3, LONG_S, "the new agent follows the sidecar")
+    wait_until(
+        lambda: member.agent_log().count("the sidecar answers") == 3, LONG_S, "the new agent follows the sidecar"
+    )
     time.sleep(1.0)
-    assert cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"] == version, "nothing changed, so nothing is written"
+    assert cluster.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"] == version, (
+        "nothing changed, so nothing is written"
+    )
     assert member.sidecar.status()["config"]["loaded"] == loaded, "nor read again"
     assert member.sidecar.group()["transitions"] == status["groups"][0]["transitions"]
 
@@ -331,14 +361,18 @@ def test_a_handover_is_carried_out_once(cluster: Cluster, member: KubeMember) ->
 
 
 @pytest.mark.acceptance
-def test_a_deleted_object_takes_the_addresses_along(cluster: Cluster, member: KubeMember, control_plane: ControlPlane) -> None:
+def test_a_deleted_object_takes_the_addresses_along(
+    cluster: Cluster, member: KubeMember, control_plane: ControlPlane
+) -> None:
     member.kill_agent()
     member.start_agent("--gone-after", "2")
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
     wait_state(cluster.api, "a", "Master")
     spec = cluster.api.get(CARP_NODE, "a")["spec"]
     cluster.api.delete(CARP_NODE, "a")
-    again = cluster.api.apply({"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "a"}, "spec": spec})
+    again = cluster.api.apply(
+        {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "a"}, "spec": spec}
+    )
     wait_running(cluster.api, "a", again["metadata"]["generation"])
     assert member.sidecar.group()["transitions"] == 2, "a CarpNode that is put back at once: nothing has happened"
     told = member.agent_log().count("the CarpNode is gone")  # it may have heard of the first end as well
@@ -369,11 +403,15 @@ def test_probes_and_metrics(cluster: Cluster, member: KubeMember) -> None:
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
 
     def page(path: str) -> str:
-        code = f"import urllib.request as r; print(r.urlopen('http://127.0.0.1:10113{path}', timeout=5).read().decode())"
+        code = (
+            f"import urllib.request as r; print(r.urlopen('http://127.0.0.1:10113{path}', timeout=5).read().decode())"
+        )
         return member.host.namespace.run("/usr/bin/env", "python3", "-c", code)
 
     assert page("/healthz").strip() == page("/readyz").strip() == "ok"
     name = 'carp_agent_configurations_total{{result="{}"}}'
     attempts = {result: figure(page("/metrics"), name.format(result)) for result in ("ok", "failed", "refused")}
-    assert attempts["ok"] in (2, 3), "without and with a group, and once more if the CarpNode came before the sidecar's first word"
+    assert attempts["ok"] in (2, 3), (
+        "without and with a group, and once more if the CarpNode came before the sidecar's first word"
+    )
     assert attempts["failed"] == attempts["refused"] == 0

@@ -78,7 +78,9 @@ def test_a_group_answers_and_is_gone_when_it_is_deleted(cluster: Cluster) -> Non
         wait_condition(cluster.api, "web", "Programmed", "True")
         wait_condition(cluster.api, "web", "Degraded", "False")
         wait_one_master(cluster, set(cluster.members))
-        cluster.api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "3/3", "has three members")
+        cluster.api.wait(
+            GROUP, "web", lambda group: group["status"]["summary"]["members"] == "3/3", "has three members"
+        )
         cluster.api.delete(GROUP, "web")
         prober.wait_silent()
     for member in cluster.members.values():
@@ -104,10 +106,14 @@ def test_changes_disturb_nobody(cluster: Cluster) -> None:
             wait_condition(cluster.api, "web", "Programmed", "True")
         cluster.api.annotate(GROUP, "web", {"kubecarp.io/rotate-key": "1"})
         wait_until(
-            lambda: all(entry["authentication"]["sign"] == "key-2" for entry in entries(cluster.api, "web").values()), LONG_S, "a new key"
+            lambda: all(entry["authentication"]["sign"] == "key-2" for entry in entries(cluster.api, "web").values()),
+            LONG_S,
+            "a new key",
         )
         wait_until(
-            lambda: not any("accept" in entry["authentication"] for entry in entries(cluster.api, "web").values()), LONG_S, "one key"
+            lambda: not any("accept" in entry["authentication"] for entry in entries(cluster.api, "web").values()),
+            LONG_S,
+            "one key",
         )
         seen = prober.stop()
     assert seen.unanswered == 0, seen.outages
@@ -153,7 +159,12 @@ def test_a_pod_that_is_deleted_hands_over(cluster: Cluster, goal) -> None:
     assert master_of(cluster).sidecar.group("web")["reason"] in PLANNED
     # The report of the successor may reach the status before the last one of the pod.
     gone = {"node": name, "state": "Unknown", "ready": False, "reason": "SidecarNotRunning"}
-    cluster.api.wait(GROUP, "web", lambda group: any(one.items() >= gone.items() for one in group["status"]["members"]), f"has {gone}")
+    cluster.api.wait(
+        GROUP,
+        "web",
+        lambda group: any(one.items() >= gone.items() for one in group["status"]["members"]),
+        f"has {gone}",
+    )
 
 
 @pytest.mark.acceptance
@@ -209,7 +220,10 @@ def test_a_failing_health_check_is_told_and_moves_the_address(cluster: Cluster) 
 
 def written_by_agents(cluster: Cluster) -> int:
     """Requests that change something; a watch that is renewed changes nothing."""
-    return sum(request["verb"] not in {"get", "list", "watch"} for request in cluster.plane.requests_of("kubecarp-agent", NAMESPACE))
+    return sum(
+        request["verb"] not in {"get", "list", "watch"}
+        for request in cluster.plane.requests_of("kubecarp-agent", NAMESPACE)
+    )
 
 
 def reports_no_rival(cluster: Cluster) -> bool:

@@ -13,7 +13,9 @@ pytestmark = pytest.mark.needs("netns", "kubernetes")
 
 def test_the_server_has_the_version_that_the_lab_names(api: KubeClient) -> None:
     said = api.request("GET", "/version")
-    assert said["gitVersion"].partition("-")[0] == programs.version("kube-apiserver") or "KUBEBUILDER_ASSETS" in os.environ
+    assert (
+        said["gitVersion"].partition("-")[0] == programs.version("kube-apiserver") or "KUBEBUILDER_ASSETS" in os.environ
+    )
     assert (int(said["major"]), int(said["minor"])) >= (1, 31)
 
 

@@ -28,14 +28,21 @@ def test_the_certificate_counts_without_a_right_and_cluster_info_with_it():
         api.forget_kinds()
         server = {"kubeconfig": f"clusters:\n- cluster:\n    server: https://{PUBLISHED}:6443\n"}
         api.create(
-            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cluster-info", "namespace": "kube-public"}, "data": server}
+            {
+                "apiVersion": "v1",
+                "kind": "ConfigMap",
+                "metadata": {"name": "cluster-info", "namespace": "kube-public"},
+                "data": server,
+            }
         )
         kind = "rbac.authorization.k8s.io/v1/RoleBinding"
         binding = api.get(kind, f"kubecarp-operator.{NAMESPACE}", "kube-public")
         api.patch(kind, binding["metadata"]["name"], {"subjects": []}, "kube-public")
 
         token = plane.token("kubecarp-operator", NAMESPACE)
-        operator = Operator(plane, kubeconfig(plane.directory / "operator", LOCAL_SERVER, plane.ca, {"token": token}), plane.directory)
+        operator = Operator(
+            plane, kubeconfig(plane.directory / "operator", LOCAL_SERVER, plane.ca, {"token": token}), plane.directory
+        )
         stack.callback(operator.start().kill)
         stack.enter_context(StubAgents(plane, INTERFACES))
         for number, name in enumerate(NODES, 1):
@@ -44,7 +51,13 @@ def test_the_certificate_counts_without_a_right_and_cluster_info_with_it():
         api.create(service("web"))
         assert assigned(api) == [PUBLISHED]
         api.create(service("second"))
-        api.wait(SERVICE, "second", lambda one: assignment(one).get("reason") == "PoolExhausted", "waits", namespace="default")
+        api.wait(
+            SERVICE,
+            "second",
+            lambda one: assignment(one).get("reason") == "PoolExhausted",
+            "waits",
+            namespace="default",
+        )
         api.delete(SERVICE, "second", "default")
 
         operator.stop()
@@ -52,6 +65,10 @@ def test_the_certificate_counts_without_a_right_and_cluster_info_with_it():
         api.patch(POOL, "lan", {"spec": {"addresses": [CERTIFIED, PUBLISHED, FREE]}})
         operator.start()
         api.wait(SERVICE, "web", lambda one: addresses_of(one) == [FREE], "has moved", namespace="default")
-        wait_until(lambda: [group["spec"]["addresses"] for group in api.list(GROUP)] == [[FREE]], 30, "no group has the address")
+        wait_until(
+            lambda: [group["spec"]["addresses"] for group in api.list(GROUP)] == [[FREE]],
+            30,
+            "no group has the address",
+        )
         notes = [event["note"] for event in api.list("events.k8s.io/v1/Event", "default")]
         assert sum(note.startswith(f"it loses {PUBLISHED}") for note in notes) == 1

@@ -39,7 +39,9 @@ def test_marks_and_a_new_leader_get_past_it(goal):
         plane.namespace.run("nft", "-f-", stdin=BEFORE)
         plane.add_namespace(NAMESPACE)
         add_nodes(plane, NODES)
-        add_service(plane.api, "web", [add_ready_pod(plane.api, f"web-{number}", node) for number, node in enumerate(NODES)])
+        add_service(
+            plane.api, "web", [add_ready_pod(plane.api, f"web-{number}", node) for number, node in enumerate(NODES)]
+        )
         config = kubeconfig(plane.directory / "operator", f"https://{CLUSTER_IP}:{PORT}", plane.ca, plane.admin_user)
         leader = Operator(plane, config, plane.directory).start()
         stack.callback(leader.kill)

@@ -29,7 +29,9 @@ def health_in_argo_cd(body):
     """Argo CD runs Lua 5.1 without most of its library."""
     check = CHECKS[f"resource.customizations.health.kubecarp.io_{body['kind']}"]
     program = f"print(setfenv(function() {check} end, {{ipairs = ipairs, obj = {as_lua(body)}}})().status)"
-    return subprocess.run(["lua5.1", "-"], input=program, capture_output=True, text=True, timeout=30, check=True).stdout.strip()
+    return subprocess.run(
+        ["lua5.1", "-"], input=program, capture_output=True, text=True, timeout=30, check=True
+    ).stdout.strip()
 
 
 @pytest.fixture
@@ -55,7 +57,9 @@ def verdicts(plane, kind, name):
 
 
 @pytest.mark.parametrize(
-    "kind, body", [(GROUP, carp_group("web")), pytest.param(POOL, carp_pool("lan"), marks=pytest.mark.acceptance)], ids=["group", "pool"]
+    "kind, body",
+    [(GROUP, carp_group("web")), pytest.param(POOL, carp_pool("lan"), marks=pytest.mark.acceptance)],
+    ids=["group", "pool"],
 )
 def test_they_succeed_only_when_the_newest_generation_runs(agents, api, control_plane, helm_waits_for, kind, body):
     name = body["metadata"]["name"]
@@ -90,7 +94,9 @@ def test_they_succeed_only_when_the_newest_generation_runs(agents, api, control_
     assert verdicts(control_plane, kind, name) == (True, "Healthy")
 
 
-@pytest.mark.parametrize("kind, body", [(GROUP, carp_group("new-group")), (POOL, carp_pool("new-pool"))], ids=["group", "pool"])
+@pytest.mark.parametrize(
+    "kind, body", [(GROUP, carp_group("new-group")), (POOL, carp_pool("new-pool"))], ids=["group", "pool"]
+)
 def test_they_wait_for_an_object_that_no_operator_has_seen(operator, control_plane, helm_waits_for, kind, body):
     if operator.running:
         operator.stop()

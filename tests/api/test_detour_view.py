@@ -29,7 +29,12 @@ def restart(member, *arguments):
 
 def wait_view(member, predicate, what):
     path = member.sidecar.agent_folder / VIEW_FILE
-    return wait_until(lambda: path.exists() and predicate(view := decode_untrusted(path.read_bytes())) and view, 3 * LONG_S, what, 0.05)
+    return wait_until(
+        lambda: path.exists() and predicate(view := decode_untrusted(path.read_bytes())) and view,
+        3 * LONG_S,
+        what,
+        0.05,
+    )
 
 
 def test_the_view_follows_pods_nodes_and_services(member, control_plane, api):
@@ -47,7 +52,11 @@ def test_the_view_follows_pods_nodes_and_services(member, control_plane, api):
     api.delete("discovery.k8s.io/v1/EndpointSlice", "web-8000", "default")
     control_plane.add_node("b", "10.77.0.2", ready=False)
     hosts = Host("a", ("10.77.0.1", "fd77::1")), Host("b", ("10.77.0.2",), ready=False)
-    wait_view(member, lambda view: view.pods_on("a") and len(view.pods_on("b")) == 29 and view.hosts == hosts, "all changes arrive")
+    wait_view(
+        member,
+        lambda view: view.pods_on("a") and len(view.pods_on("b")) == 29 and view.hosts == hosts,
+        "all changes arrive",
+    )
 
     api.create(endpoint_slice("web", {"addresses": ["10.77.0.3"]}, port=6443))
     wait_view(member, lambda view: view.pods_on(""), "an endpoint without a node is listed")

@@ -38,7 +38,9 @@ class Kubectl:
         assert kubectl is not None
         path = os.pathsep.join((str(BIN), os.environ["PATH"]))
         environment = [f"PATH={path}", f"HOME={self._plane.directory}", f"KUBECONFIG={self.kubeconfig}"]
-        return self._plane.namespace.command(["env", "-u", "KUBERNETES_SERVICE_HOST", *environment, str(kubectl), *argv])
+        return self._plane.namespace.command(
+            ["env", "-u", "KUBERNETES_SERVICE_HOST", *environment, str(kubectl), *argv]
+        )
 
     def run(self, *argv: str) -> tuple[int, str, str]:
         """Exit code, output, complaints."""
@@ -144,9 +146,13 @@ def test_drain_is_simulated_and_changes_nothing(agents: StubAgents, api: KubeCli
     assert api.get(GROUP, "web")["metadata"]["generation"] == before
 
 
-def test_a_reader_sees_everything_but_nodes(agents: StubAgents, api: KubeClient, control_plane: ControlPlane, kubectl: Kubectl) -> None:
+def test_a_reader_sees_everything_but_nodes(
+    agents: StubAgents, api: KubeClient, control_plane: ControlPlane, kubectl: Kubectl
+) -> None:
     ready(api, "web")
-    rules = [{"apiGroups": ["kubecarp.io"], "resources": ["carpgroups", "carpnodes"], "verbs": ["get", "list", "watch"]}]
+    rules = [
+        {"apiGroups": ["kubecarp.io"], "resources": ["carpgroups", "carpnodes"], "verbs": ["get", "list", "watch"]}
+    ]
     rbac = "rbac.authorization.k8s.io"
     api.create({"apiVersion": f"{rbac}/v1", "kind": "ClusterRole", "metadata": {"name": "carp-reader"}, "rules": rules})
     subject = {"kind": "ServiceAccount", "name": "reader", "namespace": "default"}
@@ -159,7 +165,9 @@ def test_a_reader_sees_everything_but_nodes(agents: StubAgents, api: KubeClient,
     kubectl.kubeconfig = control_plane.directory / "reader.conf"
     kubectl.kubeconfig.write_text(json.dumps(config))
     assert "you may not list Nodes: their state is not shown" in kubectl.carp("status")
-    assert kubectl.carp("describe", "web").startswith(f"Group:         web (VHID {api.get(GROUP, 'web')['status']['vhid']})")
+    assert kubectl.carp("describe", "web").startswith(
+        f"Group:         web (VHID {api.get(GROUP, 'web')['status']['vhid']})"
+    )
     code, _, err = kubectl.run("carp", "handover", "web")
     assert code == 1
     assert 'User "system:serviceaccount:default:reader" cannot patch resource "carpgroups"' in err
@@ -184,7 +192,9 @@ def test_handover_goes_through_operator_and_agent(agents: StubAgents, api: KubeC
     assert second in err
 
 
-def test_maintenance_frees_a_node(agents: StubAgents, api: KubeClient, kubectl: Kubectl, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_maintenance_frees_a_node(
+    agents: StubAgents, api: KubeClient, kubectl: Kubectl, monkeypatch: pytest.MonkeyPatch
+) -> None:
     told = agents._group
 
     def with_demotion(node: str, entry: Mapping[str, Any]) -> Json:
@@ -249,7 +259,10 @@ def test_doctor_and_a_condition_name_what_other_programs_do_wrong(agents, api, k
 
 def test_kubectl_asks_the_plugin_for_completion(kubectl: Kubectl) -> None:
     """Unit tests complete the names of a cluster. The plugin gives up on those after 2 s, which a busy machine can need."""
-    assert kubectl.run("__complete", "carp", "des")[1].splitlines() == ["describe\tshow everything about one group", ":4"]
+    assert kubectl.run("__complete", "carp", "des")[1].splitlines() == [
+        "describe\tshow everything about one group",
+        ":4",
+    ]
 
 
 def test_an_unknown_context_is_one_sentence(kubectl: Kubectl) -> None:

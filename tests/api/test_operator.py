@@ -26,7 +26,9 @@ def test_a_group_reaches_its_nodes_and_its_status_names_the_master(agents: StubA
     assert status["summary"] == {"addresses": "10.77.0.100", "members": "3/3"}
     assert (status["advertisementInterval"], status["transitions"], status["readyCount"]) == ("200ms", 1, 3)
     assert 128 <= status["vhid"] == programmed[best]["vhid"]
-    assert [member["node"] for member in status["members"]] == sorted(programmed, key=lambda name: programmed[name]["advskew"])
+    assert [member["node"] for member in status["members"]] == sorted(
+        programmed, key=lambda name: programmed[name]["advskew"]
+    )
     wait_condition(api, "web", "Degraded", "False", "Healthy")
     wait_condition(api, "web", "SplitBrain", "False", "OneMaster")
     assert not group["metadata"].keys() & {"finalizers", "annotations"}, "nothing is added to what the user wrote"
@@ -55,7 +57,12 @@ def test_what_only_a_look_at_other_objects_shows_is_refused_with_a_sentence(
         api.create(secret(name, NAMESPACE, data))
     api.create(carp_group() | {"spec": case.spec})
     # The message counts nodes, and the operator may see the group before the first report of one.
-    api.wait(GROUP, "web", lambda group: condition(group, "Accepted")["message"].startswith(case.message), f"says: {case.message}")
+    api.wait(
+        GROUP,
+        "web",
+        lambda group: condition(group, "Accepted")["message"].startswith(case.message),
+        f"says: {case.message}",
+    )
     wait_condition(api, "web", "Accepted", "False", case.reason)
     assert entries(api, "web") == {}
     assert condition(api.get(GROUP, "web"), "Ready")["status"] == "False"
@@ -95,13 +102,18 @@ def test_255_groups_fit_on_a_network_and_the_next_is_told_why_not(agents: StubAg
         return [
             group
             for group in api.list(GROUP)
-            if any(one["type"] == "Ready" and one["status"] == status for one in group.get("status", {}).get("conditions", ()))
+            if any(
+                one["type"] == "Ready" and one["status"] == status
+                for one in group.get("status", {}).get("conditions", ())
+            )
         ]
 
     wait_until(lambda: len(by_readiness("True")) == 255, 150, "255 groups are ready", 0.5)
     (refused,) = wait_until(lambda: by_readiness("False"), 30, "the last group has a status too", 0.5)
     refusal = wait_condition(api, refused["metadata"]["name"], "Accepted", "False", "VhidsExhausted")
-    assert refusal["message"].startswith("every VHID from 1 to 255 is taken on 10.77.0.0/24, fd77::/64; put further addresses into")
+    assert refusal["message"].startswith(
+        "every VHID from 1 to 255 is taken on 10.77.0.0/24, fd77::/64; put further addresses into"
+    )
     ready_groups = by_readiness("True")
     assert {group["status"]["vhid"] for group in ready_groups} == set(range(1, 256))
     masters = [group["status"]["master"]["node"] for group in ready_groups]
@@ -136,7 +148,9 @@ def test_nodes_come_and_go(agents: StubAgents, api: KubeClient, control_plane: C
     api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "3/3", "has three members")
     api.wait_gone(CARP_NODE, "d")
     control_plane.set_ready("c", None)
-    api.wait(GROUP, "web", lambda group: group["status"]["summary"]["members"] == "2/3", "has a member that is not ready")
+    api.wait(
+        GROUP, "web", lambda group: group["status"]["summary"]["members"] == "2/3", "has a member that is not ready"
+    )
     assert "c" in entries(api, "web"), "a node that is not ready stays a member"
 
 
@@ -175,7 +189,9 @@ def test_a_vhid_range_is_kept(agents: StubAgents, api: KubeClient, operator: Ope
         operator.start()
 
 
-@pytest.mark.parametrize("text", ["語" * 250, "😀" * 250, "a\x7f\x85\u2028\ufffe\x1b\\ud83d\\😀"], ids=["Japanese", "emoji", "controls"])
+@pytest.mark.parametrize(
+    "text", ["語" * 250, "😀" * 250, "a\x7f\x85\u2028\ufffe\x1b\\ud83d\\😀"], ids=["Japanese", "emoji", "controls"]
+)
 def test_text_in_any_script_reaches_entries_conditions_and_events(agents, api, text):
     ready(api, healthChecks=[{"name": "disk", "exec": {"command": ["/bin/echo", text]}}])
     assert entries(api, "web")["a"]["healthChecks"][0]["exec"]["command"][1] == text

@@ -35,13 +35,17 @@ def kill_at_every_write(another: Callable[[], Operator]) -> Callable[[Callable[[
         deaths: list[str] = []
         for number in itertools.count(1):
             doomed = another()
-            doomed.start("--no-leader-election", program=CRASHING, wait=False, environment={"KUBECARP_CRASH": str(number)})
+            doomed.start(
+                "--no-leader-election", program=CRASHING, wait=False, environment={"KUBECARP_CRASH": str(number)}
+            )
             wait_until(lambda: not doomed.running or (is_done() and _rests(doomed)), 60, "it dies, or it is done")  # noqa: B023  called at once
             if doomed.running:
                 doomed.stop()
                 break
             assert doomed.wait_end() == EXIT_CODE
-            deaths += [line.removeprefix(LAST_WORDS) for line in doomed.log().splitlines() if line.startswith(LAST_WORDS)]
+            deaths += [
+                line.removeprefix(LAST_WORDS) for line in doomed.log().splitlines() if line.startswith(LAST_WORDS)
+            ]
         return deaths
 
     return kill
@@ -57,7 +61,10 @@ def _rests(doomed: Operator) -> bool:
 
 @pytest.mark.acceptance
 def test_killed_at_every_write_of_a_new_group(
-    agents: StubAgents, api: KubeClient, operator: Operator, kill_at_every_write: Callable[[Callable[[], bool]], list[str]]
+    agents: StubAgents,
+    api: KubeClient,
+    operator: Operator,
+    kill_at_every_write: Callable[[Callable[[], bool]], list[str]],
 ) -> None:
     operator.stop()
     api.create(carp_group())
@@ -80,7 +87,10 @@ def test_killed_at_every_write_of_a_new_group(
 
 @pytest.mark.acceptance
 def test_killed_at_every_write_for_services(
-    agents: StubAgents, api: KubeClient, operator: Operator, kill_at_every_write: Callable[[Callable[[], bool]], list[str]]
+    agents: StubAgents,
+    api: KubeClient,
+    operator: Operator,
+    kill_at_every_write: Callable[[Callable[[], bool]], list[str]],
 ) -> None:
     """One Service keeps its address, one makes room, and one waits for that: no address is ever doubled or changed."""
     api.create(carp_pool("lan", "10.77.0.200-10.77.0.201"))
@@ -94,18 +104,30 @@ def test_killed_at_every_write_for_services(
     seen: set[tuple[str, ...]] = set()
 
     def is_done() -> bool:
-        seen.add(tuple(address for name in ("old", "new") for address in addresses_of(api.get(SERVICE, name, "default"))))
+        seen.add(
+            tuple(address for name in ("old", "new") for address in addresses_of(api.get(SERVICE, name, "default")))
+        )
         return (kept, free) in seen
 
     deaths = kill_at_every_write(is_done)
     assert any("/services/" in death for death in deaths)
     assert seen <= {(kept,), (kept, free)}
-    assert sorted(address for group in api.list(GROUP) for address in group["spec"]["addresses"]) == sorted([kept, free])
+    assert sorted(address for group in api.list(GROUP) for address in group["spec"]["addresses"]) == sorted(
+        [kept, free]
+    )
     operator.start()
 
 
-def test_two_operators_take_turns(agents: StubAgents, api: KubeClient, operator: Operator, another: Callable[[], Operator]) -> None:
-    api.wait("coordination.k8s.io/v1/Lease", "kubecarp-operator", lambda _: True, "is held, also after the reset", namespace=NAMESPACE)
+def test_two_operators_take_turns(
+    agents: StubAgents, api: KubeClient, operator: Operator, another: Callable[[], Operator]
+) -> None:
+    api.wait(
+        "coordination.k8s.io/v1/Lease",
+        "kubecarp-operator",
+        lambda _: True,
+        "is held, also after the reset",
+        namespace=NAMESPACE,
+    )
     second = another().start(wait=False)
     wait_until(lambda: "standby: another replica is the leader" in second.log(), LONG_S, "the second one waits")
     ready(api, "first", "10.77.0.101")
@@ -194,7 +216,9 @@ def test_maintenance_and_a_cordon_are_two_handovers(agents: StubAgents, api: Kub
         api.wait(CARP_NODE, former, lambda node: node["spec"]["groups"][0]["demotion"], "is demoted")
         agents.masters["web"] = {successor: ago(0)}
         agents.report(successor, former)
-        api.wait(GROUP, "web", lambda group: group["status"]["master"]["node"] == successor, f"has moved to {successor}")
+        api.wait(
+            GROUP, "web", lambda group: group["status"]["master"]["node"] == successor, f"has moved to {successor}"
+        )
 
     api.annotate("v1/Node", first, {"kubecarp.io/maintenance": "true"})
     move(first, second)
@@ -216,4 +240,7 @@ def test_two_living_masters_are_a_split_brain_until_one_gives_way(agents: StubAg
     agents.masters["web"] = {"b": ago(5)}
     agents.report("a")
     wait_condition(api, "web", "SplitBrain", "False")
-    assert [reason for reason in reasons_of_events(api, "web") if reason.startswith("Split")] == ["SplitBrain", "SplitBrainHealed"]
+    assert [reason for reason in reasons_of_events(api, "web") if reason.startswith("Split")] == [
+        "SplitBrain",
+        "SplitBrainHealed",
+    ]

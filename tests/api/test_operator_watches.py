@@ -115,7 +115,13 @@ def test_a_start_lists_each_kind_once(bare_plane: ControlPlane, crds: list[Json]
     bare_plane.install(crds)
     account = {"name": "counted", "namespace": NAMESPACE}
     bare_plane.api.create({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": account})
-    bare_plane.kubectl("create", "clusterrolebinding", "counted", "--clusterrole=cluster-admin", f"--serviceaccount={NAMESPACE}:counted")
+    bare_plane.kubectl(
+        "create",
+        "clusterrolebinding",
+        "counted",
+        "--clusterrole=cluster-admin",
+        f"--serviceaccount={NAMESPACE}:counted",
+    )
     user = {"token": bare_plane.token("counted", NAMESPACE)}
     config = kubeconfig(tmp_path / "config", LOCAL_SERVER, bare_plane.ca, user)
     operator = Operator(bare_plane, config, tmp_path).start("--no-leader-election")
@@ -127,4 +133,6 @@ def test_a_start_lists_each_kind_once(bare_plane: ControlPlane, crds: list[Json]
     requests = bare_plane.requests_of("counted", NAMESPACE)
     lists = [one for one in requests if one["verb"] == "list" and one["responseStatus"]["code"] == HTTPStatus.OK]
     kinds = Counter(one["objectRef"]["resource"] for one in lists)
-    assert kinds == dict.fromkeys(["carpgroups", "carpnodes", "carppools", "namespaces", "nodes", "secrets", "services"], 1)
+    assert kinds == dict.fromkeys(
+        ["carpgroups", "carpnodes", "carppools", "namespaces", "nodes", "secrets", "services"], 1
+    )

@@ -68,7 +68,14 @@ def test_a_group_with_nothing_but_addresses_gets_every_default(api: KubeClient) 
         {"advertisementInterval": "10ms"},
         {"advertisementInterval": "254s", "authentication": {"mode": "Compatible", "dialect": "OpenBSD"}},
     ],
-    ids=["32 addresses", "any family", "64 priorities", "many with priority 0", "the shortest interval", "the longest interval"],
+    ids=[
+        "32 addresses",
+        "any family",
+        "64 priorities",
+        "many with priority 0",
+        "the shortest interval",
+        "the longest interval",
+    ],
 )
 def test_the_bounds_themselves_are_accepted(shared_control_plane: ControlPlane, spec: dict[str, Any]) -> None:
     group = carp_group(**spec) if "addresses" not in spec else carp_group() | {"spec": spec}
@@ -86,11 +93,18 @@ def test_kubectl_get_carp_shows_groups_alone(control_plane: ControlPlane) -> Non
 
 def test_kubectl_get_kubecarp_shows_everything(control_plane: ControlPlane) -> None:
     control_plane.api.create(carp_group())
-    control_plane.api.create({"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "a"}, "spec": {"groups": []}})
-    assert control_plane.kubectl("get", "kubecarp", "-o", "name").split() == ["carpgroup.kubecarp.io/web", "carpnode.kubecarp.io/a"]
+    control_plane.api.create(
+        {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "a"}, "spec": {"groups": []}}
+    )
+    assert control_plane.kubectl("get", "kubecarp", "-o", "name").split() == [
+        "carpgroup.kubecarp.io/web",
+        "carpnode.kubecarp.io/a",
+    ]
 
 
-@pytest.mark.parametrize("path", ["carp.spec", "carp.spec.healthChecks", "carp.status", "carpnode.spec.groups", "carpnode.status.groups"])
+@pytest.mark.parametrize(
+    "path", ["carp.spec", "carp.spec.healthChecks", "carp.status", "carpnode.spec.groups", "carpnode.status.groups"]
+)
 def test_kubectl_explains_every_field(shared_control_plane: ControlPlane, path: str) -> None:
     told = shared_control_plane.kubectl("explain", path)
     assert "DESCRIPTION:" in told

@@ -14,7 +14,9 @@ pytestmark = pytest.mark.needs("netns", "kubernetes")
 
 def waits(api: KubeClient, reason: str, name: str = "web") -> str:
     """Until it waits for an address for this reason; the sentence."""
-    body = api.wait(SERVICE, name, lambda one: assignment(one).get("reason") == reason, f"says {reason}", namespace="default")
+    body = api.wait(
+        SERVICE, name, lambda one: assignment(one).get("reason") == reason, f"says {reason}", namespace="default"
+    )
     assert assignment(body)["status"] == "False"
     return str(assignment(body)["message"])
 
@@ -25,7 +27,9 @@ def group_of(api: KubeClient, address: str) -> str:
     return name
 
 
-def test_a_service_gets_an_address_that_a_group_has_and_lets_it_go(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
+def test_a_service_gets_an_address_that_a_group_has_and_lets_it_go(
+    agents: StubAgents, api: KubeClient, operator: Operator
+) -> None:
     api.create(carp_pool())
     api.create(service())
     (address,) = assigned(api)
@@ -37,7 +41,10 @@ def test_a_service_gets_an_address_that_a_group_has_and_lets_it_go(agents: StubA
     assert (told["status"]["summary"], told["status"]["conditions"][0]["reason"]) == ("1/8", "Serving")
     wait_ready(api, "lan-1")  # The Service has its address before the agents report, and each report causes a write.
     assert operator.settle_fully() == operator.settle(), "nothing is written while nothing changes"
-    counted = {state: operator.figures()[f'carp_operator_pool_addresses{{pool="lan",state="{state}"}}'] for state in ("total", "assigned")}
+    counted = {
+        state: operator.figures()[f'carp_operator_pool_addresses{{pool="lan",state="{state}"}}']
+        for state in ("total", "assigned")
+    }
     assert counted == {"total": 8, "assigned": 1}
     api.patch(SERVICE, "web", {"spec": {"type": "ClusterIP"}}, "default")
     wait_until(lambda: not api.list(GROUP), LONG_S, "the group is gone")
@@ -72,7 +79,9 @@ def test_no_service_gets_the_address_of_the_api_server(agents: StubAgents, api: 
     assert waits(api, "AddressTaken") == f"{address} is the address of an API server; ask for another address"
 
 
-def test_addresses_survive_another_operator_and_another_pool(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
+def test_addresses_survive_another_operator_and_another_pool(
+    agents: StubAgents, api: KubeClient, operator: Operator
+) -> None:
     api.create(carp_pool())
     names = [f"s{number}" for number in range(5)]
     for name in names:
@@ -92,7 +101,9 @@ def test_addresses_survive_another_operator_and_another_pool(agents: StubAgents,
     assert not any(address in group["spec"]["addresses"] for group in api.list(GROUP) for address in released)
 
 
-def test_a_service_whose_status_another_program_has_written_is_left_to_it(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
+def test_a_service_whose_status_another_program_has_written_is_left_to_it(
+    agents: StubAgents, api: KubeClient, operator: Operator
+) -> None:
     """As ServiceLB of k3s does unless a user has switched it off."""
     api.create(carp_pool())
     api.create(service())
@@ -106,7 +117,9 @@ def test_a_service_whose_status_another_program_has_written_is_left_to_it(agents
     assert not assignment(left)
 
 
-def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(agents: StubAgents, api: KubeClient) -> None:
+def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(
+    agents: StubAgents, api: KubeClient
+) -> None:
     def reasons(body: Json) -> list[str]:
         return sorted(one["reason"] for one in body["status"]["conditions"])
 
@@ -115,9 +128,18 @@ def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(a
     name = group_of(api, *assigned(api))
     master = wait_ready(api, name)["status"]["master"]["node"]
     (report,) = api.get(CARP_NODE, master)["status"]["groups"]
-    api.patch(CARP_NODE, master, {"status": {"groups": [report | {"servicesWithoutPods": ["default/web"]}]}}, subresource="status")
-    api.wait(SERVICE, "web", lambda body: reasons(body) == ["Assigned", "NoReadyPod"], "is unserved", namespace="default")
-    events = api.list("events.k8s.io/v1/Event", "default", fieldSelector=f"regarding.uid={uid}")  # Those of earlier tests are still there.
+    api.patch(
+        CARP_NODE,
+        master,
+        {"status": {"groups": [report | {"servicesWithoutPods": ["default/web"]}]}},
+        subresource="status",
+    )
+    api.wait(
+        SERVICE, "web", lambda body: reasons(body) == ["Assigned", "NoReadyPod"], "is unserved", namespace="default"
+    )
+    events = api.list(
+        "events.k8s.io/v1/Event", "default", fieldSelector=f"regarding.uid={uid}"
+    )  # Those of earlier tests are still there.
     assert [one["type"] for one in events if one["reason"] == "Unserved"] == ["Warning"]
     agents.report(master)
     api.wait(SERVICE, "web", lambda body: reasons(body) == ["Assigned"], "is served again", namespace="default")
@@ -127,12 +149,18 @@ def test_a_service_without_a_pod_has_a_condition_and_an_event_until_it_has_one(a
     "spec, message",
     [
         ({"addresses": []}, "should have at least 1 items"),
-        ({"addresses": ["10.0.0.1-x"]}, "not a range of addresses; write 192.0.2.200-192.0.2.239, 192.0.2.192/28 or 192.0.2.200"),
+        (
+            {"addresses": ["10.0.0.1-x"]},
+            "not a range of addresses; write 192.0.2.200-192.0.2.239, 192.0.2.192/28 or 192.0.2.200",
+        ),
         ({"addresses": ["10.0.0.1-256"]}, "not a range of addresses"),
         ({"addresses": ["fd00::1-9"]}, "not a range of addresses"),
         ({"addresses": ["10.0.0.200-24"]}, "the range ends before it begins"),
         ({"addresses": ["10.0.0.1-fd00::1"]}, "one end of the range is an IPv4 address and the other an IPv6 address"),
-        ({"addresses": ["10.0.0.1"], "group": {"advertisementInterval": "1ms"}}, "advertisementInterval is outside 10ms to 60s"),
+        (
+            {"addresses": ["10.0.0.1"], "group": {"advertisementInterval": "1ms"}},
+            "advertisementInterval is outside 10ms to 60s",
+        ),
     ],
 )
 def test_a_pool_that_makes_no_sense_is_refused(shared_control_plane, spec: Json, message: str) -> None:
@@ -142,12 +170,17 @@ def test_a_pool_that_makes_no_sense_is_refused(shared_control_plane, spec: Json,
 
 def test_ranges_of_metallb_and_a_network_are_accepted(api: KubeClient) -> None:
     ranges = ["10.77.0.200 - 10.77.0.239", "fd77::1 - fd77::9", "10.77.0.200-239", "10.77.0.5/24"]
-    network = {"subnets": ["10.77.0.5/24", "fd77::/64"], "routes": ["default via fe80::1", "10.9.0.0/16 via 10.77.0.254"]}
+    network = {
+        "subnets": ["10.77.0.5/24", "fd77::/64"],
+        "routes": ["default via fe80::1", "10.9.0.0/16 via 10.77.0.254"],
+    }
     stored = api.create(carp_pool() | {"spec": {"addresses": ranges, "group": {"network": network}}})["spec"]
     assert (stored["addresses"], stored["group"]["network"]) == (ranges, network)
 
 
-def test_addresses_of_another_load_balancer_are_taken_over_with_its_ranges(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
+def test_addresses_of_another_load_balancer_are_taken_over_with_its_ranges(
+    agents: StubAgents, api: KubeClient, operator: Operator
+) -> None:
     """As when MetalLB was stopped: it leaves the status of a Service as it is."""
     api.create(service())
     status = {"loadBalancer": {"ingress": [{"ip": "10.77.0.205"}]}}
@@ -161,9 +194,15 @@ def test_addresses_of_another_load_balancer_are_taken_over_with_its_ranges(agent
     assert assigned(api) == ["10.77.0.205"]
 
 
-def test_services_have_their_addresses_after_a_restore_without_statuses(agents: StubAgents, api: KubeClient, operator: Operator) -> None:
+def test_services_have_their_addresses_after_a_restore_without_statuses(
+    agents: StubAgents, api: KubeClient, operator: Operator
+) -> None:
     def without_status(body):
-        metadata = {key: value for key, value in body["metadata"].items() if key in ("name", "namespace", "labels", "annotations")}
+        metadata = {
+            key: value
+            for key, value in body["metadata"].items()
+            if key in ("name", "namespace", "labels", "annotations")
+        }
         return {"apiVersion": body["apiVersion"], "kind": body["kind"], "metadata": metadata, "spec": body["spec"]}
 
     api.create(carp_pool("lan", "10.77.0.200-10.77.0.201"))
@@ -172,7 +211,12 @@ def test_services_have_their_addresses_after_a_restore_without_statuses(agents: 
         assigned(api, name)
         api.patch(SERVICE, name, {"spec": {"loadBalancerIP": None}}, "default")
     for name in ("exported", "installed"):
-        api.wait(SERVICE, name, lambda body: body["metadata"]["annotations"]["status.kubecarp.io/addresses"], "has its record")
+        api.wait(
+            SERVICE,
+            name,
+            lambda body: body["metadata"]["annotations"]["status.kubecarp.io/addresses"],
+            "has its record",
+        )
     operator.settle()
     operator.kill_and_free_lease()
     exported = api.get(SERVICE, "exported", "default")

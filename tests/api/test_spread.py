@@ -18,7 +18,9 @@ def wait_spread(api, expected):
         found = [one for one in body["status"]["conditions"] if one["type"] == "kubecarp.io/Spread"]
         return (found[0]["status"], found[0]["reason"]) if found else None
 
-    return api.wait(SERVICE, "web", lambda body: said(body) == expected, f"says {expected}", namespace="default", timeout_s=30)
+    return api.wait(
+        SERVICE, "web", lambda body: said(body) == expected, f"says {expected}", namespace="default", timeout_s=30
+    )
 
 
 @pytest.mark.acceptance
@@ -53,5 +55,9 @@ def test_a_pool_switches_it_on_and_a_service_off(agents, api, operator):
     assert assignment(wait_spread(api, None))["reason"] == "Assigned"
     metadata = api.wait(GROUP, "lan-1", lambda one: "spread" not in one["status"], "is not spread")["metadata"]
     assert "default/web" in metadata["annotations"].pop("kubecarp.io/services")
-    assert (metadata["generation"], metadata["labels"].get(SPREAD), metadata["annotations"]) == (1, None, {"note": "of a user"})
+    assert (metadata["generation"], metadata["labels"].get(SPREAD), metadata["annotations"]) == (
+        1,
+        None,
+        {"note": "of a user"},
+    )
     assert [node["spec"] for node in api.list(CARP_NODE)] == specs

@@ -67,7 +67,9 @@ def test_the_checks_notice_a_hung_etcd_behind_a_401(files):
         three_nodes(lab)
         with plane.plugged_into(lab) as host:
             pod = StaticPod(lab, host, files).start()
-            pod.wait_for(lambda group: passing(group) == {"api-server": True, "etcd": True}, "both checks pass", timeout_s=60)
+            pod.wait_for(
+                lambda group: passing(group) == {"api-server": True, "etcd": True}, "both checks pass", timeout_s=60
+            )
             plane._processes["etcd"].send_signal(signal.SIGSTOP)
             try:
                 pod.wait_for(lambda group: not passing(group)["etcd"], "the check of etcd fails", timeout_s=60)

@@ -74,7 +74,12 @@ def test_a_field_that_the_definition_does_not_know_is_said_and_not_written_again
     older = copy.deepcopy(node_crd())
     del schema(older)["groups"]["items"]["properties"]["fence"]
     install(older)
-    probe = {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "probe"}, "spec": {"groups": [_ENTRY]}}
+    probe = {
+        "apiVersion": "kubecarp.io/v1alpha1",
+        "kind": "CarpNode",
+        "metadata": {"name": "probe"},
+        "spec": {"groups": [_ENTRY]},
+    }
 
     def drops_it() -> bool:
         stored = api.create(probe)
@@ -96,7 +101,9 @@ def test_a_field_that_the_definition_does_not_know_is_said_and_not_written_again
         wait_condition(api, name, "Ready", "True")
         operator.settle()
         written.append(operator.figures()[_WRITES] - before)
-    assert min(written) == 1, "only node a has changed, and every few minutes, when the watch begins again, all are tried once more"
+    assert min(written) == 1, (
+        "only node a has changed, and every few minutes, when the watch begins again, all are tried once more"
+    )
 
 
 _WRITES = 'carp_operator_api_writes_total{kind="CarpNode",result="ok"}'
@@ -164,7 +171,12 @@ def dry_run(api, body):
 
 def test_a_manifest_of_the_first_release_runs_and_has_its_status(agents, api):
     ready(api, "web", "10.77.0.100/24", virtualMAC=False, suspicion=False, **checked(periodSeconds=2, timeoutSeconds=3))
-    wanted = {"addresses": ["10.77.0.100"], "macAddress": "Interface", "detection": "DeadTime", **checked(period="2s", timeout="3s")}
+    wanted = {
+        "addresses": ["10.77.0.100"],
+        "macAddress": "Interface",
+        "detection": "DeadTime",
+        **checked(period="2s", timeout="3s"),
+    }
     assert entries(api, "web")["a"].items() >= wanted.items()
     assert (
         "spec.virtualMAC is an old spelling (replace it by macAddress: Interface)"
@@ -177,7 +189,9 @@ def test_a_manifest_of_the_first_release_runs_and_has_its_status(agents, api):
 
 def test_a_stored_default_never_overrules_what_the_user_wrote(control_plane, api, install):
     def fills_in():
-        spec = wait_until(lambda: dry_run(api, carp_group("probe", **checked())), LONG_S, "the API server has replaced its storage")
+        spec = wait_until(
+            lambda: dry_run(api, carp_group("probe", **checked())), LONG_S, "the API server has replaced its storage"
+        )
         return "period" in spec["healthChecks"][0]
 
     def apply(**fields):
@@ -211,7 +225,12 @@ def test_an_entry_that_is_refused_holds_up_no_other_group(agents, api, install):
     stricter = copy.deepcopy(node_crd())
     schema(stricter)["groups"]["items"]["properties"]["fence"]["enum"] = ["Required"]
     install(stricter)
-    probe = {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "probe"}, "spec": {"groups": [_ENTRY]}}
+    probe = {
+        "apiVersion": "kubecarp.io/v1alpha1",
+        "kind": "CarpNode",
+        "metadata": {"name": "probe"},
+        "spec": {"groups": [_ENTRY]},
+    }
     wait_until(lambda: not dry_run(api, probe), LONG_S, "the stricter definition is in force")
     api.patch(GROUP, "web", {"spec": {"fence": "Lifetime"}})
     api.create(carp_group("bad", "10.77.0.101", fence="Lifetime"))

@@ -48,7 +48,11 @@ def address(first, number):
 def with_history(body, size):
     """Real objects have managedFields, and Nodes list their images. ``size`` bytes stand in for those."""
     fields = {f"f:field{number:06}": {} for number in range(size // 20)}
-    body["metadata"] |= {"uid": body["metadata"]["name"], "resourceVersion": "1", "managedFields": [{"fieldsV1": fields}]}
+    body["metadata"] |= {
+        "uid": body["metadata"]["name"],
+        "resourceVersion": "1",
+        "managedFields": [{"fieldsV1": fields}],
+    }
     return body
 
 
@@ -57,17 +61,28 @@ def service_with_slices(number, counts):
     name = f"s{number}"
     ports = [{"name": f"p{port}", "port": 1000 + port} for port in range(counts["ports"])]
     labels = {f"label-{label}": "x" for label in range(counts["labels"])}
-    body = service(name, address("10.78.0.1", number), clusterIPs=[address("10.96.0.2", number)], ports=ports, selector=labels)
+    body = service(
+        name, address("10.78.0.1", number), clusterIPs=[address("10.96.0.2", number)], ports=ports, selector=labels
+    )
     body["spec"]["externalIPs"] = [address("10.80.0.0", 256 * number + one) for one in range(counts["external IPs"])]
-    body["spec"]["loadBalancerSourceRanges"] = [f"{address('172.16.0.0', 256 * one)}/24" for one in range(counts["source ranges"])]
-    body["metadata"] |= {"labels": labels, "annotations": {f"example.com/a{one}": "x" for one in range(counts["annotations"])}}
+    body["spec"]["loadBalancerSourceRanges"] = [
+        f"{address('172.16.0.0', 256 * one)}/24" for one in range(counts["source ranges"])
+    ]
+    body["metadata"] |= {
+        "labels": labels,
+        "annotations": {f"example.com/a{one}": "x" for one in range(counts["annotations"])},
+    }
     slices = []
     for part in range(counts["slices"]):
         pods = []
         for pod in range(part * counts["pods"], (part + 1) * counts["pods"]):
             target = {"kind": "Pod", "namespace": "default", "name": f"{name}-{pod}", "uid": f"{number:018}{pod:018}"}
             conditions = {"ready": True, "serving": True, "terminating": False}
-            pods.append(endpoint(address("10.128.0.0", 1024 * number + pod), f"n{pod % 100}", targetRef=target, conditions=conditions))
+            pods.append(
+                endpoint(
+                    address("10.128.0.0", 1024 * number + pod), f"n{pod % 100}", targetRef=target, conditions=conditions
+                )
+            )
         slices.append(endpoint_slice(name, *pods, port=part + 1) | {"ports": ports})
     return body, slices
 
@@ -88,7 +103,9 @@ def cluster_objects(nodes):
         "services": [with_history(body, 1000) for body, _ in made],
         "endpointslices": [with_history(part, 500) for _, slices in made for part in slices],
     }
-    return {kind: [json.dumps(body, separators=(",", ":")).encode() for body in bodies] for kind, bodies in objects.items()}
+    return {
+        kind: [json.dumps(body, separators=(",", ":")).encode() for body in bodies] for kind, bodies in objects.items()
+    }
 
 
 class StandIn(BaseHTTPRequestHandler):
@@ -117,7 +134,9 @@ class StandIn(BaseHTTPRequestHandler):
         start = int(query.get("continue", 0))
         end = start + int(query.get("limit", len(items)))
         metadata = json.dumps({"resourceVersion": "1000000", "continue": str(end) if end < len(items) else ""})
-        body = b"{}" if is_refused else b'{"metadata":%s,"items":[%s]}' % (metadata.encode(), b",".join(items[start:end]))
+        body = (
+            b"{}" if is_refused else b'{"metadata":%s,"items":[%s]}' % (metadata.encode(), b",".join(items[start:end]))
+        )
         counts["bytes"] += len(body)
         self.send_response(429 if is_refused else 200)
         if is_refused:
@@ -131,7 +150,9 @@ def run_agent(url, ca, folder):
     """Until the view of the detour is complete."""
     (folder / "token").write_text("token")
     server = Server(url, token_file=str(folder / "token"), ca_file=str(ca))
-    view = ViewFile(str(folder), "n1", lambda: Connection(server, Contact(None), "bench"), Log("error"), cluster_ips=False)
+    view = ViewFile(
+        str(folder), "n1", lambda: Connection(server, Contact(None), "bench"), Log("error"), cluster_ips=False
+    )
     view.start()
     wait_until((folder / VIEW_FILE).exists, 300, "the agent has a view", 0.2)
     view.end()
@@ -167,8 +188,19 @@ def requests_table():
         for name, program in (("one agent", run_agent), ("the operator", run_operator)):
             calm = count(program, objects, refuses=False)
             busy = count(program, objects, refuses=True)
-            rows.append([nodes, name, calm["requests"], f"{calm['bytes'] / 1e6:.1f}", busy["requests"], f"{busy['bytes'] / 1e6:.1f}"])
-    return results.markdown(["nodes", "lists of", "requests", "MB", f"requests if 1 in {REFUSED_EVERY} is refused", "MB"], rows)
+            rows.append(
+                [
+                    nodes,
+                    name,
+                    calm["requests"],
+                    f"{calm['bytes'] / 1e6:.1f}",
+                    busy["requests"],
+                    f"{busy['bytes'] / 1e6:.1f}",
+                ]
+            )
+    return results.markdown(
+        ["nodes", "lists of", "requests", "MB", f"requests if 1 in {REFUSED_EVERY} is refused", "MB"], rows
+    )
 
 
 def work_of_agent(made):
@@ -210,10 +242,15 @@ def growth_table():
             if factor == 100 and grown is USUAL:  # A Service would have 100 000 pods.
                 row += ["", ""]
                 continue
-            made = [service_with_slices(number, USUAL | {part: factor * usual for part, usual in grown.items()}) for number in range(20)]
+            made = [
+                service_with_slices(number, USUAL | {part: factor * usual for part, usual in grown.items()})
+                for number in range(20)
+            ]
             row += [f"{processor_ms(work, made):.0f}" for work in (work_of_agent, work_of_operator)]
         rows.append(row)
-    return results.markdown(["20 Services with more", "10 times: agent, ms", "operator, ms", "100 times: agent, ms", "operator, ms"], rows)
+    return results.markdown(
+        ["20 Services with more", "10 times: agent, ms", "operator, ms", "100 times: agent, ms", "operator, ms"], rows
+    )
 
 
 def main():

@@ -53,14 +53,23 @@ def one_run(cluster: Cluster) -> dict[str, float]:
     offset = (started - seen.started_s) * 1000
     answers = [claim["from_ms"] for claim in seen.claims]
     assert seen.first_answer_ms is not None
-    moments = ((applied - started) * 1000, min(answers) - offset, seen.first_answer_ms - offset, (is_ready - started) * 1000)
+    moments = (
+        (applied - started) * 1000,
+        min(answers) - offset,
+        seen.first_answer_ms - offset,
+        (is_ready - started) * 1000,
+    )
     return dict(zip(STEPS, moments, strict=True))
 
 
 def clean(cluster: Cluster) -> None:
     """Delete the group, and wait until its address is gone and the operator is idle."""
     cluster.api.delete(GROUP, "web")
-    wait_until(lambda: not any(member.host.held_addresses(VIP4) for member in cluster.members.values()), 20, "the address is gone")
+    wait_until(
+        lambda: not any(member.host.held_addresses(VIP4) for member in cluster.members.values()),
+        20,
+        "the address is gone",
+    )
     cluster.operator.settle(1.0)
 
 
@@ -74,7 +83,9 @@ def main() -> int:
             clean(cluster)
             if number:  # the first one warms the caches of kubectl
                 runs.append(run)
-            print(f"{number:2} " + "  ".join(f"{step} {run[step]:.0f} ms" for step in STEPS), file=sys.stderr, flush=True)
+            print(
+                f"{number:2} " + "  ".join(f"{step} {run[step]:.0f} ms" for step in STEPS), file=sys.stderr, flush=True
+            )
         cluster.close()
     write(runs)
     return 0
@@ -82,7 +93,12 @@ def main() -> int:
 
 def write(runs: list[dict[str, float]]) -> None:
     """The raw figures and their table."""
-    about = {"machine": platform.platform(), "cores": os.cpu_count(), "python": platform.python_version(), "command": "make bench-apply"}
+    about = {
+        "machine": platform.platform(),
+        "cores": os.cpu_count(),
+        "python": platform.python_version(),
+        "command": "make bench-apply",
+    }
     document = {"about": about, "runs": runs}
     results.save("apply", document, table)
     print(table(document))

@@ -22,7 +22,15 @@ from functools import partial
 from typing import Any
 
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskID, TextColumn, TimeElapsedColumn, TimeRemainingColumn
+from rich.progress import (
+    BarColumn,
+    MofNCompleteColumn,
+    Progress,
+    TaskID,
+    TextColumn,
+    TimeElapsedColumn,
+    TimeRemainingColumn,
+)
 
 from bench import cluster_beside as beside
 from bench.cluster_contenders import CONTENDERS, WITHOUT_DETOUR, Contender
@@ -79,7 +87,10 @@ def measure(cluster: RealCluster, name: str) -> dict[str, Any]:
     """One fault of kubecarp alone, from health to health."""
     cluster.repair()
     seen = suffer(cluster, FAULTS[name], GROUP, VIP).result
-    kept = {field: getattr(seen, field) for field in ("longest_ms", "lost", "sent", "duplicates", "skipped", "worst_lateness_ms")}
+    kept = {
+        field: getattr(seen, field)
+        for field in ("longest_ms", "lost", "sent", "duplicates", "skipped", "worst_lateness_ms")
+    }
     return kept | {"outages_ms": [one.duration_ms for one in seen.outages], "load": round(os.getloadavg()[0], 2)}
 
 
@@ -101,13 +112,17 @@ def measure_one(rounds: Rounds, contender: Contender, names: list[str], kept: di
         contender.prepare(cluster)
         kept["created_ms"] += beside.measure_creation(cluster, contender, 0 if kept["created_ms"] else beside.SERVICES)
         for name in names:
-            rounds.do(f"{contender.name}: {name}", partial(beside.measure, cluster, contender, name), kept["faults"][name])
+            rounds.do(
+                f"{contender.name}: {name}", partial(beside.measure, cluster, contender, name), kept["faults"][name]
+            )
 
 
 def measure_beside(rounds: Rounds, plan: list[list[str]], contenders: list[Contender]) -> None:
     """Every contender in every round, each in a cluster of its own; ``plan`` has the faults of each round, all of them in the first."""
     build(*(program for contender in contenders for program in contender.programs))
-    found: dict[str, dict[str, Any]] = {one.name: {"created_ms": [], "faults": {name: [] for name in plan[0]}} for one in contenders}
+    found: dict[str, dict[str, Any]] = {
+        one.name: {"created_ms": [], "faults": {name: [] for name in plan[0]}} for one in contenders
+    }
     for names in plan:
         for contender in contenders:
             try:
@@ -117,7 +132,9 @@ def measure_beside(rounds: Rounds, plan: list[list[str]], contenders: list[Conte
             keep("beside", found, "make bench-cluster ARGS=--beside")
 
 
-def measure_rows(rounds: Rounds, table: Table, contender: Contender, shape: Shape, names: list[str], plugin: PodNetwork, cni: str) -> None:
+def measure_rows(
+    rounds: Rounds, table: Table, contender: Contender, shape: Shape, names: list[str], plugin: PodNetwork, cni: str
+) -> None:
     """A contender in a cluster of its own."""
     build(*contender.programs)
     column = f"{contender.title} with {cni}" if cni else contender.title
@@ -137,7 +154,11 @@ def plan_clusters(
     table: Table, contenders: list[Contender], names: list[str], runs: int, cni: str
 ) -> list[tuple[Contender, Shape, list[str]]]:
     """The clusters to start, and the rows of each. We have no plugin with IPv6."""
-    clusters = [(contender, shape, rows) for contender in contenders for shape, rows in table.plan(contender, names, runs).items()]
+    clusters = [
+        (contender, shape, rows)
+        for contender in contenders
+        for shape, rows in table.plan(contender, names, runs).items()
+    ]
     return [(contender, shape, rows) for contender, shape, rows in clusters if not (cni and shape.dual_stack)]
 
 
@@ -154,7 +175,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--runs", type=int, help=f"of each fault (default: {RUNS}, with --survival or --spread 1)")
     parser.add_argument("--slow-runs", type=int, metavar="RUNS", help="of those that take minutes (default: as --runs)")
-    parser.add_argument("--beside", action="store_true", help="kubecarp beside the others, instead of all faults of kubecarp")
+    parser.add_argument(
+        "--beside", action="store_true", help="kubecarp beside the others, instead of all faults of kubecarp"
+    )
     parser.add_argument("--services", action="store_true", help=f"{SERVICES} Services at once, instead of faults")
     for one, text in (
         (SURVIVAL, "waiting clients and lost connections of a Service"),
@@ -162,12 +185,18 @@ def main() -> int:
         (ONE_POD, "a Service with one pod and the policy Local"),
         (INGRESS, "requests through Traefik and at a NodePort"),
     ):
-        parser.add_argument(f"--{one.name}", action="store_const", dest="table", const=one, help=f"{text}, beside the others")
+        parser.add_argument(
+            f"--{one.name}", action="store_const", dest="table", const=one, help=f"{text}, beside the others"
+        )
     parser.add_argument("--cni", default="", help="with --survival or --spread: as for make cluster")
     parser.add_argument("--cni-folder", default="")
-    parser.add_argument("--contender", action="append", choices=list(CONTENDERS), help="this program alone (repeatable)")
+    parser.add_argument(
+        "--contender", action="append", choices=list(CONTENDERS), help="this program alone (repeatable)"
+    )
     known = sorted({*FAULTS, *beside.FAULTS, *SURVIVAL.rows, *SPREAD.rows, *ONE_POD.rows, *INGRESS.rows})
-    parser.add_argument("--only", action="append", choices=known, metavar="ROW", help=f"this row alone (repeatable): {'; '.join(known)}")
+    parser.add_argument(
+        "--only", action="append", choices=known, metavar="ROW", help=f"this row alone (repeatable): {'; '.join(known)}"
+    )
     arguments = parser.parse_args()
     available = beside.FAULTS if arguments.beside else FAULTS
     if table := arguments.table:
@@ -181,21 +210,37 @@ def main() -> int:
     usual = [name for name in CONTENDERS if table or name != WITHOUT_DETOUR]
     contenders = [CONTENDERS[name] for name in arguments.contender or usual]
     console = Console(stderr=True)
-    columns = [TextColumn("{task.description:48}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn(), TimeRemainingColumn()]
+    columns = [
+        TextColumn("{task.description:48}"),
+        BarColumn(),
+        MofNCompleteColumn(),
+        TimeElapsedColumn(),
+        TimeRemainingColumn(),
+    ]
     with Progress(*columns, console=console) as progress, contextlib.suppress(KeyboardInterrupt):
         if arguments.services:
             measure_many(Rounds(console, progress, 1))
         elif table:
             clusters = plan_clusters(table, contenders, names, arguments.runs, arguments.cni)
             if not clusters:
-                parser.error("none of these rows applies to these contenders. Choose other rows, or leave out --contender")
+                parser.error(
+                    "none of these rows applies to these contenders. Choose other rows, or leave out --contender"
+                )
             rounds = Rounds(console, progress, sum(len(rows) for _, _, rows in clusters))
             rounds.tell(f"{table.title}\n\n{table.legend}")
             for cluster in clusters:
-                measure_rows(rounds, table, *cluster, choose_network(arguments.cni, arguments.cni_folder, WithPolicies), arguments.cni)
+                measure_rows(
+                    rounds,
+                    table,
+                    *cluster,
+                    choose_network(arguments.cni, arguments.cni_folder, WithPolicies),
+                    arguments.cni,
+                )
         elif arguments.beside:
             slow = arguments.runs if arguments.slow_runs is None else arguments.slow_runs
-            plan = [[name for name in names if number < slow or name not in beside.SLOW] for number in range(arguments.runs)]
+            plan = [
+                [name for name in names if number < slow or name not in beside.SLOW] for number in range(arguments.runs)
+            ]
             measure_beside(Rounds(console, progress, sum(map(len, plan)) * len(contenders)), plan, contenders)
         else:
             measure_ours(Rounds(console, progress, arguments.runs * len(names)), arguments.runs, names)

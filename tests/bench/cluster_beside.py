@@ -132,7 +132,8 @@ def measure(cluster: RealCluster, contender: Contender, fault: str) -> dict[str,
         seen = {"arp": watch.questions.stop(), "tcp": watch.knocks.stop()}
     ends = [*list(began.values())[1:], time.monotonic()]
     phases = {
-        phase: {"lasted_s": round(until - since, 1)} | {kind: _lost(result, since, until) for kind, result in seen.items()}
+        phase: {"lasted_s": round(until - since, 1)}
+        | {kind: _lost(result, since, until) for kind, result in seen.items()}
         for (phase, since), until in zip(began.items(), ends, strict=True)
     }
     return {"phases": phases, "load": round(os.getloadavg()[0], 2)}
@@ -143,7 +144,12 @@ def _lost(result: ProbeResult, since_s: float, until_s: float) -> dict[str, Any]
     spans = result.between(since_s, until_s)
     start, length = max(spans, key=lambda span: span[1], default=(0.0, 0.0))
     silent = length > SILENT_MS and start + length > (until_s - since_s) * 1000 - SILENT_MS
-    return {"longest_ms": length, "after_ms": start, "silent": silent, "total_ms": round(sum(length for _, length in spans), 2)}
+    return {
+        "longest_ms": length,
+        "after_ms": start,
+        "silent": silent,
+        "total_ms": round(sum(length for _, length in spans), 2),
+    }
 
 
 def measure_creation(cluster: RealCluster, contender: Contender, count: int) -> list[float]:

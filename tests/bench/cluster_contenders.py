@@ -65,7 +65,12 @@ class Contender:
 
     def wait_pods(self, cluster: RealCluster) -> None:
         """Until it and the web server run on every node."""
-        wait_until(lambda: all(self.pod(cluster, node) for node in cluster.nodes), READY_S, f"{self.name} is ready on every node", 0.2)
+        wait_until(
+            lambda: all(self.pod(cluster, node) for node in cluster.nodes),
+            READY_S,
+            f"{self.name} is ready on every node",
+            0.2,
+        )
         wait_web_servers(cluster)
 
     def holder(self, cluster: RealCluster, questions: Prober, address: str = VIP) -> str:
@@ -76,7 +81,9 @@ class Contender:
 
     def pod(self, cluster: RealCluster, node: str) -> Json | None:
         """Its pod on a node, if that is ready and not about to go."""
-        found = cluster.api.list("v1/Pod", self.namespace, labelSelector=self.selector, fieldSelector=f"spec.nodeName={node}")
+        found = cluster.api.list(
+            "v1/Pod", self.namespace, labelSelector=self.selector, fieldSelector=f"spec.nodeName={node}"
+        )
         return next((pod for pod in found if "deletionTimestamp" not in pod["metadata"] and _is_ready(pod)), None)
 
     def delete_pod(self, cluster: RealCluster, node: str) -> None:
@@ -175,11 +182,18 @@ class MetalLB(Contender):
                     _with_image(body, "metallb-speaker", "speaker")
         _apply(cluster, bodies)
         ready = lambda one: one["status"]["readyReplicas"] == 1  # noqa: E731
-        cluster.api.wait("apps/v1/Deployment", "controller", ready, "is ready", namespace=self.namespace, timeout_s=READY_S)
+        cluster.api.wait(
+            "apps/v1/Deployment", "controller", ready, "is ready", namespace=self.namespace, timeout_s=READY_S
+        )
         _apply(cluster, [self._object("IPAddressPool", addresses=[POOL]), self._object("L2Advertisement")])
 
     def _object(self, kind: str, **spec: Any) -> Json:
-        return {"apiVersion": "metallb.io/v1beta1", "kind": kind, "metadata": {"name": "web", "namespace": self.namespace}, "spec": spec}
+        return {
+            "apiVersion": "metallb.io/v1beta1",
+            "kind": kind,
+            "metadata": {"name": "web", "namespace": self.namespace},
+            "spec": spec,
+        }
 
 
 class KubeVip(Contender):
@@ -222,5 +236,11 @@ class KubeVip(Contender):
 
 CONTENDERS: dict[str, Contender] = {
     one.name: one
-    for one in (Kubecarp(), KubecarpWithoutDetour(), MetalLB(), KubeVip("kube-vip", 15, 10, 2), KubeVip("kube-vip-fast", 5, 3, 1))
+    for one in (
+        Kubecarp(),
+        KubecarpWithoutDetour(),
+        MetalLB(),
+        KubeVip("kube-vip", 15, 10, 2),
+        KubeVip("kube-vip-fast", 5, 3, 1),
+    )
 }

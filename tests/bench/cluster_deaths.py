@@ -45,7 +45,9 @@ def death(cluster, _contender, master, *, of_master, with_api=True, least_s=0.0,
         if not with_api:
             cluster.plane.stop_api()
         with _WatchedConnections(cluster.client.namespace, address) as new:
-            time.sleep(0.5 + random.random())  # The node dies at any moment between two adverts, or renewals of a Lease.
+            time.sleep(
+                0.5 + random.random()
+            )  # The node dies at any moment between two adverts, or renewals of a Lease.
             of_dead_pod = clients.served_by(dying)
             died = survival.power_off(cluster, dying)
             silences = _watch(clients, new, died, least_s, LIMIT_S if with_api else LIMIT_WITHOUT_API_S)

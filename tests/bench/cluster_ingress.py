@@ -44,7 +44,10 @@ def _failures(requests, neighbors, since):
 def _watch(cluster, ways, fault):
     """Sends requests on all ways for WATCH_S. ``fault`` returns when it began, and counts of its own."""
     with contextlib.ExitStack() as stack:
-        clients = {name: stack.enter_context(ingress.Requests(cluster.client.namespace, way, WATCH_S)) for name, way in ways.items()}
+        clients = {
+            name: stack.enter_context(ingress.Requests(cluster.client.namespace, way, WATCH_S))
+            for name, way in ways.items()
+        }
         end = time.monotonic() + WATCH_S
         time.sleep(1)
         began, counts = fault(end)
@@ -52,7 +55,9 @@ def _watch(cluster, ways, fault):
     by_destination = defaultdict(list)
     for name, way in ways.items():
         by_destination[way.address, way.port] += clients[name].made
-    return {name: _failures(clients[name].made, by_destination[way.address, way.port], began) for name, way in ways.items()} | counts
+    return {
+        name: _failures(clients[name].made, by_destination[way.address, way.port], began) for name, way in ways.items()
+    } | counts
 
 
 def _time_to_drop(cluster, node, since, end):
@@ -78,8 +83,17 @@ def _death(cluster, _contender, master, *, with_api=True):
 
 def _leader_node(cluster):
     def find():
-        holder = cluster.api.get("coordination.k8s.io/v1/Lease", "kubecarp-operator", NAMESPACE)["spec"]["holderIdentity"]
-        return next((pod["spec"]["nodeName"] for pod in cluster.api.list("v1/Pod", NAMESPACE) if pod["metadata"]["name"] in holder), "")
+        holder = cluster.api.get("coordination.k8s.io/v1/Lease", "kubecarp-operator", NAMESPACE)["spec"][
+            "holderIdentity"
+        ]
+        return next(
+            (
+                pod["spec"]["nodeName"]
+                for pod in cluster.api.list("v1/Pod", NAMESPACE)
+                if pod["metadata"]["name"] in holder
+            ),
+            "",
+        )
 
     return wait_until(find, READY_S, "an operator leads", 0.5)
 
@@ -98,10 +112,20 @@ def _death_without_rules(cluster, contender, master):
     for node in cluster.nodes.values():
         node.use_proxy_mode("iptables")
     for node in cluster.nodes.values():
-        wait_until(lambda node=node: "kube-proxy" not in node.run("nft", "list", "tables"), READY_S, "kube-proxy has changed its mode", 0.5)
+        wait_until(
+            lambda node=node: "kube-proxy" not in node.run("nft", "list", "tables"),
+            READY_S,
+            "kube-proxy has changed its mode",
+            0.5,
+        )
         node.host.namespace.ip("link add kube-ipvs0 type bridge")
     try:
-        wait_until(lambda: not any(survival.detour(cluster, node)["active"] for node in cluster.nodes), READY_S, "no detour is active", 0.5)
+        wait_until(
+            lambda: not any(survival.detour(cluster, node)["active"] for node in cluster.nodes),
+            READY_S,
+            "no detour is active",
+            0.5,
+        )
         ingress.wait_ways(cluster)
         return _death(cluster, contender, master)
     finally:
@@ -128,7 +152,11 @@ def _false_alarm(cluster, _contender, master):
         for way in [ways["Traefik"], ways["NodePort"]] * (OPEN // 2):
             connections.add(ingress.open_upgraded(client, way))
         counts = _watch(cluster, ways, ignore_pings)
-        return counts | {"lost": len(connections.lost()), "of": OPEN, "ready again": suspect in ingress.serving_nodes(cluster)}
+        return counts | {
+            "lost": len(connections.lost()),
+            "of": OPEN,
+            "ready again": suspect in ingress.serving_nodes(cluster),
+        }
 
 
 def _prepare(cluster, contender):
@@ -143,7 +171,9 @@ def _settle(cluster, contender, row):
     ingress.wait_ways(cluster)
     if contender.name == "kubecarp":
         survival.wait_detours(cluster, VIP)
-    for node in cluster.nodes.values():  # The unanswered SYNs of the row before would lead requests to a pod that is gone.
+    for (
+        node
+    ) in cluster.nodes.values():  # The unanswered SYNs of the row before would lead requests to a pod that is gone.
         node.run("conntrack", "--delete", "--proto", "tcp", "--state", "SYN_SENT", check=False)
 
 
@@ -163,4 +193,6 @@ Traefik runs at its defaults on every node, behind the address. The node that ha
 *late* if it began over {SOON_S:.0f} s after the fault. On the way *nativelb*, Traefik connects to a ClusterIP. In a *false alarm*, a node
 ignores pings for {ALARM_S:.0f} s, and *lost* counts open connections. With *no rules*, the detour only probes, as it does beside Cilium.
 """
-INGRESS = Table("ingress", "Behind an ingress controller", _LEGEND, _ROWS, {"MetalLB": ["node dies"]}, _prepare, _settle)
+INGRESS = Table(
+    "ingress", "Behind an ingress controller", _LEGEND, _ROWS, {"MetalLB": ["node dies"]}, _prepare, _settle
+)

@@ -15,7 +15,9 @@ _HOME, _OTHER = "node-1", "node-2"
 
 
 def _counts(new):
-    return failures(new.calls, new.calls[0].began) | {"longest silence s": round(one_pod.longest_silence_s(new.calls), 2)}
+    return failures(new.calls, new.calls[0].began) | {
+        "longest silence s": round(one_pod.longest_silence_s(new.calls), 2)
+    }
 
 
 def _upgrade(cluster, contender, master):

@@ -58,7 +58,11 @@ def _about(command: str) -> dict[str, Any]:
 def _faults(found: dict[str, Runs]) -> Iterator[Line]:
     for name, runs in found.items():
         longest_ms = [run["longest_ms"] for run in runs if "failed" not in run]
-        yield name, "kubecarp", f"outage {_median_worst(longest_ms)}, allowed {FAULTS[name].bound_ms} ms, {_number_of(runs)}"
+        yield (
+            name,
+            "kubecarp",
+            f"outage {_median_worst(longest_ms)}, allowed {FAULTS[name].bound_ms} ms, {_number_of(runs)}",
+        )
 
 
 def _beside(found: dict[str, dict[str, Any]]) -> Iterator[Line]:
@@ -72,7 +76,11 @@ def _beside(found: dict[str, dict[str, Any]]) -> Iterator[Line]:
 def _services(found: dict[str, Any]) -> Iterator[Line]:
     what = f"{found['services']} Services at once"
     written = len(found["written_while_idle"])
-    yield what, "kubecarp", f"all respond after {found['answered_s']:.0f} s, then {written} writes in {found['idle_s']:.0f} s"
+    yield (
+        what,
+        "kubecarp",
+        f"all respond after {found['answered_s']:.0f} s, then {written} writes in {found['idle_s']:.0f} s",
+    )
     for name, megabytes in found["largest_mb"].items():
         busy_s = found["busy_processor_s"][name]
         idle_percent = found["idle_processor_percent"][name]
@@ -87,7 +95,9 @@ def _counts(found: dict[str, dict[str, Runs]]) -> Iterator[Line]:
             waits = [run["counts"] for run in runs if "slowest client s" in run.get("counts", {})]
             if waits:
                 bound = "over " if any(one["still waiting"] for one in waits) else ""
-                texts.insert(0, f"slowest client {bound}{_median_worst([1000 * one['slowest client s'] for one in waits])}")
+                texts.insert(
+                    0, f"slowest client {bound}{_median_worst([1000 * one['slowest client s'] for one in waits])}"
+                )
             yield name, program, "<br>".join(texts)
 
 

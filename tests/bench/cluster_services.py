@@ -29,7 +29,14 @@ QUIET_S = 40.0
 ROUND_S = 0.2
 """Each address that is still silent is asked once in a round."""
 PROGRAMS = ("carp-operator", "carp-agent", "carp-detour", "carp-sidecar", "carp-guardian")
-KINDS = {SERVICE: "", GROUP: "", POOL: "", "kubecarp.io/v1alpha1/CarpNode": "", "v1/Secret": NAMESPACE, "events.k8s.io/v1/Event": ""}
+KINDS = {
+    SERVICE: "",
+    GROUP: "",
+    POOL: "",
+    "kubecarp.io/v1alpha1/CarpNode": "",
+    "v1/Secret": NAMESPACE,
+    "events.k8s.io/v1/Event": "",
+}
 _ARP = 0x0806
 
 
@@ -75,7 +82,11 @@ def _wait_all_answer(client: Host, addresses: list[str]) -> None:
             if time.monotonic() > deadline:
                 raise LabError(f"{len(silent)} of {len(addresses)} addresses do not answer after {LIMIT_S:g} s")
             for address in silent:
-                packets.send(b"\xff" * 6 + mac + struct.pack("!HHHBBH6s4s6s4s", _ARP, 1, 0x0800, 6, 4, 1, mac, own, bytes(6), address))
+                packets.send(
+                    b"\xff" * 6
+                    + mac
+                    + struct.pack("!HHHBBH6s4s6s4s", _ARP, 1, 0x0800, 6, 4, 1, mac, own, bytes(6), address)
+                )
             due = time.monotonic() + ROUND_S
             while (left := due - time.monotonic()) > 0:
                 packets.settimeout(left)

@@ -31,7 +31,9 @@ def _metric(cluster, port, name):
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
             connection.sock = node.host.namespace.call(socket.create_connection, ("127.0.0.1", port), READY_S)
             connection.request("GET", "/metrics")
-            for labels, value in re.findall(rf"^{name}{{(.*)}} (\S+)$", connection.getresponse().read().decode(), re.MULTILINE):
+            for labels, value in re.findall(
+                rf"^{name}{{(.*)}} (\S+)$", connection.getresponse().read().decode(), re.MULTILINE
+            ):
                 yield node.name, labels, float(value)
 
 
@@ -45,17 +47,26 @@ def _watch(cluster, seconds):
     avoided, takeovers = set(), _takeovers(cluster)
     began, used_s = time.monotonic(), sum(processor_s(pids).values())
     while time.monotonic() < began + seconds:
-        avoided |= {(node, since) for node, _, since in _metric(cluster, AGENT_PORT, "carp_agent_detour_avoided_since_seconds")}
+        avoided |= {
+            (node, since) for node, _, since in _metric(cluster, AGENT_PORT, "carp_agent_detour_avoided_since_seconds")
+        }
         time.sleep(0.5)
     share = (sum(processor_s(pids).values()) - used_s) / (time.monotonic() - began)
-    return {"takeovers": _takeovers(cluster) - takeovers, "hosts avoided": len(avoided), "% of a core": round(100 * share, 1)}
+    return {
+        "takeovers": _takeovers(cluster) - takeovers,
+        "hosts avoided": len(avoided),
+        "% of a core": round(100 * share, 1),
+    }
 
 
 def _throughput(cluster, contender, _master, *, path, queue="pfifo_fast"):
     """The rate includes the slow start, because bytes that wait behind a lost packet would count for a later period."""
     watch = partial(_watch, cluster) if contender.name == "kubecarp" else lambda seconds: time.sleep(seconds) or {}
     idle = watch(TRANSFER_S / 4)
-    with spread.slow_ports(cluster, PORT_MBIT, queue), Transfers(cluster.client.namespace, VIP, path, TRANSFERS) as transfers:
+    with (
+        spread.slow_ports(cluster, PORT_MBIT, queue),
+        Transfers(cluster.client.namespace, VIP, path, TRANSFERS) as transfers,
+    ):
         began, before = time.monotonic(), transfers.carried()
         busy = watch(TRANSFER_S)
         mbit = 8e-6 * (transfers.carried() - before) / (time.monotonic() - began)
@@ -80,7 +91,11 @@ def _under_load(change, cluster, contender, master):
         began = time.monotonic()
         change(cluster, contender, master, open_more)
         time.sleep(REST_S)
-        counts = {"lost": len(connections.lost()), "of open": connections.count, "finished by their pods": connections.finished}
+        counts = {
+            "lost": len(connections.lost()),
+            "of open": connections.count,
+            "finished by their pods": connections.finished,
+        }
     return failures(new.calls + unopened, began) | counts | {"nodes that serve": len(spread.serving(cluster, VIP))}
 
 
@@ -148,8 +163,15 @@ def _death(cluster, _contender, master, *, of_master):
             time.sleep(0.5)
             died = survival.power_off(cluster, dying)
             time.sleep(SHORT_S)
-        lost = {"lost of its own pods": f"{len(own.lost())}/{own.count}", "lost of others": f"{len(others.lost())}/{others.count}"}
-        return failures(new.calls, died) | lost | {"of them without a reset": (own.lost() + others.lost()).count(TimeoutError)}
+        lost = {
+            "lost of its own pods": f"{len(own.lost())}/{own.count}",
+            "lost of others": f"{len(others.lost())}/{others.count}",
+        }
+        return (
+            failures(new.calls, died)
+            | lost
+            | {"of them without a reset": (own.lost() + others.lost()).count(TimeoutError)}
+        )
 
 
 def _narrow_link(cluster, _contender, _master):
@@ -170,7 +192,11 @@ def _policies(cluster, contender, master):
                 survival.hand_over(cluster, address)
             time.sleep(REST_S)
         served = min(len(spread.serving(cluster, address)) for address in addresses)
-    return failures(good, began) | {"forbidden": len(bad), "of them passed": sum(call.answered for call in bad), "nodes that serve": served}
+    return failures(good, began) | {
+        "forbidden": len(bad),
+        "of them passed": sum(call.answered for call in bad),
+        "nodes that serve": served,
+    }
 
 
 _COUNTS = {
@@ -198,7 +224,9 @@ def _prepare(cluster, contender):
     if contender.name == "kubecarp":
         cluster.api.patch(POOL, "web", {"spec": {"spread": "Nodes"}})
         wait_served(cluster, VIP)
-        survival.hand_over(cluster, VIP)  # The first master of a group may give way to a better node after 30 s, which a row would count.
+        survival.hand_over(
+            cluster, VIP
+        )  # The first master of a group may give way to a better node after 30 s, which a row would count.
 
 
 def _settle(cluster, contender, _row):

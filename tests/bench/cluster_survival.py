@@ -40,7 +40,11 @@ def _planned(move, cluster, contender, master, address=VIP):
         connections.open(address, OPEN)
         move(cluster, contender, master)
         time.sleep(REST_S)
-        return {"lost": len(connections.lost()), "of": OPEN, "ends on another node": find_master(cluster, contender, address) != master}
+        return {
+            "lost": len(connections.lost()),
+            "of": OPEN,
+            "ends on another node": find_master(cluster, contender, address) != master,
+        }
 
 
 def _two_handovers(cluster, _contender, _master, address=VIP):
@@ -104,7 +108,10 @@ def _death_with_udp(cluster, _contender, _master, *, of_master):
             time.sleep(SHORT_S)
             silent = flows.silent()
         pauses_s = flows.pauses_s.values()
-        paused = {f"of {OPEN} open flows paused over 1 s": sum(pause_s > 1 for pause_s in pauses_s), "still silent": silent}
+        paused = {
+            f"of {OPEN} open flows paused over 1 s": sum(pause_s > 1 for pause_s in pauses_s),
+            "still silent": silent,
+        }
         return failures(new.calls, died) | paused | {"longest pause s": round(max(pauses_s), 1)}
 
 
@@ -118,7 +125,9 @@ def _spread_and_handovers(cluster, contender, master, address):
     spread.switch(cluster, "further", "Nodes")
     spread.wait_spread(cluster, "further")
     counts = _planned(partial(_two_handovers, address=address), cluster, contender, master, address)
-    return counts | {"nodes that serve": len(spread.serving(cluster, address))} | spread.narrow_downloads(cluster, address)
+    return (
+        counts | {"nodes that serve": len(spread.serving(cluster, address))} | spread.narrow_downloads(cluster, address)
+    )
 
 
 def _drain(cluster, _contender, master):
@@ -151,9 +160,16 @@ def _start_pod(cluster, name, node):
     """Returns a namespace for sockets in its network. It is no web server, because no policy keeps a pod from reaching itself."""
     spec = {"nodeName": node.name, "containers": [{"name": name, "image": PAUSE}]}
     cluster.apply(
-        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default", "labels": {"app": name}}, "spec": spec}
+        {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": name, "namespace": "default", "labels": {"app": name}},
+            "spec": spec,
+        }
     )
-    pod = cluster.api.wait("v1/Pod", name, lambda pod: pod["status"]["phase"] == "Running", "runs", namespace="default", timeout_s=READY_S)
+    pod = cluster.api.wait(
+        "v1/Pod", name, lambda pod: pod["status"]["phase"] == "Running", "runs", namespace="default", timeout_s=READY_S
+    )
     process = node.process_of(pod["status"]["containerStatuses"][0]["containerID"])
     namespace = copy.copy(node.host.namespace)
     namespace.pid = Path(str(namespace.pid), "root/proc", str(process))
@@ -181,11 +197,21 @@ def under_policies(cluster, node):
     cluster.apply(ingress, egress)
     try:
         restrict([f"{cluster.client.address()}/32", "10.244.0.0/16"])
-        wait_until(lambda: (_outcomes(allowed), _outcomes(forbidden)) == ({True}, {False}), READY_S, "the policies are in force")
+        wait_until(
+            lambda: (_outcomes(allowed), _outcomes(forbidden)) == ({True}, {False}),
+            READY_S,
+            "the policies are in force",
+        )
         yield allowed, forbidden
     finally:
         restrict(None)
-        for kind, name in ((POLICY, "web"), (POLICY, "locked"), (SERVICE, "local"), ("v1/Pod", "free"), ("v1/Pod", "locked")):
+        for kind, name in (
+            (POLICY, "web"),
+            (POLICY, "locked"),
+            (SERVICE, "local"),
+            ("v1/Pod", "free"),
+            ("v1/Pod", "locked"),
+        ):
             cluster.api.delete(kind, name, "default")
 
 

@@ -21,7 +21,9 @@ def another(cluster, master):
 def failures(calls, since):
     failed = [call.began - since for call in calls if not call.answered]
     late = sum(call.answered and call.took_s > 1 for call in calls)
-    return {"failed": len(failed), "of": len(calls), "late": late} | ({"last began after s": round(max(failed), 2)} if failed else {})
+    return {"failed": len(failed), "of": len(calls), "late": late} | (
+        {"last began after s": round(max(failed), 2)} if failed else {}
+    )
 
 
 class Shape(NamedTuple):

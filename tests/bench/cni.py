@@ -69,7 +69,10 @@ def set_up(cluster, **spec):
 
 
 def masters(cluster):
-    return {group["spec"]["addresses"][0]: cluster.holders(group["spec"]["addresses"][0]) for group in cluster.api.list(GROUP)}
+    return {
+        group["spec"]["addresses"][0]: cluster.holders(group["spec"]["addresses"][0])
+        for group in cluster.api.list(GROUP)
+    }
 
 
 def around_a_handover(cluster, callers, seconds):
@@ -78,7 +81,9 @@ def around_a_handover(cluster, callers, seconds):
         stop = Path(folder, "stop")
         logs = [Path(folder, str(number)) for number in range(len(callers))]
         processes = [
-            caller.namespace.start([*caller.launcher, sys.executable, "-IS", str(CALLER), str(stop), *caller.targets], log)
+            caller.namespace.start(
+                [*caller.launcher, sys.executable, "-IS", str(CALLER), str(stop), *caller.targets], log
+            )
             for caller, log in zip(callers, logs, strict=True)
         ]
         time.sleep(seconds)
@@ -91,7 +96,11 @@ def around_a_handover(cluster, callers, seconds):
         stop.touch()
         for process in processes:
             process.wait(READY_S)
-        calls = [(caller, *json.loads(line)) for caller, log in zip(callers, logs, strict=True) for line in log.read_text().splitlines()]
+        calls = [
+            (caller, *json.loads(line))
+            for caller, log in zip(callers, logs, strict=True)
+            for line in log.read_text().splitlines()
+        ]
 
     rows = defaultdict(lambda: defaultdict(Counter))
     for caller, target, started, took_s, answered in calls:
@@ -106,7 +115,10 @@ def around_a_handover(cluster, callers, seconds):
         rows[row][phase].update(tried=1, failed=int(not answered), slow=int(answered and took_s > SLOW_S))
     say(f"{sum(before[address] != after[address] for address in before)} of {len(before)} addresses moved")
     for row, phases in rows.items():
-        counts = (f"{phase}: {count['failed']}/{count['tried']} failed, {count['slow']} slow" for phase, count in phases.items())
+        counts = (
+            f"{phase}: {count['failed']}/{count['tried']} failed, {count['slow']} slow"
+            for phase, count in phases.items()
+        )
         say(f"{row:22}{'   '.join(counts)}")
     doctor = kubectl_carp(cluster, "doctor", VIP, check=False)
     say(f"kubectl carp doctor {VIP}\n{doctor}")
@@ -159,7 +171,10 @@ def measure(cluster, addresses, seconds):
     yield "groups", [group["status"] for group in cluster.api.list(GROUP)]
     say("NetworkPolicy: every connection should fail")
     node_port = cluster.api.get(SERVICE, "local", "default")["spec"]["ports"][0]["nodePort"]
-    yield "NetworkPolicy", under_policy(cluster, [ingress_policy("web", allowed="10.77.0.222")], f"{addresses[1]}:80", node_port)
+    yield (
+        "NetworkPolicy",
+        under_policy(cluster, [ingress_policy("web", allowed="10.77.0.222")], f"{addresses[1]}:80", node_port),
+    )
     for name, objects in cluster.network.host_policies(nodes, cluster.client.address(), KUBELET_PORT).items():
         say(f"{name}: every connection should fail")
         yield name, under_policy(cluster, objects, f"{VIP}:{KUBELET_PORT}", KUBELET_PORT)
@@ -170,7 +185,9 @@ def main():
     parser.add_argument("--cni", default="")
     parser.add_argument("--cni-folder", default="")
     parser.add_argument("--seconds", type=float, default=180, help="before and after the handover (default: 180)")
-    parser.add_argument("--mac", choices=["Virtual", "Interface"], help="macAddress of groups and pool (default: not set)")
+    parser.add_argument(
+        "--mac", choices=["Virtual", "Interface"], help="macAddress of groups and pool (default: not set)"
+    )
     arguments = parser.parse_args()
     spec = {"macAddress": arguments.mac} if arguments.mac else {}
     found = {}

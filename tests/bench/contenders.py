@@ -100,7 +100,9 @@ def kubecarp_member(lab: Lab, host: Host, rank: int, cell: Cell, **fields: Any) 
     if cell.groups == 1:
         return Sidecar(lab, host, [group(**(settings | {"addresses": list(cell.addresses.values())} | fields))])
     numbered = enumerate(cell.many_addresses, 1)
-    return Sidecar(lab, host, [group(f"g{vhid}", vhid, interface=WIDE, addresses=[one], **settings) for vhid, one in numbered])
+    return Sidecar(
+        lab, host, [group(f"g{vhid}", vhid, interface=WIDE, addresses=[one], **settings) for vhid, one in numbered]
+    )
 
 
 def decided_s(group: dict[str, Any]) -> float:
@@ -151,10 +153,21 @@ def _takeovers_of_peer(member: Member) -> int:
 
 CONTENDERS: dict[str, Contender] = {
     "kubecarp": Contender(
-        kubecarp_member, _sidecar_follows, _takeovers_of_sidecar, tuple(FAULTS), virtual_macs=(True, False), families=(4, 6), many=True
+        kubecarp_member,
+        _sidecar_follows,
+        _takeovers_of_sidecar,
+        tuple(FAULTS),
+        virtual_macs=(True, False),
+        families=(4, 6),
+        many=True,
     ),
     "keepalived": Contender(
-        _keepalived, _peer_follows, _takeovers_of_peer, tuple(FAULTS.keys() - {"handover"}), many=True, program="keepalived"
+        _keepalived,
+        _peer_follows,
+        _takeovers_of_peer,
+        tuple(FAULTS.keys() - {"handover"}),
+        many=True,
+        program="keepalived",
     ),
     "ucarp": Contender(
         _ucarp,
@@ -184,4 +197,8 @@ def cells(names: list[str]) -> Iterator[list[Cell]]:
 def _beside(names: list[str], fault: str, interval_s: float, groups: int = 1) -> list[Cell]:
     able = [name for name in names if interval_s in CONTENDERS[name].intervals_s and fault in CONTENDERS[name].faults]
     families = {name: CONTENDERS[name].families if groups == 1 else (4,) for name in able}
-    return [Cell(name, fault, interval_s, mac, families[name], groups) for name in able for mac in CONTENDERS[name].virtual_macs]
+    return [
+        Cell(name, fault, interval_s, mac, families[name], groups)
+        for name in able
+        for mac in CONTENDERS[name].virtual_macs
+    ]

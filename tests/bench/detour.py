@@ -86,19 +86,44 @@ class Bench:
         self.fill()
         self.plain_agent_mb = own_mb(self.member.agent_pid)
         self.member.kill_agent()
-        self.member.start_agent("--detour-folder", "/var/lib/kubecarp/agent", *["--detour-cluster-ips"] * options.cluster_ips)
-        self.detour = lab["a"].namespace.start([sys.executable, "-c", DETOUR, "run", "--folder", str(self.folder)], self.log, ENVIRONMENT)
+        self.member.start_agent(
+            "--detour-folder", "/var/lib/kubecarp/agent", *["--detour-cluster-ips"] * options.cluster_ips
+        )
+        self.detour = lab["a"].namespace.start(
+            [sys.executable, "-c", DETOUR, "run", "--folder", str(self.folder)], self.log, ENVIRONMENT
+        )
         self.api.wait(CARP_NODE, "a", lambda node: node["status"]["detour"]["active"], "has a detour", timeout_s=60)
         self.api.wait(CARP_NODE, "a", lambda node: node["status"]["detour"]["neighbors"], "has a neighbor")
         time.sleep(2)
 
     def start_group(self):
-        body = {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": "a"}, "spec": {"groups": []}}
+        body = {
+            "apiVersion": "kubecarp.io/v1alpha1",
+            "kind": "CarpNode",
+            "metadata": {"name": "a"},
+            "spec": {"groups": []},
+        }
         self.api.apply(body)
-        status = self.api.wait(CARP_NODE, "a", lambda node: node["status"]["agent"]["publicKey"], "has a key pair")["status"]
-        entry = {"name": "web", "version": "v1", "vhid": 1, "addresses": ["10.88.0.100"], "advertisementInterval": f"{INTERVAL_MS}ms"}
+        status = self.api.wait(CARP_NODE, "a", lambda node: node["status"]["agent"]["publicKey"], "has a key pair")[
+            "status"
+        ]
+        entry = {
+            "name": "web",
+            "version": "v1",
+            "vhid": 1,
+            "addresses": ["10.88.0.100"],
+            "advertisementInterval": f"{INTERVAL_MS}ms",
+        }
         entry["authentication"] = {"mode": "Strict", "owner": "web", "sign": "key-1"}
-        self.api.apply(body | {"spec": {"groups": [entry], "keys": seal_keys("a", {("web", "key-1"): KEY}, status["agent"]["publicKey"])}})
+        self.api.apply(
+            body
+            | {
+                "spec": {
+                    "groups": [entry],
+                    "keys": seal_keys("a", {("web", "key-1"): KEY}, status["agent"]["publicKey"]),
+                }
+            }
+        )
 
     def pods_of(self, number):
         """Node 0 has a pod of every Service, and the others share the rest."""
@@ -121,7 +146,9 @@ class Bench:
     def idle(self):
         before_s = processor_s(self.detour.pid)
         time.sleep(5)
-        show("all hosts live: the detour's share of a core", (processor_s(self.detour.pid) - before_s) / 5 * 100, "%", 2)
+        show(
+            "all hosts live: the detour's share of a core", (processor_s(self.detour.pid) - before_s) / 5 * 100, "%", 2
+        )
 
     def pods_start(self):
         versions = {self.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"]}
@@ -132,7 +159,11 @@ class Bench:
             time.sleep(0.7)
             versions.add(self.api.get(CARP_NODE, "a")["metadata"]["resourceVersion"])
         assert "10.127.0.0" in (self.folder / "view.json").read_text()
-        show("a pod starts: processor time of agent and detour", (sum(map(processor_s, pids)) - before_s) / 4 * 1000, "ms")
+        show(
+            "a pod starts: processor time of agent and detour",
+            (sum(map(processor_s, pids)) - before_s) / 4 * 1000,
+            "ms",
+        )
         show("a pod starts: changes of the CarpNode", len(versions) - 1, limit=0)
 
     def death_ms(self, number):
@@ -149,7 +180,9 @@ class Bench:
     def deaths(self):
         with recorded(self.lab.client) as frames:
             for what, number in (("a node dies", 1), ("a node with a pod of every Service dies", 0)):
-                show(f"{what}: verdict to rules, median", median(self.death_ms(number) for _ in range(DEATHS)), "ms", 100)
+                show(
+                    f"{what}: verdict to rules, median", median(self.death_ms(number) for _ in range(DEATHS)), "ms", 100
+                )
         adverts = [when for when, frame in frames if frame[12:14] == b"\x08\x00" and frame[23] == 112]
         longest_s = max(later - earlier for earlier, later in pairwise(adverts))
         show("meanwhile: delay of the latest advert", longest_s * 1000 - INTERVAL_MS, "ms", INTERVAL_MS / 4)
@@ -180,7 +213,9 @@ def main():
     parser.add_argument("--cluster-ips", action="store_true")
     options = parser.parse_args()
     become_root()
-    compileall.compile_dir(SOURCES, quiet=1)  # As in the image. A process that has compiled its modules keeps some of that memory.
+    compileall.compile_dir(
+        SOURCES, quiet=1
+    )  # As in the image. A process that has compiled its modules keeps some of that memory.
     os.environ |= MALLOC  # for the agent, as in the image
     with contextlib.closing(ControlPlane(CRDS)) as plane, Lab.simple(1) as lab, plane.plugged_into(lab):
         bench = Bench(plane, lab, options)

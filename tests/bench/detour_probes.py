@@ -27,7 +27,9 @@ def verdict_ms(lab, detour, address):
     died = time.time()
     lab["b"].namespace.ip(f"address del {address}/32 dev eth0")
     detour.wait(lambda _: address in detour.avoided(), "the verdict")
-    return next(1000 * (read_time(host["since"]) - died) for host in detour.status()["avoidedHosts"] if host["name"] == address)
+    return next(
+        1000 * (read_time(host["since"]) - died) for host in detour.status()["avoidedHosts"] if host["name"] == address
+    )
 
 
 def main():

@@ -26,7 +26,10 @@ def view_of(services, *, policy_local):
     chance = random.Random(1)
     addresses = tuple(str(ip_address("10.88.0.1") + number) for number in range(services))
     pods = [tuple(Endpoint(bytes(4), 80, name) for name in chance.sample(NAMES, 10)) for _ in addresses]
-    frontends = (Frontend("web", packed(at), 6, 80, own, policy_local=policy_local) for at, own in zip(addresses, pods, strict=True))
+    frontends = (
+        Frontend("web", packed(at), 6, 80, own, policy_local=policy_local)
+        for at, own in zip(addresses, pods, strict=True)
+    )
     return View("node-1", HOSTS, tuple(frontends), addresses, spread=(Spread(addresses, NAMES),))
 
 

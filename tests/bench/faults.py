@@ -135,7 +135,19 @@ def _starve(lab: Lab, member: Member) -> None:
         raise LabError("starving the master needs a core for it and one for the others; this machine has one")
     _pin(_bystanders(lab, member), cores - {last})
     _pin(member.host.namespace.processes(), {last})
-    busy = ["taskset", "--cpu-list", str(last), "setpriv", "--pdeathsig", "KILL", sys.executable, "-IS", "-c", _BUSY, str(STARVED_S)]
+    busy = [
+        "taskset",
+        "--cpu-list",
+        str(last),
+        "setpriv",
+        "--pdeathsig",
+        "KILL",
+        sys.executable,
+        "-IS",
+        "-c",
+        _BUSY,
+        str(STARVED_S),
+    ]
     try:
         done = subprocess.run(busy, capture_output=True, text=True, timeout=STARVED_S + 10, check=False)
     finally:

@@ -67,7 +67,9 @@ def table(document: dict[str, Any]) -> str:
             what = f"{groups} groups, {what}"
         lines.append([what, *(row[column].summary() if column in row else "-" for column in COLUMNS), "-"])
     if starts_ms := document["starts_ms"]:
-        lines.append(["from the start of a lone sidecar to its first answer, ms", "-", _spread(starts_ms), "-", "-", "-"])
+        lines.append(
+            ["from the start of a lone sidecar to its first answer, ms", "-", _spread(starts_ms), "-", "-", "-"]
+        )
     lines += [[goal, "-", "-", "-", "-", f"{reached}: {measured}"] for goal, measured, reached in promises(rows)]
     return results.markdown(["median (longest)", *COLUMNS, "goal reached"], lines)
 
@@ -101,22 +103,36 @@ def promises(rows: dict[tuple[int, str, float], dict[str, Figures]]) -> Iterable
             elif fault == "loss" and theirs and theirs.runs:
                 yield from _loss(what, mean(row[column].takeovers), mean(theirs.takeovers))
             elif fault == "host dies" and theirs and theirs.runs:
-                yield from _host_dies(what, row[column].of("longest_ms"), theirs.of("longest_ms"), 0.5 if interval_s >= 0.1 else 1.0)
+                yield from _host_dies(
+                    what, row[column].of("longest_ms"), theirs.of("longest_ms"), 0.5 if interval_s >= 0.1 else 1.0
+                )
 
 
 def _host_dies(what: str, ours: list[float], theirs: list[float], limit: float) -> Iterable[tuple[str, str, str]]:
     part = ratio(ours, theirs) or 0.0
     yield f"{what}: median at most {limit:g} of {PEER}'s", f"{part:.2f}", _kept(part <= limit)
-    yield f"{what}: longest outage shorter than {PEER}'s", f"{max(ours):.0f} and {max(theirs):.0f} ms", _kept(max(ours) < max(theirs))
+    yield (
+        f"{what}: longest outage shorter than {PEER}'s",
+        f"{max(ours):.0f} and {max(theirs):.0f} ms",
+        _kept(max(ours) < max(theirs)),
+    )
 
 
 def _loss(what: str, ours: float, theirs: float) -> Iterable[tuple[str, str, str]]:
-    yield f"{what}: at most as many unnecessary failovers as {PEER}", f"{ours:.1f} and {theirs:.1f} in a run", _kept(ours <= theirs)
+    yield (
+        f"{what}: at most as many unnecessary failovers as {PEER}",
+        f"{ours:.1f} and {theirs:.1f} in a run",
+        _kept(ours <= theirs),
+    )
 
 
 def _many(what: str, to_answer_ms: list[float]) -> Iterable[tuple[str, str, str]]:
     limit = DETECTED_TO_ANSWER_LIMIT_MS
-    yield f"{what}: each address answers within {limit:g} ms of detection", f"{max(to_answer_ms):.0f} ms", _kept(max(to_answer_ms) <= limit)
+    yield (
+        f"{what}: each address answers within {limit:g} ms of detection",
+        f"{max(to_answer_ms):.0f} ms",
+        _kept(max(to_answer_ms) <= limit),
+    )
 
 
 def _kept(met: bool) -> str:

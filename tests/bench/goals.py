@@ -25,7 +25,15 @@ class Goals:
         for name, value in report.user_properties:
             if name == "goal" and report.when == "call":
                 what, took_ms, limit_ms = value
-                self.rows.append({"test": report.nodeid, "what": what, "ms": took_ms, "limit_ms": limit_ms, "met": took_ms <= limit_ms})
+                self.rows.append(
+                    {
+                        "test": report.nodeid,
+                        "what": what,
+                        "ms": took_ms,
+                        "limit_ms": limit_ms,
+                        "met": took_ms <= limit_ms,
+                    }
+                )
 
 
 def main():
@@ -34,7 +42,9 @@ def main():
     failed = pytest.main(["-q", *(sys.argv[1:] or ["tests/netns", "tests/interop"])], plugins=[goals])
     print(f"\n{'ms':>8}{'limit':>8}")
     for row in goals.rows:
-        print(f"{row['ms']:8.1f}{row['limit_ms']:8.0f}  {'met   ' if row['met'] else 'MISSED'}  {row['what']}: {row['test']}")
+        print(
+            f"{row['ms']:8.1f}{row['limit_ms']:8.0f}  {'met   ' if row['met'] else 'MISSED'}  {row['what']}: {row['test']}"
+        )
     REPORT.parent.mkdir(parents=True, exist_ok=True)
     REPORT.write_text(json.dumps(goals.rows, indent=1))
     met = sum(row["met"] for row in goals.rows)

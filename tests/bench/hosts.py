@@ -58,7 +58,9 @@ def recorded(host, interface=WIDE):
             while True:
                 frame, ((_, _, stamp),), _, _ = wire.recvmsg(64, 64, socket.MSG_DONTWAIT)
                 seconds, microseconds = struct.unpack("@ll", stamp)
-                if (when := seconds + microseconds / 1e6) < ended:  # The kernel may stamp the first frames only when they are read.
+                if (
+                    when := seconds + microseconds / 1e6
+                ) < ended:  # The kernel may stamp the first frames only when they are read.
                     frames.append((when, frame))
 
 
@@ -74,7 +76,9 @@ def transitions(*sidecars):
 def wait_serving(sidecar):
     def serves():
         groups = sidecar.status()["groups"]
-        return groups and all(entry["state"] == "MASTER" and all(held["held"] for held in entry["addresses"]) for entry in groups)
+        return groups and all(
+            entry["state"] == "MASTER" and all(held["held"] for held in entry["addresses"]) for entry in groups
+        )
 
     wait_until(serves, 60, f"{sidecar.host.name} serves all addresses", every_s=1)
 
@@ -90,15 +94,30 @@ class LargePair:
         self.master = Sidecar(lab, lab["a"], self.groups(200)).start()
         wait_serving(self.master)
         self.backup = Sidecar(lab, lab["b"], self.groups(100)).start()
-        wait_until(lambda: all(entry["master"] for entry in self.backup.status()["groups"]), 60, "the backup follows", every_s=1)
+        wait_until(
+            lambda: all(entry["master"] for entry in self.backup.status()["groups"]),
+            60,
+            "the backup follows",
+            every_s=1,
+        )
         time.sleep(BURST_S)
         show("start: groups that the backup took", self.backup.log().count('"to": "MASTER"'), limit=0)
 
     def groups(self, priority):
         options = self.options
-        common = {"interface": WIDE, "advertisement_interval": f"{options.interval}ms", "virtual_mac": not options.interface_mac}
+        common = {
+            "interface": WIDE,
+            "advertisement_interval": f"{options.interval}ms",
+            "virtual_mac": not options.interface_mac,
+        }
         return [
-            group(f"g{vhid}", vhid, addresses=[f"10.90.{place}.{vhid}" for place in range(options.addresses)], priority=priority, **common)
+            group(
+                f"g{vhid}",
+                vhid,
+                addresses=[f"10.90.{place}.{vhid}" for place in range(options.addresses)],
+                priority=priority,
+                **common,
+            )
             for vhid in range(1, options.groups + 1)
         ]
 
@@ -110,7 +129,12 @@ class LargePair:
                 vhid = frame[35]
                 pauses.append(when - last.get(vhid, when))
                 last[vhid] = when
-        show(f"{case}: delay of the latest advert", max(pauses) * 1000 - self.options.interval, "ms", self.options.interval / 4)
+        show(
+            f"{case}: delay of the latest advert",
+            max(pauses) * 1000 - self.options.interval,
+            "ms",
+            self.options.interval / 4,
+        )
 
     def pods(self):
         """What a CNI plugin does on the node. The time that the loop needs for adverts meanwhile is subtracted."""
@@ -150,12 +174,26 @@ class LargePair:
             self.lab.kill(self.master.host)
             time.sleep(6)
             wait_serving(self.backup)
-        died = max(when for when, frame in frames if frame[12:14] == _IPV4 and frame[26:30] == socket.inet_aton("10.88.0.1"))
+        died = max(
+            when for when, frame in frames if frame[12:14] == _IPV4 and frame[26:30] == socket.inet_aton("10.88.0.1")
+        )
         frames = [(when, frame) for when, frame in frames if when > died]
-        announced = {frame[28:32]: when for when, frame in reversed(frames) if frame[12:14] == _ARP and frame[28:32] == frame[38:42]}
-        show("death: addresses that were not announced", self.options.groups * self.options.addresses - len(announced), limit=0)
+        announced = {
+            frame[28:32]: when
+            for when, frame in reversed(frames)
+            if frame[12:14] == _ARP and frame[28:32] == frame[38:42]
+        }
+        show(
+            "death: addresses that were not announced",
+            self.options.groups * self.options.addresses - len(announced),
+            limit=0,
+        )
         show("death: until the last address is served", max(announced.values()) - died, "s", 2)
-        show("death: transitions beyond one for each group", transitions(self.backup) - before - self.options.groups, limit=0)
+        show(
+            "death: transitions beyond one for each group",
+            transitions(self.backup) - before - self.options.groups,
+            limit=0,
+        )
         self.show_latest_advert("death", frames, "10.88.0.2", min(announced.values()))
 
 
@@ -163,8 +201,15 @@ def interfaces(options):
     """One group on each interface, as on a gateway with a VLAN for each customer."""
     subnets = {f"v{number}": f"10.{100 + number // 250}.{number % 250}" for number in range(options.interfaces)}
     with Lab.simple(1) as lab:
-        steps = ("link add {0} type veth peer name p{0}", "link set p{0} up", "link set {0} up", "addr add {1}.2/24 dev {0}")
-        lab["a"].namespace.sysctl("net.ipv6.conf.default.addr_gen_mode", 1)  # All namespaces share one table of 1024 neighbors.
+        steps = (
+            "link add {0} type veth peer name p{0}",
+            "link set p{0} up",
+            "link set {0} up",
+            "addr add {1}.2/24 dev {0}",
+        )
+        lab["a"].namespace.sysctl(
+            "net.ipv6.conf.default.addr_gen_mode", 1
+        )  # All namespaces share one table of 1024 neighbors.
         lab["a"].namespace.ip(*(step.format(name, subnet) for name, subnet in subnets.items() for step in steps))
         common = {"advertisement_interval": "1s", "virtual_mac": not options.interface_mac}
         groups = [group(name, interface=name, addresses=[f"{subnet}.1"], **common) for name, subnet in subnets.items()]
@@ -189,7 +234,9 @@ def _probed(contender, fault, runs):
 
 def _memory_mb():
     with Lab.simple(1) as lab:
-        member = Sidecar(lab, lab["a"], [group(f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}"]) for vhid in range(1, 11)]).start()
+        member = Sidecar(
+            lab, lab["a"], [group(f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}"]) for vhid in range(1, 11)]
+        ).start()
         wait_serving(member)
         return member.memory_kb() / 1024
 
@@ -205,7 +252,11 @@ def beside(options):
             outage_ms = median(seen["longest_ms"] for seen in _probed("kubecarp", "host dies", options.runs))
             show(f"{name}: median outage when the host dies", outage_ms, "ms", limit_ms)
             limit_ms = min(limit_ms, outage_ms + 50)
-            show(f"{name}: probes lost in handovers", sum(seen["lost"] for seen in _probed("kubecarp", "handover", options.runs)), limit=0)
+            show(
+                f"{name}: probes lost in handovers",
+                sum(seen["lost"] for seen in _probed("kubecarp", "handover", options.runs)),
+                limit=0,
+            )
             show(f"{name}: memory with 10 groups", _memory_mb(), "MB", 50)
 
 
@@ -271,7 +322,10 @@ def _checkouts(options, folder):
 def main():
     parser = argparse.ArgumentParser(prog="make bench-hosts", description=__doc__)
     parser.add_argument(
-        "cases", nargs="*", default=CASES, help=f"some of {', '.join(CASES)}, which is the default, and {', '.join(ON_REQUEST)}"
+        "cases",
+        nargs="*",
+        default=CASES,
+        help=f"some of {', '.join(CASES)}, which is the default, and {', '.join(ON_REQUEST)}",
     )
     parser.add_argument("--groups", type=int, default=255)
     parser.add_argument("--addresses", type=int, default=32, help="of each group")

@@ -85,7 +85,9 @@ def start(lab: Lab, cell: Cell) -> list[Sidecar]:
         ]
         members.append(Sidecar(lab, host, groups).start())
         wanted = "BACKUP" if rank else "MASTER"
-        wait_until(partial(_all_are, members[-1], wanted), READY_S, f"all groups of {host.name} are {wanted}", every_s=0.2)
+        wait_until(
+            partial(_all_are, members[-1], wanted), READY_S, f"all groups of {host.name} are {wanted}", every_s=0.2
+        )
     return members
 
 

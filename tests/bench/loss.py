@@ -22,7 +22,11 @@ def false_per_advert(loss: float, *, suspicion: bool) -> float:
     """Takeovers from a living master, for each advert and each backup."""
     in_vain = 1 - (1 - loss) ** 2
     counted = loss**3 * (1 - loss)
-    return counted * (in_vain**_REMINDERS + in_vain**_QUESTIONS) + loss * (1 - loss) * in_vain ** (2 * _QUESTIONS) if suspicion else counted
+    return (
+        counted * (in_vain**_REMINDERS + in_vain**_QUESTIONS) + loss * (1 - loss) * in_vain ** (2 * _QUESTIONS)
+        if suspicion
+        else counted
+    )
 
 
 def patience_s(interval_s: float, *, suspicion: bool) -> float:

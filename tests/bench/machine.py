@@ -13,7 +13,11 @@ from lab.peers import version_of
 
 def machine(command: str) -> dict[str, str]:
     """The facts that a reader needs to repeat the measurement."""
-    cpus = [line.partition(":")[2].strip() for line in Path("/proc/cpuinfo").read_text().splitlines() if line.startswith("model name")]
+    cpus = [
+        line.partition(":")[2].strip()
+        for line in Path("/proc/cpuinfo").read_text().splitlines()
+        if line.startswith("model name")
+    ]
     memory_kb = int(Path("/proc/meminfo").read_text().split()[1])
     return {
         "command": command,
@@ -32,5 +36,7 @@ def machine(command: str) -> dict[str, str]:
 def _our_version() -> str:
     code = "import carp_sidecar; print(carp_sidecar.__version__)"
     sources = Path(__file__).resolve().parents[2] / "sidecar"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, cwd=sources, timeout=20, check=True)
+    done = subprocess.run(
+        [sys.executable, "-c", code], capture_output=True, text=True, cwd=sources, timeout=20, check=True
+    )
     return done.stdout.strip()

@@ -85,7 +85,10 @@ TITLES = {
 
 def table(document: dict[str, Any]) -> str:
     head = ["operation", "per second, median", "per second, slowest round", "µs per advert, median"]
-    rows = [[one["what"], f"{one['per_s']:,}", f"{one['slowest_per_s']:,}", f"{one['each_us']:.2f}"] for one in document["results"]]
+    rows = [
+        [one["what"], f"{one['per_s']:,}", f"{one['slowest_per_s']:,}", f"{one['each_us']:.2f}"]
+        for one in document["results"]
+    ]
     return results.markdown(head, rows)
 
 
@@ -93,7 +96,9 @@ def main() -> int:
     """0 when all were measured."""
     with tempfile.TemporaryDirectory(prefix="kubecarp-bench-") as folder:
         raw = Path(folder) / "raw.json"
-        code = pytest.main([__file__, "--quiet", "--benchmark-quiet", "--benchmark-timer=time.process_time", f"--benchmark-json={raw}"])
+        code = pytest.main(
+            [__file__, "--quiet", "--benchmark-quiet", "--benchmark-timer=time.process_time", f"--benchmark-json={raw}"]
+        )
         if code:
             return int(code)
         measured = json.loads(raw.read_text())["benchmarks"]

@@ -66,7 +66,9 @@ class Bench:
 
     def measure(self, block: Sequence[Cell]) -> None:
         """All runs of a block. Cells that can share the machine are measured at the same time, others in turn."""
-        with ThreadPoolExecutor(len(block) if block[0].shares_machine else 1) as threads:  # hosts live as long as the thread that made them
+        with ThreadPoolExecutor(
+            len(block) if block[0].shares_machine else 1
+        ) as threads:  # hosts live as long as the thread that made them
             try:
                 while wanted := [cell for cell in block if self._wants(cell)]:
                     list(threads.map(self._attempt, random.sample(wanted, len(wanted))))
@@ -114,13 +116,21 @@ class Bench:
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=20, help="runs of each cell (default 20)")
-    parser.add_argument("--quick", action="store_true", help=f"{QUICK_RUNS} runs at 100 and 200 ms only: does it work at all?")
     parser.add_argument(
-        "--only", nargs="*", default=[], metavar="WORD", help='cells whose description has each of these in it: "SIGSTOP," "100 ms"'
+        "--quick", action="store_true", help=f"{QUICK_RUNS} runs at 100 and 200 ms only: does it work at all?"
+    )
+    parser.add_argument(
+        "--only",
+        nargs="*",
+        default=[],
+        metavar="WORD",
+        help='cells whose description has each of these in it: "SIGSTOP," "100 ms"',
     )
     parser.add_argument("--contenders", nargs="*", default=list(CONTENDERS), choices=list(CONTENDERS), metavar="NAME")
     parser.add_argument("--list", action="store_true", help="the cells and how long they may take, and nothing more")
-    parser.add_argument("--resume", action="store_true", help="keep the runs that are in the output already, and add what they lack")
+    parser.add_argument(
+        "--resume", action="store_true", help="keep the runs that are in the output already, and add what they lack"
+    )
     parser.add_argument("--output", type=Path, default=results.FOLDER, help="folder of outages.json and outages.md")
     options = parser.parse_args()
     options.watch_limit_s = QUICK_WATCH_S if options.quick else float("inf")
@@ -130,7 +140,11 @@ def arguments() -> argparse.Namespace:
 
 def chosen(options: argparse.Namespace) -> list[list[Cell]]:
     """The blocks to be measured."""
-    installed = [name for name in options.contenders if CONTENDERS[name].program is None or shutil.which(str(CONTENDERS[name].program))]
+    installed = [
+        name
+        for name in options.contenders
+        if CONTENDERS[name].program is None or shutil.which(str(CONTENDERS[name].program))
+    ]
     intervals_s = QUICK_INTERVALS_S if options.quick else INTERVALS_S
 
     def wanted(cell: Cell) -> bool:
@@ -166,7 +180,11 @@ def main() -> int:
     starts = 0 if options.only else options.runs - len(document["starts_ms"])
     planned_s += START_S * max(0, starts)
     if options.list:
-        print(*(f"{count} runs of {cell}" for cell, count in lacking.items() if count), f"about {planned_s / 60:.0f} minutes", sep="\n")
+        print(
+            *(f"{count} runs of {cell}" for cell, count in lacking.items() if count),
+            f"about {planned_s / 60:.0f} minutes",
+            sep="\n",
+        )
         return 0
     try:
         with Bar(planned_s) as bar:

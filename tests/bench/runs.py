@@ -27,13 +27,17 @@ class Pair:
         self.lab = Lab.simple(2)
         try:
             self.watcher = self._plug_in_watcher()
-            self.master, self.backup = (self._contender.make(self.lab, self.lab[name], rank, cell) for rank, name in enumerate("ab"))
+            self.master, self.backup = (
+                self._contender.make(self.lab, self.lab[name], rank, cell) for rank, name in enumerate("ab")
+            )
             self.master.start()
             self.master.wait_state("MASTER", TAKEOVER_TIMEOUT_S)
             self.backup.start()
             if isinstance(self.master, Sidecar) and not self.fault.preempts:
                 self.find_roles()
-                self.master.request("handover")  # The successor is an established master, so a better backup leaves it alone.
+                self.master.request(
+                    "handover"
+                )  # The successor is an established master, so a better backup leaves it alone.
             self._undone_s = time.monotonic()
         except BaseException:
             self.lab.close()
@@ -50,10 +54,18 @@ class Pair:
 
     def find_roles(self) -> None:
         """Until one is master and the other follows it, whichever they are."""
-        wait_until(lambda: sorted(map(_state, (self.master, self.backup))) == ["BACKUP", "MASTER"], TAKEOVER_TIMEOUT_S, "one is master")
+        wait_until(
+            lambda: sorted(map(_state, (self.master, self.backup))) == ["BACKUP", "MASTER"],
+            TAKEOVER_TIMEOUT_S,
+            "one is master",
+        )
         if _state(self.backup) == "MASTER":
             self.master, self.backup = self.backup, self.master
-        wait_until(lambda: self._contender.follows(self.backup, self.cell), TAKEOVER_TIMEOUT_S, f"{self.backup.host.name} follows")
+        wait_until(
+            lambda: self._contender.follows(self.backup, self.cell),
+            TAKEOVER_TIMEOUT_S,
+            f"{self.backup.host.name} follows",
+        )
 
     def settle(self) -> None:
         """Until the backup has heard some adverts; while others are measured, that time passes by itself."""
@@ -90,7 +102,9 @@ def run(pair: Pair, watch_limit_s: float) -> dict[str, Any]:
     addresses = cell.addresses if fault.probed else {}
     with contextlib.ExitStack() as stack:
         hosts = [pair.master.host, pair.backup.host]
-        witnesses = {family: stack.enter_context(Witness(lab, pair.watcher, one, hosts)) for family, one in addresses.items()}
+        witnesses = {
+            family: stack.enter_context(Witness(lab, pair.watcher, one, hosts)) for family, one in addresses.items()
+        }
         probers = {family: stack.enter_context(Prober(lab.client, one)) for family, one in addresses.items()}
         for prober in probers.values():
             prober.wait_answering()
@@ -103,7 +117,9 @@ def run(pair: Pair, watch_limit_s: float) -> dict[str, Any]:
         for prober in probers.values():
             prober.wait_answering()
         told = {family: _told(witness.sighting(began_s)) for family, witness in witnesses.items()}
-        seen: dict[str, Any] = {str(family): told[family] | _probed(lab, prober.stop(), began_s) for family, prober in probers.items()}
+        seen: dict[str, Any] = {
+            str(family): told[family] | _probed(lab, prober.stop(), began_s) for family, prober in probers.items()
+        }
     if not fault.moves:
         seen["takeovers"] = pair.takeovers() - takeovers
     elif isinstance(successor, Sidecar):
@@ -131,4 +147,8 @@ def _probed(lab: Lab, result: ProbeResult, began_s: float) -> dict[str, Any]:
 
 
 def _told(sighting: Sighting) -> dict[str, Any]:
-    return {"two_hosts_ms": sighting.two_hosts_ms, "nobody_ms": sighting.nobody_ms, "answering_at_the_end": sighting.at_the_end}
+    return {
+        "two_hosts_ms": sighting.two_hosts_ms,
+        "nobody_ms": sighting.nobody_ms,
+        "answering_at_the_end": sighting.at_the_end,
+    }

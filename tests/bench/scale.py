@@ -37,7 +37,9 @@ def main() -> int:
     """Run it, and write the report; 1 if something did not settle."""
     parser = argparse.ArgumentParser()
     parser.add_argument("--marks", action="store_true", help="measure detour.markPods with 10 000 pods instead")
-    parser.add_argument("--requests", action="store_true", help="count the requests and bytes of lists at 100 and 500 nodes instead")
+    parser.add_argument(
+        "--requests", action="store_true", help="count the requests and bytes of lists at 100 and 500 nodes instead"
+    )
     options = parser.parse_args()
     if options.requests:
         return api_load.main()
@@ -63,7 +65,10 @@ def main() -> int:
 def measure(plane: ControlPlane, operator: Operator, agents: StubAgents, figures: dict[str, float]) -> None:
     """Everything that is measured, in order."""
     wait_until(
-        lambda: len(plane.api.list("kubecarp.io/v1alpha1/CarpNode")) == RACKS * NODES_OF_A_RACK, LONG_S, "every node has its CarpNode", 0.2
+        lambda: len(plane.api.list("kubecarp.io/v1alpha1/CarpNode")) == RACKS * NODES_OF_A_RACK,
+        LONG_S,
+        "every node has its CarpNode",
+        0.2,
     )
     quiet(operator)
     say("100 nodes are known; making 1000 groups")
@@ -71,7 +76,9 @@ def measure(plane: ControlPlane, operator: Operator, agents: StubAgents, figures
     for number in range(GROUPS_OF_A_RACK):
         for rack in range(RACKS):
             spec = {"nodeSelector": {"matchLabels": {"rack": str(rack)}}}
-            plane.api.create(carp_group(f"r{rack}-g{number}", f"10.{rack}.{100 + number // 200}.{number % 200 + 1}", **spec))
+            plane.api.create(
+                carp_group(f"r{rack}-g{number}", f"10.{rack}.{100 + number // 200}.{number % 200 + 1}", **spec)
+            )
     figures["create_s"] = time.monotonic() - started
     wait_until(lambda: condition(operator, "Programmed") == 1000, LONG_S, "every group is programmed", 0.2)
     figures["programmed_s"] = time.monotonic() - started
@@ -123,7 +130,9 @@ def one_change(plane: ControlPlane, operator: Operator, number: int) -> dict[str
     """Another interval for one group: the time until it is programmed, and what was written for it."""
     name = f"r{number % RACKS}-g{number}"
     before, cpu, started = writes(operator), operator.cpu_s(), time.monotonic()
-    generation = plane.api.patch(GROUP, name, {"spec": {"advertisementInterval": f"{200 + number}ms"}})["metadata"]["generation"]
+    generation = plane.api.patch(GROUP, name, {"spec": {"advertisementInterval": f"{200 + number}ms"}})["metadata"][
+        "generation"
+    ]
     plane.api.wait(GROUP, name, lambda group: programmed(group, generation), "is programmed", timeout_s=LONG_S)
     seconds = time.monotonic() - started
     quiet(operator)
@@ -136,7 +145,10 @@ def one_change(plane: ControlPlane, operator: Operator, number: int) -> dict[str
 
 def programmed(group: Json, generation: int) -> bool:
     conditions = group["status"]["conditions"]
-    return any(one["type"] == "Programmed" and one["status"] == "True" and one["observedGeneration"] == generation for one in conditions)
+    return any(
+        one["type"] == "Programmed" and one["status"] == "True" and one["observedGeneration"] == generation
+        for one in conditions
+    )
 
 
 def condition(operator: Operator, name: str) -> int:
@@ -170,7 +182,10 @@ ROWS: list[tuple[str, Callable[[dict[str, float]], str]]] = [
     ),
     ("objects that the operator wrote for one change, at most", lambda f: written(f, "change_writes_")),
     ("processor time of the operator for one change, median", lambda f: f"{f['change_cpu_s'] * 1000:.0f} ms"),
-    (f"objects that the operator wrote in {IDLE_S:g} s without changes, except its Lease", lambda f: f"{f['idle_writes']:.0f}"),
+    (
+        f"objects that the operator wrote in {IDLE_S:g} s without changes, except its Lease",
+        lambda f: f"{f['idle_writes']:.0f}",
+    ),
     ("processor time of the operator without changes", lambda f: f"{f['idle_cpu_percent']:.2f} % of a core"),
     (
         "restart the operator after a crash, until it knows the state of all groups",
@@ -182,19 +197,28 @@ ROWS: list[tuple[str, Callable[[dict[str, float]], str]]] = [
 
 def written(figures: dict[str, float], prefix: str) -> str:
     """Numbers of objects by kind."""
-    return ", ".join(f"{number:.0f} {key.removeprefix(prefix)}" for key, number in figures.items() if key.startswith(prefix))
+    return ", ".join(
+        f"{number:.0f} {key.removeprefix(prefix)}" for key, number in figures.items() if key.startswith(prefix)
+    )
 
 
 def write(figures: dict[str, float]) -> None:
     """The raw figures and their table."""
-    about = {"machine": platform.platform(), "cores": os.cpu_count(), "python": platform.python_version(), "command": "make bench-scale"}
+    about = {
+        "machine": platform.platform(),
+        "cores": os.cpu_count(),
+        "python": platform.python_version(),
+        "command": "make bench-scale",
+    }
     document = {"about": about, "figures": figures}
     results.save("scale", document, table)
     print(table(document))
 
 
 def table(document: dict[str, Any]) -> str:
-    return results.markdown(["what we measured", "result"], [[title, show(document["figures"])] for title, show in ROWS])
+    return results.markdown(
+        ["what we measured", "result"], [[title, show(document["figures"])] for title, show in ROWS]
+    )
 
 
 if __name__ == "__main__":

@@ -29,7 +29,15 @@ LONG_S = 300.0
 def main():
     with contextlib.closing(ControlPlane()) as plane:
         helm = Helm("helm4", plane.directory, plane)
-        helm.run("install", RELEASE, str(CHART), "--namespace", NAMESPACE, "--create-namespace", values={"detour": {"markPods": True}})
+        helm.run(
+            "install",
+            RELEASE,
+            str(CHART),
+            "--namespace",
+            NAMESPACE,
+            "--create-namespace",
+            values={"detour": {"markPods": True}},
+        )
         plane.api.forget_kinds()
         add_nodes(plane, NODES)
         add_pods(plane)

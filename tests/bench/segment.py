@@ -141,7 +141,9 @@ class Segment:
             assert other.engine.strict
             if other is not member:
                 identity, skew = other.engine.strict.sender_id, other.engine.config.advskew
-                member.engine.strict.peers[identity] = Peer(identity, _EPOCH << 32, other.host.address, self.now, skew, 0, 0)
+                member.engine.strict.peers[identity] = Peer(
+                    identity, _EPOCH << 32, other.host.address, self.now, skew, 0, 0
+                )
 
     def kill(self, hosts: Sequence[Host]) -> None:
         """Cut the power of all of them at once."""
@@ -311,7 +313,12 @@ class Segment:
     def _probe_address(self, member: Member) -> None:
         self.multicasts[int(self.now / BIN_S)] += 1
         for other in member.group.members:
-            if other.master and other.host.alive and other is not member and (at := self._round_trip(member.host, other.host)) is not None:
+            if (
+                other.master
+                and other.host.alive
+                and other is not member
+                and (at := self._round_trip(member.host, other.host)) is not None
+            ):
                 self._push(at, _OWNED, member, other.host.address)
 
     # ---- trouble ----------------------------------------------------------------------------------------------
@@ -319,17 +326,37 @@ class Segment:
     def _plan_trouble(self, host: Host) -> None:
         weather = self.weather
         if weather.burst_every_s:
-            self._push(self.now + self.dice.expovariate(1 / weather.burst_every_s), _DO, host.members[0], lambda *_: self._burst(host))
+            self._push(
+                self.now + self.dice.expovariate(1 / weather.burst_every_s),
+                _DO,
+                host.members[0],
+                lambda *_: self._burst(host),
+            )
         if weather.pause_every_s:
-            self._push(self.now + self.dice.expovariate(1 / weather.pause_every_s), _DO, host.members[0], lambda *_: self._pause(host))
+            self._push(
+                self.now + self.dice.expovariate(1 / weather.pause_every_s),
+                _DO,
+                host.members[0],
+                lambda *_: self._pause(host),
+            )
 
     def _burst(self, host: Host) -> None:
         host.deaf_until = self.now + self.dice.expovariate(1 / self.weather.burst_s)
-        self._push(self.now + self.dice.expovariate(1 / self.weather.burst_every_s), _DO, host.members[0], lambda *_: self._burst(host))
+        self._push(
+            self.now + self.dice.expovariate(1 / self.weather.burst_every_s),
+            _DO,
+            host.members[0],
+            lambda *_: self._burst(host),
+        )
 
     def _pause(self, host: Host) -> None:
         host.free_at = self.now + self.dice.expovariate(1 / self.weather.pause_s)
-        self._push(self.now + self.dice.expovariate(1 / self.weather.pause_every_s), _DO, host.members[0], lambda *_: self._pause(host))
+        self._push(
+            self.now + self.dice.expovariate(1 / self.weather.pause_every_s),
+            _DO,
+            host.members[0],
+            lambda *_: self._pause(host),
+        )
 
 
 def windows(traffic: Counter[int], since: float, until: float) -> Iterator[int]:

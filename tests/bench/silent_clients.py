@@ -71,7 +71,9 @@ class Pair:
                 member = Keepalived(lab[name], lab.directory, VIP4, priority=priority)
             else:
                 fields = {"reset_after": case.reset_after} if case.reset_after else {}
-                member = Sidecar(lab, lab[name], [{"name": "web", "vhid": 1, "addresses": [VIP4], "priority": priority} | fields])
+                member = Sidecar(
+                    lab, lab[name], [{"name": "web", "vhid": 1, "addresses": [VIP4], "priority": priority} | fields]
+                )
             member.start()
             member.wait_state(state, READY_S)
             self._members.append(member)
@@ -102,10 +104,14 @@ class RealPrograms(contextlib.ExitStack):
     def __init__(self):
         super().__init__()
         postgres = debian_programs.dependency_of("postgresql")
-        root = debian_programs.unpacked(postgres, postgres.replace("-", "-client-"), "mosquitto", "mosquitto-clients", "curl")
+        root = debian_programs.unpacked(
+            postgres, postgres.replace("-", "-client-"), "mosquitto", "mosquitto-clients", "curl"
+        )
         self._command = partial(debian_programs.command, root)
         self._folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
-        initdb = self._command("usr/lib/postgresql/*/bin/initdb", "--no-sync", "--auth=trust", "--username=bench", self._folder / "data")
+        initdb = self._command(
+            "usr/lib/postgresql/*/bin/initdb", "--no-sync", "--auth=trust", "--username=bench", self._folder / "data"
+        )
         subprocess.run(initdb, check=True, stdout=subprocess.DEVNULL)
         (self._folder / "data/pg_hba.conf").write_text("host all all 10.77.0.0/24 trust\n")
         (self._folder / "mosquitto.conf").write_text("listener 1883\nallow_anonymous true\n")
@@ -120,14 +126,29 @@ class RealPrograms(contextlib.ExitStack):
         master = lab["a"].namespace
         log = lab.directory / "servers.log"
         shutil.copytree(self._folder / "data", lab.directory / "data")
-        options = ["-D", lab.directory / "data", "-h", "*", "-k", "", "-c", "shared_buffers=1MB", "-c", "dynamic_shared_memory_type=mmap"]
+        options = [
+            "-D",
+            lab.directory / "data",
+            "-h",
+            "*",
+            "-k",
+            "",
+            "-c",
+            "shared_buffers=1MB",
+            "-c",
+            "dynamic_shared_memory_type=mmap",
+        ]
         master.start(self._command("usr/lib/postgresql/*/bin/postgres", *options), log)
         master.start(self._command("usr/sbin/mosquitto", "-c", self._folder / "mosquitto.conf"), log)
         stack.enter_context(serve(master, "a"))
         if self._plane:
             listener = stack.enter_context(master.call(socket.create_server, ("", 6443)))
             threading.Thread(target=self._pass_on, args=(listener,), daemon=True).start()
-        wait_until(lambda: "ready to accept connections" in log.read_text() and " running" in log.read_text(), READY_S, "the servers run")
+        wait_until(
+            lambda: "ready to accept connections" in log.read_text() and " running" in log.read_text(),
+            READY_S,
+            "the servers run",
+        )
 
     def _pass_on(self, listener):
         with contextlib.suppress(OSError), listener.accept()[0] as outer, self._plane.connect_plain() as inner:
@@ -143,11 +164,19 @@ class RealPrograms(contextlib.ExitStack):
         commands = {
             "`psql`, slow query": [*psql, "--command=select pg_sleep(9999)"],
             "`psql`, `LISTEN`": ["sh", "-c", f"(echo 'LISTEN news;'; sleep 9999) | {shlex.join(psql)}"],
-            "`curl`, download": self._command("usr/bin/curl", "--disable", "--silent", "--output", "/dev/null", f"http://{VIP4}/"),
+            "`curl`, download": self._command(
+                "usr/bin/curl", "--disable", "--silent", "--output", "/dev/null", f"http://{VIP4}/"
+            ),
             "`mosquitto_sub`": self._command("usr/bin/mosquitto_sub", "--host", VIP4, "--topic", "news"),
         }
         if self._plane:
-            kubectl = [str(programs.find("kubectl")), f"--kubeconfig={self._folder}/kubeconfig", "get", "namespaces", "--watch"]
+            kubectl = [
+                str(programs.find("kubectl")),
+                f"--kubeconfig={self._folder}/kubeconfig",
+                "get",
+                "namespaces",
+                "--watch",
+            ]
             commands["`kubectl get --watch`"] = ["env", "-i", f"HOME={lab.directory}", *kubectl]
         return commands
 
@@ -160,7 +189,9 @@ class RealPrograms(contextlib.ExitStack):
             lab.client.namespace.start(argv, lab.directory / "clients.log")
             (ports[row],) = wait_until(lambda before=before: _established(lab) - before, READY_S, f"{row} connects")
         if self._plane:
-            wait_until(lambda: "kube-system" in (lab.directory / "clients.log").read_text(), READY_S, "kubectl has its list")
+            wait_until(
+                lambda: "kube-system" in (lab.directory / "clients.log").read_text(), READY_S, "kubectl has its list"
+            )
         time.sleep(1)
 
         def ended():
@@ -227,13 +258,19 @@ def _cell(values, limit_s=math.inf):
     if not values:
         return ""
     numbers = [math.inf if value is None else value for value in values]
-    shown = [f"over {limit_s:g}" if math.isinf(one) else f"{one:.1f}" for one in (statistics.median_high(numbers), max(numbers))]
+    shown = [
+        f"over {limit_s:g}" if math.isinf(one) else f"{one:.1f}"
+        for one in (statistics.median_high(numbers), max(numbers))
+    ]
     return shown[0] if shown[0].startswith("over") else f"{shown[0]} ({shown[1]})"
 
 
 def table(document):
     columns = [str(case) for case in CASES]
-    waits = [[row, *(_cell(by_case.get(one), document["limit_s"]) for one in columns)] for row, by_case in document["seconds"].items()]
+    waits = [
+        [row, *(_cell(by_case.get(one), document["limit_s"]) for one in columns)]
+        for row, by_case in document["seconds"].items()
+    ]
     costs = [[row, _cell(values)] for row, values in document["costs"].items()]
     head = f"Median and maximum of {document['runs']} runs.\n\n"
     failures = "".join(f"\nA run failed: {failure}" for failure in document["failures"])
@@ -249,9 +286,17 @@ def table(document):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=5, help="runs of each row (default 5)")
-    parser.add_argument("--limit", type=float, default=70, metavar="SECONDS", help="how long a client that hangs is watched (default 70)")
+    parser.add_argument(
+        "--limit",
+        type=float,
+        default=70,
+        metavar="SECONDS",
+        help="how long a client that hangs is watched (default 70)",
+    )
     parser.add_argument("--only", nargs="+", default=PARTS, choices=PARTS)
-    parser.add_argument("--connections", type=int, default=100_000, help="for the memory, a multiple of 10000 (default 100000)")
+    parser.add_argument(
+        "--connections", type=int, default=100_000, help="for the memory, a multiple of 10000 (default 100000)"
+    )
     options = parser.parse_args()
     become_root()
     document = {
@@ -274,9 +319,16 @@ def main():
         scenes = [(CASES, stack.enter_context(RealPrograms()).connect)] if "programs" in options.only else []
         scenes += [(CASES[:2], connect_crowd)] if "crowd" in options.only else []
         earlier_release = unpack("e3a27670", Path(stack.enter_context(tempfile.TemporaryDirectory())))
-        threads = stack.enter_context(ThreadPoolExecutor(7 * options.runs))  # Hosts live as long as the thread that made them.
-        futures = [one for scene in scenes for _ in range(options.runs) for one in start_run(threads, *scene, options.limit)]
-        parts = {"memory": partial(silent_costs.memory, earlier_release, options.connections), "processor": silent_costs.processor_time}
+        threads = stack.enter_context(
+            ThreadPoolExecutor(7 * options.runs)
+        )  # Hosts live as long as the thread that made them.
+        futures = [
+            one for scene in scenes for _ in range(options.runs) for one in start_run(threads, *scene, options.limit)
+        ]
+        parts = {
+            "memory": partial(silent_costs.memory, earlier_release, options.connections),
+            "processor": silent_costs.processor_time,
+        }
         for name in [name for name in parts if name in options.only for _ in range(options.runs)]:
             for row, value in attempt(parts[name]).items():
                 costs[row].append(value)

@@ -43,7 +43,9 @@ def _largest_growth(before, after):
 
 def _listen_to_adverts(host):
     listener = host.namespace.socket(socket.AF_INET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 112)
-    listener.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton("224.0.0.18") + socket.inet_aton(host.address()))
+    listener.setsockopt(
+        socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton("224.0.0.18") + socket.inet_aton(host.address())
+    )
     listener.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMP, 1)
     widen(listener, receive=4 << 20)
     return listener
@@ -63,7 +65,9 @@ def memory(earlier_release, count):
     """The memory of both members beside two of 0.3.0, and then with ``count`` connections."""
     with Lab.simple(4) as lab, contextlib.ExitStack() as stack:
         under = ["env", f"PYTHONPATH={earlier_release}/sidecar"]
-        earlier = [Sidecar(lab, lab[name], [group(vhid=2, addresses=["10.77.0.101"])]).start(under=under) for name in "cd"]
+        earlier = [
+            Sidecar(lab, lab[name], [group(vhid=2, addresses=["10.77.0.101"])]).start(under=under) for name in "cd"
+        ]
         members = start_cluster(lab, 2)
         wait_rules(members[0])
         wait_copied(members[1], 0)
@@ -78,7 +82,9 @@ def memory(earlier_release, count):
         wait_copied(members[1], count)
         members[1].stop()
         wait_copied(members[1].start(), count)
-        figures[f"memory with {count} connections, more than without (MB)"] = _largest_growth(idle, _megabytes(*members))
+        figures[f"memory with {count} connections, more than without (MB)"] = _largest_growth(
+            idle, _megabytes(*members)
+        )
         figures["the latest advert while they open and a backup fetches them (ms late)"] = _latest_advert_ms(adverts)
         return figures
 
@@ -135,7 +141,9 @@ def processor_time():
             def measure(lab, listener, members, reconnects=reconnects):
                 return lab.client.namespace.call(lambda: _request_us(listener, members, reconnects=reconnects))
 
-            on, off = map(statistics.median, zip(*([measure(*setup) for setup in setups] for _ in range(5)), strict=True))
+            on, off = map(
+                statistics.median, zip(*([measure(*setup) for setup in setups] for _ in range(5)), strict=True)
+            )
             figures[f"processor time of a request on {name} connection, without the list (µs)"] = off
             figures[f"processor time of a request on {name} connection, more with the list (%)"] = 100 * (on / off - 1)
         return figures

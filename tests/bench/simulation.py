@@ -41,7 +41,12 @@ def configs(nodes: int, groups: int, interval_s: float, **fields: Any) -> list[l
         name = f"group-{number}"
         ranks = rank_members(name, names, {})
         key = Authentication(key=hashlib.sha256(name.encode()).digest())
-        common: dict[str, Any] = {"name": name, "vhid": number + 1, "advertisement_interval_s": interval_s, "authentication": key} | fields
+        common: dict[str, Any] = {
+            "name": name,
+            "vhid": number + 1,
+            "advertisement_interval_s": interval_s,
+            "authentication": key,
+        } | fields
         found.append([make_config(advskew=ranks[node], **common) for node in names])
     return found
 
@@ -65,7 +70,9 @@ def quantiles(values: list[float]) -> dict[str, float]:
     """In milliseconds, but for the number."""
     ordered = sorted(values)
     parts = {"median": 0.5, "p90": 0.9, "p99": 0.99, "worst": 1.0}
-    return {"n": len(ordered)} | {name: 1000 * ordered[min(len(ordered) - 1, int(part * len(ordered)))] for name, part in parts.items()}
+    return {"n": len(ordered)} | {
+        name: 1000 * ordered[min(len(ordered) - 1, int(part * len(ordered)))] for name, part in parts.items()
+    }
 
 
 def power_cut(groups: int, interval_s: float, seed: int, nodes: int = NODES) -> dict[str, Any]:
@@ -129,7 +136,9 @@ def load(nodes: int, groups: int) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def living_master(interval_s: float, weather: Weather, adverts: int, *, suspicion: bool, members: int = 3) -> dict[str, Any]:
+def living_master(
+    interval_s: float, weather: Weather, adverts: int, *, suspicion: bool, members: int = 3
+) -> dict[str, Any]:
     """Takeovers although nobody dies."""
     segment = Segment(
         configs(members, 1, interval_s, detection=Detection.PROBE if suspicion else Detection.DEAD_TIME),
@@ -171,7 +180,9 @@ def false_failovers() -> dict[str, Any]:
             by_burst.append(one | {"burst_s": burst_s, "per_burst": one["takeovers"] / bursts, "formula": share})
             for name, what in (("LAN", LAN), ("Wi-Fi", WIFI), ("busy VM", BUSY_VM)):
                 seconds = 7200 if interval_s >= 0.1 else 600
-                by_jitter.append(living_master(interval_s, what, int(seconds / interval_s), suspicion=suspicion) | {"network": name})
+                by_jitter.append(
+                    living_master(interval_s, what, int(seconds / interval_s), suspicion=suspicion) | {"network": name}
+                )
     return {"loss": by_loss, "burst": by_burst, "jitter": by_jitter}
 
 
@@ -197,17 +208,28 @@ def against_the_bench() -> list[dict[str, Any]]:
     cells = results.load("outages").get("cells", [])
     rows: list[dict[str, Any]] = []
     for interval_s in INTERVALS_S:
-        same = [one for one in cells if one["contender"] == "kubecarp" and one["fault"] == "host dies" and one["groups"] == 1]
-        measured = sorted(run["4"]["longest_ms"] for one in same if one["interval_s"] == interval_s for run in one["runs"])
+        same = [
+            one
+            for one in cells
+            if one["contender"] == "kubecarp" and one["fault"] == "host dies" and one["groups"] == 1
+        ]
+        measured = sorted(
+            run["4"]["longest_ms"] for one in same if one["interval_s"] == interval_s for run in one["runs"]
+        )
         if measured:
             rows.append({"interval_s": interval_s, "measured": measured, "simulated": host_dies(interval_s, 400)})
-    offset = next((median(one["measured"]) - median(one["simulated"]) for one in rows if one["interval_s"] == min(INTERVALS_S)), 0.0)
+    offset = next(
+        (median(one["measured"]) - median(one["simulated"]) for one in rows if one["interval_s"] == min(INTERVALS_S)),
+        0.0,
+    )
     for one in rows:
         model = [value + offset for value in one["simulated"]]
         one |= {"offset_ms": offset, "model_median": median(model), "measured_median": median(one["measured"])}
         steps = enumerate(one["measured"])
         below = [(place, mean(value <= at for value in model)) for place, at in steps]
-        one["distance"] = max(max(share - place / len(below), (place + 1) / len(below) - share) for place, share in below)
+        one["distance"] = max(
+            max(share - place / len(below), (place + 1) / len(below) - share) for place, share in below
+        )
     return rows
 
 
@@ -220,7 +242,14 @@ def table(figures: dict[str, Any]) -> str:
     rows = []
     for cut in figures["cut"]:
         without_ms = [f"{cut['without_ms'][part]:.0f}" for part in ("median", "p99", "worst")]
-        row = [f"{cut['interval_s'] * 1000:g}", cut["groups"], cut["seed"], cut["orphans"], cut["takeovers"], *without_ms]
+        row = [
+            f"{cut['interval_s'] * 1000:g}",
+            cut["groups"],
+            cut["seed"],
+            cut["orphans"],
+            cut["takeovers"],
+            *without_ms,
+        ]
         rows.append([*row, f"{cut['with_two_ms']['worst']:.1f}", f"{cut['steady_per_s']:.0f}"])
     return results.markdown(head, rows)
 

@@ -27,11 +27,23 @@ FEWEST_HOSTS = 3
 Document = dict[str, Any]
 
 
-def run(lab: Lab, document: Document, groups: int, seconds: float, every_s: float, output: Path | None, bar: Bar | None = None) -> None:
+def run(
+    lab: Lab,
+    document: Document,
+    groups: int,
+    seconds: float,
+    every_s: float,
+    output: Path | None,
+    bar: Bar | None = None,
+) -> None:
     """Cycles until the time is over; ``document`` grows, and is written when there is a folder for it."""
     cluster = Cluster(lab, groups)
     cluster.start()
-    document |= {"samples": {member.host.name: [] for member in cluster.survivors}, "every_s": every_s, "groups": groups}
+    document |= {
+        "samples": {member.host.name: [] for member in cluster.survivors},
+        "every_s": every_s,
+        "groups": groups,
+    }
     began = shown = time.monotonic()
     number, sampled_s = 0, -SAMPLE_EVERY_S
     while time.monotonic() - began < seconds:
@@ -43,8 +55,15 @@ def run(lab: Lab, document: Document, groups: int, seconds: float, every_s: floa
         if at_s >= sampled_s + SAMPLE_EVERY_S:
             sampled_s = at_s
             for member in cluster.survivors:
-                document["samples"][member.host.name].append({"at_s": round(at_s, 1), "failovers": cluster.failovers} | sample(member))
-        document |= {"failovers": cluster.failovers, "steps": dict(cluster.steps), "unsettled": cluster.unsettled, "seconds": at_s}
+                document["samples"][member.host.name].append(
+                    {"at_s": round(at_s, 1), "failovers": cluster.failovers} | sample(member)
+                )
+        document |= {
+            "failovers": cluster.failovers,
+            "steps": dict(cluster.steps),
+            "unsettled": cluster.unsettled,
+            "seconds": at_s,
+        }
         if bar:
             bar.advance(time.monotonic() - shown)
             shown = time.monotonic()
@@ -57,11 +76,23 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="make soak", description=__doc__)
     parser.add_argument("--hours", type=float, default=1.0, metavar="H", help="how long (default: 1)")
     parser.add_argument(
-        "--hosts", type=int, default=4, metavar="N", help=f"members, of which the last one dies (default: 4, at least {FEWEST_HOSTS})"
+        "--hosts",
+        type=int,
+        default=4,
+        metavar="N",
+        help=f"members, of which the last one dies (default: 4, at least {FEWEST_HOSTS})",
     )
     parser.add_argument("--groups", type=int, default=24, metavar="N", help="groups on every member (default: 24)")
-    parser.add_argument("--every", type=float, default=3.0, metavar="S", help="seconds from fault to fault (default: 3)")
-    parser.add_argument("--output", type=Path, default=results.FOLDER, metavar="DIR", help="where the result goes (default: build/bench)")
+    parser.add_argument(
+        "--every", type=float, default=3.0, metavar="S", help="seconds from fault to fault (default: 3)"
+    )
+    parser.add_argument(
+        "--output",
+        type=Path,
+        default=results.FOLDER,
+        metavar="DIR",
+        help="where the result goes (default: build/bench)",
+    )
     parser.add_argument("--page", action="store_true", help="make the table again from the soak.json there is")
     options = parser.parse_args()
     if options.hosts < FEWEST_HOSTS:

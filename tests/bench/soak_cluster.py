@@ -139,7 +139,9 @@ class Cluster:
     def wait_home(self) -> None:
         """Until every group is back on its best member: the state in which nothing may differ from the cycle before."""
         self.wait_settled()
-        wait_until(lambda: self.masters() == self._home(), SETTLE_TIMEOUT_S, "every group is on its best member", every_s=0.1)
+        wait_until(
+            lambda: self.masters() == self._home(), SETTLE_TIMEOUT_S, "every group is on its best member", every_s=0.1
+        )
         self.wait_settled()
 
     def cycle(self, number: int, every_s: float) -> Iterator[str]:

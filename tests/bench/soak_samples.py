@@ -57,7 +57,9 @@ LOOKS, LOOK_EVERY_S = 4, 0.05
 
 def sample(member: Sidecar) -> dict[str, Any]:
     """All figures of a member that runs."""
-    guardian = wait_until(lambda: _only(member.companions()), SETTLE_TIMEOUT_S, f"{member.host.name}: no hook or check runs")
+    guardian = wait_until(
+        lambda: _only(member.companions()), SETTLE_TIMEOUT_S, f"{member.host.name}: no hook or check runs"
+    )
     pid = member.pid
     said = member.host.namespace.run("sh", "-c", _COUNTS).split()
     looks = [_look(member)]
@@ -107,7 +109,9 @@ def _kb(path: str, name: str) -> int:
 
 def _heap_kb(pid: int) -> int:
     """How far the heap reaches: so many of its pages can be touched for the first time. Python's pools for what is small lie elsewhere."""
-    heap = next(line.split()[0] for line in Path(f"/proc/{pid}/maps").read_text().splitlines() if line.endswith("[heap]"))
+    heap = next(
+        line.split()[0] for line in Path(f"/proc/{pid}/maps").read_text().splitlines() if line.endswith("[heap]")
+    )
     first, end = (int(address, 16) for address in heap.split("-"))
     return (end - first) // 1024
 

@@ -113,7 +113,8 @@ class Watch:
 def _steady_pair(vhid: int) -> tuple[Engine, Engine]:
     settings = config(vhid)
     master, backup = (
-        Engine(replace(settings, advskew=16 * rank), Identity(rank + 1, 1).for_group(settings.name), randbits) for rank in (0, 1)
+        Engine(replace(settings, advskew=16 * rank), Identity(rank + 1, 1).for_group(settings.name), randbits)
+        for rank in (0, 1)
     )
     now = 100.0
     master.start(now)

@@ -41,7 +41,9 @@ def bounds_of(*, interval_s: float, worst_advskew: int, mode: str, remade: bool)
     timing = timing_of(group)
     advert_s = timing.advert_interval_s(worst_advskew)
     # A member that was told of a death waits for better ranks.
-    nobody_s = timing.dead_time_s(interval_s) + widest_rank_delay_s(interval_s) + REACTION_S + (RETRY_S if remade else 0.0)
+    nobody_s = (
+        timing.dead_time_s(interval_s) + widest_rank_delay_s(interval_s) + REACTION_S + (RETRY_S if remade else 0.0)
+    )
     peace_s = max(HANDOVER_LIMIT_S, advert_s) + REACTION_S
     return Bounds(
         stopped_s=REACTION_S,

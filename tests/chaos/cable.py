@@ -55,7 +55,9 @@ class Cable:
         self._thread.join()
         for one in self._sockets:
             one.close()
-        self._lab.switch.ip(f"link set {self._port.device} master {self._port.segment.bridge}", f"link del {self._ends[0]}")
+        self._lab.switch.ip(
+            f"link set {self._port.device} master {self._port.segment.bridge}", f"link del {self._ends[0]}"
+        )
 
     def _open(self, device: str) -> socket.socket:
         opened = self._lab.switch.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
@@ -76,7 +78,9 @@ class Cable:
                         frame = ready.recv(FRAME)
                         for delay_s in self._copies():
                             count += 1
-                            heapq.heappush(waiting, (time.monotonic() + delay_s, count, 1 - self._sockets.index(ready), frame))
+                            heapq.heappush(
+                                waiting, (time.monotonic() + delay_s, count, 1 - self._sockets.index(ready), frame)
+                            )
             while waiting and waiting[0][0] <= time.monotonic():
                 _, _, way, frame = heapq.heappop(waiting)
                 with contextlib.suppress(OSError):

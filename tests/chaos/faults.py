@@ -66,7 +66,8 @@ def _starve(_: World, members: Sequence[Member], strike: Strike) -> list[Step]:
     pids = [member.sidecar.pid, *member.sidecar.companions()]
     threads = [int(path.name) for pid in pids for path in Path(f"/proc/{pid}/task").iterdir()]
     busy = [
-        subprocess.Popen([sys.executable, "-c", f"import os; os.sched_setaffinity(0, {{{cpu}}})\nwhile True: pass"]) for _ in range(HUNGRY)
+        subprocess.Popen([sys.executable, "-c", f"import os; os.sched_setaffinity(0, {{{cpu}}})\nwhile True: pass"])
+        for _ in range(HUNGRY)
     ]
     for thread in threads:
         with contextlib.suppress(ProcessLookupError):
@@ -122,7 +123,9 @@ def _address(_: World, members: Sequence[Member], strike: Strike) -> list[Step]:
     wanted = ADDRESSES[int(strike.strength * len(ADDRESSES)) % len(ADDRESSES)]
     for link in member.host.namespace.ip_json("addr"):
         for entry in [one for one in link["addr_info"] if one["local"] == wanted]:
-            member.host.namespace.run("ip", "addr", "del", f"{wanted}/{entry['prefixlen']}", "dev", link["ifname"], check=False)
+            member.host.namespace.run(
+                "ip", "addr", "del", f"{wanted}/{entry['prefixlen']}", "dev", link["ifname"], check=False
+            )
     return []
 
 
@@ -140,7 +143,9 @@ def _at_devices(world: World, members: Sequence[Member], strike: Strike, command
     (member,) = members
     if not world.scenery.virtual_mac:
         return _address(world, members, strike)
-    member.host.namespace.run("sh", "-c", f"for one in $(ls /sys/class/net | grep ^carp); do {command}; done", check=False)
+    member.host.namespace.run(
+        "sh", "-c", f"for one in $(ls /sys/class/net | grep ^carp); do {command}; done", check=False
+    )
     return []
 
 

@@ -33,7 +33,9 @@ def _wireless(host: Host, _: float) -> Undo:
 
     def report() -> None:
         body = struct.pack("=BxHiII", socket.AF_UNSPEC, 1, socket.if_nametoindex("eth0"), _RUNNING, 0)
-        body += struct.pack("=HH8s", 9, _IFLA_IFNAME, b"eth0") + struct.pack("=HHHH12x", 20, _IFLA_WIRELESS, 16, _SIOCGIWSCAN)
+        body += struct.pack("=HH8s", 9, _IFLA_IFNAME, b"eth0") + struct.pack(
+            "=HHHH12x", 20, _IFLA_WIRELESS, 16, _SIOCGIWSCAN
+        )
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink:
             netlink.sendto(struct.pack("=IHHII", 16 + len(body), _RTM_NEWLINK, 0, 0, 0) + body, (0, _RTMGRP_LINK))
 

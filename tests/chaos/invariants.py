@@ -90,7 +90,9 @@ def _allowed_s(seen: Timeline, bounds: Bounds, pair: tuple[str, ...], first_s: f
     """A reason is one that one of the two has now, or had when it could still hold a lease of then."""
     lookback_s = bounds.orphaned_s + bounds.nobody_s
     hurt = {
-        one.word for one in seen.happenings if set(one.hosts) & set(pair) and one.began_s <= last_s and one.ended_s >= first_s - lookback_s
+        one.word
+        for one in seen.happenings
+        if set(one.hosts) & set(pair) and one.began_s <= last_s and one.ended_s >= first_s - lookback_s
     }
     reasons = ((UNPUNCTUAL, bounds.stopped_s), (ORPHANED, bounds.orphaned_s), (KILLED, bounds.killed_s))
     allowed = [bound_s for words, bound_s in reasons if hurt & set(words)]
@@ -100,12 +102,15 @@ def _allowed_s(seen: Timeline, bounds: Bounds, pair: tuple[str, ...], first_s: f
 
 
 def _events(seen: Timeline) -> list[float]:
-    return sorted({seen.began_s, seen.ended_s, *(at_s for one in seen.happenings for at_s in (one.began_s, one.ended_s))})
+    return sorted(
+        {seen.began_s, seen.ended_s, *(at_s for one in seen.happenings for at_s in (one.began_s, one.ended_s))}
+    )
 
 
 def _able(seen: Timeline, host: str, first_s: float, last_s: float) -> bool:
     return not any(
-        host in one.hosts and one.word in DISABLING and one.began_s < last_s and one.ended_s > first_s for one in seen.happenings
+        host in one.hosts and one.word in DISABLING and one.began_s < last_s and one.ended_s > first_s
+        for one in seen.happenings
     )
 
 
@@ -135,7 +140,9 @@ def _heals(seen: Timeline, bounds: Bounds, address: str) -> Iterator[Violation]:
     longest_s = QUIET_S + _tolerance_s(seen, *window)
     silent = [gap for gap in clip(seen.silence(address, seen.members), *window) if gap[1] - gap[0] > longest_s]
     if len(answering) != 1 or silent or (seen.best and answering != (seen.best,)):
-        yield Violation(f"not healed (the best is {seen.best})" if seen.best else "not healed", address, answering, *window, 0.0)
+        yield Violation(
+            f"not healed (the best is {seen.best})" if seen.best else "not healed", address, answering, *window, 0.0
+        )
 
 
 def _touches(one: Happening, host: str) -> bool:
@@ -151,8 +158,16 @@ def _unhurt_keeps(seen: Timeline, bounds: Bounds, address: str) -> Iterator[Viol
         spans = seen.spans(address, host)
         for (first_s, last_s), (back_s, _) in pairwise([*spans, (seen.ended_s, seen.ended_s)]):
             near_s = last_s - bounds.nobody_s
-            touched = any(_touches(one, host) and one.ended_s >= near_s and one.began_s <= last_s + RESOLUTION_S for one in seen.happenings)
-            alone_s = sum(b - a for a, b in clip(without([(first_s, last_s)], others), last_s - 2 * ESTABLISHED * bounds.peace_s, last_s))
+            touched = any(
+                _touches(one, host) and one.ended_s >= near_s and one.began_s <= last_s + RESOLUTION_S
+                for one in seen.happenings
+            )
+            alone_s = sum(
+                b - a
+                for a, b in clip(
+                    without([(first_s, last_s)], others), last_s - 2 * ESTABLISHED * bounds.peace_s, last_s
+                )
+            )
             allowed_s = QUIET_S + _tolerance_s(seen, near_s, back_s)
             if back_s - last_s > allowed_s and not touched and alone_s > ESTABLISHED * bounds.peace_s:
                 yield Violation("an unhurt master fell silent", address, (host,), last_s, back_s, allowed_s)
@@ -165,7 +180,12 @@ def figures(seen: Timeline) -> dict[str, float]:
         for piece, sides in _sides(seen):
             for side in sides:
                 for one, other in combinations(side, 2):
-                    both += [b - a for a, b in clip(common(seen.spans(address, one), seen.spans(address, other)), *piece)]
+                    both += [
+                        b - a for a, b in clip(common(seen.spans(address, one), seen.spans(address, other)), *piece)
+                    ]
                 nobody += [b - a for a, b in clip(seen.silence(address, side), *piece)]
     late_s = max((late_s for _, late_s in seen.pauses), default=0.0)
-    return {name: round(value_s * 1000, 1) for name, value_s in (("two", max(both)), ("nobody", max(nobody)), ("pause", late_s))}
+    return {
+        name: round(value_s * 1000, 1)
+        for name, value_s in (("two", max(both)), ("nobody", max(nobody)), ("pause", late_s))
+    }

@@ -47,24 +47,42 @@ FAULTS: dict[str, Fault] = {
     "kill": Fault("the sidecar gets SIGKILL and starts again later", Kind.PROCESS, disables=True),
     "kill-both": Fault("the sidecar and its guardian get SIGKILL", Kind.PROCESS, disables=True),
     "stop": Fault("the sidecar gets SIGSTOP", Kind.PROCESS, 0.01, 10.0, disables=True),
-    "starve": Fault("sidecar and guardian share a core with two processes of far higher priority", Kind.PROCESS, 0.5, 6.0, disables=True),
+    "starve": Fault(
+        "sidecar and guardian share a core with two processes of far higher priority",
+        Kind.PROCESS,
+        0.5,
+        6.0,
+        disables=True,
+    ),
     "state-lost": Fault("the sidecar gets SIGKILL and loses its state directory", Kind.PROCESS, disables=True),
-    "clock": Fault("time.time jumps by up to a day and back, half of the time with a restart", Kind.PROCESS, disables=True),
+    "clock": Fault(
+        "time.time jumps by up to a day and back, half of the time with a restart", Kind.PROCESS, disables=True
+    ),
     "carrier": Fault("the link is down", Kind.DEVICE, 0.05, 3.0, disables=True),
-    "unplug": Fault("the interface is removed, and created again with another index", Kind.DEVICE, 0.2, 2.0, disables=True),
+    "unplug": Fault(
+        "the interface is removed, and created again with another index", Kind.DEVICE, 0.2, 2.0, disables=True
+    ),
     "address": Fault("another program deletes an address of the group", Kind.DEVICE, 0.0, 0.0),
     "device": Fault("another program removes the device of the virtual MAC", Kind.DEVICE, 0.0, 0.0, disables=True),
     "device-down": Fault("another program sets the device of the virtual MAC down", Kind.DEVICE, 0.0, 0.0),
     "refuse": Fault("the kernel removes the IPv6 address and refuses to add it again", Kind.DEVICE, disables=True),
     "links": Fault("other programs create and remove about 20 interfaces a second", Kind.DEVICE),
     "mtu": Fault("the MTU of the interface changes to a value from 1280 to 1500", Kind.DEVICE),
-    "description": Fault("the interface gets a description that is not UTF-8, has two lines, or looks like our mark", Kind.DEVICE),
+    "description": Fault(
+        "the interface gets a description that is not UTF-8, has two lines, or looks like our mark", Kind.DEVICE
+    ),
     "wireless": Fault("the interface reports Wi-Fi scans", Kind.DEVICE),
     "pods": Fault("a bridge with a subnet, 20 pods and their routes come and go", Kind.DEVICE),
-    "sysctls": Fault("another program sets arp_ignore, arp_announce, rp_filter or forwarding of interface and device", Kind.DEVICE),
-    "no-arp": Fault("net.ipv4.conf.all.arp_ignore is 8, so the host answers no ARP request", Kind.DEVICE, 2.0, 10.0, disables=True),
+    "sysctls": Fault(
+        "another program sets arp_ignore, arp_announce, rp_filter or forwarding of interface and device", Kind.DEVICE
+    ),
+    "no-arp": Fault(
+        "net.ipv4.conf.all.arp_ignore is 8, so the host answers no ARP request", Kind.DEVICE, 2.0, 10.0, disables=True
+    ),
     "bridge": Fault("the interface joins a bridge, which gets its address, and leaves it", Kind.DEVICE, disables=True),
-    "own-address": Fault("the host loses its own IPv4 address, as when a DHCP lease ends", Kind.DEVICE, 2.0, 10.0, disables=True),
+    "own-address": Fault(
+        "the host loses its own IPv4 address, as when a DHCP lease ends", Kind.DEVICE, 2.0, 10.0, disables=True
+    ),
     "mac": Fault("the interface gets another MAC", Kind.DEVICE),
     "ruleset": Fault("a firewall flushes all rules of nftables while the sidecar runs", Kind.PROCESS, 0.0, 0.0),
     "loss": Fault("10 to 60 % of the frames from and to one host are lost", Kind.LAN, sick=True),
@@ -74,8 +92,12 @@ FAULTS: dict[str, Fault] = {
     "reorder": Fault("each frame from and to one host takes 0 to 30 ms longer", Kind.LAN, sick=True),
     "duplicate": Fault("half of the frames from and to one host arrive twice", Kind.LAN),
     "intruder": Fault("a host outside the group adds the IPv4 address and announces it", Kind.LAN),
-    "reload": Fault("priorities, interval, addresses, detection or preemption change on every member", Kind.SETTINGS, 0.0, 0.0),
-    "key": Fault("every member accepts a new key, then signs with it, and then drops the old one", Kind.SETTINGS, 0.6, 2.0),
+    "reload": Fault(
+        "priorities, interval, addresses, detection or preemption change on every member", Kind.SETTINGS, 0.0, 0.0
+    ),
+    "key": Fault(
+        "every member accepts a new key, then signs with it, and then drops the old one", Kind.SETTINGS, 0.6, 2.0
+    ),
 }
 """A group without a virtual MAC has no device, so `device`, `device-down` and `refuse` delete one of its addresses instead."""
 
@@ -146,10 +168,20 @@ def make_round(options: Options, hosts: int, number: int) -> Round:
         fault = FAULTS[word]
         victims = _victims(draw, word, hosts, [one for one in order if one != spared])
         places: set[tuple[Kind, int] | tuple[Kind, int, str]]
-        places = {(fault.kind, victim) for victim in victims} if fault.kind in (Kind.PROCESS, Kind.DEVICE) else {(fault.kind, -1)}
+        places = (
+            {(fault.kind, victim) for victim in victims}
+            if fault.kind in (Kind.PROCESS, Kind.DEVICE)
+            else {(fault.kind, -1)}
+        )
         lasts_s = fault.shortest_s * (fault.longest_s / fault.shortest_s) ** draw.random() if fault.shortest_s else 0.0
-        strike = Strike(word, victims, round(draw.uniform(FIRST_S, LAST_S), 3), round(lasts_s, 3), round(draw.random(), 4))
-        wires = {(Kind.DEVICE if fault.kind is Kind.LAN else Kind.LAN, victim, "wire") for victim in victims if _moves_wires(word)}
+        strike = Strike(
+            word, victims, round(draw.uniform(FIRST_S, LAST_S), 3), round(lasts_s, 3), round(draw.random(), 4)
+        )
+        wires = {
+            (Kind.DEVICE if fault.kind is Kind.LAN else Kind.LAN, victim, "wire")
+            for victim in victims
+            if _moves_wires(word)
+        }
         if not (places | wires) & taken:
             taken |= places | {(fault.kind, victim, "wire") for victim in victims if _moves_wires(word)}
             strikes.append(strike)

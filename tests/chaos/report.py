@@ -46,7 +46,8 @@ def record(result: Result) -> dict[str, Any]:
         ],
         "worst_ms": figures(seen),
         "bounds_ms": {
-            name.removesuffix("_s"): round(getattr(result.bounds, name) * 1000) for name in type(result.bounds).__dataclass_fields__
+            name.removesuffix("_s"): round(getattr(result.bounds, name) * 1000)
+            for name in type(result.bounds).__dataclass_fields__
         },
         "violations": [one.sentence for one in result.violations],
         "troubles": list(result.troubles),
@@ -57,12 +58,17 @@ def keep(result: Result, folder: Path) -> None:
     """The picture of a round; of one that broke a promise the timeline as data as well."""
     seen = result.seen
     name = f"round-{result.number}"
-    (folder / f"{name}.svg").write_text(draw(f"Round {result.number}: who answered, and what was done", seen, result.violations))
+    (folder / f"{name}.svg").write_text(
+        draw(f"Round {result.number}: who answered, and what was done", seen, result.violations)
+    )
     if not (result.violations or result.troubles):
         return
     data = record(result) | {
         "spans": {
-            address: {host: [[a - seen.began_s, b - seen.began_s] for a, b in seen.spans(address, host)] for host in seen.members}
+            address: {
+                host: [[a - seen.began_s, b - seen.began_s] for a, b in seen.spans(address, host)]
+                for host in seen.members
+            }
             for address in seen.answers
         },
         "pauses": [[at_s - seen.began_s, late_s] for at_s, late_s in seen.pauses],
@@ -76,9 +82,17 @@ def failures(rounds: Sequence[Mapping[str, Any]], ends: Sequence[str]) -> list[s
     return [*told, *ends]
 
 
-def write(folder: Path, command: str, seed: int, minutes: float, rounds: Sequence[Mapping[str, Any]], ends: Sequence[str]) -> None:
+def write(
+    folder: Path, command: str, seed: int, minutes: float, rounds: Sequence[Mapping[str, Any]], ends: Sequence[str]
+) -> None:
     """chaos.json and chaos.md."""
-    data = {"machine": machine(command), "seed": seed, "minutes": round(minutes, 1), "ends": list(ends), "rounds": list(rounds)}
+    data = {
+        "machine": machine(command),
+        "seed": seed,
+        "minutes": round(minutes, 1),
+        "ends": list(ends),
+        "rounds": list(rounds),
+    }
     (folder / "chaos.json").write_text(json.dumps(data) + "\n")
     (folder / "chaos.md").write_text(_markdown(data))
 
@@ -94,12 +108,16 @@ def _markdown(data: Mapping[str, Any]) -> str:
     done = Counter(fault[0] for one in rounds for fault in one["faults"])
     scenes = {one["scene"] for one in rounds}
     lines = [ABOUT.format(minutes=data["minutes"], faults=done.total(), wrong=len(wrong))]
-    lines += ["| MAC | mode | hosts | rounds | two hosts answered, ms | no host answered, ms | longest pause of the machine, ms |"]
+    lines += [
+        "| MAC | mode | hosts | rounds | two hosts answered, ms | no host answered, ms | longest pause of the machine, ms |"
+    ]
     lines += ["|---|---|---|---|---|---|---|"]
     for mac, mode, hosts in sorted({(one["mac"], one["mode"], one["hosts"]) for one in rounds}):
         some = [one for one in rounds if (one["mac"], one["mode"], one["hosts"]) == (mac, mode, hosts)]
         lines.append(
-            f"| {mac} | {mode} | {hosts} | {len(some)} | " + " | ".join(_worst(some, what) for what in ("two", "nobody", "pause")) + " |"
+            f"| {mac} | {mode} | {hosts} | {len(some)} | "
+            + " | ".join(_worst(some, what) for what in ("two", "nobody", "pause"))
+            + " |"
         )
     lines += ["", "## Faults", "", "The times are from the rounds with the fault.", ""]
     lines += ["| fault | how many times | two hosts answered, ms | no host answered, ms |", "|---|---|---|---|"]

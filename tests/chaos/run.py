@@ -54,14 +54,25 @@ def main() -> int:
         sys.exit(f"no such fault: {', '.join(unknown)}; there are {', '.join(FAULTS)}")
     asked.output.mkdir(parents=True, exist_ok=True)
     settings = f"--hosts {asked.hosts} --mac {asked.mac} --mode {asked.mode} --faults {asked.faults}"
-    print(f"seed {options.seed}; again: make chaos ARGS='--seed {options.seed} --minutes {asked.minutes:g} {settings}'", flush=True)
+    print(
+        f"seed {options.seed}; again: make chaos ARGS='--seed {options.seed} --minutes {asked.minutes:g} {settings}'",
+        flush=True,
+    )
     started_s = time.monotonic()
     rounds: list[dict[str, Any]] = []
     ends: list[str] = []
     code = 0
     try:
         with Bar(asked.minutes * 60) as bar:
-            play(options, asked.minutes * 60, asked.output, (rounds, ends), bar.show, bar.advance, int(only) if only else None)
+            play(
+                options,
+                asked.minutes * 60,
+                asked.output,
+                (rounds, ends),
+                bar.show,
+                bar.advance,
+                int(only) if only else None,
+            )
     except KeyboardInterrupt:
         code = 130
     except LabError as error:
@@ -118,14 +129,19 @@ def _parser() -> argparse.ArgumentParser:
         prog="make chaos", description=__doc__, epilog=faults, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument(
-        "--seed", type=int, default=random.SystemRandom().randrange(1_000_000), help="what the plan is made of; default: drawn"
+        "--seed",
+        type=int,
+        default=random.SystemRandom().randrange(1_000_000),
+        help="what the plan is made of; default: drawn",
     )
     parser.add_argument("--minutes", type=float, default=10.0)
     parser.add_argument("--hosts", default="3..5", help="a number or a range")
     parser.add_argument("--mac", choices=("virtual", "physical", "both"), default="both")
     parser.add_argument("--mode", default="Strict", help="Strict, Compatible, or both with a comma")
     parser.add_argument("--faults", default=",".join(FAULTS), metavar="WORDS", help="only these, with commas")
-    parser.add_argument("--output", type=Path, default=OUTPUT, help="folder of the report, and of pcap and timeline of a violation")
+    parser.add_argument(
+        "--output", type=Path, default=OUTPUT, help="folder of the report, and of pcap and timeline of a violation"
+    )
     parser.add_argument("--replay", metavar="SEED[:ROUND]", help="a run again, or one of its rounds")
     return parser
 

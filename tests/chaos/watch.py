@@ -29,12 +29,16 @@ class Watch:
         self._lab = lab
         port = asker.port()
         self._asked = {
-            address: asker.namespace.call(Neighbours, address, port.interface, asker.address(6 if ":" in address else 4))
+            address: asker.namespace.call(
+                Neighbours, address, port.interface, asker.address(6 if ":" in address else 4)
+            )
             for address in addresses
         }
         self.questions: list[float] = []
         self.pauses: list[tuple[float, float]] = []
-        self.answers: dict[str, dict[str, list[float]]] = {address: {host.name: [] for host in hosts} for address in addresses}
+        self.answers: dict[str, dict[str, list[float]]] = {
+            address: {host.name: [] for host in hosts} for address in addresses
+        }
         self._ears: dict[socket.socket, str] = {}
         self._old: list[socket.socket] = []
         self._changing = threading.Lock()
@@ -47,7 +51,9 @@ class Watch:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         self._stopping.set()
         self._thread.join()
         for opened in (*self._ears, *self._old, *(one.socket for one in self._asked.values())):
@@ -67,13 +73,17 @@ class Watch:
     def answering(self, address: str, within_s: float = 0.1) -> list[str]:
         """Hosts that answered just now, the latest last."""
         now = time.monotonic()
-        last = {host: times[-1] for host, times in self.answers[address].items() if times and times[-1] >= now - within_s}
+        last = {
+            host: times[-1] for host, times in self.answers[address].items() if times and times[-1] >= now - within_s
+        }
         return sorted(last, key=lambda host: last[host])
 
     def seen(self) -> tuple[list[float], dict[str, dict[str, list[float]]], list[tuple[float, float]]]:
         """Questions, answers and pauses so far, as they are at this moment."""
         with self._changing:
-            answers = {address: {host: [*times] for host, times in hosts.items()} for address, hosts in self.answers.items()}
+            answers = {
+                address: {host: [*times] for host, times in hosts.items()} for address, hosts in self.answers.items()
+            }
             return [*self.questions], answers, [*self.pauses]
 
     def forget(self) -> None:

@@ -73,7 +73,9 @@ class World:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         self.watch.__exit__(kind, error, trace)
         self.lab.close()
 
@@ -93,7 +95,9 @@ class World:
         fields: dict[str, Any] = {
             "addresses": [*ADDRESSES, *([MORE] if settings["more"] else [])],
             "advskew": skew,
-            "advertisement_interval": f"{round(settings['interval_s'] * 1000)}ms" if self.scenery.mode == "Strict" else "1s",
+            "advertisement_interval": f"{round(settings['interval_s'] * 1000)}ms"
+            if self.scenery.mode == "Strict"
+            else "1s",
             "mac_address": "Virtual" if self.scenery.virtual_mac else "Interface",
             "detection": settings["detection"],
             "preemption": {"enabled": settings["preemption"]},
@@ -137,14 +141,19 @@ class World:
     def bounds(self, slowest_s: float, *, remade: bool = False) -> Bounds:
         """Of the configurations that the group had since it had this interval."""
         slowest_s = max(slowest_s, self.settings["interval_s"])
-        return bounds_of(interval_s=slowest_s, worst_advskew=max(self.skews.values()), mode=self.scenery.mode, remade=remade)
+        return bounds_of(
+            interval_s=slowest_s, worst_advskew=max(self.skews.values()), mode=self.scenery.mode, remade=remade
+        )
 
     def start_all(self) -> None:
         """Start everybody and wait until one answers for everything."""
         for member in self.members:
             self.start(member)
         wait_until(
-            lambda: all(len(self.watch.answering(address)) == 1 for address in ADDRESSES), SETTLED_TIMEOUT_S, "one answers", every_s=0.05
+            lambda: all(len(self.watch.answering(address)) == 1 for address in ADDRESSES),
+            SETTLED_TIMEOUT_S,
+            "one answers",
+            every_s=0.05,
         )
         for _ in range(2):  # A successor on request is an established master. In the end it is the best member again.
             master = self.members[self.master].sidecar
@@ -155,7 +164,9 @@ class World:
     @property
     def may_preempt(self) -> bool:
         """Whether a better member may take over from a master that nothing happened to."""
-        return self.settings["preemption"] or any(one.sidecar.group()["provisional_s"] for one in self.members if one.alive)
+        return self.settings["preemption"] or any(
+            one.sidecar.group()["provisional_s"] for one in self.members if one.alive
+        )
 
     def troubles(self) -> list[str]:
         """Sentences about sidecars that ended by themselves, tracebacks and errors in logs."""
@@ -165,7 +176,9 @@ class World:
             if member.alive and not member.sidecar.running:
                 found.append(f"{name}: the sidecar ended by itself")
             errors = [line for line in log.splitlines() if "Traceback" in line or '"level": "error"' in line]
-            found += [f"{name}: {line}" for line in errors if "IPv6 is off" not in line]  # the fault ``refuse`` turns it off
+            found += [
+                f"{name}: {line}" for line in errors if "IPv6 is off" not in line
+            ]  # the fault ``refuse`` turns it off
         return found
 
     def splits(self) -> list[str]:
@@ -189,7 +202,11 @@ class World:
                 found.append(f"{name}: processes are left: {member.host.namespace.processes()}")
             if held := member.host.held_addresses():
                 found.append(f"{name}: addresses are left: {', '.join(held)}")
-            kinds = [link["ifname"] for link in member.host.namespace.ip_json("link") if "linkinfo" in link and link["ifname"] != "eth0"]
+            kinds = [
+                link["ifname"]
+                for link in member.host.namespace.ip_json("link")
+                if "linkinfo" in link and link["ifname"] != "eth0"
+            ]
             if kinds:
                 found.append(f"{name}: devices are left: {', '.join(kinds)}")
             if rules := member.host.namespace.run("nft", "list", "ruleset").strip():

@@ -11,7 +11,9 @@ ALERTS = (
 AFFINITY = {
     "nodeAffinity": {
         "requiredDuringSchedulingIgnoredDuringExecution": {
-            "nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/arch", "operator": "In", "values": ["amd64", "arm64"]}]}]
+            "nodeSelectorTerms": [
+                {"matchExpressions": [{"key": "kubernetes.io/arch", "operator": "In", "values": ["amd64", "arm64"]}]}
+            ]
         }
     }
 }
@@ -98,7 +100,9 @@ ALL_ON: dict[str, Any] = {
             "alerts": {name: {"labels": {"severity": "page", "team": "network"}} for name in ALERTS},
         },
     },
-    "extraObjects": [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "extra"}, "data": {"a": "{{ not a template }}"}}],
+    "extraObjects": [
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "extra"}, "data": {"a": "{{ not a template }}"}}
+    ],
 }
 
 SERVICE_MONITORS: dict[str, Any] = {
@@ -112,8 +116,20 @@ SERVICE_MONITORS: dict[str, Any] = {
 }
 
 ALL_OFF: dict[str, Any] = {
-    "operator": {"replicas": 0, "nodeSelector": None, "resources": None, "priorityClassName": "", "serviceAccount": {"create": False}},
-    "agent": {"nodeSelector": None, "tolerations": [], "priorityClassName": "", "resources": None, "serviceAccount": {"create": False}},
+    "operator": {
+        "replicas": 0,
+        "nodeSelector": None,
+        "resources": None,
+        "priorityClassName": "",
+        "serviceAccount": {"create": False},
+    },
+    "agent": {
+        "nodeSelector": None,
+        "tolerations": [],
+        "priorityClassName": "",
+        "resources": None,
+        "serviceAccount": {"create": False},
+    },
     "sidecar": {"resources": None},
     "detour": {"enabled": False},
     "crds": {"enabled": False, "keep": False},
@@ -121,4 +137,9 @@ ALL_OFF: dict[str, Any] = {
     "admissionPolicy": {"enabled": False},
 }
 
-EXTREMES: dict[str, dict[str, Any]] = {"default": {}, "all-on": ALL_ON, "service-monitors": SERVICE_MONITORS, "all-off": ALL_OFF}
+EXTREMES: dict[str, dict[str, Any]] = {
+    "default": {},
+    "all-on": ALL_ON,
+    "service-monitors": SERVICE_MONITORS,
+    "all-off": ALL_OFF,
+}

@@ -45,15 +45,25 @@ class Helm:
             command = [*command, "--values", "-"]
         if self._plane is not None:
             environment["KUBECONFIG"] = str(self._plane._local_admin)
-            command = self._plane.namespace.command(["env", *(f"{name}={value}" for name, value in environment.items()), *command])
+            command = self._plane.namespace.command(
+                ["env", *(f"{name}={value}" for name, value in environment.items()), *command]
+            )
         done = subprocess.run(
-            command, input=json.dumps(values or {}), env=environment, capture_output=True, text=True, timeout=LIMIT_S, check=False
+            command,
+            input=json.dumps(values or {}),
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=LIMIT_S,
+            check=False,
         )
         if done.returncode:
             raise HelmError(done.stderr + done.stdout)
         return done.stdout
 
-    def render(self, values: Json | None = None, *words: str, release: str = RELEASE, namespace: str = NAMESPACE) -> list[Json]:
+    def render(
+        self, values: Json | None = None, *words: str, release: str = RELEASE, namespace: str = NAMESPACE
+    ) -> list[Json]:
         """Every object of the chart, hooks too."""
         key = json.dumps([self.name, values, words, release, namespace])
         if key not in _rendered:

@@ -35,7 +35,13 @@ def matchers(labels: dict[str, str]) -> str:
 
 def sidecar(metric: str, node: str, **labels: str) -> str:
     """The name of a series as a scrape of a sidecar stores it."""
-    target = {"namespace": NAMESPACE, "pod": f"node-{node}", "container": "sidecar", "node": node, "instance": f"{node}:10112"} | labels
+    target = {
+        "namespace": NAMESPACE,
+        "pod": f"node-{node}",
+        "container": "sidecar",
+        "node": node,
+        "instance": f"{node}:10112",
+    } | labels
     return f"{metric}{{{matchers(target)}}}"
 
 
@@ -57,7 +63,9 @@ POOL = {
     state: f'carp_operator_pool_addresses{{namespace="{NAMESPACE}", pod="operator-1", pool="office", state="{state}"}}'
     for state in ("assigned", "total")
 }
-MEMBERS = f'carp_operator_group_members{{namespace="{NAMESPACE}", pod="operator-1", container="operator", group="intranet"}}'
+MEMBERS = (
+    f'carp_operator_group_members{{namespace="{NAMESPACE}", pod="operator-1", container="operator", group="intranet"}}'
+)
 UNSERVED = f'carp_operator_unserved{{namespace="{NAMESPACE}", pod="operator-1", group="lan-1", name="default/web", reason="NoLocalPod"}}'
 
 
@@ -96,7 +104,12 @@ CASES = [
     Case("a Service has no pod on a member", "Unserved", {UNSERVED: "1x60"}, {"group": "lan-1", "name": "default/web"}),
     Case("every sidecar is gone", "NoMaster", gone("a") | gone("b") | gone("c"), GROUP),
     Case("the pod of a sidecar is gone", "MemberDown", gone("c"), GROUP),
-    Case("nobody is master", "NoMaster", {sidecar("carp_masters_seen", node, **GROUP): "1 1 0x60" for node in NODES}, GROUP),
+    Case(
+        "nobody is master",
+        "NoMaster",
+        {sidecar("carp_masters_seen", node, **GROUP): "1 1 0x60" for node in NODES},
+        GROUP,
+    ),
     Case(
         "two masters that do not hear each other",
         "MultipleMasters",
@@ -106,7 +119,12 @@ CASES = [
         },
         GROUP,
     ),
-    Case("two masters on the wire, one of them a stranger", "MultipleMasters", {sidecar("carp_masters_seen", "c", **GROUP): "2x60"}, GROUP),
+    Case(
+        "two masters on the wire, one of them a stranger",
+        "MultipleMasters",
+        {sidecar("carp_masters_seen", "c", **GROUP): "2x60"},
+        GROUP,
+    ),
     Case(
         "the master's address is gone",
         "AddressConflict",
@@ -125,7 +143,9 @@ CASES = [
         {sidecar("carp_address_conflicts_total", "b", **GROUP): "_x9 1x60"},
         {"node": "b", **GROUP},
     ),
-    Case("to and fro", "Flapping", {sidecar("carp_transitions_total", "b", **GROUP, reason="requested"): "0+2x60"}, GROUP),
+    Case(
+        "to and fro", "Flapping", {sidecar("carp_transitions_total", "b", **GROUP, reason="requested"): "0+2x60"}, GROUP
+    ),
     Case("a sidecar is silent", "MemberDown", {sidecar("up", "c"): "1 0x60"}, {"node": "c"}),
     Case(
         "an interface is gone",
@@ -184,7 +204,9 @@ def evaluate(rules: Path, series: dict[str, str], minutes: int, firing: dict[str
                     {
                         "expr": f'count by (alertname) (ALERTS{{alertname="Kubecarp{name}", alertstate="firing"}}) > 0',
                         "eval_time": f"{minutes}m",
-                        "exp_samples": [{"labels": f'{{alertname="Kubecarp{name}"}}', "value": 1}] if name in firing else [],
+                        "exp_samples": [{"labels": f'{{alertname="Kubecarp{name}"}}', "value": 1}]
+                        if name in firing
+                        else [],
                     }
                     for name in (alert[0].upper() + alert[1:] for alert in ALERTS)
                 ]
@@ -230,7 +252,10 @@ def test_a_group_that_is_new_or_deleted_alarms_nobody(rules: Path) -> None:
     new = MEMBERS.replace("intranet", "new")
     deleted = MEMBERS.replace("intranet", "deleted")
     for minutes in (10, 11, 12):
-        assert evaluate(rules, healthy() | {new: f"_x{minutes - 1} 3 3", deleted: f"3x{minutes - 1} stale"}, minutes, {}) == ""
+        assert (
+            evaluate(rules, healthy() | {new: f"_x{minutes - 1} 3 3", deleted: f"3x{minutes - 1} stale"}, minutes, {})
+            == ""
+        )
 
 
 def test_a_pod_that_needs_a_minute_to_start_alarms_nobody(rules: Path) -> None:
@@ -239,11 +264,16 @@ def test_a_pod_that_needs_a_minute_to_start_alarms_nobody(rules: Path) -> None:
 
 
 def test_an_address_conflict_of_long_ago_is_over(rules: Path) -> None:
-    assert evaluate(rules, healthy() | {sidecar("carp_address_conflicts_total", "b", **GROUP): "0x9 1x60"}, 25, {}) == ""
+    assert (
+        evaluate(rules, healthy() | {sidecar("carp_address_conflicts_total", "b", **GROUP): "0x9 1x60"}, 25, {}) == ""
+    )
 
 
 def test_an_address_conflict_is_not_new_after_prometheus_was_down(rules: Path) -> None:
-    assert evaluate(rules, healthy() | {sidecar("carp_address_conflicts_total", "b", **GROUP): "1x12 _x18 1x20"}, 36, {}) == ""
+    assert (
+        evaluate(rules, healthy() | {sidecar("carp_address_conflicts_total", "b", **GROUP): "1x12 _x18 1x20"}, 36, {})
+        == ""
+    )
 
 
 def test_another_namespace_is_not_ours(rules: Path) -> None:

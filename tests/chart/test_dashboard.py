@@ -39,7 +39,9 @@ def test_every_query_has_an_answer(lab: Lab, tmp_path: Path) -> None:
     agent = [sys.executable, "-m", "carp_agent", "run", "--node=a", "--server=https://127.0.0.1:6443", *paths]
     lab.client.namespace.start(agent, tmp_path / "agent.log")
     (tmp_path / "shares.txt").write_text('carp_agent_detour_share{address="10.77.0.200",member="a"} 0.5\n')
-    lab.client.namespace.start([sys.executable, "-m", "http.server", "--bind=127.0.0.1", f"--directory={tmp_path}"], tmp_path / "web.log")
+    lab.client.namespace.start(
+        [sys.executable, "-m", "http.server", "--bind=127.0.0.1", f"--directory={tmp_path}"], tmp_path / "web.log"
+    )
 
     def ask(query: str) -> list[dict[str, Any]]:
         """What Prometheus answers; nothing while it starts."""
@@ -53,7 +55,8 @@ def test_every_query_has_an_answer(lab: Lab, tmp_path: Path) -> None:
         return found
 
     first, *others = (
-        Sidecar(lab, host, [group(advskew=rank * 50)], metrics_address="0.0.0.0:10112").start() for rank, host in enumerate(lab.members())
+        Sidecar(lab, host, [group(advskew=rank * 50)], metrics_address="0.0.0.0:10112").start()
+        for rank, host in enumerate(lab.members())
     )
     wait_until(lambda: len(ask("carp_build_info")) == 3, SCRAPES_S, "Prometheus knows all members")
     wait_single_master([first, *others])

@@ -44,7 +44,9 @@ def test_the_readme_lists_the_values_as_they_are() -> None:
 
 
 def test_the_templates_apply_the_defaults_that_the_values_show():
-    assert (CHART / "files" / "defaults.yaml").read_text() == defaults_file((CHART / "values.yaml").read_text()), WRITE_ANEW
+    assert (CHART / "files" / "defaults.yaml").read_text() == defaults_file((CHART / "values.yaml").read_text()), (
+        WRITE_ANEW
+    )
 
 
 def leaves(values: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
@@ -93,7 +95,9 @@ def test_artifact_hub_knows_the_crds() -> None:
     crds = [yaml.safe_load(text) for text in crd_files().values()]
     listed = {(one["name"], one["kind"], one["version"]) for one in yaml.safe_load(annotations["artifacthub.io/crds"])}
     versions = {
-        (crd["metadata"]["name"], crd["spec"]["names"]["kind"], version["name"]) for crd in crds for version in crd["spec"]["versions"]
+        (crd["metadata"]["name"], crd["spec"]["names"]["kind"], version["name"])
+        for crd in crds
+        for version in crd["spec"]["versions"]
     }
     assert listed == versions
 
@@ -130,7 +134,9 @@ def test_an_alert_reads_metrics_that_exist_and_says_what_to_do(alert: dict[str, 
     used = set(re.findall(r"\b(carp_\w+|up)\{", alert["expr"]))
     assert used
     assert used <= exported()
-    assert alert["expr"].count("{") == alert["expr"].count('namespace="$NAMESPACE"'), "another installation's metrics are not ours"
+    assert alert["expr"].count("{") == alert["expr"].count('namespace="$NAMESPACE"'), (
+        "another installation's metrics are not ours"
+    )
     assert set(alert["annotations"]) == {"summary", "description", "runbook_url"}
     page, _, section = alert["annotations"]["runbook_url"].partition("#")
     titles = re.findall(r"^## (.+)$", (ROOT / "docs" / "troubleshooting.md").read_text(), re.MULTILINE)

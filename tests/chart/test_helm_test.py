@@ -29,7 +29,12 @@ def check(installation: Installation, home: Path, wait_s: float = 0) -> str:
     container = pod["containers"][0]
     account = plane.credentials(home / "account", pod["serviceAccountName"], NAMESPACE)
     server = LOCAL_SERVER.removeprefix("https://").split(":")
-    environment = {"ACCOUNT": account, "WAIT_S": wait_s, "KUBERNETES_SERVICE_HOST": server[0], "KUBERNETES_SERVICE_PORT": server[1]}
+    environment = {
+        "ACCOUNT": account,
+        "WAIT_S": wait_s,
+        "KUBERNETES_SERVICE_HOST": server[0],
+        "KUBERNETES_SERVICE_PORT": server[1],
+    }
     words = [f"{name}={value}" for name, value in environment.items()]
     python, *rest = container["command"]
     assert python == "python"
@@ -44,7 +49,9 @@ def set_daemonset(installation: Installation, wanted: int) -> None:
         "numberReady": 0,
         "observedGeneration": 1,
     }
-    installation.plane.api.patch("apps/v1/DaemonSet", "kubecarp-agent", {"status": status}, NAMESPACE, subresource="status")
+    installation.plane.api.patch(
+        "apps/v1/DaemonSet", "kubecarp-agent", {"status": status}, NAMESPACE, subresource="status"
+    )
 
 
 def set_running(installation: Installation, node: str) -> None:
@@ -67,7 +74,10 @@ def test_helm_test_is_content_when_every_node_reports(installation: Installation
     set_running(installation, "a")
     says(installation, tmp_path, "1 of 2 nodes report a running sidecar; silent: b")
     set_running(installation, "b")
-    assert check(installation, tmp_path, wait_s=15) == "the API server takes CarpGroups, and every node reports a running sidecar\n"
+    assert (
+        check(installation, tmp_path, wait_s=15)
+        == "the API server takes CarpGroups, and every node reports a running sidecar\n"
+    )
     assert installation.plane.api.list(GROUP) == [], "it writes nothing"
 
 
@@ -78,8 +88,14 @@ def test_helm_test_finds_crds_that_check_nothing(installation: Installation, tmp
     versions = api.get(*crd)["spec"]["versions"]
     versions[0]["schema"] = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     versions[0].pop("selectableFields", None)
-    api.patch(*crd, {"spec": {"versions": versions}})  # A PUT would conflict with the API server, which may still write the status.
-    says(installation, tmp_path, "the API server takes an address that is none (201 ): are the CRDs those of this version?")
+    api.patch(
+        *crd, {"spec": {"versions": versions}}
+    )  # A PUT would conflict with the API server, which may still write the status.
+    says(
+        installation,
+        tmp_path,
+        "the API server takes an address that is none (201 ): are the CRDs those of this version?",
+    )
 
 
 def test_helm_test_says_what_the_api_server_says(installation: Installation, tmp_path: Path) -> None:

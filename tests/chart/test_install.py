@@ -84,9 +84,16 @@ def test_every_object_passes_the_real_validation(cluster_helm: Helm, control_pla
 
 
 def install(
-    helm: Helm, *words: str, values: Json | None = None, release: str = RELEASE, namespace: str = NAMESPACE, chart: Path = CHART
+    helm: Helm,
+    *words: str,
+    values: Json | None = None,
+    release: str = RELEASE,
+    namespace: str = NAMESPACE,
+    chart: Path = CHART,
 ) -> str:
-    return helm.run("install", release, str(chart), "--namespace", namespace, "--create-namespace", *words, values=values or {})
+    return helm.run(
+        "install", release, str(chart), "--namespace", namespace, "--create-namespace", *words, values=values or {}
+    )
 
 
 def upgrade(helm: Helm, *words: str, values: Json | None = None) -> str:
@@ -95,7 +102,12 @@ def upgrade(helm: Helm, *words: str, values: Json | None = None) -> str:
 
 def test_install_upgrade_rollback_uninstall(cluster_helm: Helm, api: KubeClient) -> None:
     notes = install(cluster_helm)
-    for command in ("kubectl apply -f", "kubectl get carp", f"helm -n {NAMESPACE} test {RELEASE}", "enforce=privileged"):
+    for command in (
+        "kubectl apply -f",
+        "kubectl get carp",
+        f"helm -n {NAMESPACE} test {RELEASE}",
+        "enforce=privileged",
+    ):
         assert command in notes
     (pasted,) = (block for block in notes.split("\n\n") if "<<" in block)
     script = f"kubectl() {{ cat; }}\n{pasted}\necho '# the prompt is back'"
@@ -115,7 +127,9 @@ def test_install_upgrade_rollback_uninstall(cluster_helm: Helm, api: KubeClient)
 
 
 @pytest.mark.needs("helm4")
-def test_the_plugin_finds_an_installation_whose_image_is_missing(control_plane: ControlPlane, api: KubeClient, tmp_path: Path) -> None:
+def test_the_plugin_finds_an_installation_whose_image_is_missing(
+    control_plane: ControlPlane, api: KubeClient, tmp_path: Path
+) -> None:
     """No controller and no kubelet runs, so the test writes what they would."""
     install(Helm("helm4", tmp_path, control_plane), release="vip", namespace="balancer")
     control_plane.add_namespace("balancer")
@@ -128,7 +142,9 @@ def test_the_plugin_finds_an_installation_whose_image_is_missing(control_plane: 
     api.patch("v1/Pod", "agent", {"status": {"containerStatuses": [waiting]}}, "balancer", subresource="status")
     api.create(carp_pool())
     plugin = str(Path(sys.executable).with_name("kubectl-carp"))
-    said = " ".join(control_plane.namespace.run(plugin, "status", "--kubeconfig", str(control_plane._local_admin)).split())
+    said = " ".join(
+        control_plane.namespace.run(plugin, "status", "--kubeconfig", str(control_plane._local_admin)).split()
+    )
     assert said.startswith("no CarpGroups, pods of kubecarp do not start, 1 pool in trouble")
     assert "vip-kubecarp-agent a cannot pull the image kubecarp:missing" in said
 
@@ -180,7 +196,9 @@ def test_an_upgrade_brings_the_newer_crds(cluster_helm: Helm, api: KubeClient, t
 
 def test_a_second_release_is_refused_with_a_sentence(cluster_helm: Helm, api: KubeClient) -> None:
     install(cluster_helm)
-    with pytest.raises(HelmError, match="runs in this cluster already, as release kubecarp in namespace kubecarp-system"):
+    with pytest.raises(
+        HelmError, match="runs in this cluster already, as release kubecarp in namespace kubecarp-system"
+    ):
         install(cluster_helm, "--take-ownership", release="second", namespace="elsewhere")
     assert api.get(CRD, "carpgroups.kubecarp.io")["metadata"]["annotations"]["meta.helm.sh/release-name"] == RELEASE
 

@@ -49,12 +49,16 @@ class Installation:
         helm = Helm("helm4", self.directory, self.plane)
         values = ["--reset-then-reuse-values", "--set", f"detour.markPods={str(marks_pods).lower()}"]
         helm.run("upgrade", "--install", RELEASE, str(CHART), "--namespace", NAMESPACE, "--create-namespace", *values)
-        (container,) = self.plane.api.get("apps/v1/Deployment", "kubecarp-operator", NAMESPACE)["spec"]["template"]["spec"]["containers"]
+        (container,) = self.plane.api.get("apps/v1/Deployment", "kubecarp-operator", NAMESPACE)["spec"]["template"][
+            "spec"
+        ]["containers"]
         return [argument for argument in container["args"] if "mark" in argument]
 
     def refusal(self, patch, pod="sample"):
         try:
-            self.account.request("PATCH", f"/api/v1/namespaces/default/pods/{pod}/status", patch, PATCHES["strategic"], dryRun="All")
+            self.account.request(
+                "PATCH", f"/api/v1/namespaces/default/pods/{pod}/status", patch, PATCHES["strategic"], dryRun="All"
+            )
         except ApiError as error:
             return error.message
         return ""
@@ -73,11 +77,18 @@ def sample_of(schema, schemas):
     """A value that is not empty. An object has only its required fields, or else its first one."""
     schema = schema.get("allOf", [schema])[0]
     if "$ref" in schema:
-        return TIME if schema["$ref"].endswith(".Time") else sample_of(schemas[schema["$ref"].removeprefix(SCHEMAS)], schemas)
+        return (
+            TIME
+            if schema["$ref"].endswith(".Time")
+            else sample_of(schemas[schema["$ref"].removeprefix(SCHEMAS)], schemas)
+        )
     if "enum" in schema:
         return schema["enum"][0]
     if "properties" in schema:
-        return {name: sample_of(schema["properties"][name], schemas) for name in schema.get("required") or list(schema["properties"])[:1]}
+        return {
+            name: sample_of(schema["properties"][name], schemas)
+            for name in schema.get("required") or list(schema["properties"])[:1]
+        }
     if "additionalProperties" in schema:
         return {"cpu": sample_of(schema["additionalProperties"], schemas)}
     if "items" in schema:
@@ -108,12 +119,16 @@ def test_the_policy_lets_the_mark_pass_and_nothing_else(installation, api):
     assert REFUSED in installation.refusal({"status": {"conditions": [MARK | {"status": "True"}]}}, "marked")
 
     check_every_field_of_the_status(installation, api)
-    policy = api.wait("admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy", policy_name(api), is_checked, "is checked")
+    policy = api.wait(
+        "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy", policy_name(api), is_checked, "is checked"
+    )
     assert not policy["status"]["typeChecking"]
 
 
 def policy_name(api):
-    names = [policy["metadata"]["name"] for policy in api.list("admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy")]
+    names = [
+        policy["metadata"]["name"] for policy in api.list("admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy")
+    ]
     return next(name for name in names if "mark-pods" in name)
 
 
@@ -133,7 +148,9 @@ def check_every_field_of_the_status(installation, api):
             refused.add(name)
             continue
         with contextlib.suppress(ApiError):
-            stored = api.request("PATCH", "/api/v1/namespaces/default/pods/sample/status", patch, PATCHES["strategic"], dryRun="All")
+            stored = api.request(
+                "PATCH", "/api/v1/namespaces/default/pods/sample/status", patch, PATCHES["strategic"], dryRun="All"
+            )
             assert stored["status"].get(name) == before.get(name), f"the operator may change status.{name}"
     assert refused >= {"phase", "podIP", "podIPs", "hostIP", "message", "reason", "startTime", "containerStatuses"}
 
@@ -155,7 +172,11 @@ def test_replicas_mark_once_for_each_silence_and_need_no_leader(installation, re
     add_nodes(control_plane, "abc")
     web = {f"web-{number}" for number in range(20)}
     pods = [add_ready_pod(api, name, "c", hostNetwork=name == "web-0") for name in web]
-    add_service(api, "web", [*pods, add_ready_pod(api, "web-a", "a"), add_ready_pod(api, "shy", "c", {"kubecarp.io/mark": "false"})])
+    add_service(
+        api,
+        "web",
+        [*pods, add_ready_pod(api, "web-a", "a"), add_ready_pod(api, "shy", "c", {"kubecarp.io/mark": "false"})],
+    )
     add_service(api, "database", [add_ready_pod(api, "database", "c")])
     for one in replicas:
         wait_marking(one)

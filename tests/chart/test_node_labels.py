@@ -39,13 +39,22 @@ def test_labels_follow_the_addresses_and_end_with_the_option(control_plane, api,
 
     def install(enabled):
         values = {"nodeLabels": {"enabled": enabled}}
-        helm.run("upgrade", "--install", RELEASE, str(CHART), "--namespace", NAMESPACE, "--create-namespace", values=values)
-        (container,) = api.get("apps/v1/Deployment", "kubecarp-operator", NAMESPACE)["spec"]["template"]["spec"]["containers"]
+        helm.run(
+            "upgrade", "--install", RELEASE, str(CHART), "--namespace", NAMESPACE, "--create-namespace", values=values
+        )
+        (container,) = api.get("apps/v1/Deployment", "kubecarp-operator", NAMESPACE)["spec"]["template"]["spec"][
+            "containers"
+        ]
         return [argument for argument in container["args"] if "labels" in argument]
 
     def labels():
         nodes = [node["metadata"] for node in api.list("v1/Node")]
-        return {f"{node['name']} {key.removeprefix(PREFIX)}" for node in nodes for key in node["labels"] if key.startswith(PREFIX)}
+        return {
+            f"{node['name']} {key.removeprefix(PREFIX)}"
+            for node in nodes
+            for key in node["labels"]
+            if key.startswith(PREFIX)
+        }
 
     def expect(*wanted):
         wait_until(lambda: labels() == set(wanted), WAIT_S, f"the labels are {wanted}", 0.1)
@@ -53,13 +62,18 @@ def test_labels_follow_the_addresses_and_end_with_the_option(control_plane, api,
     arguments = install(True)
     token = control_plane.token("kubecarp-operator", NAMESPACE)
     account = control_plane.client(token)
-    operator = Operator(control_plane, kubeconfig(tmp_path / "kubeconfig", LOCAL_SERVER, control_plane.ca, {"token": token}), tmp_path)
+    operator = Operator(
+        control_plane, kubeconfig(tmp_path / "kubeconfig", LOCAL_SERVER, control_plane.ca, {"token": token}), tmp_path
+    )
     with StubAgents(control_plane, INTERFACES):
         for name in "ab":
             control_plane.add_node(name)
             api.patch("v1/Node", name, {"metadata": {"labels": {"rack": name}}})
         wait_until(
-            lambda: all("may change only the labels" in refusal(account, patch) for patch in FORBIDDEN), WAIT_S, "it is limited", 0.1
+            lambda: all("may change only the labels" in refusal(account, patch) for patch in FORBIDDEN),
+            WAIT_S,
+            "it is limited",
+            0.1,
         )
         try:
             operator.start(*arguments)
@@ -67,7 +81,9 @@ def test_labels_follow_the_addresses_and_end_with_the_option(control_plane, api,
             api.create(carp_group("web", "10.77.0.100", "fd77::64", "fd77:1::", nodeSelector=on_a))
             api.create(carp_group("mail", "10.77.0.101", nodeSelector=on_a))
             expect("a 10.77.0.100", "a fd77--64", "a fd77-1--0", "a 10.77.0.101")
-            api.patch(GROUP, "web", {"spec": {"addresses": ["10.77.0.100"], "nodeSelector": {"matchLabels": {"rack": "b"}}}})
+            api.patch(
+                GROUP, "web", {"spec": {"addresses": ["10.77.0.100"], "nodeSelector": {"matchLabels": {"rack": "b"}}}}
+            )
             expect("b 10.77.0.100", "a 10.77.0.101")
             api.delete(GROUP, "mail")
             expect("b 10.77.0.100")

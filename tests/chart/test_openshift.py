@@ -24,7 +24,9 @@ def needs_of(pod):
     """In the words of a constraint. The token of an account comes as a projected volume."""
     contexts = [container["securityContext"] for container in pod["containers"]]
     volumes = {kind for volume in pod.get("volumes", ()) for kind in volume if kind != "name"} | {"projected"}
-    profiles = [context["seccompProfile"] for context in (pod["securityContext"], *contexts) if "seccompProfile" in context]
+    profiles = [
+        context["seccompProfile"] for context in (pod["securityContext"], *contexts) if "seccompProfile" in context
+    ]
     users = {context["runAsUser"] for context in contexts}
     return {
         "allowHostNetwork": pod.get("hostNetwork", False),
@@ -35,7 +37,9 @@ def needs_of(pod):
         "allowPrivilegedContainer": any(context.get("privileged") for context in contexts),
         "allowPrivilegeEscalation": any(context["allowPrivilegeEscalation"] for context in contexts),
         "readOnlyRootFilesystem": all(context["readOnlyRootFilesystem"] for context in contexts),
-        "allowedCapabilities": sorted({name for context in contexts for name in context["capabilities"].get("add", ())}),
+        "allowedCapabilities": sorted(
+            {name for context in contexts for name in context["capabilities"].get("add", ())}
+        ),
         "requiredDropCapabilities": sorted({name for context in contexts for name in context["capabilities"]["drop"]}),
         "volumes": sorted(volumes),
         "seccompProfiles": list(dict.fromkeys(map(seccomp_name, profiles))),

@@ -55,7 +55,10 @@ def test_every_object_is_labelled_and_named_once(helm: Helm, values: Json) -> No
         labels = one["metadata"]["labels"]
         assert labels["app.kubernetes.io/part-of"] == "kubecarp"
         assert labels["app.kubernetes.io/instance"] == "kubecarp"
-        assert labels.items() >= {name: text for name, text in values.get("commonLabels", {}).items() if name != "release"}.items()
+        assert (
+            labels.items()
+            >= {name: text for name, text in values.get("commonLabels", {}).items() if name != "release"}.items()
+        )
     names = [(one["kind"], one["metadata"].get("namespace"), one["metadata"]["name"]) for one in objects]
     assert len(names) == len(set(names))
 
@@ -67,9 +70,15 @@ def test_selectors_find_the_pods(helm: Helm, values: Json) -> None:
     found = {one["kind"]: one["spec"]["template"]["metadata"]["labels"] for one in workloads}
     for one in workloads:
         assert one["spec"]["selector"]["matchLabels"].items() <= found[one["kind"]].items()
-        assert set(one["spec"]["selector"]["matchLabels"]) == {f"app.kubernetes.io/{word}" for word in ("name", "instance", "component")}
+        assert set(one["spec"]["selector"]["matchLabels"]) == {
+            f"app.kubernetes.io/{word}" for word in ("name", "instance", "component")
+        }
     for one in objects:
-        selector = one["spec"].get("podSelector", one["spec"].get("selector")) if one["kind"] in ("NetworkPolicy", "PodMonitor") else None
+        selector = (
+            one["spec"].get("podSelector", one["spec"].get("selector"))
+            if one["kind"] in ("NetworkPolicy", "PodMonitor")
+            else None
+        )
         if selector:
             assert any(selector["matchLabels"].items() <= labels.items() for labels in found.values())
 
@@ -95,7 +104,12 @@ def test_no_container_may_more_than_it_must(helm: Helm, values: Json) -> None:
                 {"type": "Localhost", "localhostProfile": "kubecarp/sidecar.json"},
             )
         else:
-            assert (security["runAsUser"], security["runAsGroup"], security["runAsNonRoot"], added) == (65532, 65532, True, []), name
+            assert (security["runAsUser"], security["runAsGroup"], security["runAsNonRoot"], added) == (
+                65532,
+                65532,
+                True,
+                [],
+            ), name
     for name, spec in pods(objects):
         assert spec["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}, name
         assert not spec.get("hostPID"), name
@@ -121,7 +135,10 @@ def test_the_agent_has_the_token_and_the_sidecar_has_none(helm: Helm, values: Js
 def test_sidecar_and_agent_share_a_folder_and_a_socket(helm: Helm, values: Json) -> None:
     objects = helm.render(values)
     spec, by_name = node_pod(objects), containers(objects)
-    mounts = {name: {mount["name"]: mount["mountPath"] for mount in by_name[name]["volumeMounts"]} for name in ("sidecar", "agent")}
+    mounts = {
+        name: {mount["name"]: mount["mountPath"] for mount in by_name[name]["volumeMounts"]}
+        for name in ("sidecar", "agent")
+    }
     volumes = {volume["name"]: volume for volume in spec["volumes"]}
     assert mounts["sidecar"] == {"state": "/var/lib/kubecarp", "run": "/run/kubecarp"}
     assert mounts["agent"].items() >= {"agent": "/var/lib/kubecarp/agent", "run": "/run/kubecarp"}.items()
@@ -137,7 +154,9 @@ def test_a_node_pod_can_hold_addresses(helm: Helm, values: Json) -> None:
     daemonset = one_of(helm.render(values), "DaemonSet")
     spec = daemonset["spec"]["template"]["spec"]
     assert spec["hostNetwork"] is True
-    assert "shareProcessNamespace" not in spec, "the guardian has to be process 1, or the orphans of hooks are never collected"
+    assert "shareProcessNamespace" not in spec, (
+        "the guardian has to be process 1, or the orphans of hooks are never collected"
+    )
     assert spec["terminationGracePeriodSeconds"] >= 30
     sidecar, agent, *_ = spec["containers"]
     assert "cpu" not in (sidecar["resources"] or {}).get("limits", {})
@@ -171,7 +190,10 @@ def test_by_default_the_only_worker_can_be_drained(helm: Helm) -> None:
     [
         ({}, f"kubecarp:{__version__}"),
         ({"tag": "edge"}, "kubecarp:edge"),
-        ({"repository": "r.example.com/x", "tag": "edge", "digest": f"sha256:{'0' * 64}"}, f"r.example.com/x@sha256:{'0' * 64}"),
+        (
+            {"repository": "r.example.com/x", "tag": "edge", "digest": f"sha256:{'0' * 64}"},
+            f"r.example.com/x@sha256:{'0' * 64}",
+        ),
     ],
     ids=["default", "tag", "digest"],
 )
@@ -190,9 +212,15 @@ def test_image(helm: Helm, image: Json, expected: str) -> None:
 )
 def test_the_detour_comes_and_goes_with_its_rights(helm, values, flags):
     objects = helm.render(values)
-    assert [word for word in containers(objects)["agent"]["args"] if word.startswith(("--detour-folder", "--detour-cluster"))] == flags
+    assert [
+        word
+        for word in containers(objects)["agent"]["args"]
+        if word.startswith(("--detour-folder", "--detour-cluster"))
+    ] == flags
     assert ("detour" in containers(objects)) == bool(flags)
-    assert any("endpointslices" in str(role["rules"]) for role in objects if role["kind"] == "ClusterRole") == bool(flags)
+    assert any("endpointslices" in str(role["rules"]) for role in objects if role["kind"] == "ClusterRole") == bool(
+        flags
+    )
 
 
 @pytest.mark.parametrize(
@@ -231,7 +259,9 @@ def test_policies_state_what_the_api_server_would_fill_in(helm):
 def test_the_detour_understands_the_time_until_a_reset(helm, values, seconds, tmp_path):
     arguments = containers(helm.render({"detour": values}))["detour"]["args"]
     others = [word for word in arguments if not word.startswith("--folder")]
-    assert carp_detour.__main__.build_parser().parse_args(["run", f"--folder={tmp_path}", *others]).reset_after == seconds
+    assert (
+        carp_detour.__main__.build_parser().parse_args(["run", f"--folder={tmp_path}", *others]).reset_after == seconds
+    )
 
 
 def test_metrics_leave_the_node_only_when_somebody_scrapes_them(helm: Helm) -> None:
@@ -251,10 +281,14 @@ def test_the_api_server_is_reached_without_the_service_network(helm: Helm) -> No
         env = {one["name"]: one.get("value") for one in containers(objects)[name]["env"]}
         assert (env["KUBERNETES_SERVICE_HOST"], env["KUBERNETES_SERVICE_PORT"]) == ("api.example.com", "7443"), name
     assert not any(one["name"].startswith("KUBERNETES") for one in containers(objects)["sidecar"]["env"])
-    assert {spec["dnsPolicy"] for _, spec in pods(objects)} == {"Default"}, "the cluster's DNS is behind the Service network"
+    assert {spec["dnsPolicy"] for _, spec in pods(objects)} == {"Default"}, (
+        "the cluster's DNS is behind the Service network"
+    )
     by_address = helm.render({"apiServer": {"host": "192.0.2.250"}})
     assert node_pod(by_address)["dnsPolicy"] == "ClusterFirstWithHostNet"
-    assert not any(name.startswith("KUBERNETES") for name in (one["name"] for one in containers(helm.render())["operator"]["env"]))
+    assert not any(
+        name.startswith("KUBERNETES") for name in (one["name"] for one in containers(helm.render())["operator"]["env"])
+    )
 
 
 def test_everything_off_leaves_the_two_programs(helm: Helm) -> None:
@@ -263,7 +297,9 @@ def test_everything_off_leaves_the_two_programs(helm: Helm) -> None:
 
 
 def test_nothing_of_prometheus_by_default(helm: Helm) -> None:
-    assert not [one["kind"] for one in helm.render() if "monitoring.coreos.com" in one["apiVersion"] or one["kind"] == "Service"]
+    assert not [
+        one["kind"] for one in helm.render() if "monitoring.coreos.com" in one["apiVersion"] or one["kind"] == "Service"
+    ]
 
 
 def test_alerts_are_switched_and_labelled_one_by_one(helm: Helm) -> None:
@@ -290,14 +326,20 @@ def test_monitors_scrape_every_metrics_port(helm: Helm) -> None:
         for one in objects
         if one["kind"] == "PodMonitor"
     }
-    assert scraped == {"virtual-addresses-operator": ["metrics"], "virtual-addresses-agent": ["metrics", "agent-metrics"]}
+    assert scraped == {
+        "virtual-addresses-operator": ["metrics"],
+        "virtual-addresses-agent": ["metrics", "agent-metrics"],
+    }
     objects = helm.render(SERVICE_MONITORS)
     services = {
         one["metadata"]["name"]: {port["name"]: port["port"] for port in one["spec"]["ports"]}
         for one in objects
         if one["kind"] == "Service"
     }
-    assert services == {"kubecarp-operator": {"metrics": 10114}, "kubecarp-agent": {"metrics": 10112, "agent-metrics": 10113}}
+    assert services == {
+        "kubecarp-operator": {"metrics": 10114},
+        "kubecarp-agent": {"metrics": 10112, "agent-metrics": 10113},
+    }
 
 
 def test_the_kept_crds_are_a_choice(helm: Helm) -> None:
@@ -350,7 +392,10 @@ def test_releases_in_two_namespaces_share_no_object_but_the_crds(helm: Helm) -> 
         ({"sidecar": {"seccompProfile": {"type": "Unconfined"}}}, "/sidecar/seccompProfile/type"),
         ({"commonLabels": {"app.kubernetes.io/component": "x"}}, "/commonLabels"),
         ({"apiServer": {"host": "https://api.example.com"}}, "/apiServer/host"),
-        ({"prometheus": {"podMonitor": {"enabled": True}, "serviceMonitor": {"enabled": True}}}, "scrape everything twice"),
+        (
+            {"prometheus": {"podMonitor": {"enabled": True}, "serviceMonitor": {"enabled": True}}},
+            "scrape everything twice",
+        ),
     ],
 )
 def test_a_wrong_value_is_refused(helm: Helm, values: Json, complaint: str) -> None:

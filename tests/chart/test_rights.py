@@ -36,7 +36,9 @@ class Installation:
         self.helm = Helm("helm4", home, plane)
 
     def install(self, values: Json | None = None) -> None:
-        self.helm.run("install", RELEASE, str(CHART), "--namespace", NAMESPACE, "--create-namespace", values=values or {})
+        self.helm.run(
+            "install", RELEASE, str(CHART), "--namespace", NAMESPACE, "--create-namespace", values=values or {}
+        )
         self.plane._wait_namespace(NAMESPACE)
 
     def account(self, name: str, pod: str = "") -> KubeClient:
@@ -50,13 +52,20 @@ class Installation:
         pod["spec"].pop("priorityClassName")  # the plugin that knows this class is not among those of the test
         self.plane.api.create(pod)
         self.plane.api.create(
-            {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": node}, "spec": {"groups": []}}
+            {
+                "apiVersion": "kubecarp.io/v1alpha1",
+                "kind": "CarpNode",
+                "metadata": {"name": node},
+                "spec": {"groups": []},
+            }
         )
         return self.account("kubecarp-agent", f"node-{node}")
 
 
 @pytest.fixture(scope="module")
-def shared_installation(shared_control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installation]:
+def shared_installation(
+    shared_control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Installation]:
     made = Installation(shared_control_plane, tmp_path_factory.mktemp("helm"))
     made.install()
     with shared_control_plane.keeping():
@@ -71,7 +80,11 @@ def installation(shared_installation: Installation, control_plane: ControlPlane)
 
 def rights(client: KubeClient, namespace: str) -> Rights:
     """Everything a user may do in a namespace and in the cluster."""
-    review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectRulesReview", "spec": {"namespace": namespace}}
+    review = {
+        "apiVersion": "authorization.k8s.io/v1",
+        "kind": "SelfSubjectRulesReview",
+        "spec": {"namespace": namespace},
+    }
     found: Rights = {}
     for rule in client.create(review)["status"]["resourceRules"]:
         for group in rule["apiGroups"]:
@@ -86,7 +99,11 @@ def own_rights(installation: Installation, account: str, namespace: str = NAMESP
     plane = installation.plane
     plane.api.apply(objects.service_account("nobody", NAMESPACE))
     everybody = rights(installation.account("nobody"), namespace)
-    return {key: verbs for key, verbs in rights(installation.account(account), namespace).items() if verbs != everybody.get(key)}
+    return {
+        key: verbs
+        for key, verbs in rights(installation.account(account), namespace).items()
+        if verbs != everybody.get(key)
+    }
 
 
 def test_the_operator_may_exactly_this(installation: Installation) -> None:
@@ -113,8 +130,13 @@ def test_the_operator_may_exactly_this(installation: Installation) -> None:
 
 
 def test_an_agent_may_exactly_this(installation: Installation) -> None:
-    everywhere: Rights = {("kubecarp.io", "carpnodes"): {"list", "watch"}, ("kubecarp.io", "carpnodes/status"): {"patch"}}
-    everywhere |= {kind: {"list", "watch"} for kind in (("", "nodes"), ("", "services"), ("discovery.k8s.io", "endpointslices"))}
+    everywhere: Rights = {
+        ("kubecarp.io", "carpnodes"): {"list", "watch"},
+        ("kubecarp.io", "carpnodes/status"): {"patch"},
+    }
+    everywhere |= {
+        kind: {"list", "watch"} for kind in (("", "nodes"), ("", "services"), ("discovery.k8s.io", "endpointslices"))
+    }
     everywhere["kubecarp.io", "carpgroups"] = {"list", "watch"}
     everywhere["apps", "daemonsets/kubecarp-agent"] = {"get"}
     assert own_rights(installation, "kubecarp-agent", "default") == everywhere
@@ -133,20 +155,32 @@ def refusal(client: KubeClient, method: str, path: str, body: Any = None, **quer
 def test_requests_are_refused_where_they_should_be(installation: Installation) -> None:
     plane = installation.plane
     operator, agent = installation.account("kubecarp-operator"), installation.agent("a")
-    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "kubecarp-key-intranet", "namespace": NAMESPACE}}
+    secret = {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "kubecarp-key-intranet", "namespace": NAMESPACE},
+    }
     elsewhere = secret | {"metadata": {"name": "private", "namespace": "default"}}
     assert operator.create(secret)
     plane.api.create(elsewhere)
-    assert "cannot get resource" in refusal(agent, "GET", f"/api/v1/namespaces/{NAMESPACE}/secrets/kubecarp-key-intranet")
+    assert "cannot get resource" in refusal(
+        agent, "GET", f"/api/v1/namespaces/{NAMESPACE}/secrets/kubecarp-key-intranet"
+    )
     for client in (operator, agent):
         assert "cannot get resource" in refusal(client, "GET", "/api/v1/namespaces/default/secrets/private")
-        assert "cannot create resource" in refusal(client, "POST", f"/api/v1/namespaces/{NAMESPACE}/pods", objects.pod("p", NAMESPACE))
+        assert "cannot create resource" in refusal(
+            client, "POST", f"/api/v1/namespaces/{NAMESPACE}/pods", objects.pod("p", NAMESPACE)
+        )
         assert "cannot create resource" in refusal(client, "POST", "/apis/kubecarp.io/v1alpha1/carppools", {})
         assert "cannot patch resource" in refusal(client, "PATCH", "/api/v1/nodes/a", {})
-        assert "cannot list resource" in refusal(client, "GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")
+        assert "cannot list resource" in refusal(
+            client, "GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+        )
     assert "cannot list resource" in refusal(agent, "GET", f"/api/v1/namespaces/{NAMESPACE}/secrets")
     assert "cannot patch resource" in refusal(agent, "PATCH", "/apis/kubecarp.io/v1alpha1/carpnodes/a", {})
-    assert "cannot create resource" in refusal(operator, "POST", f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts/kubecarp-agent/token", {})
+    assert "cannot create resource" in refusal(
+        operator, "POST", f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts/kubecarp-agent/token", {}
+    )
 
 
 def report(client: KubeClient, node: str) -> str:
@@ -182,7 +216,9 @@ def test_an_agent_that_got_more_rights_still_writes_its_own_node_alone(installat
     metadata = {"name": "too-much"}
     rule = {"apiGroups": ["kubecarp.io"], "resources": ["*"], "verbs": ["*"]}
     api = installation.plane.api
-    api.create({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": metadata, "rules": [rule]})
+    api.create(
+        {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": metadata, "rules": [rule]}
+    )
     api.create(
         {
             "apiVersion": "rbac.authorization.k8s.io/v1",
@@ -248,7 +284,11 @@ def test_what_a_stolen_agent_token_opens(installation: Installation, tmp_path: P
         wait_until(lambda: opened(agent, private) == {"other", "guarded"}, IN_FORCE_S, "node b has its keys")
         wait_until(lambda: opened(thief, stolen) == {"own"}, IN_FORCE_S, "the thief has the key of the group of node a")
         claim(thief, "a", stolen, "10.1.0.1/24", "10.2.0.66/24")
-        wait_until(lambda: opened(thief, stolen) == {"own", "other"}, IN_FORCE_S, "the thief becomes a member by a false report")
+        wait_until(
+            lambda: opened(thief, stolen) == {"own", "other"},
+            IN_FORCE_S,
+            "the thief becomes a member by a false report",
+        )
         assert operator.stop() == 0
     finally:
         if operator.running:
@@ -268,7 +308,9 @@ def test_the_policy_is_well_typed_and_complete(installation: Installation) -> No
     served = [version["name"] for version in crd["spec"]["versions"] if version["served"]]
     rule = policy["spec"]["matchConstraints"]["resourceRules"][0]
     assert rule["apiVersions"] == served, "a policy that misses a version is inert"
-    subresources = {f"carpnodes/{name}" for version in crd["spec"]["versions"] for name in version.get("subresources", {})}
+    subresources = {
+        f"carpnodes/{name}" for version in crd["spec"]["versions"] for name in version.get("subresources", {})
+    }
     assert set(rule["resources"]) == {"carpnodes"} | subresources
 
 
@@ -282,13 +324,21 @@ def test_users(installation: Installation, role: str, may_write: bool) -> None:
                 "apiVersion": "rbac.authorization.k8s.io/v1",
                 "kind": "ClusterRoleBinding",
                 "metadata": {"name": f"user-{granted}"},
-                "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": f"kubecarp-{granted}.{NAMESPACE}"},
+                "roleRef": {
+                    "apiGroup": "rbac.authorization.k8s.io",
+                    "kind": "ClusterRole",
+                    "name": f"kubecarp-{granted}.{NAMESPACE}",
+                },
                 "subjects": [{"kind": "ServiceAccount", "name": "user", "namespace": "default"}],
             }
         )
     user = installation.plane.client(installation.plane.token("user", "default"))
     verbs = READ | {"create"} if may_write else READ
-    wait_until(lambda: rights(user, "default").get(("kubecarp.io", "carpgroups"), set()) >= verbs, IN_FORCE_S, "all roles are in force")
+    wait_until(
+        lambda: rights(user, "default").get(("kubecarp.io", "carpgroups"), set()) >= verbs,
+        IN_FORCE_S,
+        "all roles are in force",
+    )
     assert (refusal(user, "POST", "/apis/kubecarp.io/v1alpha1/carpgroups", carp_group()) == "") == may_write
     assert user.list(NODE) == []
     assert refusal(user, "DELETE", "/apis/kubecarp.io/v1alpha1/carpnodes/a")

@@ -47,7 +47,11 @@ def test_old_names_give_the_same_objects(helm, values):
 
 
 def test_the_new_name_counts_even_with_its_default_value(helm):
-    values = {"node": {"sidecar": {"metricsPort": 9200}}, "sidecar": {"metricsPort": 10112}, "crds": {"install": False, "enabled": True}}
+    values = {
+        "node": {"sidecar": {"metricsPort": 9200}},
+        "sidecar": {"metricsPort": 10112},
+        "crds": {"install": False, "enabled": True},
+    }
     assert helm.render(values | {"layout": "agent"}) == helm.render()
 
 
@@ -70,7 +74,10 @@ def test_a_single_operator_may_run_without_an_election(helm):
 def test_without_a_cluster_one_value_chooses_names_and_ports(helm):
     objects = helm.render({"layout": "node", "prometheus": {"podMonitor": {"enabled": True}}})
     assert "kubecarp-agent" not in str([thing for thing in objects if thing["kind"] != "CustomResourceDefinition"])
-    assert one_of(objects, "DaemonSet", "kubecarp-node")["spec"]["selector"]["matchLabels"]["app.kubernetes.io/component"] == "node"
+    assert (
+        one_of(objects, "DaemonSet", "kubecarp-node")["spec"]["selector"]["matchLabels"]["app.kubernetes.io/component"]
+        == "node"
+    )
     assert metrics_ports(objects) == [9120, 9121, 9122]
     assert find_object(objects, "Role", "kubecarp-node")
     objects = helm.render({"layout": "node", "sidecar": {"metricsPort": 10112}, "rbac": {"oldAgents": False}})
@@ -102,13 +109,18 @@ def test_a_name_without_quotes_becomes_text(helm):
 def test_the_address_of_the_runbook_stays_text(helm):
     address = "{wiki}: \"Ünï\" 'x' #1 \\n"
     objects = helm.render({"prometheus": {"prometheusRule": {"enabled": True, "runbookUrl": address}}})
-    assert one_of(objects, "PrometheusRule")["spec"]["groups"][0]["rules"][0]["annotations"]["runbook_url"] == f"{address}#no-master"
+    assert (
+        one_of(objects, "PrometheusRule")["spec"]["groups"][0]["rules"][0]["annotations"]["runbook_url"]
+        == f"{address}#no-master"
+    )
 
 
 @with_api_server
 def test_an_upgrade_keeps_the_layout_and_reports_old_names(cluster_helm, api):
     install(cluster_helm, values={"layout": "node"})
-    notes = upgrade(cluster_helm, values={"node": {"agent": {"logLevel": "info"}}, "crds": {"install": False, "enabled": True}})
+    notes = upgrade(
+        cluster_helm, values={"node": {"agent": {"logLevel": "info"}}, "crds": {"install": False, "enabled": True}}
+    )
     assert "node.agent.logLevel is now agent.logLevel" in notes
     assert "crds.install is overruled by crds.enabled" in notes
     assert api.get("apps/v1/DaemonSet", "kubecarp-node", NAMESPACE)["metadata"]["generation"] == 1
@@ -127,7 +139,9 @@ def test_exec_checks_are_switched_off_only_on_purpose(cluster_helm, api):
 @with_api_server
 def test_the_api_server_warns_about_old_fields(cluster_helm, control_plane):
     def create(group):
-        return control_plane.kubectl("create", "--dry-run=server", "--warnings-as-errors", "-f", "-", stdin=json.dumps(group))
+        return control_plane.kubectl(
+            "create", "--dry-run=server", "--warnings-as-errors", "-f", "-", stdin=json.dumps(group)
+        )
 
     def warnings():
         try:

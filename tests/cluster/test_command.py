@@ -14,7 +14,10 @@ from lab.image import kubecarp_image, pause_image
 from lab.namespace import wait_until
 from tools.programs import cache_folder
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"),
+    pytest.mark.timeout(600),
+]
 
 TESTS = Path(__file__).resolve().parents[1]
 LIMIT_S = 300
@@ -63,7 +66,12 @@ def test_a_cluster_to_break(developer: Developer) -> None:
 
     hang_up(developer, "ping")
     assert developer.command("kill", master).stdout == f"{master} has no power any more\n"
-    wait_until(lambda: developer.kubectl("get", "carp", "intranet", "-o", "jsonpath={.status.master.node}") != master, 40, "it moves", 0.2)
+    wait_until(
+        lambda: developer.kubectl("get", "carp", "intranet", "-o", "jsonpath={.status.master.node}") != master,
+        40,
+        "it moves",
+        0.2,
+    )
     assert developer.command("boot", master).returncode == 0
 
     state = json.loads((developer.place / "state.json").read_text())

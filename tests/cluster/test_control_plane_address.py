@@ -51,7 +51,12 @@ def control_planes(kubecarp: RealCluster, tmp_path: Path) -> Iterator[RealCluste
             node.stop_program("kubelet")
             node.start_program("kubelet")
         before = {name: lease_of(kubecarp, name) for name in kubecarp.nodes}
-        wait_until(lambda: all(lease_of(kubecarp, name) > before[name] for name in before), UP_S, "kubelets go through the address", 1)
+        wait_until(
+            lambda: all(lease_of(kubecarp, name) > before[name] for name in before),
+            UP_S,
+            "kubelets go through the address",
+            1,
+        )
         yield kubecarp
     finally:
         tidy(kubecarp)
@@ -70,14 +75,18 @@ def render(cluster: RealCluster, folder: Path) -> Path:
     files = ["-f", str(folder / "carpgroup.yaml"), "--node-file", str(folder / "nodes.yaml"), "-o", str(static)]
     render_static = [str(bin_folder / "kubectl-carp"), "render", *files, "--static-pod", "--image", KUBECARP]
     subprocess.run(render_static, check=True, timeout=30, stdout=subprocess.DEVNULL)
-    key = subprocess.run([bin_folder / "carp-sidecar", "key"], check=True, timeout=30, capture_output=True, text=True).stdout
+    key = subprocess.run(
+        [bin_folder / "carp-sidecar", "key"], check=True, timeout=30, capture_output=True, text=True
+    ).stdout
     (static / "key").write_text(key)
     return static
 
 
 def start_api_server(cluster: RealCluster, name: str) -> None:
     settings = cluster.plane.api_server_settings(cluster[name].address, REMOTE_ETCD)
-    cluster[name].start_process("kube-apiserver", [str(find("kube-apiserver")), *(f"--{key}={value}" for key, value in settings.items())])
+    cluster[name].start_process(
+        "kube-apiserver", [str(find("kube-apiserver")), *(f"--{key}={value}" for key, value in settings.items())]
+    )
 
 
 def install(cluster: RealCluster, name: str, files: Path, key: Path) -> None:
@@ -93,7 +102,9 @@ def install(cluster: RealCluster, name: str, files: Path, key: Path) -> None:
 def kubectl(cluster: RealCluster, *words: str, server: str = API_ADDRESS) -> str:
     """kubectl of a client outside, which knows the address alone; nothing, if it fails."""
     config = cluster.plane.admin_kubeconfig(cluster.lab.directory / f"{server}.conf", f"https://{server}:{PORT}")
-    return cluster.client.namespace.run(str(find("kubectl")), "--kubeconfig", str(config), "--request-timeout=2s", *words, check=False)
+    return cluster.client.namespace.run(
+        str(find("kubectl")), "--kubeconfig", str(config), "--request-timeout=2s", *words, check=False
+    )
 
 
 def answers(cluster: RealCluster) -> bool:
@@ -122,11 +133,17 @@ def tidy(cluster: RealCluster) -> None:
 
 def holders(cluster: RealCluster) -> list[str]:
     """Control planes that have the address, by their kernels."""
-    return [name for name in CONTROL_PLANES if cluster[name].is_on and API_ADDRESS in cluster[name].host.held_addresses(API_ADDRESS)]
+    return [
+        name
+        for name in CONTROL_PLANES
+        if cluster[name].is_on and API_ADDRESS in cluster[name].host.held_addresses(API_ADDRESS)
+    ]
 
 
 @pytest.mark.acceptance
-def test_the_address_leaves_an_api_server_that_does_not_answer_and_a_node_that_dies(control_planes: RealCluster, goal) -> None:
+def test_the_address_leaves_an_api_server_that_does_not_answer_and_a_node_that_dies(
+    control_planes: RealCluster, goal
+) -> None:
     cluster = control_planes
     first, *others = holders(cluster)
     assert others == []
@@ -152,4 +169,9 @@ def test_the_address_leaves_an_api_server_that_does_not_answer_and_a_node_that_d
     assert holders(cluster) == [first]
     survivors = [name for name in cluster.nodes if name != second]
     before = {name: lease_of(cluster, name) for name in survivors}
-    wait_until(lambda: all(lease_of(cluster, name) > before[name] for name in survivors), 60, "the other kubelets report again", 1)
+    wait_until(
+        lambda: all(lease_of(cluster, name) > before[name] for name in survivors),
+        60,
+        "the other kubelets report again",
+        1,
+    )

@@ -50,7 +50,12 @@ def test_the_table_is_true_when_the_operator_dies_with_the_master(kubecarp: Real
         kubecarp.wait_ready("unlucky", address="10.77.0.101")
         assert kubecarp.status("unlucky")["master"]["node"] == doomed
         kubecarp[doomed].power_off()
-        wait_until(lambda: kubecarp.status("unlucky")["master"]["node"] != doomed, 2 * LEASE_S, "the status names the new master", 0.2)
+        wait_until(
+            lambda: kubecarp.status("unlucky")["master"]["node"] != doomed,
+            2 * LEASE_S,
+            "the status names the new master",
+            0.2,
+        )
         assert kubecarp.holders("10.77.0.101") == [kubecarp.status("unlucky")["master"]["node"]]
     finally:
         kubecarp.api.delete(GROUP, "unlucky")
@@ -58,7 +63,9 @@ def test_the_table_is_true_when_the_operator_dies_with_the_master(kubecarp: Real
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("program, port", [("kube-proxy", 10256), ("kubelet", 10248)])
-def test_a_health_check_takes_the_address_off_a_node_whose_program_has_stopped(kubecarp: RealCluster, program: str, port: int) -> None:
+def test_a_health_check_takes_the_address_off_a_node_whose_program_has_stopped(
+    kubecarp: RealCluster, program: str, port: int
+) -> None:
     """With the checks of docs/kubernetes-networking.md. Without one, the address stays on such a node."""
     check = {"name": program, "httpGet": {"port": port, "path": "/healthz"}, "period": "1s"}
     kubecarp.apply(carp_group("checked", "10.77.0.101", healthChecks=[check]))

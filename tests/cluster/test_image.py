@@ -60,7 +60,9 @@ def test_the_configuration_starts_a_sidecar_and_says_what_it_is(image: ImageRoot
     environment = dict(entry.split("=", 1) for entry in image.config["Env"])
     assert {"PATH", "PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED"} == environment.keys() - MALLOC.keys()
     assert environment.items() >= MALLOC.items()
-    labels = {name: text for name, text in image.config["Labels"].items() if name.startswith("org.opencontainers.image.")}
+    labels = {
+        name: text for name, text in image.config["Labels"].items() if name.startswith("org.opencontainers.image.")
+    }
     assert labels == {
         "org.opencontainers.image.title": "kubecarp",
         "org.opencontainers.image.description": "Virtual IP addresses that survive the death of their host",
@@ -97,13 +99,17 @@ def test_every_package_is_there_in_its_locked_version_and_no_other(image: ImageR
     assert found == locked | {"kubecarp": __version__}
 
 
-def test_the_bill_of_materials_names_every_package_with_its_version_and_the_hashes_of_the_lock(image: ImageRoot) -> None:
+def test_the_bill_of_materials_names_every_package_with_its_version_and_the_hashes_of_the_lock(
+    image: ImageRoot,
+) -> None:
     bill = bill_of_materials(image.folder, (ROOT / "requirements.lock").read_text())
     parts = {one["purl"]: one for one in bill["components"]}
     assert len(parts) == len(bill["components"])
     done = image.run("python", "-c", VERSIONS)
     python = {re.sub(r"[-_.]+", "-", name).lower(): version for name, version in json.loads(done.stdout).items()}
-    assert {f"pkg:pypi/{name}@{version}" for name, version in python.items()} == {purl for purl in parts if purl.startswith("pkg:pypi/")}
+    assert {f"pkg:pypi/{name}@{version}" for name, version in python.items()} == {
+        purl for purl in parts if purl.startswith("pkg:pypi/")
+    }
     for name, version in python.items():
         references = parts[f"pkg:pypi/{name}@{version}"].get("externalReferences", [])
         assert [len(one["hashes"]) > 0 for one in references] == ([] if name == "kubecarp" else [True]), name
@@ -118,7 +124,11 @@ def test_every_module_of_ours_and_of_kopf_can_be_imported(image: ImageRoot) -> N
     packages = [path.parent for folder in ("operator", "sidecar") for path in (ROOT / folder).glob("*/__init__.py")]
     done = image.run("python", "-c", IMPORT_ALL, *(path.name for path in packages), "kopf")
     assert done.returncode == 0, done.stderr
-    here = {".".join(path.relative_to(package.parent).with_suffix("").parts) for package in packages for path in package.rglob("*.py")}
+    here = {
+        ".".join(path.relative_to(package.parent).with_suffix("").parts)
+        for package in packages
+        for path in package.rglob("*.py")
+    }
     modules = {name for name in here if not name.endswith(("__init__", "__main__"))}
     assert modules
     assert modules <= set(done.stdout.split())
@@ -127,14 +137,20 @@ def test_every_module_of_ours_and_of_kopf_can_be_imported(image: ImageRoot) -> N
 def test_every_package_is_whole_except_the_asynchronous_twin_of_kubernetes(image: ImageRoot) -> None:
     """pip has recorded the files that it installed. Those outside the folder are commands."""
     folder = image.folder / PACKAGES
-    recorded = [row[0] for record in folder.glob("*.dist-info/RECORD") for row in csv.reader(record.read_text().splitlines())]
+    recorded = [
+        row[0] for record in folder.glob("*.dist-info/RECORD") for row in csv.reader(record.read_text().splitlines())
+    ]
     missing = {name for name in recorded if not name.startswith("../") and not (folder / name).exists()}
     assert missing == {name for name in recorded if name.startswith("kubernetes/aio/")}
     assert missing
 
 
 def test_a_traceback_shows_the_source_lines(image: ImageRoot) -> None:
-    done = image.run("python", "-c", "from carp_operator.__main__ import main; main(['run', '--vhid-range=x'], standalone_mode=False)")
+    done = image.run(
+        "python",
+        "-c",
+        "from carp_operator.__main__ import main; main(['run', '--vhid-range=x'], standalone_mode=False)",
+    )
     frames = re.findall(rf'File "/{PACKAGES}/(carp_operator/\S+)", line (\d+), in \w+\n +(.+)', done.stderr)
     assert frames, done.stderr
     for path, number, shown in frames:
@@ -176,7 +192,9 @@ def test_nothing_can_be_written(image: ImageRoot) -> None:
     assert done.stderr.count("Read-only file system") == 2, "the tests here mean something"
 
 
-def test_what_was_built_from_the_same_sources_is_not_built_again(image: ImageRoot, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_was_built_from_the_same_sources_is_not_built_again(
+    image: ImageRoot, monkeypatch: pytest.MonkeyPatch
+) -> None:
     archive = kubecarp_image()
     built = archive.stat().st_mtime_ns
     monkeypatch.setenv("PATH", "")

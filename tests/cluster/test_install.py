@@ -15,7 +15,10 @@ from lab.services import SERVICE, assigned, carp_pool
 from lab.survival import wait_detours
 from lab.web_server import web_service
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"),
+    pytest.mark.timeout(600),
+]
 
 CALM_ADDRESS = "10.77.0.99"
 """Belongs to a group whose interval is so long that a busy machine causes no failover."""
@@ -33,14 +36,23 @@ def test_the_test_of_the_chart_passes(kubecarp: RealCluster) -> None:
     assert "Phase:          Succeeded" in said
 
 
-@pytest.mark.parametrize("rollback", [pytest.param(True, marks=pytest.mark.acceptance), False], ids=["and its rollback", "alone"])
+@pytest.mark.parametrize(
+    "rollback", [pytest.param(True, marks=pytest.mark.acceptance), False], ids=["and its rollback", "alone"]
+)
 def test_an_upgrade_causes_no_outage(kubecarp: RealCluster, tmp_path: Path, rollback: bool) -> None:
     """A changed chart with changed values replaces every pod of the DaemonSet and of the operator, one node after the other.
 
     Meanwhile the sidecars run under their own seccomp profile, as the security page says how.
     """
     for node in kubecarp.nodes.values():
-        node.run("install", "-D", "-m", "644", str(CHART / "files/seccomp-sidecar.json"), "/var/lib/kubelet/seccomp/kubecarp/sidecar.json")
+        node.run(
+            "install",
+            "-D",
+            "-m",
+            "644",
+            str(CHART / "files/seccomp-sidecar.json"),
+            "/var/lib/kubelet/seccomp/kubecarp/sidecar.json",
+        )
     changed = tmp_path / "kubecarp"
     shutil.copytree(CHART, changed)
     chart = changed / "Chart.yaml"
@@ -72,11 +84,22 @@ def test_uninstalled_means_gone(installed: RealCluster) -> None:
     wait_detours(installed, *assigned(installed.api))
     installed.helm("uninstall", RELEASE, "--namespace", NAMESPACE, "--wait", "--timeout", "120s")
     wait_until(lambda: installed.holders(VIP) == [], 30, "no node has the address any more", 0.1)
-    wait_until(lambda: not any("kubecarp" in host.namespace.run("nft", "list tables") for host in hosts), 60, "no rule is left", 0.2)
+    wait_until(
+        lambda: not any("kubecarp" in host.namespace.run("nft", "list tables") for host in hosts),
+        60,
+        "no rule is left",
+        0.2,
+    )
     installed.api.delete(SERVICE, "web", "default")
     for host in hosts:
-        assert not [link["ifname"] for link in host.namespace.ip_json("link") if link.get("linkinfo", {}).get("info_kind") == "macvlan"]
-    assert {one["metadata"]["name"] for one in installed.api.list(GROUP)} == {"intranet", "lan-1"}, "crds.keep: the user's objects stay"
+        assert not [
+            link["ifname"]
+            for link in host.namespace.ip_json("link")
+            if link.get("linkinfo", {}).get("info_kind") == "macvlan"
+        ]
+    assert {one["metadata"]["name"] for one in installed.api.list(GROUP)} == {"intranet", "lan-1"}, (
+        "crds.keep: the user's objects stay"
+    )
     for crd in ("carpgroups.kubecarp.io", "carpnodes.kubecarp.io", "carppools.kubecarp.io"):
         installed.api.delete("apiextensions.k8s.io/v1/CustomResourceDefinition", crd)
         installed.api.wait_gone("apiextensions.k8s.io/v1/CustomResourceDefinition", crd)

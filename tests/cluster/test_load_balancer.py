@@ -8,7 +8,10 @@ from lab.real_cluster import RealCluster
 from lab.services import SERVICE, assigned
 from lab.web_server import ask, connect, wait_served, wait_web_servers, web_service
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"), pytest.mark.timeout(420)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.timeout(420),
+]
 
 KUBELET_PORT = 10250
 ANSWERS_S = 60.0
@@ -35,7 +38,9 @@ def test_a_client_reaches_all_pods_and_no_program_of_the_node(web: RealCluster, 
         node.use_proxy_mode(mode)
     web.apply(web_service("cluster"))
     (address,) = assigned(web.api, "cluster")
-    wait_until(lambda: {ask(web, address) for _ in range(60)} == set(web.nodes), ANSWERS_S, "pods on all nodes answer", 0.5)
+    wait_until(
+        lambda: {ask(web, address) for _ in range(60)} == set(web.nodes), ANSWERS_S, "pods on all nodes answer", 0.5
+    )
     web.client.namespace.run("ping", "-c1", "-W2", address)
     wait_until(lambda: len(web.holders(address)) == 1, ANSWERS_S, "no other node takes over", 0.1)
     (master,) = web.holders(address)
@@ -56,7 +61,9 @@ def test_a_service_survives_its_node_while_the_api_server_is_down(web: RealClust
             knocks.wait_answering()
             web[master].power_off()
             wait_until(lambda: len(web.holders(address)) == 1, ANSWERS_S, "one other node has the address", 0.1)
-            wait_until(lambda: {ask(web, address) for _ in range(10)} <= living, ANSWERS_S, "every connection is answered", 0.1)
+            wait_until(
+                lambda: {ask(web, address) for _ in range(10)} <= living, ANSWERS_S, "every connection is answered", 0.1
+            )
             goal("outage", knocks.stop().longest_ms, limit_ms=1000)
     finally:
         web.plane.start_api()

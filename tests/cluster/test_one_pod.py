@@ -8,7 +8,10 @@ from lab.connections import NewConnections, OpenConnections
 from lab.services import assigned
 from lab.web_server import group_of, web_service
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"), pytest.mark.timeout(420)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.timeout(420),
+]
 
 
 @pytest.fixture

@@ -8,7 +8,10 @@ from lab.manifests import carp_group
 from lab.namespace import wait_until
 from lab.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"),
+    pytest.mark.timeout(600),
+]
 
 DELETE_S = 120
 """Pods have 30 s to stop, and the namespace ends after them."""

@@ -30,7 +30,12 @@ def change(cluster: RealCluster, **spec: Any) -> None:
 
 def wait_answers(cluster: RealCluster, address: str, how: bool = True) -> None:
     """Until the client outside gets an answer, or gets none."""
-    wait_until(lambda: bool(ask(cluster, address)) == how, CHANGED_S, f"{address} {'answers' if how else 'does not answer'}", 0.1)
+    wait_until(
+        lambda: bool(ask(cluster, address)) == how,
+        CHANGED_S,
+        f"{address} {'answers' if how else 'does not answer'}",
+        0.1,
+    )
 
 
 def served(cluster: RealCluster, **spec: Any) -> str:
@@ -65,7 +70,12 @@ def test_a_service_becomes_a_load_balancer_and_ceases_to_be_one(web: RealCluster
 def test_only_clients_of_the_source_ranges_are_served(web: RealCluster) -> None:
     client = f"{web.client.address()}/32"
     address = served(web, loadBalancerSourceRanges=[client])
-    for ranges, answers in ((["10.77.0.250/32"], False), (["10.77.0.250/32", client], True), (["10.77.0.250/32"], False), (None, True)):
+    for ranges, answers in (
+        (["10.77.0.250/32"], False),
+        (["10.77.0.250/32", client], True),
+        (["10.77.0.250/32"], False),
+        (None, True),
+    ):
         change(web, loadBalancerSourceRanges=ranges)
         wait_answers(web, address, answers)
 

@@ -12,7 +12,10 @@ from lab.spread import switch, wait_serving, wait_spread
 from lab.survival import hand_over, kubectl_carp, wait_detours
 from lab.web_server import ask, wait_served, web_service
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"), pytest.mark.timeout(420)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.timeout(420),
+]
 
 
 def shares(cluster, service):
@@ -35,7 +38,12 @@ def test_all_nodes_serve_and_no_open_connection_is_lost_when_that_begins_moves_a
         switch(web, "web", "Nodes")
         wait_spread(web, "web")
         seen = {f"{node} {web.client.address()}" for node in web.nodes}
-        wait_until(lambda: {ask(web, address, "/both") for _ in range(30)} - {""} == seen, READY_S, "every pod sees the client", 0.2)
+        wait_until(
+            lambda: {ask(web, address, "/both") for _ in range(30)} - {""} == seen,
+            READY_S,
+            "every pod sees the client",
+            0.2,
+        )
         wait_until(lambda: shares(web, "web") == set(web.nodes), READY_S, "describe shows the share of every node", 0.5)
         assert connections.lost() == []
 

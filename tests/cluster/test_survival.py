@@ -12,7 +12,10 @@ from lab.services import assigned
 from lab.survival import avoided, detour, hand_over, wait_all_pods, wait_detours
 from lab.web_server import wait_served, web_service
 
-pytestmark = [pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"), pytest.mark.timeout(420)]
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah"),
+    pytest.mark.timeout(420),
+]
 
 
 def served(cluster, mode):
@@ -29,7 +32,10 @@ def served(cluster, mode):
 
 def leader_node(cluster):
     holder = cluster.api.get("coordination.k8s.io/v1/Lease", "kubecarp-operator", NAMESPACE)["spec"]["holderIdentity"]
-    return next((pod["spec"]["nodeName"] for pod in cluster.api.list("v1/Pod", NAMESPACE) if pod["metadata"]["name"] in holder), None)
+    return next(
+        (pod["spec"]["nodeName"] for pod in cluster.api.list("v1/Pod", NAMESPACE) if pod["metadata"]["name"] in holder),
+        None,
+    )
 
 
 @pytest.mark.parametrize("mode", [pytest.param("iptables", marks=pytest.mark.acceptance), "nftables"])
@@ -41,20 +47,32 @@ def test_open_connections_survive_moves_and_new_ones_avoid_a_dead_node(web, mode
         connections.open(address, 10)
         second = hand_over(web, address)
         assert connections.lost() == []
-        wait_until(lambda: detour(web, second).get("olderConnections", 0) >= 10, READY_S, f"{second} counts its connections", 0.2)
+        wait_until(
+            lambda: detour(web, second).get("olderConnections", 0) >= 10,
+            READY_S,
+            f"{second} counts its connections",
+            0.2,
+        )
         if mode == "nftables":  # once is enough, because kube-proxy has no part in it
             FAULTS["pod deleted"].hurt(web, second)
             wait_detours(web, address)
         assert connections.lost() == []
 
     (master,) = web.holders(address)
-    dead = next(name for name in (first, second) if name not in (master, leader_node(web)))  # The Event needs an operator.
+    dead = next(
+        name for name in (first, second) if name not in (master, leader_node(web))
+    )  # The Event needs an operator.
     web.lab.cut(web[dead].host)
     try:
         wait_until(lambda: dead in avoided(web, master), READY_S, f"{master} avoids {dead}", 0.1)
         with NewConnections(web.client.namespace, address) as new:
             time.sleep(1.5)
-        wait_until(lambda: "HostAvoided" in web.plane.kubectl("events", "--for", f"node/{dead}"), READY_S, "the Node has an Event", 0.5)
+        wait_until(
+            lambda: "HostAvoided" in web.plane.kubectl("events", "--for", f"node/{dead}"),
+            READY_S,
+            "the Node has an Event",
+            0.5,
+        )
     finally:
         web.lab.heal(web[dead].host)
     assert {call.answered for call in new.calls} == {True}

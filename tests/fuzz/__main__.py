@@ -34,14 +34,26 @@ _STATS = re.compile(r"#(\d+)\s+\S+\s+cov: (\d+) ft: (\d+)(?: corp: (\d+)/)?")
 def main() -> int:
     """0 when nothing was found."""
     parser = argparse.ArgumentParser(prog="make fuzz", description=__doc__)
-    parser.add_argument("--target", action="append", choices=list(TARGETS), metavar="NAME", help="one of those of --list; may be repeated")
-    parser.add_argument("--minutes", type=float, default=5.0, metavar="M", help="for each target (default: 5)")
-    parser.add_argument("--hypothesis", action="store_true", help="afterwards, also run the tests with hypothesis, which takes hours")
     parser.add_argument(
-        "--keep", action="store_true", help="do not search, but fill tests/fuzz/corpus with the inputs that reach lines of their own"
+        "--target",
+        action="append",
+        choices=list(TARGETS),
+        metavar="NAME",
+        help="one of those of --list; may be repeated",
+    )
+    parser.add_argument("--minutes", type=float, default=5.0, metavar="M", help="for each target (default: 5)")
+    parser.add_argument(
+        "--hypothesis", action="store_true", help="afterwards, also run the tests with hypothesis, which takes hours"
+    )
+    parser.add_argument(
+        "--keep",
+        action="store_true",
+        help="do not search, but fill tests/fuzz/corpus with the inputs that reach lines of their own",
     )
     parser.add_argument("--list", action="store_true", help="name the targets and what each promises")
-    parser.add_argument("--replay", type=Path, metavar="FILE", help="run one input, of the target that --target or its folder names")
+    parser.add_argument(
+        "--replay", type=Path, metavar="FILE", help="run one input, of the target that --target or its folder names"
+    )
     options = parser.parse_args()
     if options.list:
         print("\n".join(f"{name:12}{one.promise}" for name, one in TARGETS.items()))
@@ -79,7 +91,9 @@ def fuzz(name: str, seconds: float) -> int:
             "-rss_limit_mb=4096",
         ]  # fmt: skip
         began, last = time.monotonic(), (0, 0, 0, 0)
-        with subprocess.Popen(command, cwd=ROOT, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True, errors="replace") as running:
+        with subprocess.Popen(
+            command, cwd=ROOT, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True, errors="replace"
+        ) as running:
             assert running.stderr is not None
             said: list[str] = []
             for line in running.stderr:

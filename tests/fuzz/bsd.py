@@ -51,7 +51,10 @@ def firewall(data: bytes) -> None:
 
 def firewall_seeds() -> list[bytes]:
     unicast = files.OPNSENSE.replace("<peer/>", "<peer>192.0.2.3</peer>")
-    return [text.encode() for text in (files.OPNSENSE, files.PFSENSE, unicast, '<!DOCTYPE a [<!ENTITY b "c">]><pfsense>&b;</pfsense>')]
+    return [
+        text.encode()
+        for text in (files.OPNSENSE, files.PFSENSE, unicast, '<!DOCTYPE a [<!ENTITY b "c">]><pfsense>&b;</pfsense>')
+    ]
 
 
 def ucarp(data: bytes) -> None:

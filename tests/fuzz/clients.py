@@ -11,7 +11,12 @@ from carp_sidecar.clients.stream import BadStream, Cipher, Kind, Message
 from carp_sidecar.clients.table import CLOSED
 from carp_sidecar.clients.tickles import encode_tickle
 
-RECORDS = [(bytes(range(12)), bytes(range(8))), (bytes(range(36)), bytes(range(8))), (bytes(12), CLOSED), (bytes(36), CLOSED)]
+RECORDS = [
+    (bytes(range(12)), bytes(range(8))),
+    (bytes(range(36)), bytes(range(8))),
+    (bytes(12), CLOSED),
+    (bytes(36), CLOSED),
+]
 MESSAGES = [
     Message(Kind.SUBSCRIBE, rank=bytes(range(11)), addresses=frozenset({bytes(4), bytes(16)})),
     Message(Kind.COMPLETE, text="the kernel cannot report connections"),
@@ -48,7 +53,12 @@ def report(packet, hook=0):
 
 
 def report_seeds():
-    return [report(encode_tickle(key, numbers, with_syn=False), hook) * 2 for key, numbers in RECORDS if numbers for hook in (0, 4)]
+    return [
+        report(encode_tickle(key, numbers, with_syn=False), hook) * 2
+        for key, numbers in RECORDS
+        if numbers
+        for hook in (0, 4)
+    ]
 
 
 def client_reports(data):

@@ -101,12 +101,26 @@ def _written_and_read(config: SidecarConfig) -> None:
 
 
 def _whole() -> Json:
-    checks: list[Json] = [{"name": "w", "http_get": {"port": 80, "path": "/x", "headers": [{"name": "H", "value": "v"}]}, "period": "2s"}]
-    checks += [{"name": "t", "tcp_socket": {"port": 1}, "demotion": "Exclude"}, {"name": "e", "exec": {"command": ["true"]}}]
+    checks: list[Json] = [
+        {"name": "w", "http_get": {"port": 80, "path": "/x", "headers": [{"name": "H", "value": "v"}]}, "period": "2s"}
+    ]
+    checks += [
+        {"name": "t", "tcp_socket": {"port": 1}, "demotion": "Exclude"},
+        {"name": "e", "exec": {"command": ["true"]}},
+    ]
     strict = {"mode": "Strict", "key": KEY, "accept_keys": ["00" * 32]}
-    one = group(authentication=strict, health_checks=checks, preemption={"enabled": True, "delay": "3s"}, hook=["true", "x"])
-    two = group("old", 2, advertisement_interval="1s", authentication={"mode": "Compatible", "key": "secret", "dialect": "OpenBSD"})
-    three = group("uni", 3, authentication=strict, peers={"mode": "Unicast", "addresses": ["10.0.0.2"]}, virtual_mac=False)
+    one = group(
+        authentication=strict, health_checks=checks, preemption={"enabled": True, "delay": "3s"}, hook=["true", "x"]
+    )
+    two = group(
+        "old",
+        2,
+        advertisement_interval="1s",
+        authentication={"mode": "Compatible", "key": "secret", "dialect": "OpenBSD"},
+    )
+    three = group(
+        "uni", 3, authentication=strict, peers={"mode": "Unicast", "addresses": ["10.0.0.2"]}, virtual_mac=False
+    )
     del three["interface"]
     return {"node": "n", "generation": 7, "group": [one, two, three | {"interface_pattern": "^en"}]}
 
@@ -143,7 +157,14 @@ SETTINGS = Settings(NAME, metrics_address="", probe_port=0)
 def _carp_node() -> Json:
     shown = {"mode": "Strict", "owner": "uid-web", "sign": "key-1", "accept": ["key-0"]}
     checks = [{"name": "w", "httpGet": {"port": 80}, "period": "2s"}]
-    one = {"name": "web", "vhid": 1, "addresses": ["10.0.0.1"], "advskew": 16, "authentication": shown, "healthChecks": checks}
+    one = {
+        "name": "web",
+        "vhid": 1,
+        "addresses": ["10.0.0.1"],
+        "advskew": 16,
+        "authentication": shown,
+        "healthChecks": checks,
+    }
     metadata = {"name": NAME, "uid": "u", "generation": 3, "resourceVersion": "12"}
     spec = {"rollCall": 1, "groups": [one, one | {"name": "b", "vhid": 2}], "keys": {"version": "1", "sealed": "AAAA"}}
     return {"metadata": metadata, "spec": spec, "status": {}}
@@ -161,7 +182,11 @@ class _EveryKey(dict[KeyName, str]):
 
 def carp_node_seeds() -> list[bytes]:
     listed = {"metadata": {"resourceVersion": "12"}, "items": [_carp_node()]}
-    return [json.dumps(listed).encode(), json.dumps({"type": "MODIFIED", "object": _carp_node()}).encode(), b"\x00\x09\x03"]
+    return [
+        json.dumps(listed).encode(),
+        json.dumps({"type": "MODIFIED", "object": _carp_node()}).encode(),
+        b"\x00\x09\x03",
+    ]
 
 
 def carp_node(data: bytes) -> None:
@@ -215,7 +240,10 @@ def objects(data: bytes) -> None:
         read_event(body["event"])
         groups = (see_group(body["group"]),)
         snapshot = Snapshot(
-            groups=groups, nodes={nodes.name: nodes}, carp_nodes={carp_nodes.name: carp_nodes}, operator=read_operator(body["lease"])
+            groups=groups,
+            nodes={nodes.name: nodes},
+            carp_nodes={carp_nodes.name: carp_nodes},
+            operator=read_operator(body["lease"]),
         )
         verdict = judge(snapshot, fake.NOW)
         shown = io.StringIO()
@@ -231,7 +259,9 @@ def objects(data: bytes) -> None:
 def keepalived(data: bytes) -> None:
     """What is written can run, whatever was read."""
     with contextlib.suppress(NotKeepalived):
-        read_toml(convert("a", data.decode("utf-8", "replace"), host="a", read_files=lambda _: [("b", "priority 1")])[0])
+        read_toml(
+            convert("a", data.decode("utf-8", "replace"), host="a", read_files=lambda _: [("b", "priority 1")])[0]
+        )
 
 
 def keepalived_seeds() -> Iterator[bytes]:

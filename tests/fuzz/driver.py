@@ -9,7 +9,9 @@ import atheris
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / folder) for folder in ("tests", "sidecar", "operator")]
 
-with atheris.instrument_imports(include=["carp_protocol", "carp_common", "carp_sidecar", "carp_agent", "carp_operator"]):
+with atheris.instrument_imports(
+    include=["carp_protocol", "carp_common", "carp_sidecar", "carp_agent", "carp_operator"]
+):
     from fuzz.targets import TARGETS
 
 

@@ -25,7 +25,11 @@ TIMEOUT_S = 20.0
 def control_seeds() -> list[bytes]:
     commands = ("status", "watch", "reload", "handover", "demote", "undemote", "resign")
     requests: list[dict[str, Any]] = [{"command": command, "group": "a"} for command in commands]
-    requests += [{"command": "demote", "amount": 5}, {"command": "demote", "exclude": True}, {"command": "handover", "to": "10.0.0.2"}]
+    requests += [
+        {"command": "demote", "amount": 5},
+        {"command": "demote", "exclude": True},
+        {"command": "handover", "to": "10.0.0.2"},
+    ]
     lines = [json.dumps(one).encode() + b"\n" for one in requests]
     return [*lines, b"".join(lines), b"[" * 3000 + b"\n", b'{"command":"status","group":"\\ud800"}\n', b"\n\n{}"]
 
@@ -101,7 +105,9 @@ def http(data: bytes) -> None:
         with contextlib.suppress(OSError):
             while more := ours.recv(65_536):
                 answer += more
-    old = not re.fullmatch(rb"[A-Z]+ /[!-~]* HTTP/1\.[01]\r?", data.split(b"\n")[0])  # taken for HTTP/0.9, whose answers have no head
+    old = not re.fullmatch(
+        rb"[A-Z]+ /[!-~]* HTTP/1\.[01]\r?", data.split(b"\n")[0]
+    )  # taken for HTTP/0.9, whose answers have no head
     assert not answer or answer.startswith(b"HTTP/1.") or old, answer[:80]
 
 

@@ -57,7 +57,9 @@ def test_a_sentence_with_half_a_character_is_a_line_of_json_all_the_same() -> No
     assert json.loads(_line({"ok": False, "error": f"knows no member {HALF}"}))["error"] == f"knows no member {HALF}"
 
 
-@pytest.mark.parametrize("status", [{"members": [None]}, {"conditions": ["x"]}, {"transitions": "many"}, {"master": "node-a"}])
+@pytest.mark.parametrize(
+    "status", [{"members": [None]}, {"conditions": ["x"]}, {"transitions": "many"}, {"master": "node-a"}]
+)
 def test_a_status_of_another_shape_is_a_sentence_of_kubectl_carp(status: dict[str, Any]) -> None:
     with pytest.raises(BadObject, match="a CarpGroup cannot be read"):
         see_group({"metadata": {"name": "web"}, "spec": {}, "status": status})

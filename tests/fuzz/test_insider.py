@@ -15,7 +15,11 @@ from carp_protocol.packet import HEADER_LENGTH, Header, checksum, signed_part
 from carp_protocol.strict import Extension
 from simulation.members import PASSWORD, STRICT_KEY, Member, make_config
 
-BYTE, U32, U64 = st.integers(0, 255), st.integers(0, 2**32 - 1), st.one_of(st.integers(0, 2**64 - 1), st.sampled_from([0, 1, 2, 2**64 - 1]))
+BYTE, U32, U64 = (
+    st.integers(0, 255),
+    st.integers(0, 2**32 - 1),
+    st.one_of(st.integers(0, 2**64 - 1), st.sampled_from([0, 1, 2, 2**64 - 1])),
+)
 IDS = st.sampled_from([0, 1, 2, 3, 2**64 - 1])
 HEADERS = st.builds(Header, st.just(1), BYTE, BYTE, BYTE, U64)
 PROVISIONAL = st.none() | st.integers(0, 4095)
@@ -30,7 +34,9 @@ def strict_packet(header: Header, extension: Extension) -> bytes:
 
 def compatible_packet(header: Header) -> bytes:
     digest = CompatibleDigest(PASSWORD, 1, make_config(Mode.COMPATIBLE).addresses)
-    return Header(1, header.advskew, header.advbase, header.demotion, header.counter, digest.sign(header.counter)).encode()
+    return Header(
+        1, header.advskew, header.advbase, header.demotion, header.counter, digest.sign(header.counter)
+    ).encode()
 
 
 PACKETS: dict[Mode, st.SearchStrategy[bytes]] = {
@@ -65,4 +71,6 @@ def answer(data: Any, challenge: int) -> bytes:
     """What the member asked for, so that it believes the rest."""
     extension: Extension = data.draw(EXTENSIONS)
     fields = {"kind": extension.kind, "interval_ms": extension.interval_ms, "sender_id": 2, "generation": 0}
-    return strict_packet(data.draw(HEADERS), Extension(**fields, answer=challenge, peer_id=1, peer_counter=extension.peer_counter))  # type: ignore[arg-type]
+    return strict_packet(
+        data.draw(HEADERS), Extension(**fields, answer=challenge, peer_id=1, peer_counter=extension.peer_counter)
+    )  # type: ignore[arg-type]

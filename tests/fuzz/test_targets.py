@@ -21,7 +21,9 @@ NAMES = pytest.mark.parametrize("name", TARGETS)
 
 def kept(name: str) -> list[bytes]:
     """Regressions first, then what reaches far."""
-    return [path.read_bytes() for folder in ("regressions", "corpus") for path in sorted((HERE / folder / name).glob("*"))]
+    return [
+        path.read_bytes() for folder in ("regressions", "corpus") for path in sorted((HERE / folder / name).glob("*"))
+    ]
 
 
 def regressions() -> list[Path]:
@@ -46,13 +48,23 @@ def test_what_is_nearly_right(name: str, data: st.DataObject) -> None:
     TARGETS[name].run(data.draw(st.one_of(st.binary(max_size=200), mutated([*seeds(name), *kept(name)]))))
 
 
-@pytest.mark.skipif(importlib.util.find_spec("atheris") is None, reason="atheris has no wheel for this Python or machine")
+@pytest.mark.skipif(
+    importlib.util.find_spec("atheris") is None, reason="atheris has no wheel for this Python or machine"
+)
 @pytest.mark.parametrize("name", DRIVEN)
 @pytest.mark.slow
 def test_atheris_drives(name: str, tmp_path: Path) -> None:
     for number, seed in enumerate(seeds(name)):
         (tmp_path / str(number)).write_bytes(seed)
-    command = [sys.executable, str(HERE / "driver.py"), name, str(tmp_path), f"-runs={RUNS}", f"-artifact_prefix={tmp_path}/", "-seed=1"]
+    command = [
+        sys.executable,
+        str(HERE / "driver.py"),
+        name,
+        str(tmp_path),
+        f"-runs={RUNS}",
+        f"-artifact_prefix={tmp_path}/",
+        "-seed=1",
+    ]
     done = subprocess.run(command, capture_output=True, text=True, errors="replace", timeout=100, check=False)
     assert done.returncode == 0, done.stderr[-3000:]
     assert "cov: " in done.stderr, "nothing is watched for coverage"

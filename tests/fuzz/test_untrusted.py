@@ -88,7 +88,14 @@ def test_frames_of_captures_decode(path: Any) -> None:
 
 
 JSON = st.recursive(
-    st.one_of(st.none(), st.booleans(), st.integers(), st.floats(), st.text(max_size=20), st.sampled_from(["status", "demote", "*", "a"])),
+    st.one_of(
+        st.none(),
+        st.booleans(),
+        st.integers(),
+        st.floats(),
+        st.text(max_size=20),
+        st.sampled_from(["status", "demote", "*", "a"]),
+    ),
     lambda inner: st.one_of(st.lists(inner, max_size=3), st.dictionaries(st.text(max_size=8), inner, max_size=3)),
     max_leaves=8,
 )
@@ -99,7 +106,11 @@ REQUESTS = st.fixed_dictionaries(
 
 
 @given(
-    st.one_of(st.binary(max_size=100), JSON.map(lambda value: json.dumps(value).encode()), REQUESTS.map(lambda v: json.dumps(v).encode()))
+    st.one_of(
+        st.binary(max_size=100),
+        JSON.map(lambda value: json.dumps(value).encode()),
+        REQUESTS.map(lambda v: json.dumps(v).encode()),
+    )
 )
 @example(b"[" * 60_000)
 @example(b'{"command":"demote","group":"a","amount":' + b"9" * 5000 + b"}")
@@ -125,7 +136,9 @@ def test_engines_live_on(mode: Mode, data: st.DataObject) -> None:
     """An engine in any state, fed what is nearly right: it raises nothing, keeps a deadline, and does not spin."""
     member = Member.make(3, mode, advskew=50)
     steps: dict[str, Callable[[], object]] = {
-        "mutate": lambda: member.hear(data.draw(st.one_of(mutated(SAID[mode]), mutated(SAID[mode]).map(with_checksum))), 1),
+        "mutate": lambda: member.hear(
+            data.draw(st.one_of(mutated(SAID[mode]), mutated(SAID[mode]).map(with_checksum))), 1
+        ),
         "replay": lambda: member.hear(data.draw(st.sampled_from(SAID[mode])), data.draw(st.integers(1, 5))),
         "invent": lambda: member.hear(data.draw(st.binary(max_size=120)), 1, own_address=data.draw(st.booleans())),
         "wait": lambda: member.advance(data.draw(st.sampled_from([0.001, 0.02, 0.5, 4.0]))),

@@ -37,7 +37,12 @@ def frames() -> list[bytes]:
     said = Member.make().start().packets()[0]
     ours = [AdvertHeader(MAC, source).frame(said) for source in SOURCES]
     ours += [arp_request(MAC, "10.0.0.1", GROUP_ADDRESS), gratuitous_arp_reply(MAC, GROUP_ADDRESS)]
-    return [*captured, *ours, neighbor_solicitation(MAC, "fe80::1", "fe80::2"), unsolicited_neighbor_advert(MAC, "fe80::2", router=True)]
+    return [
+        *captured,
+        *ours,
+        neighbor_solicitation(MAC, "fe80::1", "fe80::2"),
+        unsolicited_neighbor_advert(MAC, "fe80::2", router=True),
+    ]
 
 
 def frame(data: bytes) -> None:
@@ -87,7 +92,9 @@ def strict_payloads() -> Iterable[bytes]:
 
 
 def compatible_payloads() -> Iterable[bytes]:
-    yield from (AdvertHeader(MAC, source).frame(payload) for source in SOURCES for payload in genuine(Mode.COMPATIBLE)[:2])
+    yield from (
+        AdvertHeader(MAC, source).frame(payload) for source in SOURCES for payload in genuine(Mode.COMPATIBLE)[:2]
+    )
 
 
 def _engine_state(member: Member) -> tuple[Any, ...]:
@@ -134,7 +141,9 @@ def compatible(data: bytes) -> None:
             found = decode_untrusted(heard.payload, source=heard.source, destination=heard.destination)
             signed = found.digest == _digest().sign(found.counter)
             known = [decode_untrusted(one) for one in genuine(Mode.COMPATIBLE)]
-            assert not signed or (found.counter, found.digest) in [(one.counter, one.digest) for one in known], "a digest was forged"
+            assert not signed or (found.counter, found.digest) in [(one.counter, one.digest) for one in known], (
+                "a digest was forged"
+            )
     _hear(data, Mode.COMPATIBLE, signed)
 
 

@@ -84,7 +84,11 @@ def test_a_freebsd_backup_is_no_address_conflict(lab):
     with objector(lab, answers_probes=False) as senders:
         member = beside_freebsd(lab).start()
         member.wait_state("MASTER")
-        wait_until(lambda: VIP4 in senders and "0.0.0.0" in senders[senders.index(VIP4) :], 15, "the master asks after the objection")
+        wait_until(
+            lambda: VIP4 in senders and "0.0.0.0" in senders[senders.index(VIP4) :],
+            15,
+            "the master asks after the objection",
+        )
         stays([member], ["MASTER"], 2.5)
         assert member.group()["address_conflicts"] == 0
 
@@ -105,14 +109,18 @@ def test_clients_learn_the_mac_of_a_freebsd_that_takes_an_ipv6_address(lab):
     with Capture(client, "eth0") as wire, master(lab, "freebsd-ipv6"):
         wait_until(lambda: VIRTUAL_MAC in client.run("ip", "neigh", "show", VIP6), 15, "the client has the virtual MAC")
     from_virtual_mac = [frame for frame in wire.frames() if frame.source_mac == VIRTUAL_MAC]
-    assert {frame.destination_mac for frame in from_virtual_mac} == {"33:33:00:00:00:12"}, "switches would send its traffic to us"
+    assert {frame.destination_mac for frame in from_virtual_mac} == {"33:33:00:00:00:12"}, (
+        "switches would send its traffic to us"
+    )
 
 
 @pytest.mark.acceptance
 def test_the_status_names_a_forgotten_address_and_then_a_tie(lab):
     member = beside_freebsd(lab, addresses=[VIP4, "10.77.0.101"], advskew=0)
     with master(lab, "freebsd-ipv4"):
-        member.start().wait_for(lambda one: "same password, but lacks 10.77.0.101" in str(one["warnings"]), "names the address")
+        member.start().wait_for(
+            lambda one: "same password, but lacks 10.77.0.101" in str(one["warnings"]), "names the address"
+        )
         assert "lacks 10.77.0.101" in member.cli("status", "web").stdout
         member.configure([compatible(member, advskew=0)])
         member.request("reload")
@@ -129,9 +137,13 @@ def test_only_the_first_copy_has_the_virtual_mac_and_a_bsd_with_the_former_list_
     with Capture(lab["a"].namespace, "eth0") as wire:
         wait_until(lambda: len(wire.adverts()) >= 12, 15, "three adverts arrive")
         member.signal(signal.SIGKILL)
-        wait_until(lambda: sum(advert.bow_out for advert in wire.adverts()) >= 4, 15, "the guardian bows out with both lists")
+        wait_until(
+            lambda: sum(advert.bow_out for advert in wire.adverts()) >= 4, 15, "the guardian bows out with both lists"
+        )
     counter = wire.adverts()[5].counter
-    copies = [(one.frame.source_mac == VIRTUAL_MAC, one.frame.ethertype) for one in wire.adverts() if one.counter == counter]
+    copies = [
+        (one.frame.source_mac == VIRTUAL_MAC, one.frame.ethertype) for one in wire.adverts() if one.counter == counter
+    ]
     assert copies == [(True, 0x0800), (False, 0x0800), (False, 0x86DD), (False, 0x86DD)]
 
 

@@ -50,7 +50,9 @@ def test_a_move_from_keepalived_and_back_never_has_two_owners(lab: Lab, use_vmac
     hosts = lab["a"], lab["b"]
     old, new = [], []
     for host, priority in zip(hosts, (150, 100), strict=True):
-        host.namespace.start([sys.executable, "-m", "http.server", "80", "--directory", str(lab.directory)], lab.directory / "web-server")
+        host.namespace.start(
+            [sys.executable, "-m", "http.server", "80", "--directory", str(lab.directory)], lab.directory / "web-server"
+        )
         peer = Keepalived(host, lab.directory, VIP4)
         text = KEEPALIVED_CONF.replace("priority 150", f"priority {priority}")
         peer.configure(text.replace("interface eth0", "interface eth0\n  use_vmac") if use_vmac else text)
@@ -69,7 +71,9 @@ def test_a_move_from_keepalived_and_back_never_has_two_owners(lab: Lab, use_vmac
         old[1].stop()
         new[0].start().wait_state("MASTER")
         old[0].stop()
-        new[1].start().wait_for(lambda one: one["master"] and one["health_checks"][0]["passing"], "follows the master and is healthy")
+        new[1].start().wait_for(
+            lambda one: one["master"] and one["health_checks"][0]["passing"], "follows the master and is healthy"
+        )
         prober.wait_answering()
         moved = time.monotonic()
         new[1].stop()
@@ -85,7 +89,11 @@ def test_a_move_from_keepalived_and_back_never_has_two_owners(lab: Lab, use_vmac
         sighting, result = witness.sighting(began), prober.stop()
     assert sighting.two_hosts_ms == 0
     assert sighting.answering["b"] == []
-    goal("outage on the way to kubecarp", max((lost for _, lost in result.between(began, moved)), default=0), limit_ms=250)
+    goal(
+        "outage on the way to kubecarp",
+        max((lost for _, lost in result.between(began, moved)), default=0),
+        limit_ms=250,
+    )
     goal("outage on the way back", max((lost for _, lost in result.between(moved, returned)), default=0), limit_ms=2000)
 
 

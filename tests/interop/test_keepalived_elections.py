@@ -79,7 +79,10 @@ def configuration(host, broken):
 
 def masters(lab):
     held = {host: lab[host].held_addresses() for host in "ab"}
-    return {name: "".join(host for host in held if f"10.77.0.{number}" in held[host]) for number, name in enumerate(CASES, 101)}
+    return {
+        name: "".join(host for host in held if f"10.77.0.{number}" in held[host])
+        for number, name in enumerate(CASES, 101)
+    }
 
 
 def expect(old, new, phase):
@@ -114,7 +117,9 @@ def start(old, new, host, text):
 def test_the_same_files_elect_the_same_masters(lab):
     with Lab.simple(2) as old:
         start(old, lab, "a", configuration("a", lab.directory / "broken"))
-        wait_until(lambda: all([*masters(old).values(), *masters(lab).values()]), 30, "host a has all addresses", every_s=0.3)
+        wait_until(
+            lambda: all([*masters(old).values(), *masters(lab).values()]), 30, "host a has all addresses", every_s=0.3
+        )
         start(old, lab, "b", configuration("b", lab.directory / "broken"))
         expect(old, lab, 0)
 

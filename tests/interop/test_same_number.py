@@ -35,18 +35,25 @@ def start_gateway(lab):
 
 
 def wait_virtual_master(sidecar):
-    sidecar.wait_for(lambda web: web["virtual_mac"] and web["state"] == "MASTER" and not web["warnings"], "has the virtual MAC")
+    sidecar.wait_for(
+        lambda web: web["virtual_mac"] and web["state"] == "MASTER" and not web["warnings"], "has the virtual MAC"
+    )
 
 
 def wait_given_way(sidecar, protocol):
-    sidecar.wait_for(lambda web: not web["virtual_mac"] and f"number 1 with {protocol}" in str(web["warnings"]), "gives way")
+    sidecar.wait_for(
+        lambda web: not web["virtual_mac"] and f"number 1 with {protocol}" in str(web["warnings"]), "gives way"
+    )
 
 
 @pytest.mark.acceptance
 def test_a_gateway_with_the_same_number_loses_no_packet(lab):
     """Both members remember the MAC. When the second one starts, the adverts of the first have silenced keepalived."""
     start_gateway(lab)
-    members = [member(lab, "a", remembers=True, advskew=50), member(lab, "b", remembers=True, preemption={"enabled": True})]
+    members = [
+        member(lab, "a", remembers=True, advskew=50),
+        member(lab, "b", remembers=True, preemption={"enabled": True}),
+    ]
     with Prober(lab.client, GATEWAY, every_ms=10) as prober, Capture(lab["c"].namespace, "eth0") as wire:
         prober.wait_answering()
         for sidecar in members:

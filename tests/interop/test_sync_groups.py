@@ -37,7 +37,10 @@ def kubecarp(lab: Lab, name: str, priority: int) -> Sidecar:
 def keepalived(lab: Lab, name: str, priority: int) -> Keepalived:
     member = Keepalived(lab[name], lab.directory, *INTERFACES.values())
     numbered = enumerate(INTERFACES.items(), 1)
-    instances = [_INSTANCE.format(interface=one, number=vhid, priority=priority, address=address) for vhid, (one, address) in numbered]
+    instances = [
+        _INSTANCE.format(interface=one, number=vhid, priority=priority, address=address)
+        for vhid, (one, address) in numbered
+    ]
     member.configure("".join([f"vrrp_sync_group pair {{ group {{ {' '.join(INTERFACES)} }} }}\n", *instances]))
     return member
 
@@ -65,4 +68,8 @@ def test_both_networks_are_back_sooner_than_with_keepalived(goal) -> None:
         ours.append(outage_s(kubecarp))
         theirs.append(outage_s(keepalived))
     assert statistics.median(ours) < statistics.median(theirs), (ours, theirs)
-    goal("outage, beside half that of keepalived", statistics.median(ours) * 1000, limit_ms=statistics.median(theirs) * 1000 / 2)
+    goal(
+        "outage, beside half that of keepalived",
+        statistics.median(ours) * 1000,
+        limit_ms=statistics.median(theirs) * 1000 / 2,
+    )

@@ -43,7 +43,11 @@ def fail(lab: Lab, member: Sidecar | Ucarp, ending: str) -> None:
 
 def wait_holder(lab: Lab, holder: str, other: str) -> None:
     """Until one has the address and the other has not: ucarp says what it is before it starts the script that makes it so."""
-    wait_until(lambda: (lab[holder].held_addresses(), lab[other].held_addresses()) == ([VIP4], []), 15, f"{holder} alone has the address")
+    wait_until(
+        lambda: (lab[holder].held_addresses(), lab[other].held_addresses()) == ([VIP4], []),
+        15,
+        f"{holder} alone has the address",
+    )
 
 
 def watch_failover(lab: Lab, master: Sidecar | Ucarp, ending: str, wait_successor: Callable[[], object]) -> ProbeResult:
@@ -78,7 +82,9 @@ def test_kubecarp_takes_over_from_ucarp(lab: Lab, ending: str, goal) -> None:
     master.wait_state("MASTER", UCARP_PATIENCE_S)
     heard = backup.start().wait_for(lambda one: one["master"] is not None, "hears ucarp")
     assert heard["master"]["source"] == lab["a"].address()
-    later = backup.wait_for(lambda one: one["adverts"]["received"] >= heard["adverts"]["received"] + 2, "goes on hearing it")
+    later = backup.wait_for(
+        lambda one: one["adverts"]["received"] >= heard["adverts"]["received"] + 2, "goes on hearing it"
+    )
     assert (later["state"], later["adverts"]["rejected"]) == ("BACKUP", {})
     result = watch_failover(lab, master, ending, lambda: backup.wait_state("MASTER"))
     assert result.ttls == [lab["a"].ttl, lab["b"].ttl]

@@ -13,7 +13,13 @@ from typing import Any
 
 Json = dict[str, Any]
 
-_TYPES: dict[str, tuple[type, ...]] = {"string": (str,), "integer": (int,), "boolean": (bool,), "object": (dict,), "array": (list,)}
+_TYPES: dict[str, tuple[type, ...]] = {
+    "string": (str,),
+    "integer": (int,),
+    "boolean": (bool,),
+    "object": (dict,),
+    "array": (list,),
+}
 
 
 class Refused(Exception):
@@ -23,10 +29,18 @@ class Refused(Exception):
 def admit(schema: Json, value: Any, path: str = "") -> Any:
     """The value as it is stored; raises Refused."""
     if schema.get("x-kubernetes-int-or-string"):
-        _require(isinstance(value, int | str) and not isinstance(value, bool), path, f"{value!r} is neither an integer nor a string")
+        _require(
+            isinstance(value, int | str) and not isinstance(value, bool),
+            path,
+            f"{value!r} is neither an integer nor a string",
+        )
         return value
     kind = schema["type"]
-    _require(isinstance(value, _TYPES[kind]) and isinstance(value, bool) == (kind == "boolean"), path, f"{value!r} is not of type {kind}")
+    _require(
+        isinstance(value, _TYPES[kind]) and isinstance(value, bool) == (kind == "boolean"),
+        path,
+        f"{value!r} is not of type {kind}",
+    )
     match kind:
         case "object":
             return _admit_object(schema, value, path)
@@ -35,7 +49,9 @@ def admit(schema: Json, value: Any, path: str = "") -> Any:
         case "string":
             _check_string(schema, value, path)
         case "integer":
-            _require(schema.get("minimum", value) <= value <= schema.get("maximum", value), path, f"{value} is out of range")
+            _require(
+                schema.get("minimum", value) <= value <= schema.get("maximum", value), path, f"{value} is out of range"
+            )
     return value
 
 
@@ -69,10 +85,14 @@ def _admit_array(schema: Json, value: list[Any], path: str) -> list[Any]:
 
 def _check_string(schema: Json, value: str, path: str) -> None:
     _require(
-        schema.get("minLength", 0) <= len(value) <= schema.get("maxLength", len(value)), path, f"{value!r} has {len(value)} characters"
+        schema.get("minLength", 0) <= len(value) <= schema.get("maxLength", len(value)),
+        path,
+        f"{value!r} has {len(value)} characters",
     )
     _require("enum" not in schema or value in schema["enum"], path, f"{value!r} is not one of {schema.get('enum')}")
-    _require("pattern" not in schema or re.search(schema["pattern"], value) is not None, path, f"{value!r} does not match")
+    _require(
+        "pattern" not in schema or re.search(schema["pattern"], value) is not None, path, f"{value!r} does not match"
+    )
     if schema.get("format") == "date-time":
         try:
             aware = datetime.fromisoformat(value).tzinfo is not None and value[10] == "T"

@@ -23,7 +23,9 @@ CHECKSUM_AT, DIGEST_AT, HEADER_LENGTH = 6, 16, 36
 def overheard(host: Host, vhid: int = 1, timeout_s: float = 15.0) -> bytes:
     """The next advert of a master, as a frame."""
     with Capture(host.namespace, host.port().interface) as wire:
-        return wire.wait_for_advert(lambda advert: advert.vhid == vhid and advert.claims_mastership, timeout_s).frame.data
+        return wire.wait_for_advert(
+            lambda advert: advert.vhid == vhid and advert.claims_mastership, timeout_s
+        ).frame.data
 
 
 def sum_of(data: bytes) -> bytes:
@@ -71,7 +73,9 @@ class Flood:
 
     def __init__(self, host: Host, frames: Sequence[bytes], seconds: float, per_s: int = 0) -> None:
         argv = [sys.executable, str(PROGRAM), host.port().interface, str(seconds), str(per_s)]
-        self._process = subprocess.Popen(host.namespace.command(argv), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self._process = subprocess.Popen(
+            host.namespace.command(argv), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
         self._seconds = seconds
         self._frames = frames
         self.sent, self.lasted_s = 0, 0.0
@@ -84,7 +88,9 @@ class Flood:
         assert self._process.stdout.readline() == "ready\n"
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         assert self._process.stdout is not None
         if error:
             self._process.kill()

@@ -64,9 +64,15 @@ class Baseline:
 
     def _delete(self, one: Kept, meta: Json) -> None:
         collection, _, plural = one.collection.rpartition("/")
-        path = f"{collection}/namespaces/{one.namespace}/{plural}/{one.name}" if one.namespace else f"{one.collection}/{one.name}"
+        path = (
+            f"{collection}/namespaces/{one.namespace}/{plural}/{one.name}"
+            if one.namespace
+            else f"{one.collection}/{one.name}"
+        )
         try:
-            if meta.get("finalizers") and plural != "customresourcedefinitions":  # whoever set them has ended with the test
+            if (
+                meta.get("finalizers") and plural != "customresourcedefinitions"
+            ):  # whoever set them has ended with the test
                 self._client.request("PATCH", path, {"metadata": {"finalizers": None}}, "application/merge-patch+json")
             self._client.request("DELETE", path, propagationPolicy="Background", gracePeriodSeconds="0")
         except ApiError as error:
@@ -81,7 +87,9 @@ class Baseline:
 
     def _listed(self, collection: str) -> list[Json]:
         try:
-            return [item["metadata"] for item in self._client.request("GET", collection, accept=METADATA)["items"] or ()]
+            return [
+                item["metadata"] for item in self._client.request("GET", collection, accept=METADATA)["items"] or ()
+            ]
         except ApiError as error:
             if error.status != http.client.NOT_FOUND:  # a CRD that is going
                 raise

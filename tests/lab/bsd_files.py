@@ -119,7 +119,9 @@ _SPEC = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["propert
 
 def read_groups(documents):
     """The groups as the sidecar reads them. A password that the user still has to write is "missing"."""
-    config = read_document(tomllib.loads(documents.text), load_key=lambda path: documents.secrets.get(PurePath(path).name, b"missing"))
+    config = read_document(
+        tomllib.loads(documents.text), load_key=lambda path: documents.secrets.get(PurePath(path).name, b"missing")
+    )
     return config.groups
 
 

@@ -140,7 +140,9 @@ class Capture:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         self.stop()
 
     def stop(self) -> None:
@@ -166,7 +168,9 @@ class Capture:
         found = (parse_carp(frame) for frame in self.frames(since_s))
         return [advert for advert in found if advert is not None and vhid in (None, advert.vhid)]
 
-    def wait_for_advert(self, wanted: Callable[[CarpFrame], bool] = lambda _: True, timeout_s: float = 10.0) -> CarpFrame:
+    def wait_for_advert(
+        self, wanted: Callable[[CarpFrame], bool] = lambda _: True, timeout_s: float = 10.0
+    ) -> CarpFrame:
         """The first advert after this call that satisfies ``wanted``."""
         called, deadline, seen = time.monotonic(), time.monotonic() + timeout_s, len(self._frames)
         while time.monotonic() < deadline:
@@ -186,7 +190,9 @@ class Capture:
             out.write(struct.pack("=IHHiIII", NANOSECOND_PCAP, 2, 4, 0, 0, SNAPLEN, 1))
             for frame in self.frames():
                 seconds, rest = divmod(frame.time_s + offset, 1)
-                out.write(struct.pack("=IIII", int(seconds), int(rest * 1e9), len(frame.data), len(frame.data)) + frame.data)
+                out.write(
+                    struct.pack("=IIII", int(seconds), int(rest * 1e9), len(frame.data), len(frame.data)) + frame.data
+                )
 
 
 def inject(namespace: Namespace, interface: str, frames: Iterable[bytes]) -> None:
@@ -200,4 +206,8 @@ def inject(namespace: Namespace, interface: str, frames: Iterable[bytes]) -> Non
 def gratuitous_arp(address: str, mac: str) -> bytes:
     """A broadcast ARP request by which ``mac`` claims ``address``."""
     sender, ip = bytes.fromhex(mac.replace(":", "")), ip_address(address).packed
-    return b"\xff" * 6 + sender + struct.pack("!HHHBBH6s4s6s4s", ETH_P_ARP, 1, ETH_P_IPV4, 6, 4, 1, sender, ip, bytes(6), ip)
+    return (
+        b"\xff" * 6
+        + sender
+        + struct.pack("!HHHBBH6s4s6s4s", ETH_P_ARP, 1, ETH_P_IPV4, 6, 4, 1, sender, ip, bytes(6), ip)
+    )

@@ -57,5 +57,13 @@ def take_picture(page: str, picture: Path, *, dark: bool = False, width: int = 1
 
 def _chromium(dark: bool, width: int, *arguments: str, height: int = 800) -> str:
     scheme = f"--blink-settings=preferredColorScheme={0 if dark else 1}"
-    command = ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars", f"--window-size={width},{height}", scheme]
+    command = [
+        "chromium",
+        "--headless",
+        "--no-sandbox",
+        "--disable-gpu",
+        "--hide-scrollbars",
+        f"--window-size={width},{height}",
+        scheme,
+    ]
     return subprocess.run([*command, *arguments], capture_output=True, text=True, timeout=TIMEOUT_S, check=True).stdout

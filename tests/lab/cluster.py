@@ -85,7 +85,9 @@ class KubeMember:
             "KUBERNETES_SERVICE_HOST": "10.77.0.250",
             "KUBERNETES_SERVICE_PORT": str(PORT),
         }
-        self._agent = self.host.namespace.start(["unshare", "--mount", str(AS_AGENT), *folders, *argv], self.log_path, environment)
+        self._agent = self.host.namespace.start(
+            ["unshare", "--mount", str(AS_AGENT), *folders, *argv], self.log_path, environment
+        )
         return self
 
     @property
@@ -130,7 +132,9 @@ class KubeMember:
 class Cluster:
     """Three nodes a, b, c of a lab; started when it is made, gone with the lab."""
 
-    def __init__(self, plane: ControlPlane, lab: Lab, hosts: Sequence[str] = ("a", "b", "c"), *, operator: bool = True) -> None:
+    def __init__(
+        self, plane: ControlPlane, lab: Lab, hosts: Sequence[str] = ("a", "b", "c"), *, operator: bool = True
+    ) -> None:
         self.plane = plane
         self.lab = lab
         self.api = plane.api
@@ -153,7 +157,9 @@ class Cluster:
             self.wait_reported()
 
     def _operator_kubeconfig(self) -> Path:
-        return self.plane.kubeconfig(self.lab.directory / "operator.conf", self.plane.token(OPERATOR_ACCOUNT, NAMESPACE))
+        return self.plane.kubeconfig(
+            self.lab.directory / "operator.conf", self.plane.token(OPERATOR_ACCOUNT, NAMESPACE)
+        )
 
     def add(self, name: str) -> KubeMember:
         """Start one more node."""

@@ -59,7 +59,9 @@ def ask(*words: str) -> str:
             raise LabError("no cluster is up; `make cluster` starts one") from None
         connection.sendall(json.dumps(words).encode())
         connection.shutdown(socket.SHUT_WR)
-        answer: dict[str, str] = json.loads(b"".join(iter(lambda: connection.recv(4096), b"")) or b'{"error": "it ended"}')
+        answer: dict[str, str] = json.loads(
+            b"".join(iter(lambda: connection.recv(4096), b"")) or b'{"error": "it ended"}'
+        )
     if "error" in answer:
         raise LabError(answer["error"])
     return answer["said"]
@@ -108,7 +110,9 @@ def hold(cni: str, folder: str) -> None:
 
     with contextlib.ExitStack() as stack:
         try:
-            cluster = stack.enter_context(contextlib.closing(RealCluster(packages=False, say=say, network=choose_network(cni, folder))))
+            cluster = stack.enter_context(
+                contextlib.closing(RealCluster(packages=False, say=say, network=choose_network(cni, folder)))
+            )
             say("helm install: operator, and agent and sidecar on each node")
             cluster.install()
             group = yaml.safe_load(EXAMPLE.read_text())
@@ -156,7 +160,10 @@ def _serve(cluster: "RealCluster") -> None:
         words: list[str] = []
         while words[:1] != ["down"]:
             connection, _ = listener.accept()
-            with connection, contextlib.suppress(OSError, ValueError):  # whoever asked has gone, or talks nonsense: the cluster stays
+            with (
+                connection,
+                contextlib.suppress(OSError, ValueError),
+            ):  # whoever asked has gone, or talks nonsense: the cluster stays
                 connection.settimeout(5)
                 words = json.loads(b"".join(iter(lambda: connection.recv(4096), b"")) or b"[]")  # noqa: B023  called at once
                 connection.sendall(json.dumps(_answer(cluster, words)).encode())

@@ -51,8 +51,23 @@ class Plugin(PodNetwork):
 
     def prepare(self, plane, nodes):
         if "crds" in self.files:
-            plane.run("kubectl", "create", "--validate=false", "--recursive", f"--filename={self.folder}/crds/", timeout_s=APPLY_S)
-            plane.run("kubectl", "wait", "--for=condition=Established", "crd", "--all", f"--timeout={APPLY_S}s", timeout_s=APPLY_S)
+            plane.run(
+                "kubectl",
+                "create",
+                "--validate=false",
+                "--recursive",
+                f"--filename={self.folder}/crds/",
+                timeout_s=APPLY_S,
+            )
+            plane.run(
+                "kubectl",
+                "wait",
+                "--for=condition=Established",
+                "crd",
+                "--all",
+                f"--timeout={APPLY_S}s",
+                timeout_s=APPLY_S,
+            )
 
     def routes(self, node):
         return []
@@ -104,7 +119,11 @@ class Calico(Plugin):
         return [*super().executables(), self.folder / "calico", self.folder / "calico-ipam"]
 
     def configuration(self, plane, node):
-        cluster = {"datastore_type": "kubernetes", "nodename": node.name, "kubernetes": {"kubeconfig": str(plane.admin)}}
+        cluster = {
+            "datastore_type": "kubernetes",
+            "nodename": node.name,
+            "kubernetes": {"kubeconfig": str(plane.admin)},
+        }
         return {"type": "calico", "ipam": {"type": "calico-ipam"}, "policy": {"type": "k8s"}} | cluster
 
     def daemons(self, plane, node):
@@ -134,10 +153,22 @@ class Calico(Plugin):
             return {"apiVersion": "crd.projectcalico.org/v1", "kind": kind, "metadata": metadata, "spec": spec}
 
         def endpoints(name):
-            return [body("HostEndpoint", node.name, node=node.name, interfaceName=name, expectedIPs=[node.address]) for node in nodes]
+            return [
+                body("HostEndpoint", node.name, node=node.name, interfaceName=name, expectedIPs=[node.address])
+                for node in nodes
+            ]
 
-        deny = {"action": "Deny", "protocol": "TCP", "source": {"nets": [f"{client}/32"]}, "destination": {"ports": [port]}}
-        rules = {"types": ["Ingress", "Egress"], "ingress": [deny, {"action": "Allow"}], "egress": [{"action": "Allow"}]}
+        deny = {
+            "action": "Deny",
+            "protocol": "TCP",
+            "source": {"nets": [f"{client}/32"]},
+            "destination": {"ports": [port]},
+        }
+        rules = {
+            "types": ["Ingress", "Egress"],
+            "ingress": [deny, {"action": "Allow"}],
+            "egress": [{"action": "Allow"}],
+        }
         policy = body("GlobalNetworkPolicy", "hosts", selector="has(host)", tier="default", **rules)
         return {f"host policy on {interface}": [policy, *endpoints(interface)] for interface in ("*", "eth0")}
 
@@ -154,13 +185,26 @@ class Cilium(Plugin):
     """IPv6 is off by default, and the host firewall then drops all of it."""
     launcher = ("sh", "-c", 'echo 0 >/sys/fs/cgroup/cgroup.procs && exec "$@"', "sh")
     """Cilium translates Services in the sockets of the node's cgroup."""
-    WITHOUT = ("hubble", "l7-proxy", "gops", "health-checking", "endpoint-health-checking", "dynamic-config", "drift-checker")
+    WITHOUT = (
+        "hubble",
+        "l7-proxy",
+        "gops",
+        "health-checking",
+        "endpoint-health-checking",
+        "dynamic-config",
+        "drift-checker",
+    )
     """These need further programs, certificates or objects."""
 
     def prepare(self, plane, nodes):
         super().prepare(plane, nodes)
         values = f"hostFirewall.enabled=true,kubeProxyReplacement={json.dumps(not self.with_kube_proxy)}"
-        template = ["template", f"{self.folder}/chart/", "--show-only=templates/cilium-configmap.yaml", "--namespace=kube-system"]
+        template = [
+            "template",
+            f"{self.folder}/chart/",
+            "--show-only=templates/cilium-configmap.yaml",
+            "--namespace=kube-system",
+        ]
         config_map = yaml.safe_load(plane.run("helm4", *template, f"--set={values}", timeout_s=APPLY_S))
         config_map["data"] |= {f"enable-{part}": "false" for part in self.WITHOUT} | {
             "ipam": "kubernetes",  # the default needs Cilium's operator
@@ -182,14 +226,25 @@ class Cilium(Plugin):
         return {"type": "cilium-cni"}
 
     def daemons(self, plane, node):
-        script = 'mkdir -p /var/lib/cilium && cp -rL "$1/bpf" /var/lib/cilium && exec cilium-agent --config-dir="$2/cilium"'
+        script = (
+            'mkdir -p /var/lib/cilium && cp -rL "$1/bpf" /var/lib/cilium && exec cilium-agent --config-dir="$2/cilium"'
+        )
         environment = {"K8S_NODE_NAME": node.name, "CILIUM_K8S_NAMESPACE": "kube-system"}
-        return {"cilium-agent": self._confined(environment, "sh", "-c", script, "sh", str(self.folder), str(plane.directory))}
+        return {
+            "cilium-agent": self._confined(
+                environment, "sh", "-c", script, "sh", str(self.folder), str(plane.directory)
+            )
+        }
 
     def host_policies(self, nodes, client, port):
         deny = {"fromCIDR": [f"{client}/32"], "toPorts": [{"ports": [{"port": str(port), "protocol": "TCP"}]}]}
         spec = {"nodeSelector": {}, "ingress": [{"fromEntities": ["all"]}], "ingressDeny": [deny]}
-        policy = {"apiVersion": "cilium.io/v2", "kind": "CiliumClusterwideNetworkPolicy", "metadata": {"name": "hosts"}, "spec": spec}
+        policy = {
+            "apiVersion": "cilium.io/v2",
+            "kind": "CiliumClusterwideNetworkPolicy",
+            "metadata": {"name": "hosts"},
+            "spec": spec,
+        }
         return {"host policy": [policy]}
 
 
@@ -209,7 +264,9 @@ def choose_network(name, folder, default=PodNetwork):
     if name not in PLUGINS:
         raise LabError(f"CNI is {name!r}. Set it to one of {', '.join(PLUGINS)}.")
     if not folder:
-        raise LabError(f"CNI={name} needs the plugin's programs. Set CNI_FOLDER to a folder with {', '.join(PLUGINS[name].files)}.")
+        raise LabError(
+            f"CNI={name} needs the plugin's programs. Set CNI_FOLDER to a folder with {', '.join(PLUGINS[name].files)}."
+        )
     network = PLUGINS[name](Path(folder).expanduser().resolve())
     network.check()
     return network

@@ -218,7 +218,10 @@ class Transfers(Repeating):
 
     def carried(self):
         """The bytes that have arrived so far."""
-        infos = (connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_IN_TCP_INFO.size) for connection in self._open)
+        infos = (
+            connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_IN_TCP_INFO.size)
+            for connection in self._open
+        )
         return sum(sum(_BYTES_IN_TCP_INFO.unpack(info)) for info in infos)
 
     def _step(self):
@@ -229,5 +232,7 @@ class Transfers(Repeating):
 
     def _close(self):
         for connection in self._open:
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # discards what is not sent yet
+            connection.setsockopt(
+                socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
+            )  # discards what is not sent yet
             connection.close()

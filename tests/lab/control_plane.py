@@ -66,7 +66,12 @@ class ControlPlane:
     """
 
     def __init__(
-        self, crds: Sequence[Mapping[str, Any]] = (), *, for_kubelets: bool = False, names: Sequence[str] = (), dual_stack: bool = False
+        self,
+        crds: Sequence[Mapping[str, Any]] = (),
+        *,
+        for_kubelets: bool = False,
+        names: Sequence[str] = (),
+        dual_stack: bool = False,
     ) -> None:
         self._service_ranges = "10.96.0.0/16,fd96::/112" if dual_stack else "10.96.0.0/16"
         self._for_kubelets = for_kubelets
@@ -143,7 +148,9 @@ class ControlPlane:
     def _check_alive(self) -> None:
         for program, process in self._processes.items():
             if process.poll() is not None:
-                raise LabError(f"{program} ended with {process.returncode}:\n{self.log_path(program).read_text(errors='replace')[-3000:]}")
+                raise LabError(
+                    f"{program} ended with {process.returncode}:\n{self.log_path(program).read_text(errors='replace')[-3000:]}"
+                )
 
     def api_server_settings(self, address: str = ADDRESS, etcd: str = ETCD) -> dict[str, Any]:
         """The flags of an API server at ``address``, without dashes."""
@@ -172,7 +179,10 @@ class ControlPlane:
         return settings | {"disable-admission-plugins": "TaintNodesByCondition"}
 
     def _start_api_server(self) -> None:
-        settings = self.api_server_settings() | {"audit-policy-file": self._audit_policy, "audit-log-path": self._audit_log}
+        settings = self.api_server_settings() | {
+            "audit-policy-file": self._audit_policy,
+            "audit-log-path": self._audit_log,
+        }
         self._start("kube-apiserver", [f"--{name}={value}" for name, value in settings.items()])
         wait_until(self._is_ready, READY_S, "kube-apiserver is ready", 0.05)
 
@@ -294,7 +304,9 @@ class ControlPlane:
             raise
         return connection
 
-    def _client(self, files: tuple[Path, Path] | None, token: str = "", timeout_s: float = COMMAND_TIMEOUT_S) -> KubeClient:
+    def _client(
+        self, files: tuple[Path, Path] | None, token: str = "", timeout_s: float = COMMAND_TIMEOUT_S
+    ) -> KubeClient:
         return KubeClient(lambda: self._connect(files, timeout_s), token)
 
     def client(self, token: str, timeout_s: float = COMMAND_TIMEOUT_S) -> KubeClient:
@@ -307,10 +319,14 @@ class ControlPlane:
         """Run kubectl as the administrator, and return what it printed; LabError, with what it said, when it fails."""
         return self.run("kubectl", *argv, stdin=stdin, check=check)
 
-    def run(self, program: str, *argv: str, stdin: str = "", check: bool = True, timeout_s: float = COMMAND_TIMEOUT_S) -> str:
+    def run(
+        self, program: str, *argv: str, stdin: str = "", check: bool = True, timeout_s: float = COMMAND_TIMEOUT_S
+    ) -> str:
         """The same for kubectl, helm3 or helm4."""
         environment = [f"HOME={self.directory}", f"KUBECONFIG={self._local_admin}"]
-        return self.namespace.run("env", *environment, str(_path(program)), *argv, stdin=stdin, check=check, timeout_s=timeout_s)
+        return self.namespace.run(
+            "env", *environment, str(_path(program)), *argv, stdin=stdin, check=check, timeout_s=timeout_s
+        )
 
     def token(self, service_account: str, namespace: str, pod: str = "", seconds: int = 3600) -> str:
         """A token, bound to ``pod`` if one is named: then it names the Pod's node as well."""
@@ -323,10 +339,16 @@ class ControlPlane:
         token: str = self.api.request("POST", path, request)["status"]["token"]
         return token
 
-    def credentials(self, directory: Path, service_account: str, namespace: str, pod: str = "", seconds: int = 3600) -> Path:
+    def credentials(
+        self, directory: Path, service_account: str, namespace: str, pod: str = "", seconds: int = 3600
+    ) -> Path:
         """A folder with token, ca.crt and namespace, as a Pod has it mounted."""
         directory.mkdir(parents=True, exist_ok=True)
-        contents = {"token": self.token(service_account, namespace, pod, seconds), "ca.crt": self.ca.read_text(), "namespace": namespace}
+        contents = {
+            "token": self.token(service_account, namespace, pod, seconds),
+            "ca.crt": self.ca.read_text(),
+            "namespace": namespace,
+        }
         for name, content in contents.items():
             unfinished = directory / f".{name}"
             unfinished.write_text(content)
@@ -367,15 +389,25 @@ class ControlPlane:
         self.api.apply(objects.namespace(name))
         self._wait_namespace(name)
 
-    def add_node(self, host: Host | str, *addresses: str, ready: bool = True, labels: Mapping[str, str] | None = None) -> Json:
+    def add_node(
+        self, host: Host | str, *addresses: str, ready: bool = True, labels: Mapping[str, str] | None = None
+    ) -> Json:
         """A Node that no kubelet keeps; of a host of the lab, with its name and addresses."""
         if isinstance(host, Host):
             addresses = addresses or (host.address(4), host.address(6))
-        return self.api.create(objects.node(host if isinstance(host, str) else host.name, *addresses, ready=ready, labels=labels))
+        return self.api.create(
+            objects.node(host if isinstance(host, str) else host.name, *addresses, ready=ready, labels=labels)
+        )
 
     def set_ready(self, node: str, ready: bool | None) -> None:
         """Say whether a Node is Ready; None: nobody knows, as when its kubelet fell silent."""
-        self.api.patch("v1/Node", node, {"status": {"conditions": [objects.ready_condition(ready)]}}, how="strategic", subresource="status")
+        self.api.patch(
+            "v1/Node",
+            node,
+            {"status": {"conditions": [objects.ready_condition(ready)]}},
+            how="strategic",
+            subresource="status",
+        )
 
     def add_pod(self, name: str, namespace: str, node: str = "", service_account: str = "default", **spec: Any) -> Json:
         """A Pod that never runs, bound to ``node``; its ServiceAccount is made when it is missing."""

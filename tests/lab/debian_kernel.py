@@ -46,7 +46,10 @@ def _unpacked(release: int) -> Path:
 
 def _with_needs(modules: Path, names: Iterable[str]) -> Iterator[Path]:
     """The files of these modules, each after those that it needs."""
-    needs = {line.partition(":")[0]: line.partition(":")[2].split() for line in (modules / "modules.dep").read_text().splitlines()}
+    needs = {
+        line.partition(":")[0]: line.partition(":")[2].split()
+        for line in (modules / "modules.dep").read_text().splitlines()
+    }
     for name in names:
         path = name if name in needs else next(one for one in needs if Path(one).name.split(".")[0] == name)
         yield from _with_needs(modules, needs[path])
@@ -59,7 +62,9 @@ def _first_disk(system: Path, folder: Path, command: str) -> Path:
     for name in ("bin", "sbin", "lib", "host", "proc", "dev"):
         (root / name).mkdir(parents=True)
     shutil.copy(system / "bin/busybox", root / "bin")
-    (root / "sbin/modprobe").symlink_to("/bin/busybox")  # the kernel calls it when a program asks for a kind of interface
+    (root / "sbin/modprobe").symlink_to(
+        "/bin/busybox"
+    )  # the kernel calls it when a program asks for a kind of interface
     (modules,) = (system / "lib/modules").iterdir()
     drivers = list(dict.fromkeys(_with_needs(modules, DRIVERS)))
     for driver in drivers:
@@ -72,12 +77,19 @@ def _first_disk(system: Path, folder: Path, command: str) -> Path:
     names = "\n".join(str(path.relative_to(root)) for path in sorted(root.rglob("*")))
     with archive.open("wb") as file:
         subprocess.run(
-            [root / "bin/busybox", "cpio", "-o", "-H", "newc"], cwd=root, input=names.encode(), stdout=file, timeout=60, check=True
+            [root / "bin/busybox", "cpio", "-o", "-H", "newc"],
+            cwd=root,
+            input=names.encode(),
+            stdout=file,
+            timeout=60,
+            check=True,
         )
     return archive
 
 
-def run_python(program: Path, folder: Path, python_path: str, limit_s: float, kernel_options: str = "", release: int = 12) -> str:
+def run_python(
+    program: Path, folder: Path, python_path: str, limit_s: float, kernel_options: str = "", release: int = 12
+) -> str:
     """Boot, run ``program`` with this Python as root, and return what it printed. ``folder`` is for files of the boot.
 
     Debian 12 has Linux 6.1, and Debian 11 has 5.10.
@@ -86,10 +98,30 @@ def run_python(program: Path, folder: Path, python_path: str, limit_s: float, ke
     paths = f"PATH=/usr/sbin:/usr/bin:/sbin:/bin TMPDIR=/run PYTHONDONTWRITEBYTECODE=1 PYTHONPATH={python_path}"
     archive = _first_disk(system, folder, f"exec env {paths} {sys.executable} {program}")
     (kernel,) = (system / "boot").glob("vmlinuz-*")
-    machine = ["-accel", "tcg,thread=single", "-icount", "shift=1,sleep=on", "-smp", "1", "-m", "1024", "-nodefaults", "-no-reboot"]
+    machine = [
+        "-accel",
+        "tcg,thread=single",
+        "-icount",
+        "shift=1,sleep=on",
+        "-smp",
+        "1",
+        "-m",
+        "1024",
+        "-nodefaults",
+        "-no-reboot",
+    ]
     disk = ["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"]
-    boot = ["-kernel", str(kernel), "-initrd", str(archive), "-append", f"console=ttyS0 quiet panic=-1 mitigations=off {kernel_options}"]
+    boot = [
+        "-kernel",
+        str(kernel),
+        "-initrd",
+        str(archive),
+        "-append",
+        f"console=ttyS0 quiet panic=-1 mitigations=off {kernel_options}",
+    ]
     command = ["qemu-system-x86_64", *machine, *disk, *boot, "-display", "none", "-serial", "stdio"]
     with (folder / "console").open("wb") as console:
-        subprocess.run(command, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT, timeout=limit_s, check=False)
+        subprocess.run(
+            command, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT, timeout=limit_s, check=False
+        )
     return (folder / "console").read_text(errors="replace").partition(START)[2].replace("\r\n", "\n")

@@ -11,7 +11,9 @@ DOWNLOAD_LIMIT_S = 600
 
 
 def _apt(*words, folder=None):
-    return subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=DOWNLOAD_LIMIT_S, check=True).stdout
+    return subprocess.run(
+        words, cwd=folder, capture_output=True, text=True, timeout=DOWNLOAD_LIMIT_S, check=True
+    ).stdout
 
 
 def dependency_of(package):
@@ -30,7 +32,13 @@ def unpacked(*packages):
             unfinished = kept.with_name(f"{kept.name}.new")
             shutil.rmtree(unfinished, ignore_errors=True)
             unfinished.mkdir()
-            _apt("apt-get", "download", "-qq", *{*packages, *re.findall(r"^Inst (\S+)", simulated, re.MULTILINE)}, folder=unfinished)
+            _apt(
+                "apt-get",
+                "download",
+                "-qq",
+                *{*packages, *re.findall(r"^Inst (\S+)", simulated, re.MULTILINE)},
+                folder=unfinished,
+            )
             for archive in unfinished.glob("*.deb"):
                 _apt("dpkg", "-x", archive, unfinished)
                 archive.unlink()

@@ -153,8 +153,12 @@ def observe(case, watch_s, *, detour):
                     client.interrupt()
         for run in runs:
             run.result()
-    waits_s = {client.pod: round(client.longest_s, 2) for client in sorted(clients, key=lambda client: client.longest_s)}
-    return Seen(waits_s, {client.pod for client in clients if client.is_lost}, sum(not call.answered for call in flows.calls))
+    waits_s = {
+        client.pod: round(client.longest_s, 2) for client in sorted(clients, key=lambda client: client.longest_s)
+    }
+    return Seen(
+        waits_s, {client.pod for client in clients if client.is_lost}, sum(not call.answered for call in flows.calls)
+    )
 
 
 def compare(case, slack_s):
@@ -176,7 +180,9 @@ def compare(case, slack_s):
         if wait_s > limit_s:
             faults.append(f"a client of {pod} waited {wait_s} s, and {limit_s:.2f} s are allowed")
     # Without the detour, a client of a dead pod hangs instead of being reset.
-    may_be_lost = off.lost | ({"a"} if "master" in case.fault else set()) | (silent if "away" not in case.fault else set())
+    may_be_lost = (
+        off.lost | ({"a"} if "master" in case.fault else set()) | (silent if "away" not in case.fault else set())
+    )
     if case.fault == "a handover" and case.setup.network in KEEPING:
         may_be_lost = set()
     if lost := on.lost - may_be_lost:

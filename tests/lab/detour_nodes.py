@@ -44,7 +44,11 @@ def is_acknowledged(connection):
 def behind_a_small_mtu(lab):
     """Makes the client a router, and returns a host behind it. That announces segments for 1500 bytes, but its link takes only 1300."""
     router, far = lab.client.namespace, lab.host("far").namespace
-    for setting, value in (("ipv4.ip_forward", 1), ("ipv6.conf.all.forwarding", 1), ("ipv6.conf.default.accept_dad", 0)):
+    for setting, value in (
+        ("ipv4.ip_forward", 1),
+        ("ipv6.conf.all.forwarding", 1),
+        ("ipv6.conf.default.accept_dad", 0),
+    ):
         router.sysctl(f"net.{setting}", value)
     router.ip(f"link add far mtu 1300 type veth peer name eth0 mtu 1500 netns {far.pid}", "link set far up")
     router.ip("addr add 10.88.0.1/24 dev far", "addr add fd88::1/64 dev far")
@@ -113,9 +117,15 @@ class Nodes(contextlib.ExitStack):
         with contextlib.suppress(OSError):
             if request := connection.recv(100):
                 if request.startswith(b"download "):
-                    self._downloads[int(request.split()[1])] = self.enter_context(self._selector.unregister(connection).fileobj)
+                    self._downloads[int(request.split()[1])] = self.enter_context(
+                        self._selector.unregister(connection).fileobj
+                    )
                     return
-                answers = {b"large": bytes(LARGE), b"think": b"", b"client": connection.getpeername()[0].removeprefix("::ffff:").encode()}
+                answers = {
+                    b"large": bytes(LARGE),
+                    b"think": b"",
+                    b"client": connection.getpeername()[0].removeprefix("::ffff:").encode(),
+                }
                 connection.sendall(answers.get(request, name.encode()))
                 if request == b"hold":
                     self.enter_context(self._selector.unregister(connection).fileobj)
@@ -163,7 +173,12 @@ class Nodes(contextlib.ExitStack):
             return f"dup to {self.lab[claimant].address(version)} " in ring
 
         others = [name for name in names or self.names if name != claimant]
-        wait_until(lambda: all(passes(name, 4, "ip") and passes(name, 6, "ip6") for name in others), 40, f"{claimant} is a claimant", 0.1)
+        wait_until(
+            lambda: all(passes(name, 4, "ip") and passes(name, 6, "ip6") for name in others),
+            40,
+            f"{claimant} is a claimant",
+            0.1,
+        )
 
     def hand_over(self, name):
         """A move for which the nodes are ready."""
@@ -204,7 +219,10 @@ class Nodes(contextlib.ExitStack):
 
     def uses_tee(self, name, table):
         """In both IP versions. The usual listing shows the target as ``dup to``."""
-        listings = [self.lab[name].namespace.run("nft", "--debug=netlink", f"list table {family} {table}") for family in ("ip", "ip6")]
+        listings = [
+            self.lab[name].namespace.run("nft", "--debug=netlink", f"list table {family} {table}")
+            for family in ("ip", "ip6")
+        ]
         return all("target name TEE" in listing and "[ dup " not in listing for listing in listings)
 
     def rules(self, name):

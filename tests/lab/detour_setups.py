@@ -15,7 +15,15 @@ from lab.network import Lab
 from lab.sidecar import VIP4
 
 POLICIES = "Local", "Cluster", "spread"
-NETWORKS = "plain", "second card", "strict second card", "source filter", "filter for clients", "firewall", "outgoing firewall"
+NETWORKS = (
+    "plain",
+    "second card",
+    "strict second card",
+    "source filter",
+    "filter for clients",
+    "firewall",
+    "outgoing firewall",
+)
 KEEPING = "plain", "second card", "firewall"
 """The networks in which a handover keeps connections."""
 TWO_CARDS = "second card", "strict second card", "filter for clients"
@@ -62,8 +70,12 @@ class Service(Nodes):
                 lab.plug_in(lab[name], inner, "eth1", f"10.78.0.{lab[name].number}/24")
         if "filter" in setup.network:  # The pods stand for the tunnel of a CNI plugin.
             allowed = {lab[name].port().device: f"{lab[name].address()}, {VIP4}, 10.244.0.0/16" for name in names}
-            rules = "".join(f'iifname "{device}" ip saddr != {{ {sources} }} drop;' for device, sources in allowed.items())
-            lab.switch.run("nft", f"table bridge guard {{ chain ports {{ type filter hook prerouting priority 0; {rules} }}; }}")
+            rules = "".join(
+                f'iifname "{device}" ip saddr != {{ {sources} }} drop;' for device, sources in allowed.items()
+            )
+            lab.switch.run(
+                "nft", f"table bridge guard {{ chain ports {{ type filter hook prerouting priority 0; {rules} }}; }}"
+            )
         super().__init__(lab, names)
 
     def internal_ip(self, name):
@@ -74,19 +86,41 @@ class Service(Nodes):
 
     def _add_pod(self, host):
         node, pod, gateway = host.namespace, self.lab.host(f"pod-{host.name}").namespace, f"10.244.{host.number}.1"
-        node.ip(f"link add pod type veth peer name eth0 netns {pod.pid}", "link set pod up", f"addr add {gateway}/24 dev pod")
-        pod.ip("link set eth0 up", f"addr add {self.pod_address(host.name)}/24 dev eth0", f"route add default via {gateway}")
-        node.ip(*(f"route add {self.pod_address(name)} via {self.internal_ip(name)}" for name in self.names if name != host.name))
+        node.ip(
+            f"link add pod type veth peer name eth0 netns {pod.pid}",
+            "link set pod up",
+            f"addr add {gateway}/24 dev pod",
+        )
+        pod.ip(
+            "link set eth0 up",
+            f"addr add {self.pod_address(host.name)}/24 dev eth0",
+            f"route add default via {gateway}",
+        )
+        node.ip(
+            *(
+                f"route add {self.pod_address(name)} via {self.internal_ip(name)}"
+                for name in self.names
+                if name != host.name
+            )
+        )
         for setting, value in (("ip_forward", 1), ("conf.all.arp_ignore", 1), ("conf.all.arp_announce", 2)):
             node.sysctl(f"net.ipv4.{setting}", value)
         node.sysctl("net.ipv4.conf.all.rp_filter", 1 if "strict" in self.setup.network else 2)
         pods, masquerade = self.pod_address(host.name), ""
         if "Cluster" in self.setup.policy:
             choices = ", ".join(f"{place} : {self.pod_address(name)}" for place, name in enumerate(self.names))
-            pods, masquerade = f"numgen inc mod {len(self.names)} map {{ {choices} }}", "ct status dnat masquerade fully-random;"
+            pods, masquerade = (
+                f"numgen inc mod {len(self.names)} map {{ {choices} }}",
+                "ct status dnat masquerade fully-random;",
+            )
         node.run("nft", "-f", "-", stdin=_PROXY.format(address=VIP4, pods=pods, masquerade=masquerade))
         if "firewall" in self.setup.network:
-            node.run("nft", "-f", "-", stdin=_FIREWALL.format(outgoing="drop" if "outgoing" in self.setup.network else "accept"))
+            node.run(
+                "nft",
+                "-f",
+                "-",
+                stdin=_FIREWALL.format(outgoing="drop" if "outgoing" in self.setup.network else "accept"),
+            )
         self._listen(pod, host.name)
 
     def start(self, name):
@@ -98,7 +132,9 @@ class Service(Nodes):
         hosts = tuple(Host(other, (self.internal_ip(other),)) for other in self.names)
         pods = tuple(Endpoint(packed(self.pod_address(other)), 80, other) for other in self.pods)
         is_local = "Cluster" not in self.setup.policy
-        frontends = tuple(Frontend("default/web", packed(VIP4), protocol, 80, pods, policy_local=is_local) for protocol in (6, 17))
+        frontends = tuple(
+            Frontend("default/web", packed(VIP4), protocol, 80, pods, policy_local=is_local) for protocol in (6, 17)
+        )
         spread = (Spread((VIP4,), tuple(self.members)),) if "spread" in self.setup.policy else ()
         self.detours[name].show(View(name, hosts, frontends, (VIP4,), spread=spread))
 
@@ -120,21 +156,32 @@ class Service(Nodes):
         if not self.has_detour:
             return
         for name in self.names:
-            self.detours[name].wait(lambda status: status.get("neighbors") and not status.get("avoidedHosts"), "the others answer")
+            self.detours[name].wait(
+                lambda status: status.get("neighbors") and not status.get("avoidedHosts"), "the others answer"
+            )
         claimants = self.names if "spread" in self.setup.policy else self.master
         pairs = [(name, claimant) for name in self.names for claimant in claimants if claimant != name]
         if not (self.sources / "carp_detour/plan/claims.py").exists():  # Version 0.2.0 has no claims.
             pairs = []
         if self.setup.network not in KEEPING:
             for name, claimant in pairs:
-                self.detours[name].wait(lambda status: "are reset" in str(status.get("handoverWarnings")), f"{name} warns of {claimant}")
+                self.detours[name].wait(
+                    lambda status: "are reset" in str(status.get("handoverWarnings")), f"{name} warns of {claimant}"
+                )
             return
         for name, claimant in pairs:
             hop = f"dup to {self.internal_ip(claimant)} "
             is_far = sum(other < claimant for other in claimants) > 2  # The rules name only the nearest claimants.
-            wait_until(lambda name=name, hop=hop, is_far=is_far: is_far or hop in self.rules(name), 40, f"{name} has {hop}", 0.1)
+            wait_until(
+                lambda name=name, hop=hop, is_far=is_far: is_far or hop in self.rules(name),
+                40,
+                f"{name} has {hop}",
+                0.1,
+            )
         if "spread" in self.setup.policy:
-            self.detours[self.master].wait(lambda status: self._serving(status) == set(self.names), "all nodes have slots")
+            self.detours[self.master].wait(
+                lambda status: self._serving(status) == set(self.names), "all nodes have slots"
+            )
 
     @staticmethod
     def _serving(status):

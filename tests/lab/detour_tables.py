@@ -21,7 +21,14 @@ def load_all_tables(copier=Copier.DUP):
             lower, own, higher, service, cluster_ip = (packed(f"{prefix}{number}") for number in (1, 2, 3, 100, 101))
             key = service, 6, 80
             services = frozenset([service])
-            ring = Ring(own, services, {service: (lower, higher)}, awaited=services, ports=frozenset([key]), sources=frozenset([own]))
+            ring = Ring(
+                own,
+                services,
+                {service: (lower, higher)},
+                awaited=services,
+                ports=frozenset([key]),
+                sources=frozenset([own]),
+            )
             netfilter.commit(ring_rules.build(ring, Uplink((1,), is_strict=True, picks_up=True), copier=copier))
 
             route = slot_rules.Route((None, higher), bytes(slot % 2 for slot in range(SLOTS)), by_address=False)

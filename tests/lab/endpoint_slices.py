@@ -17,7 +17,12 @@ def service(name, *addresses, **spec):
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": {"name": name, "namespace": "default"},
-        "spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False, "ports": [{"name": "http", "port": 80}]} | spec,
+        "spec": {
+            "type": "LoadBalancer",
+            "allocateLoadBalancerNodePorts": False,
+            "ports": [{"name": "http", "port": 80}],
+        }
+        | spec,
         "status": {"loadBalancer": {"ingress": [{"ip": address} for address in addresses]}, "conditions": [condition]},
     }
 

@@ -23,7 +23,9 @@ def failover_page(lab: Lab, quiet_s: float = 0.0) -> str:
     time.sleep(quiet_s)
     lab.kill(first.host)
     second.wait_state("MASTER")
-    third.wait_for(lambda one: one["master"] and one["master"]["source"] == second.host.address(), "follows the new master")
+    third.wait_for(
+        lambda one: one["master"] and one["master"]["source"] == second.host.address(), "follows the new master"
+    )
     logs = []
     for member in (first, second, third):
         logs.append(lab.directory / f"{member.host.name}.log")

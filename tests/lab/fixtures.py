@@ -19,7 +19,9 @@ def simple_lab() -> Iterator[Lab]:
         yield network
         for log in network.directory.glob("*/log"):
             text = log.read_text(errors="replace")
-            assert "Traceback (most recent call last)" not in text, f"{log.parent.name} printed a traceback:\n{text[-4000:]}"
+            assert "Traceback (most recent call last)" not in text, (
+                f"{log.parent.name} printed a traceback:\n{text[-4000:]}"
+            )
 
 
 @pytest.fixture

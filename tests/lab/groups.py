@@ -19,7 +19,9 @@ INTERFACES = {
 }
 
 
-def wait_condition(api: KubeClient, name: str, kind: str, status: str, reason: str = "", timeout_s: float = LONG_S) -> Json:
+def wait_condition(
+    api: KubeClient, name: str, kind: str, status: str, reason: str = "", timeout_s: float = LONG_S
+) -> Json:
     """Until a condition of the newest generation is so; the condition."""
 
     def found(group: Json) -> bool:

@@ -28,7 +28,9 @@ T = TypeVar("T")
 def group(vhid: int = 1, *addresses: str, virtual_mac: bool = True) -> GroupConfig:
     own = addresses or (f"10.77.1.{vhid}",)
     mac = MacAddress.VIRTUAL if virtual_mac else MacAddress.INTERFACE
-    return GroupConfig(name=f"group-{vhid}", vhid=vhid, addresses=tuple(map(ip_address, own)), interface="eth0", mac_address=mac)
+    return GroupConfig(
+        name=f"group-{vhid}", vhid=vhid, addresses=tuple(map(ip_address, own)), interface="eth0", mac_address=mac
+    )
 
 
 class Hands:
@@ -114,7 +116,9 @@ class Ear:
         self.heard: list[frames.Frame] = []
         self.rejected: list[str] = []
         self.wire = host.namespace.call(PacketSockets, "eth0", shown["ifindex"], self.mac)
-        self.wire.start(asyncio.get_running_loop(), self.heard.append, lambda why: self.rejected.append(why.reason), lambda: None)
+        self.wire.start(
+            asyncio.get_running_loop(), self.heard.append, lambda why: self.rejected.append(why.reason), lambda: None
+        )
 
     @property
     def payloads(self) -> list[bytes]:

@@ -12,12 +12,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tools.programs import find, say, version
-
-# Scripts that start a cluster have only operator/, sidecar/ and tests/ on their path.
-sys.path.append(str(Path(__file__).resolve().parents[2]))
-
 from tools.image import KUBECARP, ROOT, ImageError, cached_archive, commit_layer, kubecarp_image
+from tools.programs import find, say, version
 
 PAUSE = "kubecarp.test/pause:1"
 
@@ -39,7 +35,9 @@ def program_image(program: str) -> tuple[str, Path]:
     image = f"kubecarp.test/{program}:{version(program)}"
     content = hashlib.sha256(path.read_bytes()).hexdigest()[:12]
     entry = ["--entrypoint", json.dumps([f"/{program}"]), "--env", "PATH=/"]
-    return image, cached_archive(f"scratch-{program}", content, image, lambda: commit_layer(image, path, f"/{program}", *entry))
+    return image, cached_archive(
+        f"scratch-{program}", content, image, lambda: commit_layer(image, path, f"/{program}", *entry)
+    )
 
 
 def _build_pause(program: str) -> None:

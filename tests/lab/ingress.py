@@ -40,7 +40,10 @@ def _named(api_version, kind, **fields):
 
 
 def _account():
-    rules = [{"apiGroups": [group], "resources": resources, "verbs": ["get", "list", "watch"]} for group, resources in _READS.items()]
+    rules = [
+        {"apiGroups": [group], "resources": resources, "verbs": ["get", "list", "watch"]}
+        for group, resources in _READS.items()
+    ]
     role = {"apiGroup": _RBAC, "kind": "ClusterRole", "name": "traefik"}
     subject = {"kind": "ServiceAccount", "name": "traefik", "namespace": "default"}
     return [
@@ -81,7 +84,9 @@ def install(cluster):
         *_account(),
         _daemon_set(),
         _ingress(),
-        web_service("traefik", loadBalancerIP=VIP, selector={"app": "traefik"}, ports=[{"port": 80, "targetPort": _PORT}]),
+        web_service(
+            "traefik", loadBalancerIP=VIP, selector={"app": "traefik"}, ports=[{"port": 80, "targetPort": _PORT}]
+        ),
         web_service("web", type="NodePort"),
         web_service("native", type="ClusterIP", annotations=_NATIVE),
     )
@@ -98,13 +103,21 @@ class Way(NamedTuple):
 def ways(cluster, node):
     """By name, the ways to the web servers. The NodePort is that of ``node``."""
     node_port = cluster.api.get(SERVICE, "web", "default")["spec"]["ports"][0]["nodePort"]
-    return {"Traefik": Way(VIP), "NodePort": Way(cluster[node].address, node_port), "nativelb": Way(VIP, path="/native")}
+    return {
+        "Traefik": Way(VIP),
+        "NodePort": Way(cluster[node].address, node_port),
+        "nativelb": Way(VIP, path="/native"),
+    }
 
 
 def serving_nodes(cluster, service="web"):
     """The nodes whose pod is ready in the EndpointSlices of a Service."""
-    slices = cluster.api.list("discovery.k8s.io/v1/EndpointSlice", "default", labelSelector=f"kubernetes.io/service-name={service}")
-    return {endpoint["nodeName"] for one in slices for endpoint in one["endpoints"] or () if endpoint["conditions"]["ready"]}
+    slices = cluster.api.list(
+        "discovery.k8s.io/v1/EndpointSlice", "default", labelSelector=f"kubernetes.io/service-name={service}"
+    )
+    return {
+        endpoint["nodeName"] for one in slices for endpoint in one["endpoints"] or () if endpoint["conditions"]["ready"]
+    }
 
 
 def wait_ways(cluster):
@@ -115,7 +128,12 @@ def wait_ways(cluster):
         answers = list(takewhile(bool, (request(cluster.client.namespace, way).node for _ in range(_TRIES))))
         return len(answers) == _TRIES and set(answers) == nodes
 
-    wait_until(lambda: serving_nodes(cluster) == serving_nodes(cluster, "traefik") == nodes, 2 * READY_S, "all pods are ready", 0.5)
+    wait_until(
+        lambda: serving_nodes(cluster) == serving_nodes(cluster, "traefik") == nodes,
+        2 * READY_S,
+        "all pods are ready",
+        0.5,
+    )
     every_way = {way for node in nodes for way in ways(cluster, node).values()}
     wait_until(lambda: all(map(reaches_all, every_way)), READY_S, "all pods answer on every way", 0.5)
 

@@ -18,7 +18,11 @@ from lab.sidecar import CALM, Sidecar, group
 KINDS: dict[str, tuple[str, list[str], dict[str, Any]]] = {
     "bond": (
         "bond1",
-        ["link add bond1 type bond mode active-backup miimon 100", "link set {port} down", "link set {port} master bond1"],
+        [
+            "link add bond1 type bond mode active-backup miimon 100",
+            "link set {port} down",
+            "link set {port} master bond1",
+        ],
         {},
     ),
     "vlan": ("vlan2", ["link add link {port} name vlan2 type vlan id 7"], {}),
@@ -81,10 +85,18 @@ def main() -> None:
             for own, host in enumerate(hosts):
                 lab.plug_in(host, segment, port, *([f"10.90.{number}.{own + 1}/24"] if name == "wireguard" else []))
                 address = f"addr add 10.{number}.0.{own + 1}/24 dev {device}"
-                host.namespace.ip(*(line.format(port=port) for line in lines), f"link set {port} up", f"link set {device} up", address)
+                host.namespace.ip(
+                    *(line.format(port=port) for line in lines), f"link set {port} up", f"link set {device} up", address
+                )
                 peers = {"mode": "Unicast", "addresses": [f"10.{number}.0.{2 - own}"]}
-                fields: dict[str, Any] = {"interface": device, "addresses": [f"10.{number}.0.100"], "advskew": 100 * own}
-                groups[own].append(group(name, number, **CALM | fields | settings | ({"peers": peers} if name == "wireguard" else {})))
+                fields: dict[str, Any] = {
+                    "interface": device,
+                    "addresses": [f"10.{number}.0.100"],
+                    "advskew": 100 * own,
+                }
+                groups[own].append(
+                    group(name, number, **CALM | fields | settings | ({"peers": peers} if name == "wireguard" else {}))
+                )
             if name == "wireguard":
                 link_wireguard(hosts, device, number)
         first, second = (Sidecar(lab, host, own) for host, own in zip(hosts, groups, strict=True))
@@ -98,7 +110,9 @@ def main() -> None:
         problems["late-vrf"] = problems["late-vrf"] or settle("late-vrf", first, second)
         first.kill()
         for number, name in enumerate(KINDS, 1):
-            print(json.dumps({"kind": name, "problem": problems[name] or check(number, name, first, second)}), flush=True)
+            print(
+                json.dumps({"kind": name, "problem": problems[name] or check(number, name, first, second)}), flush=True
+            )
 
 
 if __name__ == "__main__":

@@ -15,7 +15,15 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
-HIDDEN = ("/srv", "/mnt", "/etc/kubecarp", "/run/kubecarp", "/var/lib/kubecarp", "/var/lib/kubecarp-static", "/usr/lib/kubecarp")
+HIDDEN = (
+    "/srv",
+    "/mnt",
+    "/etc/kubecarp",
+    "/run/kubecarp",
+    "/var/lib/kubecarp",
+    "/var/lib/kubecarp-static",
+    "/usr/lib/kubecarp",
+)
 _PATH_VARIABLES = ("PATH", "XDG_CACHE_HOME", "KUBEBUILDER_ASSETS", "GOPATH", "GOCACHE", "MAMBA_ROOT_PREFIX")
 _AS_ROOT = ["unshare", "--user", "--map-root-user"]
 
@@ -30,7 +38,8 @@ def folders_to_hide(candidates: Iterable[str | Path] = HIDDEN) -> list[Path]:
     return [
         folder
         for folder in map(Path, candidates)
-        if folder.is_dir() and not any(place.is_relative_to(folder) or place.is_relative_to(folder.resolve()) for place in places)
+        if folder.is_dir()
+        and not any(place.is_relative_to(folder) or place.is_relative_to(folder.resolve()) for place in places)
     ]
 
 
@@ -40,7 +49,9 @@ def isolated(hidden: list[Path], *, makes_networks: bool) -> list[str]:
     An ordinary user needs a user namespace to mount. Tests that make networks stay root in there.
     The others get their own user ID back, because they would take themselves for the real root.
     """
-    mounts = [shlex.join(["mount", "--no-mtab", "-t", "tmpfs", "-o", "mode=755", "hidden", str(folder)]) for folder in hidden]
+    mounts = [
+        shlex.join(["mount", "--no-mtab", "-t", "tmpfs", "-o", "mode=755", "hidden", str(folder)]) for folder in hidden
+    ]
     hide = ["unshare", "--mount", "--propagation=slave", "sh", "-c", " && ".join([*mounts, 'exec "$@"']), "sh"]
     if os.geteuid() == 0:
         choices = [hide]

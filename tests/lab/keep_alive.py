@@ -59,7 +59,9 @@ class KeepAliveClients:
 
     def __enter__(self):
         options = [f"--clients={CLIENTS}", f"--pause={PAUSE_S}", f"--timeout={TIMEOUT_S}"]
-        self._process = self._namespace.start([sys.executable, str(_PROGRAM), self._address, *options], self._log, pipe=True)
+        self._process = self._namespace.start(
+            [sys.executable, str(_PROGRAM), self._address, *options], self._log, pipe=True
+        )
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
         try:

@@ -62,13 +62,25 @@ class KubeClient:
         self._resources.clear()
 
     def request(
-        self, method: str, path: str, body: object = None, content_type: str = "application/json", accept: str = "", **query: str
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        content_type: str = "application/json",
+        accept: str = "",
+        **query: str,
     ) -> Any:
         """One request as it stands; the answer decoded when it is JSON. OSError while no server answers."""
         target = f"{path}?{urlencode(query)}" if query else path
-        headers = self._headers | ({"Accept": accept} if accept else {}) | ({"Content-Type": content_type} if body is not None else {})
+        headers = (
+            self._headers
+            | ({"Accept": accept} if accept else {})
+            | ({"Content-Type": content_type} if body is not None else {})
+        )
         data = None if body is None else json.dumps(body).encode()
-        sent = wait_until(lambda: self._send_when_ready(method, target, data, headers), LONG_S, f"{target} is served", SHORT_S)
+        sent = wait_until(
+            lambda: self._send_when_ready(method, target, data, headers), LONG_S, f"{target} is served", SHORT_S
+        )
         assert sent is not None
         status, decoded = sent[0], _decoded(sent[1])
         if status >= http.client.BAD_REQUEST:
@@ -76,7 +88,9 @@ class KubeClient:
             raise ApiError(f"{method} {target}", status, told.get("reason", ""), told.get("message", str(decoded)))
         return decoded
 
-    def _send_when_ready(self, method: str, target: str, data: bytes | None, headers: Mapping[str, str]) -> tuple[int, bytes] | None:
+    def _send_when_ready(
+        self, method: str, target: str, data: bytes | None, headers: Mapping[str, str]
+    ) -> tuple[int, bytes] | None:
         """None while the server still reads that kind from etcd, which it does when it is first asked: every client asks again."""
         status, answer = self._send(method, target, data, headers)
         return None if status == http.client.TOO_MANY_REQUESTS and b"(re)initializing" in answer else (status, answer)
@@ -105,7 +119,11 @@ class KubeClient:
         plural, namespaced = self._resources[kind]
         if namespaced and not namespace and name:
             namespace = "default"
-        parts = [_root(kind.rpartition("/")[0]), *(["namespaces", namespace] if namespaced and namespace else []), plural]
+        parts = [
+            _root(kind.rpartition("/")[0]),
+            *(["namespaces", namespace] if namespaced and namespace else []),
+            plural,
+        ]
         return "/".join([*parts, *(quote(part) for part in (name, subresource) if part)])
 
     def knows(self, kind: str) -> bool:
@@ -115,7 +133,11 @@ class KubeClient:
             resources = self.request("GET", _root(api_version))["resources"]
         except ApiError:
             return False
-        served = {f"{api_version}/{one['kind']}": (one["name"], one["namespaced"]) for one in resources if "/" not in one["name"]}
+        served = {
+            f"{api_version}/{one['kind']}": (one["name"], one["namespaced"])
+            for one in resources
+            if "/" not in one["name"]
+        }
         self._resources |= served
         return kind in served
 
@@ -140,17 +162,23 @@ class KubeClient:
 
     def create(self, thing: Mapping[str, Any], **query: str) -> Json:
         """A new object, as ``kubectl create`` makes it."""
-        made: Json = self.request("POST", self.path(kind_of(thing), namespace=_namespace(thing) or "default"), thing, **query)
+        made: Json = self.request(
+            "POST", self.path(kind_of(thing), namespace=_namespace(thing) or "default"), thing, **query
+        )
         return made
 
-    def apply(self, thing: Mapping[str, Any], manager: str = "test", *, force: bool = True, subresource: str = "") -> Json:
+    def apply(
+        self, thing: Mapping[str, Any], manager: str = "test", *, force: bool = True, subresource: str = ""
+    ) -> Json:
         """Server-side apply."""
         path = self.path(kind_of(thing), thing["metadata"]["name"], _namespace(thing), subresource)
         query = {"fieldManager": manager} | ({"force": "true"} if force else {})
         made: Json = self.request("PATCH", path, thing, PATCHES["apply"], **query)
         return made
 
-    def patch(self, kind: str, name: str, patch: object, namespace: str = "", *, how: str = "merge", subresource: str = "") -> Json:
+    def patch(
+        self, kind: str, name: str, patch: object, namespace: str = "", *, how: str = "merge", subresource: str = ""
+    ) -> Json:
         """Change one object; ``how`` is merge, json or strategic."""
         changed: Json = self.request("PATCH", self.path(kind, name, namespace, subresource), patch, PATCHES[how])
         return changed
@@ -169,7 +197,14 @@ class KubeClient:
                 raise
 
     def wait(
-        self, kind: str, name: str, predicate: Callable[[Json], Any], what: str, *, namespace: str = "", timeout_s: float = LONG_S
+        self,
+        kind: str,
+        name: str,
+        predicate: Callable[[Json], Any],
+        what: str,
+        *,
+        namespace: str = "",
+        timeout_s: float = LONG_S,
     ) -> Json:
         """Until an object exists and satisfies ``predicate``, which fails as long as a field that it reads is missing.
 

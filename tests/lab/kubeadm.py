@@ -47,12 +47,17 @@ class KubeadmNode:
         self.host.namespace.sysctl("net.ipv4.ip_forward", 1)
         self._shell = ["env", "-i", f"PATH={tools}:/usr/sbin:/usr/bin:/sbin:/bin", "sh", "-c"]
         self._write("etc/hosts", f"127.0.0.1 localhost\n{address.partition('/')[0]} {name}\n")
-        self._write("etc/resolv.conf", "")  # a kubelet asks for each of its pods who it is, and would wait for a name server
+        self._write(
+            "etc/resolv.conf", ""
+        )  # a kubelet asks for each of its pods who it is, and would wait for a name server
         self._write("etc/containerd/config.toml", CONTAINERD)
         self._write("etc/kubelet.conf.d/machine.conf", json.dumps(IN_A_MACHINE))
         self._start("containerd", "containerd")
         wait_until(
-            lambda: "Server" in self.run(shlex.join([*CTR, "version"]), check=False), LISTENS_S, f"containerd of {name} answers", 0.1
+            lambda: "Server" in self.run(shlex.join([*CTR, "version"]), check=False),
+            LISTENS_S,
+            f"containerd of {name} answers",
+            0.1,
         )
         self._start("kubelet", KUBELET)
 

@@ -75,21 +75,35 @@ REFUSED_AT_APPLY = [
         {"addresses": ["::"]},
         "a multicast, loopback, broadcast or unspecified address cannot be a virtual address",
     ),
-    Refused("an address in two spellings", {"addresses": ["2001:db8::10", "2001:db8:0::10/64"]}, "an address is listed twice; remove one"),
+    Refused(
+        "an address in two spellings",
+        {"addresses": ["2001:db8::10", "2001:db8:0::10/64"]},
+        "an address is listed twice; remove one",
+    ),
     Refused("an address twice", {"addresses": ["FD77::1", "fd77::1"]}, "an address is listed twice; remove one"),
     Refused("VHID 0", _with(vhid=0), "spec.vhid in body should be greater than or equal to 1"),
     Refused("VHID 256", _with(vhid=256), "spec.vhid in body should be less than or equal to 255"),
     Refused(
-        "an interface by name and by pattern", _with(interface={"name": "eth0", "pattern": "^en"}), "give exactly one of name and pattern"
+        "an interface by name and by pattern",
+        _with(interface={"name": "eth0", "pattern": "^en"}),
+        "give exactly one of name and pattern",
     ),
     Refused("an interface without either", _with(interface={}), "give exactly one of name and pattern"),
-    Refused("an interface name that cannot be", _with(interface={"name": "eth 0"}), "spec.interface.name in body should match"),
+    Refused(
+        "an interface name that cannot be",
+        _with(interface={"name": "eth 0"}),
+        "spec.interface.name in body should match",
+    ),
     Refused(
         "an interval of 5 ms",
         _with(advertisementInterval="5ms"),
         "advertisementInterval is outside 10ms to 60s, the range of Strict mode",
     ),
-    Refused("an interval without its unit", _with(advertisementInterval="1"), "spec.advertisementInterval in body should match"),
+    Refused(
+        "an interval without its unit",
+        _with(advertisementInterval="1"),
+        "spec.advertisementInterval in body should match",
+    ),
     Refused(
         "an interval of 1.5 s in Compatible mode",
         _with(advertisementInterval="1500ms", authentication={"mode": "Compatible"}),
@@ -110,8 +124,14 @@ REFUSED_AT_APPLY = [
         _with(priorities=[{"node": "a", "priority": 200}, {"node": "b", "priority": 200}]),
         "two nodes have the same priority; give each its own, so that they never take over at the same moment",
     ),
-    Refused("a node twice", _with(priorities=[{"node": "a", "priority": 200}, {"node": "a", "priority": 100}]), "Duplicate value"),
-    Refused("a priority of 256", _with(priorities=[{"node": "a", "priority": 256}]), "should be less than or equal to 255"),
+    Refused(
+        "a node twice",
+        _with(priorities=[{"node": "a", "priority": 200}, {"node": "a", "priority": 100}]),
+        "Duplicate value",
+    ),
+    Refused(
+        "a priority of 256", _with(priorities=[{"node": "a", "priority": 256}]), "should be less than or equal to 255"
+    ),
     Refused(
         "a selector without values",
         _with(nodeSelector={"matchExpressions": [{"key": "zone", "operator": "In"}]}),
@@ -125,19 +145,38 @@ REFUSED_AT_APPLY = [
     ),
     Refused("a check every two hours", _check(tcpSocket={"port": 80}, period="2h"), "give a duration from 10ms to 1h"),
     Refused("a check without a port", _check(tcpSocket={}), "port: Required value"),
-    Refused("two checks of one name", _with(healthChecks=[{"name": "web", "tcpSocket": {"port": 80}}] * 2), "Duplicate value"),
+    Refused(
+        "two checks of one name",
+        _with(healthChecks=[{"name": "web", "tcpSocket": {"port": 80}}] * 2),
+        "Duplicate value",
+    ),
     Refused(
         "more required checks than there are",
         _check(ping={"host": "10.77.0.254"}) | {"requiredChecks": 2},
         "requiredChecks is more than there are healthChecks; leave it out if all have to pass",
     ),
-    Refused("a name of more than 63 characters", _with(), "the name has more than 63 characters; choose a shorter one", name="w" * 64),
+    Refused(
+        "a name of more than 63 characters",
+        _with(),
+        "the name has more than 63 characters; choose a shorter one",
+        name="w" * 64,
+    ),
     Refused("a misspelt field", _with(preemtion={"enabled": True}), 'unknown field "spec.preemtion"'),
 ]
 
 REFUSED_CHANGES = [
-    Refused("another VHID", _with(vhid=2), "vhid cannot change once it is set; delete the group and create it again", before=_with(vhid=1)),
-    Refused("no VHID any more", _with(), "vhid cannot change once it is set; delete the group and create it again", before=_with(vhid=1)),
+    Refused(
+        "another VHID",
+        _with(vhid=2),
+        "vhid cannot change once it is set; delete the group and create it again",
+        before=_with(vhid=1),
+    ),
+    Refused(
+        "no VHID any more",
+        _with(),
+        "vhid cannot change once it is set; delete the group and create it again",
+        before=_with(vhid=1),
+    ),
     Refused(
         "another mode",
         _with(authentication={"mode": "Compatible"}),

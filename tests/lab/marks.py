@@ -16,7 +16,9 @@ def add_nodes(plane, names):
     """Nodes whose detours avoid nobody."""
     for name in names:
         plane.add_node(name)
-        plane.api.apply({"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": name}, "spec": {}})
+        plane.api.apply(
+            {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpNode", "metadata": {"name": name}, "spec": {}}
+        )
     report(plane.api, names)
 
 
@@ -24,7 +26,9 @@ def report(api, voters, *hosts):
     """From now on, these nodes find these hosts silent, and no others."""
     avoided = [{"name": host, "state": "Silent", "since": format_time(time.time(), "milliseconds")} for host in hosts]
     for voter in voters:
-        api.patch(CARP_NODE, voter, {"status": {"detour": {"active": True, "avoidedHosts": avoided}}}, subresource="status")
+        api.patch(
+            CARP_NODE, voter, {"status": {"detour": {"active": True, "avoidedHosts": avoided}}}, subresource="status"
+        )
 
 
 def add_ready_pod(api, name, node, labels=None, **spec):
@@ -37,7 +41,9 @@ def add_ready_pod(api, name, node, labels=None, **spec):
 def set_ready(api, name):
     """What a living kubelet does."""
     conditions = [{"type": kind, "status": "True"} for kind in ("Initialized", "Ready", "ContainersReady")]
-    return api.patch("v1/Pod", name, {"status": {"phase": "Running", "conditions": conditions}}, "default", subresource="status")
+    return api.patch(
+        "v1/Pod", name, {"status": {"phase": "Running", "conditions": conditions}}, "default", subresource="status"
+    )
 
 
 def add_service(api, name, pods):
@@ -52,7 +58,11 @@ def add_service(api, name, pods):
 
 def marked_pods(api, **query):
     pods = api.list("v1/Pod", "default", **query)
-    return {pod["metadata"]["name"] for pod in pods if any(one["status"] == "False" for one in pod["status"].get("conditions", ()))}
+    return {
+        pod["metadata"]["name"]
+        for pod in pods
+        if any(one["status"] == "False" for one in pod["status"].get("conditions", ()))
+    }
 
 
 def wait_marking(operator, timeout_s=60):

@@ -4,7 +4,13 @@ __all__ = ["COMMAND_TIMEOUT_S", "LabError", "Namespace", "become_root", "wait_un
 
 import os
 
-from carp_sidecar.demo.real.namespace import COMMAND_TIMEOUT_S, Namespace, NamespaceError, enter_user_namespace, wait_until
+from carp_sidecar.demo.real.namespace import (
+    COMMAND_TIMEOUT_S,
+    Namespace,
+    NamespaceError,
+    enter_user_namespace,
+    wait_until,
+)
 
 LabError = NamespaceError
 
@@ -15,4 +21,6 @@ def become_root() -> None:
         try:
             enter_user_namespace()
         except OSError as error:
-            raise LabError(f"cannot enter a user namespace: {error.strerror}; be root, or start under `unshare -Ur`") from error
+            raise LabError(
+                f"cannot enter a user namespace: {error.strerror}; be root, or start under `unshare -Ur`"
+            ) from error

@@ -76,7 +76,12 @@ class Host:
     def held_addresses(self, *interesting: str) -> list[str]:
         """Addresses on any interface, those of the lab itself left out; only ``interesting`` ones when named."""
         own = {str(ip_interface(text).ip) for port in self.ports for text in port.addresses}
-        shown = [entry["local"] for link in self.namespace.ip_json("addr") for entry in link["addr_info"] if entry["scope"] != "link"]
+        shown = [
+            entry["local"]
+            for link in self.namespace.ip_json("addr")
+            for entry in link["addr_info"]
+            if entry["scope"] != "link"
+        ]
         held = [address for address in shown if address not in own | {"127.0.0.1", "::1"}]
         return [address for address in held if not interesting or address in interesting]
 
@@ -99,7 +104,9 @@ class Lab:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         self.close()
 
     def close(self) -> None:
@@ -160,7 +167,9 @@ class Lab:
     def replace(self, host: Host, make: Callable[[str], Namespace]) -> None:
         """The host after a power cut, as a new machine: the same plugs and addresses, and nothing else of what was in its kernel."""
         host.namespace.close()
-        ports = self.pull_out(host)  # the kernel keeps a dead namespace while one of its connections waits for an acknowledgement
+        ports = self.pull_out(
+            host
+        )  # the kernel keeps a dead namespace while one of its connections waits for an acknowledgement
         host.namespace = self._namespace(host.name, make)
         _set_ttl(host)
         self.put_in(host, ports)
@@ -181,14 +190,18 @@ class Lab:
         """Give ``host`` an interface in ``segment``."""
         there = sum(port.segment == segment for port in host.ports)
         device = f"{segment.name[:10]}.{host.number}" + (f".{there}" if there else "")
-        port = Port(segment, interface, device, f"02:00:00:{there:02x}:{segment.number:02x}:{host.number:02x}", addresses)
+        port = Port(
+            segment, interface, device, f"02:00:00:{there:02x}:{segment.number:02x}:{host.number:02x}", addresses
+        )
         self.switch.ip(
             f"link add {device} type veth peer name {interface} address {port.mac} netns {host.namespace.pid}",
             f"link set {device} master {segment.bridge} up",
         )
         if _HAS_IPV6:
             _write_sysctl(host, f"ipv6/conf/{interface}/accept_dad", 0)
-            _write_sysctl(host, f"ipv6/conf/{interface}/router_solicitations", 0)  # else kernels ask for one now and then, for ever
+            _write_sysctl(
+                host, f"ipv6/conf/{interface}/router_solicitations", 0
+            )  # else kernels ask for one now and then, for ever
         host.namespace.ip(f"link set {interface} up", *(f"addr add {address} dev {interface}" for address in addresses))
         host.ports.append(port)
         return port
@@ -227,7 +240,11 @@ class Lab:
     def reboot(self, host: Host) -> None:
         """The host comes back after ``kill``: without processes, without what they added, and reachable."""
         host.namespace.kill_all()
-        made = [link["ifname"] for link in host.namespace.ip_json("link") if link.get("linkinfo", {}).get("info_kind") == "macvlan"]
+        made = [
+            link["ifname"]
+            for link in host.namespace.ip_json("link")
+            if link.get("linkinfo", {}).get("info_kind") == "macvlan"
+        ]
         for port in host.ports:
             addresses = [f"addr add {address} dev {port.interface}" for address in port.addresses]
             host.namespace.ip(f"addr flush dev {port.interface} scope global", *addresses)
@@ -290,7 +307,9 @@ class Lab:
     def _apply_filters(self) -> None:
         lossy = ((way, device, share) for device, share in self._loss.items() for way in WAYS)
         rules = [f'{way} "{device}" drop' for device, ways in self._filters.items() for way in ways]
-        rules += [f'{way} "{device}" numgen random mod 1000 < {round(share * 1000)} drop' for way, device, share in lossy]
+        rules += [
+            f'{way} "{device}" numgen random mod 1000 < {round(share * 1000)} drop' for way, device, share in lossy
+        ]
         if self._side:
             side = "{ " + ", ".join(f'"{device}"' for device in sorted(self._side)) + " }"
             rules += [f"iifname {side} oifname != {side} drop", f"iifname != {side} oifname {side} drop"]

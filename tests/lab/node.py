@@ -68,7 +68,11 @@ def kubelet_config(authority: Path, certificate: Path, key: Path) -> dict[str, A
     return IN_A_MACHINE | {
         "containerRuntimeEndpoint": f"unix://{SOCKET}",
         "staticPodPath": "/etc/kubernetes/manifests",
-        "authentication": {"anonymous": {"enabled": False}, "webhook": {"enabled": True}, "x509": {"clientCAFile": str(authority)}},
+        "authentication": {
+            "anonymous": {"enabled": False},
+            "webhook": {"enabled": True},
+            "x509": {"clientCAFile": str(authority)},
+        },
         "authorization": {"mode": "Webhook"},
         "tlsCertFile": str(certificate),
         "tlsPrivateKeyFile": str(key),
@@ -81,7 +85,9 @@ def kubelet_config(authority: Path, certificate: Path, key: Path) -> dict[str, A
 class Node:
     """Made off; ``start`` powers it on. Its pods get addresses out of 10.244.NUMBER.0/24."""
 
-    def __init__(self, lab: Lab, segment: Segment, plane: ControlPlane, images: Sequence[Path], network: PodNetwork) -> None:
+    def __init__(
+        self, lab: Lab, segment: Segment, plane: ControlPlane, images: Sequence[Path], network: PodNetwork
+    ) -> None:
         self._network = network
         self._lab = lab
         self._plane = plane
@@ -145,7 +151,10 @@ class Node:
     def use_server(self, server: str = SERVER) -> None:
         """Whom kubelet and kube-proxy ask, once they are started again."""
         kubeconfig(
-            self._etc / "kubelet.conf", server, self._plane.ca, {"client-certificate": str(self._cert), "client-key": str(self._key)}
+            self._etc / "kubelet.conf",
+            server,
+            self._plane.ca,
+            {"client-certificate": str(self._cert), "client-key": str(self._key)},
         )
         proxy_cert, proxy_key = self._plane.authority.issue(f"{self.name}-proxy", "system:kube-proxy")
         user = {"client-certificate": str(proxy_cert), "client-key": str(proxy_key)}
@@ -162,7 +171,13 @@ class Node:
     def register(self) -> None:
         """Make the Node before the kubelet does. The programs of the pods' network end if they do not find it, with its address."""
         status = {"addresses": [{"type": "InternalIP", "address": address} for address in self._addresses]}
-        body = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": self.name}, "spec": {"podCIDR": self.pods}, "status": status}
+        body = {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": self.name},
+            "spec": {"podCIDR": self.pods},
+            "status": status,
+        }
         self._plane.api.create(body)
 
     def start_runtime(self) -> None:
@@ -213,14 +228,21 @@ class Node:
     def missing(self) -> list[str]:
         """Its programs that do not run although it has power."""
         programs = ["containerd", *self._after_runtime]
-        return [program for program in programs if program not in self._running or self._running[program].poll() is not None]
+        return [
+            program for program in programs if program not in self._running or self._running[program].poll() is not None
+        ]
 
     def start_program(self, program: str) -> None:
         """containerd, kubelet, kube-proxy or a program of the pods' network."""
         self.start_process(program, self._command(program))
         if program == "containerd":
             ready = [*CTR, "version"]
-            wait_until(lambda: self._alive(program) and self._succeeds(ready), LISTENS_S, f"containerd of {self.name} answers", 0.1)
+            wait_until(
+                lambda: self._alive(program) and self._succeeds(ready),
+                LISTENS_S,
+                f"containerd of {self.name} answers",
+                0.1,
+            )
         if program == "kubelet":
             wait_until(self._kubelet_stands, LISTENS_S, f"kubelet of {self.name} stands", 0.1)
 
@@ -259,7 +281,11 @@ class Node:
                 "--cert-dir=/var/lib/kubelet/pki",
             ]
             return [path, *files, f"--hostname-override={self.name}", f"--node-ip={','.join(self._addresses)}"]
-        limits = ["--conntrack-max-per-core=0", "--conntrack-tcp-timeout-established=0", "--conntrack-tcp-timeout-close-wait=0"]
+        limits = [
+            "--conntrack-max-per-core=0",
+            "--conntrack-tcp-timeout-established=0",
+            "--conntrack-tcp-timeout-close-wait=0",
+        ]
         mode = f"--proxy-mode={self._proxy_mode}"
         return [path, "--kubeconfig=/etc/kubernetes/kube-proxy.conf", mode, f"--hostname-override={self.name}", *limits]
 
@@ -272,7 +298,9 @@ class Node:
     def _alive(self, program: str) -> bool:
         code = self._running[program].poll()
         if code is not None:
-            raise LabError(f"{program} of {self.name} ended with {code}:\n{self.log_path(program).read_text(errors='replace')[-2000:]}")
+            raise LabError(
+                f"{program} of {self.name} ended with {code}:\n{self.log_path(program).read_text(errors='replace')[-2000:]}"
+            )
         return True
 
     def _succeeds(self, argv: Sequence[str]) -> bool:

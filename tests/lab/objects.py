@@ -27,7 +27,10 @@ def node(name: str, *addresses: str, ready: bool = True, labels: Mapping[str, st
         "kind": "Node",
         "metadata": {"name": name, "labels": own | dict(labels or {})},
         "status": {
-            "addresses": [*({"type": "InternalIP", "address": one} for one in addresses), {"type": "Hostname", "address": name}],
+            "addresses": [
+                *({"type": "InternalIP", "address": one} for one in addresses),
+                {"type": "Hostname", "address": name},
+            ],
             "conditions": [ready_condition(ready)],
         },
     }
@@ -35,8 +38,16 @@ def node(name: str, *addresses: str, ready: bool = True, labels: Mapping[str, st
 
 def ready_condition(ready: bool | None) -> Json:
     """What a kubelet says of itself, or (None) what the node controller says of a silent one."""
-    status, reason = {True: ("True", "KubeletReady"), False: ("False", "KubeletNotReady"), None: ("Unknown", "NodeStatusUnknown")}[ready]
-    message = {"True": "kubelet is posting ready status", "False": "runtime is down", "Unknown": "Kubelet stopped posting node status."}
+    status, reason = {
+        True: ("True", "KubeletReady"),
+        False: ("False", "KubeletNotReady"),
+        None: ("Unknown", "NodeStatusUnknown"),
+    }[ready]
+    message = {
+        "True": "kubelet is posting ready status",
+        "False": "runtime is down",
+        "Unknown": "Kubelet stopped posting node status.",
+    }
     return {
         "type": "Ready",
         "status": status,
@@ -60,4 +71,9 @@ def pod(name: str, namespace: str, node: str = "", service_account: str = "defau
 
 def secret(name: str, namespace: str, entries: Mapping[str, str]) -> Json:
     """A Secret as a user makes it."""
-    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": namespace}, "stringData": dict(entries)}
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": name, "namespace": namespace},
+        "stringData": dict(entries),
+    }

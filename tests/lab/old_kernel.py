@@ -52,7 +52,9 @@ def handover_and_fence():
             assert member.group()["fence"]["active"] == "Nftables"
             assert not member.group()["warnings"], member.group()["warnings"]
             assert not nodes.detours[member.host.name].status().get("problems")
-        wait_until(lambda: "kubecarp-clients" in lab["b"].namespace.run("nft", "list tables"), WAIT_S, "b notes its clients", 1)
+        wait_until(
+            lambda: "kubecarp-clients" in lab["b"].namespace.run("nft", "list tables"), WAIT_S, "b notes its clients", 1
+        )
 
         def answers():
             return ", 0 received" not in lab.client.namespace.run("ping", "-c2", "-i0.2", "-W1", VIP4, check=False)

@@ -42,7 +42,11 @@ class Operator:
         self._process: subprocess.Popen[str] | None = None
 
     def start(
-        self, *arguments: str, program: Sequence[str] = PROGRAM, wait: bool = True, environment: Mapping[str, str] | None = None
+        self,
+        *arguments: str,
+        program: Sequence[str] = PROGRAM,
+        wait: bool = True,
+        environment: Mapping[str, str] | None = None,
     ) -> Self:
         """Start it; with ``wait``, until it acts."""
         argv = [*program, "--kubeconfig", str(self._kubeconfig), "--namespace", NAMESPACE, "--log-format", "json"]
@@ -114,7 +118,9 @@ class Operator:
 
     def figures(self) -> dict[str, float]:
         """Its metrics by name and labels."""
-        lines = (line.rpartition(" ") for line in self.get("/metrics").splitlines() if line and not line.startswith("#"))
+        lines = (
+            line.rpartition(" ") for line in self.get("/metrics").splitlines() if line and not line.startswith("#")
+        )
         return {name: float(value) for name, _, value in lines}
 
     def writes(self) -> float:

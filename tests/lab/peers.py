@@ -53,7 +53,11 @@ def version_of(program: str) -> str | None:
     if path is None:
         return None
     said = subprocess.run(
-        [path, "--version" if program == "keepalived" else "--help"], check=False, capture_output=True, text=True, timeout=STOP_TIMEOUT_S
+        [path, "--version" if program == "keepalived" else "--help"],
+        check=False,
+        capture_output=True,
+        text=True,
+        timeout=STOP_TIMEOUT_S,
     )
     return next((line.strip() for line in (said.stdout + said.stderr).splitlines() if line.strip()), "unknown")
 
@@ -152,7 +156,13 @@ class Ucarp(Peer):
             script.chmod(0o755)
 
     def argv(self) -> list[str]:
-        argv = ["ucarp", f"--interface={self.host.port().interface}", f"--srcip={self.host.address()}", "--facility=none", "--shutdown"]
+        argv = [
+            "ucarp",
+            f"--interface={self.host.port().interface}",
+            f"--srcip={self.host.address()}",
+            "--facility=none",
+            "--shutdown",
+        ]
         argv += [f"--{name}={value}" for name, value in self._options.items()]
         argv += [f"--upscript={self.directory}/up", f"--downscript={self.directory}/down"]
         return argv + ["--preempt"] * self._preempt
@@ -180,7 +190,9 @@ class Keepalived(Peer):
         super().__init__(host, directory, "keepalived")
         self._config = self.directory / "keepalived.conf"
         self._demotion = self.directory / "demotion"
-        options = ["use_vmac"] * virtual_mac + ["nopreempt"] * (not preempt) + ["track_file {\n    demotion\n  }"] * demotable
+        options = (
+            ["use_vmac"] * virtual_mac + ["nopreempt"] * (not preempt) + ["track_file {\n    demotion\n  }"] * demotable
+        )
         common = {"interface": host.port(interface).interface, "priority": priority, "interval_s": interval_s}
         instances = [
             _INSTANCE.format(vrid=number, address=address, options="\n  ".join(options), **common)
@@ -194,7 +206,11 @@ class Keepalived(Peer):
         self._config.write_text(text)
 
     def argv(self) -> list[str]:
-        pids = [f"--pid={self.directory}/pid", f"--vrrp_pid={self.directory}/vrrp.pid", f"--checkers_pid={self.directory}/checkers.pid"]
+        pids = [
+            f"--pid={self.directory}/pid",
+            f"--vrrp_pid={self.directory}/vrrp.pid",
+            f"--checkers_pid={self.directory}/checkers.pid",
+        ]
         return ["keepalived", "--dont-fork", "--log-console", "--vrrp", f"--use-file={self._config}", *pids]
 
     @property

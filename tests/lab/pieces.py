@@ -37,10 +37,17 @@ def interface(name: str = "eth0", *addresses: str) -> Interface:
     return read_carp_node({"metadata": {"name": "x"}, "status": status}).interfaces[0]
 
 
-def carp_node(name: str = "a", *interfaces: Interface, entries: Iterable[Mapping[str, Any]] = (), **fields: Any) -> CarpNode:
+def carp_node(
+    name: str = "a", *interfaces: Interface, entries: Iterable[Mapping[str, Any]] = (), **fields: Any
+) -> CarpNode:
     """One that has reported."""
     spec_groups = {entry["name"]: entry for entry in entries}
-    return CarpNode(name=name, spec_groups=spec_groups, interfaces=interfaces, **({"reported": True, "sidecar_running": True} | fields))
+    return CarpNode(
+        name=name,
+        spec_groups=spec_groups,
+        interfaces=interfaces,
+        **({"reported": True, "sidecar_running": True} | fields),
+    )
 
 
 def report(name: str = "web", state: str = "Backup", since: str = SINCE, **fields: Any) -> GroupReport:

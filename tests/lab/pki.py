@@ -36,7 +36,9 @@ class Authority:
         self.certificate = directory / "ca.crt"
         self.certificate.write_bytes(_pem(builder.sign(self._key, hashes.SHA256())))
 
-    def issue(self, name: str, common_name: str, organization: str = "", hosts: Sequence[str] = ("localhost",)) -> tuple[Path, Path]:
+    def issue(
+        self, name: str, common_name: str, organization: str = "", hosts: Sequence[str] = ("localhost",)
+    ) -> tuple[Path, Path]:
         """A certificate for both ends of a connection, and its key."""
         key = ec.generate_private_key(ec.SECP256R1())
         builder = self._builder(_subject(common_name, organization), key.public_key())
@@ -50,7 +52,11 @@ class Authority:
     def _builder(self, subject: x509.Name, public_key: ec.EllipticCurvePublicKey) -> x509.CertificateBuilder:
         now = datetime.now(UTC)
         builder = x509.CertificateBuilder().subject_name(subject).issuer_name(self._name).public_key(public_key)
-        builder = builder.serial_number(x509.random_serial_number()).not_valid_before(now - CLOCK_TOLERANCE).not_valid_after(now + VALID)
+        builder = (
+            builder.serial_number(x509.random_serial_number())
+            .not_valid_before(now - CLOCK_TOLERANCE)
+            .not_valid_after(now + VALID)
+        )
         if not self._identifiers:
             return builder
         builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(public_key), critical=False)
@@ -63,7 +69,9 @@ def write_key(path: Path, key: ec.EllipticCurvePrivateKey | None = None) -> Path
     key = key or ec.generate_private_key(ec.SECP256R1())
     path.touch(mode=0o600)
     path.write_bytes(
-        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption())
+        key.private_bytes(
+            serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
+        )
     )
     return path
 

@@ -105,11 +105,22 @@ class StaticPod(Sidecar):
         self.state_dir = self.directory / "var/lib/kubecarp-static"
         shutil.copy(files / "sidecar.toml", self.directory / "etc/kubecarp")
         shutil.copy(self.key_file, self.directory / "etc/kubecarp")
-        self._under += ["--", "setpriv", "--no-new-privs", "--bounding-set", _CAPABILITIES, "--inh-caps", "-all", "--clear-groups"]
+        self._under += [
+            "--",
+            "setpriv",
+            "--no-new-privs",
+            "--bounding-set",
+            _CAPABILITIES,
+            "--inh-caps",
+            "-all",
+            "--clear-groups",
+        ]
 
     def start(self, wait: bool = True, under: Sequence[str] = ()) -> "StaticPod":
         """Start its container."""
-        self._process = self.host.namespace.start([*self._under, *under, *PROGRAM, "run", *self._args], self.log_path, ENVIRONMENT)
+        self._process = self.host.namespace.start(
+            [*self._under, *under, *PROGRAM, "run", *self._args], self.log_path, ENVIRONMENT
+        )
         if wait:
             self.wait_ready()
         return self

@@ -85,10 +85,14 @@ class DualStack(PodNetwork):
     dual_stack = True
 
     def configuration(self, plane, node):
-        return bridge(node) | {"ipam": {"type": "host-local", "ranges": [[{"subnet": node.pods}], [{"subnet": _pods6(node)}]]}}
+        return bridge(node) | {
+            "ipam": {"type": "host-local", "ranges": [[{"subnet": node.pods}], [{"subnet": _pods6(node)}]]}
+        }
 
     def routes(self, node):
-        others = [f"route replace {_pods6(other)} via {other.host.address(6)}" for other in node.others if other is not node]
+        others = [
+            f"route replace {_pods6(other)} via {other.host.address(6)}" for other in node.others if other is not node
+        ]
         return [*super().routes(node), *others, f"route replace ::/0 via {GATEWAY6}"]
 
 
@@ -110,11 +114,23 @@ def bridge(node):
 def kube_router(plane, node):
     """For NetworkPolicies alone. At its defaults it would also speak BGP, replace kube-proxy and ask for the metadata of a cloud."""
     off = [f"--{part}=false" for part in ("run-router", "run-service-proxy", "enable-cni", "disable-source-dest-check")]
-    cluster = [f"--kubeconfig={plane.admin}", f"--hostname-override={node.name}", "--service-cluster-ip-range=10.96.0.0/16"]
+    cluster = [
+        f"--kubeconfig={plane.admin}",
+        f"--hostname-override={node.name}",
+        "--service-cluster-ip-range=10.96.0.0/16",
+    ]
     return [str(find("kube-router")), *cluster, *off]
 
 
 def ingress_policy(app, allowed):
     """A NetworkPolicy that lets only one IPv4 address reach the pods of an app."""
-    spec = {"podSelector": {"matchLabels": {"app": app}}, "ingress": [{"from": [{"ipBlock": {"cidr": f"{allowed}/32"}}]}]}
-    return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": app, "namespace": "default"}, "spec": spec}
+    spec = {
+        "podSelector": {"matchLabels": {"app": app}},
+        "ingress": [{"from": [{"ipBlock": {"cidr": f"{allowed}/32"}}]}],
+    }
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": app, "namespace": "default"},
+        "spec": spec,
+    }

@@ -87,11 +87,28 @@ class Prober:
     """A running prober. ``live`` is renewed ten times a second. ``how`` goes to the program: what a probe is, when it is not an echo."""
 
     def __init__(
-        self, client: Host, target: str, ask: bool = False, every_ms: float = 1.0, interface: str | None = None, how: Sequence[str] = ()
+        self,
+        client: Host,
+        target: str,
+        ask: bool = False,
+        every_ms: float = 1.0,
+        interface: str | None = None,
+        how: Sequence[str] = (),
     ) -> None:
         port = client.port(interface)
         own = client.address(6 if ":" in target else 4, port.interface)
-        argv = [sys.executable, "-IS", str(PROGRAM), target, "--interface", port.interface, "--own", own, "--every-ms", str(every_ms)]
+        argv = [
+            sys.executable,
+            "-IS",
+            str(PROGRAM),
+            target,
+            "--interface",
+            port.interface,
+            "--own",
+            own,
+            "--every-ms",
+            str(every_ms),
+        ]
         self.live: dict[str, Any] = {}
         self._ready = threading.Event()
         self._result: dict[str, Any] | None = None
@@ -105,7 +122,9 @@ class Prober:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         if self._process.poll() is None:
             self._process.kill()
         self._process.wait(RESULT_TIMEOUT_S)
@@ -137,7 +156,11 @@ class Prober:
 
     def wait_silent(self, timeout_s: float = 20.0) -> None:
         """Until nothing was answered for a tenth of a second."""
-        wait_until(lambda: self.live.get("recent", 0) > 0 and self.live["recent_answered"] == 0, timeout_s, "the address falls silent")
+        wait_until(
+            lambda: self.live.get("recent", 0) > 0 and self.live["recent_answered"] == 0,
+            timeout_s,
+            "the address falls silent",
+        )
 
     def stop(self) -> ProbeResult:
         """End it and return what it saw."""

@@ -59,7 +59,9 @@ class Echo:
 
     def __init__(self, target: str) -> None:
         self.v6 = ":" in target
-        family, protocol = (socket.AF_INET6, socket.IPPROTO_ICMPV6) if self.v6 else (socket.AF_INET, socket.IPPROTO_ICMP)
+        family, protocol = (
+            (socket.AF_INET6, socket.IPPROTO_ICMPV6) if self.v6 else (socket.AF_INET, socket.IPPROTO_ICMP)
+        )
         self.socket = socket.socket(family, socket.SOCK_RAW, protocol)
         self.socket.setblocking(False)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4 << 20)
@@ -130,7 +132,9 @@ class Neighbours:
             self.socket.send(self._solicitation() if self.v6 else self._request())
 
     def _request(self) -> bytes:
-        body: bytes = struct.pack("!HHBBH6s4s6s4s", 1, 0x0800, 6, 4, 1, self.own_mac, self.own_ip, bytes(6), self.target_ip)
+        body: bytes = struct.pack(
+            "!HHBBH6s4s6s4s", 1, 0x0800, 6, 4, 1, self.own_mac, self.own_ip, bytes(6), self.target_ip
+        )
         return b"\xff" * 6 + self.own_mac + struct.pack("!H", ETH_P_ARP) + body
 
     def _solicitation(self) -> bytes:
@@ -210,7 +214,11 @@ class Knock:
                 return
             head = (data[0] & 15) * 4
             acknowledged, flags = struct.unpack("!I", data[head + 8 : head + 12])[0], data[head + 13]
-            if data[12:16] + data[head : head + 2] == self.peer and flags & (SYN | RST) == SYN and acknowledged <= self.sent + 1:
+            if (
+                data[12:16] + data[head : head + 2] == self.peer
+                and flags & (SYN | RST) == SYN
+                and acknowledged <= self.sent + 1
+            ):
                 seconds, nanoseconds = struct.unpack("@qq", ancillary[0][2][:16])
                 yield acknowledged - 1, seconds + nanoseconds / 1e9, data[8]
 
@@ -301,7 +309,11 @@ class Record:
             elif first is not None and (sequence == total or self.is_answered(sequence)):
                 last = min(sequence, total - 1)
                 end = self.sent_at[last] + max(0.0, self.answered_after[last])
-                outage = {"start_ms": self.milliseconds(self.sent_at[first]), "lost": sequence - first, "ended": sequence < total}
+                outage = {
+                    "start_ms": self.milliseconds(self.sent_at[first]),
+                    "lost": sequence - first,
+                    "ended": sequence < total,
+                }
                 found.append(outage | {"duration_ms": round((end - self.sent_at[first]) * 1000, 2)})
                 first = None
         return found

@@ -81,7 +81,9 @@ class RealCluster:
         self.api = self.plane.api
         self.lab = self._stack.enter_context(Lab())
         lan = self.lab.segment("lan")
-        self.nodes = {node.name: node for node in (Node(self.lab, lan, self.plane, images, self.network) for _ in range(count))}
+        self.nodes = {
+            node.name: node for node in (Node(self.lab, lan, self.plane, images, self.network) for _ in range(count))
+        }
         self.client = self.lab.host(CLIENT)
         self.lab.plug_in(self.client, lan, "eth0", "10.77.0.200/24", "fd77::200/64")
         self._stack.enter_context(self.plane.plugged_into(self.lab))
@@ -143,7 +145,9 @@ class RealCluster:
         """Install the chart of the release, or upgrade what is there; returns when every pod is ready and every agent has reported."""
         place = ["--namespace", NAMESPACE, "--create-namespace", "--wait", "--timeout", f"{self.network.pods_start_s}s"]
         limit_s = self.network.pods_start_s + 30
-        self.helm("upgrade", "--install", RELEASE, str(chart or self.release.chart), *place, values=values, timeout_s=limit_s)
+        self.helm(
+            "upgrade", "--install", RELEASE, str(chart or self.release.chart), *place, values=values, timeout_s=limit_s
+        )
         self.wait_agents()
         self.has_default_installation = values is None and chart is None
 
@@ -182,7 +186,11 @@ class RealCluster:
     def node_pod(self, node: str) -> Json:
         """The pod of kubecarp on a node."""
         selector = "app.kubernetes.io/component in (agent,node)"
-        found = [pod for pod in self.api.list("v1/Pod", NAMESPACE, labelSelector=selector) if pod["spec"].get("nodeName") == node]
+        found = [
+            pod
+            for pod in self.api.list("v1/Pod", NAMESPACE, labelSelector=selector)
+            if pod["spec"].get("nodeName") == node
+        ]
         alive = [pod for pod in found if "deletionTimestamp" not in pod["metadata"]]
         if not alive:
             raise LabError(f"no pod of kubecarp runs on {node}")
@@ -215,7 +223,9 @@ class RealCluster:
 
     def holders(self, address: str) -> list[str]:
         """Nodes on whose interfaces the address is, as their kernels have it."""
-        return [node.name for node in self.nodes.values() if node.is_on and address in node.host.held_addresses(address)]
+        return [
+            node.name for node in self.nodes.values() if node.is_on and address in node.host.held_addresses(address)
+        ]
 
     def serves(self, node: str) -> bool:
         """Whether the sidecar of a node calls itself ready."""

@@ -14,7 +14,9 @@ RELEASES = ("211f64c", "09c477a", "0f87029", "e3a27670")
 def unpack(commit: str, folder: Path) -> Path:
     """Write the files of a commit into a new folder below ``folder``, and return that."""
     packed = subprocess.run(["git", "archive", commit], cwd=Path(__file__).parents[2], capture_output=True, check=False)
-    assert packed.returncode == 0, f"this checkout lacks the commit {commit}; run `git fetch --unshallow`: {packed.stderr.decode()}"
+    assert packed.returncode == 0, (
+        f"this checkout lacks the commit {commit}; run `git fetch --unshallow`: {packed.stderr.decode()}"
+    )
     with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as files:
         files.extractall(folder / commit, filter="data")
     return folder / commit

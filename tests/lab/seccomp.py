@@ -49,7 +49,12 @@ class _Call(ctypes.Structure):
 class _Answer(ctypes.Structure):
     """struct seccomp_notif_resp."""
 
-    _fields_ = (("id", ctypes.c_uint64), ("value", ctypes.c_int64), ("error", ctypes.c_int32), ("flags", ctypes.c_uint32))
+    _fields_ = (
+        ("id", ctypes.c_uint64),
+        ("value", ctypes.c_int64),
+        ("error", ctypes.c_int32),
+        ("flags", ctypes.c_uint32),
+    )
 
 
 @functools.cache
@@ -72,7 +77,9 @@ def refused(log: Path) -> set[str]:
 
 def number_of(name: str, architecture: str) -> int:
     """The number of a call; below zero if the architecture has none of this name, or the library is too old to know it."""
-    number: int = _library().seccomp_syscall_resolve_name_arch(ctypes.c_uint32(_ARCHITECTURES[architecture]), name.encode())
+    number: int = _library().seccomp_syscall_resolve_name_arch(
+        ctypes.c_uint32(_ARCHITECTURES[architecture]), name.encode()
+    )
     return number
 
 
@@ -82,14 +89,18 @@ def _install(profile: dict[str, Any], default: int) -> int:
     context = ctypes.c_void_p(library.seccomp_init(default))
     for rule in profile["syscalls"]:
         conditions = [
-            _Condition(one["index"], _COMPARISONS[one["op"]], one["value"], one.get("valueTwo", 0)) for one in rule.get("args", ())
+            _Condition(one["index"], _COMPARISONS[one["op"]], one["value"], one.get("valueTwo", 0))
+            for one in rule.get("args", ())
         ]
         for name in rule["names"]:
             number = library.seccomp_syscall_resolve_name(name.encode())
             if number < 0:
                 continue  # another architecture's, or newer than this library: a runtime passes over it as well
             array_of = (_Condition * len(conditions))(*conditions)
-            _check(library.seccomp_rule_add_array(context, ctypes.c_uint32(_ALLOW), number, len(conditions), array_of), name)
+            _check(
+                library.seccomp_rule_add_array(context, ctypes.c_uint32(_ALLOW), number, len(conditions), array_of),
+                name,
+            )
     _check(library.seccomp_load(context), "the filter")
     return library.seccomp_notify_fd(context) if default == _NOTIFY else -1
 

@@ -46,7 +46,9 @@ class ServiceWorld(Cluster):
         """Create or change a Service of type LoadBalancer; ``has``: what another program wrote into its status."""
         given = {"type": "LoadBalancer", "ports": [{"port": 80}]} | spec
         before = self.objects[Kind.SERVICE].get(name, {"metadata": {}})["metadata"].get("annotations", {})
-        kept = {key: value for key, value in before.items() if key == LAST_ADDRESSES_ANNOTATION}  # As `kubectl apply` does.
+        kept = {
+            key: value for key, value in before.items() if key == LAST_ADDRESSES_ANNOTATION
+        }  # As `kubectl apply` does.
         metadata = {"name": name, "namespace": "default", "annotations": kept | (annotations or {})}
         self.put(Kind.SERVICE, {"metadata": metadata, "spec": given})
         if has:
@@ -55,14 +57,20 @@ class ServiceWorld(Cluster):
     def reassign(self, name: str) -> None:
         """As ``kubectl carp reassign`` does."""
         condition = {"type": ASSIGNED_CONDITION, "status": "True", "reason": "Reassign", "message": ""}
-        self.write_status(Kind.SERVICE, name, self.objects[Kind.SERVICE][name].get("status", {}) | {"conditions": [condition]})
+        self.write_status(
+            Kind.SERVICE, name, self.objects[Kind.SERVICE][name].get("status", {}) | {"conditions": [condition]}
+        )
 
     def backup(self, *kinds: Kind) -> list[tuple[Kind, Json]]:
         """The objects as Velero restores them: without a status, and without the metadata that an API server sets."""
         found = []
         for kind in kinds:
             for body in copy.deepcopy(self.objects[kind]).values():
-                metadata = {key: value for key, value in body["metadata"].items() if key in ("name", "namespace", "labels", "annotations")}
+                metadata = {
+                    key: value
+                    for key, value in body["metadata"].items()
+                    if key in ("name", "namespace", "labels", "annotations")
+                }
                 found.append((kind, {"metadata": metadata, "spec": body["spec"]}))
         return found
 
@@ -103,11 +111,16 @@ class ServiceWorld(Cluster):
         """The API server merges conditions by their type, and annotations by their name."""
         stored = self.objects[Kind.SERVICE][name]
         annotations = stored["metadata"].get("annotations", {}) | body["metadata"].get("annotations", {})
-        metadata = {"name": name, "annotations": {key: value for key, value in annotations.items() if value is not None}}
+        metadata = {
+            "name": name,
+            "annotations": {key: value for key, value in annotations.items() if value is not None},
+        }
         self.put(Kind.SERVICE, stored | {"metadata": metadata})
         before, patch = self.objects[Kind.SERVICE][name].get("status", {}), body["status"]
         merged = {one["type"]: one for one in (*before.get("conditions", ()), *patch["conditions"])}
-        self.write_status(Kind.SERVICE, name, before | patch | {"conditions": [one for one in merged.values() if "$patch" not in one]})
+        self.write_status(
+            Kind.SERVICE, name, before | patch | {"conditions": [one for one in merged.values() if "$patch" not in one]}
+        )
 
     def work(self) -> None:
         """One round of the operator, and all that follows from it."""
@@ -143,4 +156,6 @@ class ServiceWorld(Cluster):
     def serving(self, address: str) -> list[str]:
         """The nodes whose sidecar runs a group with the address."""
         working = [agent for agent in self.agents.values() if agent.up]
-        return [agent.name for agent in working if any(address in entry["addresses"] for entry in agent.running.values())]
+        return [
+            agent.name for agent in working if any(address in entry["addresses"] for entry in agent.running.values())
+        ]

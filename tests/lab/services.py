@@ -34,5 +34,7 @@ def assigned(api: KubeClient, name: str = "web") -> list[str]:
 
 def assignment(body: Json) -> Json:
     """The condition that says whether a Service got its address; empty: none yet."""
-    found: Json = next((one for one in body["status"].get("conditions", ()) if one["type"] == "kubecarp.io/AddressAssigned"), {})
+    found: Json = next(
+        (one for one in body["status"].get("conditions", ()) if one["type"] == "kubecarp.io/AddressAssigned"), {}
+    )
     return found

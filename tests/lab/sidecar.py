@@ -69,7 +69,11 @@ A start, a stop and a handover are as quick as ever. The death of a host takes u
 def group(name: str = "web", vhid: int = 1, *, virtual_mac: bool = True, **fields: Any) -> dict[str, Any]:
     """A group as a configuration file has it; the lab's key is filled in when no authentication is given."""
     own = {"mac_address": "Virtual" if virtual_mac else "Interface"}
-    return {"name": name, "vhid": vhid, "interface": "eth0", "addresses": [VIP4], "advertisement_interval": "200ms"} | own | fields
+    return (
+        {"name": name, "vhid": vhid, "interface": "eth0", "addresses": [VIP4], "advertisement_interval": "200ms"}
+        | own
+        | fields
+    )
 
 
 def to_toml(value: object) -> str:
@@ -84,7 +88,9 @@ def to_toml(value: object) -> str:
 class Sidecar:
     """One ``carp-sidecar run`` on one host, with files of its own below the lab's directory."""
 
-    def __init__(self, lab: Lab, host: Host, groups: Sequence[Mapping[str, Any]], *, name: str = "", **settings: Any) -> None:
+    def __init__(
+        self, lab: Lab, host: Host, groups: Sequence[Mapping[str, Any]], *, name: str = "", **settings: Any
+    ) -> None:
         self.host = host
         self.directory = lab.directory / f"sidecar-{name or host.name}"
         self.directory.mkdir()
@@ -110,7 +116,11 @@ class Sidecar:
         authentication = {"authentication": {"mode": "Strict", "key_file": str(self.key_file)}}
         lines = [f"{name} = {to_toml(value)}" for name, value in self._settings.items()]
         for one in groups:
-            lines += ["", "[[group]]", *(f"{name} = {to_toml(value)}" for name, value in (authentication | dict(one)).items())]
+            lines += [
+                "",
+                "[[group]]",
+                *(f"{name} = {to_toml(value)}" for name, value in (authentication | dict(one)).items()),
+            ]
         self.config_path.write_text("\n".join(lines) + "\n")
 
     def start(self, wait: bool = True, under: Sequence[str] = ()) -> "Sidecar":
@@ -126,7 +136,9 @@ class Sidecar:
 
     def _is_ready(self) -> bool:
         if self._process is not None and self._process.poll() is not None:
-            raise LabError(f"the sidecar on {self.host.name} ended with {self._process.returncode}:\n{self.log()[-2000:]}")
+            raise LabError(
+                f"the sidecar on {self.host.name} ended with {self._process.returncode}:\n{self.log()[-2000:]}"
+            )
         try:
             return bool(self.status())
         except OSError:
@@ -307,7 +319,9 @@ def wait_single_master(sidecars: Sequence[Sidecar], name: str | None = None, tim
     def settled() -> bool:
         groups = {one.host.name: one.group(name) for one in sidecars}
         states.update({host: one["state"] for host, one in groups.items()})
-        followed = all(address["held"] == (one["state"] == "MASTER") for one in groups.values() for address in one["addresses"])
+        followed = all(
+            address["held"] == (one["state"] == "MASTER") for one in groups.values() for address in one["addresses"]
+        )
         return followed and sorted(states.values()) == ["BACKUP"] * (len(sidecars) - 1) + ["MASTER"]
 
     try:
@@ -348,12 +362,17 @@ def hand_over(master: Sidecar, successor: Sidecar, name: str | None = None, **fi
 
 def start_cluster(lab: Lab, count: int = 2, step: int = 50, **fields: Any) -> list[Sidecar]:
     """Sidecars on the first ``count`` hosts with advskew 0, 50, 100...; the first is MASTER, the others BACKUP on return."""
-    members = [Sidecar(lab, host, [group(**{"advskew": rank * step} | fields)]) for rank, host in enumerate(list(lab.members())[:count])]
+    members = [
+        Sidecar(lab, host, [group(**{"advskew": rank * step} | fields)])
+        for rank, host in enumerate(list(lab.members())[:count])
+    ]
     members[0].start().wait_state("MASTER")
     for member in members[1:]:
         member.start(wait=False)
     for member in members[1:]:
-        member.wait_ready().wait_for(lambda one: one["state"] == "BACKUP" and one["master"] is not None, "hears the master")
+        member.wait_ready().wait_for(
+            lambda one: one["state"] == "BACKUP" and one["master"] is not None, "hears the master"
+        )
     return members
 
 

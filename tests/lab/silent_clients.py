@@ -125,7 +125,9 @@ class Clients(contextlib.ExitStack):
             opened.append(Client(f"{kind} at {address}"))
             self._selector.register(connection, selectors.EVENT_READ, opened[-1])
         self.all += opened
-        time.sleep(0.3)  # A request that the server has not acknowledged would be repeated, and that client is not silent.
+        time.sleep(
+            0.3
+        )  # A request that the server has not acknowledged would be repeated, and that client is not silent.
         return opened
 
     def _read(self):
@@ -162,7 +164,11 @@ def wait_rules(sidecar):
     """Wait until the kernel reports connections, and return the name of the table."""
 
     def tables():
-        return [word for word in sidecar.host.namespace.run("nft", "list", "tables").split() if word.startswith("kubecarp-clients")]
+        return [
+            word
+            for word in sidecar.host.namespace.run("nft", "list", "tables").split()
+            if word.startswith("kubecarp-clients")
+        ]
 
     return wait_until(tables, LIMIT_S, f"{sidecar.host.name} has the rules for its clients", 0.1)[0]
 

@@ -20,7 +20,9 @@ def main():
         wait_rules(a)
         wait_rules(b)
         lab.client.namespace.run("nft", STRICT_FIREWALL)
-        lab.client.namespace.run("nft", "--check", "-f", "-", stdin=a.host.namespace.run("nft", "list", "table", "inet", wait_rules(a)))
+        lab.client.namespace.run(
+            "nft", "--check", "-f", "-", stdin=a.host.namespace.run("nft", "list", "table", "inet", wait_rules(a))
+        )
         clients = stack.enter_context(Clients(lab.client.namespace))
 
         first = clients.open(VIP4, QUIET, "a")

@@ -74,7 +74,9 @@ def narrow_downloads(cluster, address):
         far.namespace.ip(f"route add default via {inner}")
         wait_until(lambda: ask(cluster, address, source=far), READY_S, "a client behind the router is served", 0.2)
         with ThreadPoolExecutor(3) as pool:
-            complete = list(pool.map(lambda source: download(far.namespace, address, str(source), DOWNLOAD_BYTES), sources))
+            complete = list(
+                pool.map(lambda source: download(far.namespace, address, str(source), DOWNLOAD_BYTES), sources)
+            )
         errors = router.namespace.run("nstat", "--ignore", "--noupdate", "--zeros", counter).split()[-2]
         return {f"stalled of {DOWNLOADS} downloads": complete.count(False), "ICMP errors": int(errors)}
     finally:

@@ -70,7 +70,9 @@ class StubAgents:
         """Report of these nodes again, as after a change on the wire (``masters``)."""
         for name in names:
             body = self._client().request("GET", f"{COLLECTION}/{name}")
-            self._newest[name] = max(body["metadata"]["generation"], self._newest.get(name, 0))  # the watch may be ahead of this answer
+            self._newest[name] = max(
+                body["metadata"]["generation"], self._newest.get(name, 0)
+            )  # the watch may be ahead of this answer
             self._report(name, body["metadata"]["generation"], body.get("spec") or {})
 
     def _follow(self) -> None:
@@ -122,8 +124,12 @@ class StubAgents:
                 "interfaces": list(self._interfaces[name]),
                 "groups": groups,
             }
-            patch = [{"op": "add", "path": "/status", "value": status}]  # as the real agent, so that it costs the API server the same
-            self._client().request("PATCH", f"{COLLECTION}/{name}/status", patch, PATCHES["json"], ONLY_METADATA, fieldManager="agent")
+            patch = [
+                {"op": "add", "path": "/status", "value": status}
+            ]  # as the real agent, so that it costs the API server the same
+            self._client().request(
+                "PATCH", f"{COLLECTION}/{name}/status", patch, PATCHES["json"], ONLY_METADATA, fieldManager="agent"
+            )
             self.reports += 1
 
     def _group(self, node: str, entry: Mapping[str, Any]) -> Json:

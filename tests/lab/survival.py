@@ -32,7 +32,12 @@ def avoided(cluster, node):
 
 def wait_all_pods(cluster, address):
     """Until the pod of each node answers, and no connection fails."""
-    wait_until(lambda: {ask(cluster, address) for _ in range(30)} == set(cluster.nodes), READY_S, "the pods of all nodes answer", 0.2)
+    wait_until(
+        lambda: {ask(cluster, address) for _ in range(30)} == set(cluster.nodes),
+        READY_S,
+        "the pods of all nodes answer",
+        0.2,
+    )
 
 
 def wait_node_ports(cluster, service):
@@ -61,10 +66,14 @@ def wait_detours(cluster, address):
     nodes, version = list(cluster.nodes.values()), ip_address(address).version
 
     def is_ready(node, master):
-        rules = node.run("nft", "list", "table", "ip6" if version == 6 else "ip", "kubecarp-older", check=False).replace("\n", " ")
+        rules = node.run(
+            "nft", "list", "table", "ip6" if version == 6 else "ip", "kubecarp-older", check=False
+        ).replace("\n", " ")
         status = detour(cluster, node.name)
         is_calm = status.get("active") and not status.get("avoidedHosts") and not status.get("unknownHosts")
-        knows_master = node is master or (f"{address} : goto way-" in rules and f"dup to {master.host.address(version)} " in rules)
+        knows_master = node is master or (
+            f"{address} : goto way-" in rules and f"dup to {master.host.address(version)} " in rules
+        )
         return is_calm and status.get("neighbors") and address in _services_in(rules) and knows_master
 
     def are_ready():

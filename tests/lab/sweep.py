@@ -37,7 +37,9 @@ class Sweep:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         self._stopping.set()
         self._thread.join()
         self._socket.close()
@@ -68,4 +70,8 @@ class Sweep:
 
     def wait_answered_by(self, ttl: int, timeout_s: float) -> None:
         """Until the host with this TTL has answered for every address."""
-        wait_until(lambda: len(self.first_answer(ttl)) == len(self._addresses), timeout_s, f"every address is answered with TTL {ttl}")
+        wait_until(
+            lambda: len(self.first_answer(ttl)) == len(self._addresses),
+            timeout_s,
+            f"every address is answered with TTL {ttl}",
+        )

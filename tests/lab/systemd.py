@@ -23,7 +23,9 @@ _SWEEP = f"""
 find {_CGROUP}/$1 -depth -type d -exec rmdir {{}} \\;
 [ ! -d {_CGROUP}/$1 ] && {{ rmdir {_CGROUP} || true; }}  # another system may still run
 """
-_START = "container=lab exec /usr/lib/systemd/systemd --system --unit=basic.target --log-target=console --show-status=no"
+_START = (
+    "container=lab exec /usr/lib/systemd/systemd --system --unit=basic.target --log-target=console --show-status=no"
+)
 _THIS_SYSTEM = f"""
 mount -t proc none /proc
 for folder in fs kernel vm; do mount --bind /proc/sys/$folder /proc/sys/$folder; mount -o remount,bind,ro /proc/sys/$folder; done
@@ -87,7 +89,9 @@ class Systemd:
         wait_until(self._booted, BOOT_S, "systemd answers", 0.1)
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         self._holder.kill()
         self._holder.wait(COMMAND_TIMEOUT_S)
         sweep = ["unshare", "--mount", "sh", "-c", _SWEEP, "sh", str(self._holder.pid)]

@@ -6,7 +6,17 @@ At ``/open`` the connection stays open, and each byte is answered. ``/both`` nam
 After SIGTERM it serves on for some seconds, and then finishes its connections.
 """
 
-__all__ = ["PORT", "TRY_S", "ask", "connect", "group_of", "wait_served", "wait_web_servers", "web_server", "web_service"]
+__all__ = [
+    "PORT",
+    "TRY_S",
+    "ask",
+    "connect",
+    "group_of",
+    "wait_served",
+    "wait_web_servers",
+    "web_server",
+    "web_service",
+]
 
 import contextlib
 import http.client
@@ -83,7 +93,10 @@ def web_server(port: int = PORT, grace_s: int = 1) -> Json:
         "readinessProbe": {"httpGet": {"path": "/", "port": port}, "periodSeconds": 2},
     }
     meta = {"name": "web", "namespace": "default"}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": [container], "terminationGracePeriodSeconds": grace_s}}
+    template = {
+        "metadata": {"labels": labels},
+        "spec": {"containers": [container], "terminationGracePeriodSeconds": grace_s},
+    }
     spec = {"selector": {"matchLabels": labels}, "template": template}
     return {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": meta, "spec": spec}
 
@@ -125,14 +138,21 @@ def wait_served(cluster: RealCluster, address: str) -> str:
         status = group_of(cluster, address).get("status", {})
         node: str = status.get("master", {}).get("node", "")
         settled = node and all(member["ready"] and not member["demotion"] for member in status["members"])
-        ready = settled and cluster.holders(address) == [node] and ask(cluster, address) and all(map(answers, cluster.nodes.values()))
+        ready = (
+            settled
+            and cluster.holders(address) == [node]
+            and ask(cluster, address)
+            and all(map(answers, cluster.nodes.values()))
+        )
         return node if ready else ""
 
     def answers(node: Node) -> bool:
         """Whether kube-proxy of the node knows the Service, at the port that each node has for it."""
         service = next(one for one in cluster.api.list(SERVICE, "default") if address in addresses_of(one))
         with contextlib.suppress(OSError):
-            connect(cluster, node.host.address(ip_address(address).version), service["spec"]["ports"][0]["nodePort"]).close()
+            connect(
+                cluster, node.host.address(ip_address(address).version), service["spec"]["ports"][0]["nodePort"]
+            ).close()
             return True
         return False
 

@@ -12,7 +12,8 @@ ADDRESSES = {"virtual": "10.77.0.100", "interface": "10.77.0.101"}
 def main() -> None:
     assert not Path("/proc/net/if_inet6").exists()
     groups = [
-        group(name, vhid, addresses=[ADDRESSES[name]], virtual_mac=name == "virtual", **CALM) for vhid, name in enumerate(ADDRESSES, 1)
+        group(name, vhid, addresses=[ADDRESSES[name]], virtual_mac=name == "virtual", **CALM)
+        for vhid, name in enumerate(ADDRESSES, 1)
     ]
     groups.append(group("impossible", 3, addresses=["fd77::64"], **CALM))
     with Lab() as lab:
@@ -23,7 +24,9 @@ def main() -> None:
         first.start()
         for name in ADDRESSES:
             first.wait_state("MASTER", LIMIT_S, name)
-        second.start().wait_for(lambda entry: "IPv6" in str(entry["warnings"]), "says what it lacks", LIMIT_S, "impossible")
+        second.start().wait_for(
+            lambda entry: "IPv6" in str(entry["warnings"]), "says what it lacks", LIMIT_S, "impossible"
+        )
         first.kill()
         for name, address in ADDRESSES.items():
             second.wait_state("MASTER", LIMIT_S, name)

@@ -45,7 +45,9 @@ def listen(lab: Lab, host: Host) -> socket.socket:
     """Everything the host sends that is ARP or a neighbour advertisement; a bridge shows its ports' frames to ETH_P_ALL alone."""
     listener = lab.switch.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     instructions = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in ARP_AND_ND))
-    listener.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HL", len(ARP_AND_ND), ctypes.addressof(instructions)))
+    listener.setsockopt(
+        socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HL", len(ARP_AND_ND), ctypes.addressof(instructions))
+    )
     listener.bind((host.port().device, ETH_P_ALL))
     listener.setblocking(False)
     return listener
@@ -75,7 +77,9 @@ class Sighting:
         return [host for host, spans in self.answering.items() if spans and spans[-1][1] >= self.ended_s - GAP_S]
 
     def _milliseconds(self, counts: Callable[[int, float], bool]) -> float:
-        steps = [step for spans in self.answering.values() for first, last in spans for step in ((first, 1), (last, -1))]
+        steps = [
+            step for spans in self.answering.values() for first, last in spans for step in ((first, 1), (last, -1))
+        ]
         total, hosts, since = 0.0, 0, self.began_s
         for moment, change in [*sorted(steps), (self.ended_s, 0)]:
             if counts(hosts, moment - since):
@@ -89,7 +93,9 @@ class Witness:
 
     def __init__(self, lab: Lab, asker: Host, address: str, hosts: Sequence[Host]) -> None:
         port = asker.port()
-        self._neighbours = asker.namespace.call(Neighbours, address, port.interface, asker.address(6 if ":" in address else 4))
+        self._neighbours = asker.namespace.call(
+            Neighbours, address, port.interface, asker.address(6 if ":" in address else 4)
+        )
         self._answers: dict[str, list[float]] = {host.name: [] for host in hosts}
         self._ports = {listen(lab, host): self._answers[host.name] for host in hosts}
         self._listened_s = time.monotonic()
@@ -101,7 +107,9 @@ class Witness:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         self._stopping.set()
         self._thread.join()
         for opened in (*self._ports, self._neighbours.socket):

@@ -85,7 +85,9 @@ class Agent:
         try:
             public_key, sealed = json.loads(node.spec.get("keys", {"sealed": '["", []]'})["sealed"])
             keys = {(owner, name): key for owner, name, key in sealed} if public_key == self.public_key else {}
-            document, refused = render_untrusted(node, keys, Settings(self.name, metrics_address="127.0.0.1:10112", probe_port=9112))
+            document, refused = render_untrusted(
+                node, keys, Settings(self.name, metrics_address="127.0.0.1:10112", probe_port=9112)
+            )
             config = read_document(document, load_key=lambda _path: b"")
         except BadNode as error:
             self.problems = [str(error)]
@@ -115,7 +117,9 @@ class Agent:
 
     def set_state(self, group: str, state: str, reason: str = "", since: str = "") -> None:
         if self.states.get(group, {}).get("state") != state or since or reason:
-            self.states[group] = {"state": state, "since": since or self.cluster.time} | ({"reason": reason} if reason else {})
+            self.states[group] = {"state": state, "since": since or self.cluster.time} | (
+                {"reason": reason} if reason else {}
+            )
 
     def report(self) -> None:
         """Write the status, if it differs."""
@@ -157,7 +161,9 @@ class Agent:
 class Cluster:
     """Nodes with one interface each, whose agents have reported, and an operator."""
 
-    def __init__(self, nodes: Iterable[str] = NODES, *, first_vhid: int = 1, last_vhid: int = 255, checked: bool = True) -> None:
+    def __init__(
+        self, nodes: Iterable[str] = NODES, *, first_vhid: int = 1, last_vhid: int = 255, checked: bool = True
+    ) -> None:
         self.checked = checked
         """Whether objects are held against their schemas; a large cluster is not."""
         self.now = 1_790_000_000.0
@@ -197,9 +203,15 @@ class Cluster:
         elif status:
             stored = known | {"status": body["status"]}
         else:
-            stored = body | {"metadata": known["metadata"] | body["metadata"]} | ({"status": known["status"]} if "status" in known else {})
+            stored = (
+                body
+                | {"metadata": known["metadata"] | body["metadata"]}
+                | ({"status": known["status"]} if "status" in known else {})
+            )
         stored = (
-            admit(_SCHEMAS[kind], stored, name) if kind in _SCHEMAS and self.checked else stored | {"metadata": dict(stored["metadata"])}
+            admit(_SCHEMAS[kind], stored, name)
+            if kind in _SCHEMAS and self.checked
+            else stored | {"metadata": dict(stored["metadata"])}
         )
         if known is not None and known.get("spec") != stored.get("spec"):
             stored["metadata"]["generation"] += 1
@@ -249,14 +261,21 @@ class Cluster:
         self.put(Kind.NODE, body)
         self.put(Kind.NODE, body, status=True)
 
-    def apply_group(self, name: str, *addresses: str, annotations: Mapping[str, str] | None = None, **spec: Any) -> None:
+    def apply_group(
+        self, name: str, *addresses: str, annotations: Mapping[str, str] | None = None, **spec: Any
+    ) -> None:
         """Create or change a CarpGroup."""
         metadata: Json = {"name": name, "annotations": dict(annotations or {})}
         given = spec | {"addresses": list(addresses or ("10.77.0.100",))}
-        self.put(Kind.GROUP, {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpGroup", "metadata": metadata, "spec": given})
+        self.put(
+            Kind.GROUP, {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpGroup", "metadata": metadata, "spec": given}
+        )
 
     def apply_secret(self, name: str, **entries: str | bytes) -> None:
-        data = {key: base64.b64encode(value if isinstance(value, bytes) else value.encode()).decode() for key, value in entries.items()}
+        data = {
+            key: base64.b64encode(value if isinstance(value, bytes) else value.encode()).decode()
+            for key, value in entries.items()
+        }
         self.put(Kind.SECRET, {"kind": "Secret", "type": "Opaque", "metadata": {"name": name}, "data": data})
 
     def secret(self, name: str) -> dict[str, str]:
@@ -335,7 +354,11 @@ class Cluster:
     def elect(self) -> None:
         """Masters, as the sidecars choose them: whoever has it keeps it while it is not worse by demotion."""
         for group in {name for agent in self.agents.values() for name in agent.states}:
-            alive = [agent for agent in self.agents.values() if agent.up and agent.states.get(group, {"state": "Init"})["state"] != "Init"]
+            alive = [
+                agent
+                for agent in self.agents.values()
+                if agent.up and agent.states.get(group, {"state": "Init"})["state"] != "Init"
+            ]
             if not alive:
                 continue
             best = min(alive, key=lambda agent: _standing(agent, group))
@@ -348,7 +371,9 @@ class Cluster:
     def _spec_writer(self, write: CarpNodeWrite) -> Callable[[], None]:
         def write_spec() -> None:
             keys = keys_for(self.cache.world, write.name, write.groups)
-            text = json.dumps([keys.public_key, [(owner, name, key.decode()) for (owner, name), key in keys.keys.items()]])
+            text = json.dumps(
+                [keys.public_key, [(owner, name, key.decode()) for (owner, name), key in keys.keys.items()]]
+            )
             body = carp_node_body(write, SealedKeys(keys.version, text))  # not encrypted here, to save time
             self._answered(Kind.CARP_NODE, body, self.put(Kind.CARP_NODE, self.prune(body)))
 
@@ -365,8 +390,13 @@ class Cluster:
     def prune(self, body: Json) -> Json:
         """What an API server with older definitions makes of it: it drops these fields of every group's entry and status."""
         if "status" in body:
-            return body | {"status": {key: value for key, value in body["status"].items() if key not in self.unknown_fields}}
-        groups = [{key: value for key, value in entry.items() if key not in self.unknown_fields} for entry in body["spec"]["groups"]]
+            return body | {
+                "status": {key: value for key, value in body["status"].items() if key not in self.unknown_fields}
+            }
+        groups = [
+            {key: value for key, value in entry.items() if key not in self.unknown_fields}
+            for entry in body["spec"]["groups"]
+        ]
         return body | {"spec": body["spec"] | {"groups": groups}}
 
     def _answered(self, kind: Kind, sent: Json, stored: Json) -> None:
@@ -390,7 +420,9 @@ class Cluster:
 
     def entries(self, group: str) -> dict[str, Json]:
         """What the CarpNodes hold of a group, by node."""
-        specs = {name: (body.get("spec") or {}).get("groups", ()) for name, body in self.objects[Kind.CARP_NODE].items()}
+        specs = {
+            name: (body.get("spec") or {}).get("groups", ()) for name, body in self.objects[Kind.CARP_NODE].items()
+        }
         return {name: entry for name, entries in specs.items() for entry in entries if entry["name"] == group}
 
     def rings(self) -> list[str]:

@@ -28,7 +28,10 @@ def link_names(host: Host) -> set[str]:
 def parameters(host: Host, interface: str = "eth0") -> dict[str, str]:
     """The sysctls a virtual MAC touches on its parent."""
     folder = f"/proc/sys/net/ipv4/conf/{interface}"
-    return {name: host.namespace.run("cat", f"{folder}/{name}").strip() for name in ("arp_ignore", "arp_announce", "rp_filter")}
+    return {
+        name: host.namespace.run("cat", f"{folder}/{name}").strip()
+        for name in ("arp_ignore", "arp_announce", "rp_filter")
+    }
 
 
 def address_entry(host: Host, address: str) -> dict[str, Any]:
@@ -69,7 +72,10 @@ def test_only_the_virtual_mac_answers_arp(lab: Lab) -> None:
 
 @pytest.mark.slow
 def test_a_backup_never_uses_the_virtual_mac(lab: Lab) -> None:
-    with Capture(lab.switch, lab["b"].port().device) as port_of_b, Capture(lab.switch, lab["a"].port().device) as port_of_a:
+    with (
+        Capture(lab.switch, lab["b"].port().device) as port_of_b,
+        Capture(lab.switch, lab["a"].port().device) as port_of_a,
+    ):
         first, second = start_cluster(lab, vhid=VHID, addresses=[VIP4, VIP6], **STEADY)
         with Prober(lab.client, VIP4, ask=True) as prober:
             prober.wait_answering()
@@ -114,7 +120,11 @@ def test_both_families_move_together(lab: Lab, virtual_mac: bool) -> None:
 def test_an_address_deleted_by_hand_is_put_back(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group(**STEADY)]).start()
     member.wait_long_lifetimes(VIP4)  # No renewal is due that would put it back anyway.
-    device = next(link["ifname"] for link in lab["a"].namespace.ip_json("addr") if any(e.get("local") == VIP4 for e in link["addr_info"]))
+    device = next(
+        link["ifname"]
+        for link in lab["a"].namespace.ip_json("addr")
+        if any(e.get("local") == VIP4 for e in link["addr_info"])
+    )
     took_s = member.wait_for(lambda one: one["takeover_s"], "has the addresses")["takeover_s"]
     lab["a"].namespace.ip(f"addr del {VIP4}/32 dev {device}")
     wait_until(lambda: lab["a"].held_addresses() == [VIP4], 15, "the address is back")
@@ -149,7 +159,9 @@ def test_a_handover_to_somebody_named_by_the_address_of_its_adverts(lab: Lab) ->
 @pytest.mark.slow
 def test_attributes_of_the_addresses(lab: Lab, virtual_mac: bool) -> None:
     given = [VIP4, VIP6]
-    Sidecar(lab, lab["a"], [group(addresses=given, virtual_mac=virtual_mac, fence="Lifetime", **STEADY)]).start().wait_state("MASTER")
+    Sidecar(
+        lab, lab["a"], [group(addresses=given, virtual_mac=virtual_mac, fence="Lifetime", **STEADY)]
+    ).start().wait_state("MASTER")
     for address, host_prefix in ((VIP4, 32), (VIP6, 128)):
         entry = address_entry(lab["a"], address)
         assert entry["prefixlen"] == host_prefix, "never taken for a node address"
@@ -214,7 +226,9 @@ def test_a_kernel_that_has_ipv6_off_says_so_and_is_asked_again(lab: Lab) -> None
     wait_until(lambda: lab["a"].held_addresses() == [VIP4], 15, "it serves with the other address")
     warnings = member.wait_for(lambda one: "refused" in str(one["warnings"]), "names the address")["warnings"]
     sentence = next(one for one in warnings if "refused" in one)
-    assert sentence.startswith(f"the kernel refused {VIP6}: Permission denied; IPv6 is off: write 0 to disable_ipv6 in /proc/sys/")
+    assert sentence.startswith(
+        f"the kernel refused {VIP6}: Permission denied; IPv6 is off: write 0 to disable_ipv6 in /proc/sys/"
+    )
     host.run("sysctl", "-qw", "net.ipv6.conf.carp1-2.disable_ipv6=0")
     member.wait_for(lambda one: one["state"] == "MASTER" and not one["warnings"], "is asked again, and takes them")
     wait_until(lambda: set(lab["a"].held_addresses()) == {VIP4, VIP6}, 15, "it has both")

@@ -50,7 +50,9 @@ def test_an_agent_feeds_a_sidecar_that_has_two_capabilities(lab: Lab) -> None:
     status = member.status()
     assert (status["groups"], status["config"]["generation"]) == ([], 0)
     refused = member.agent("reload")
-    assert refused["problems"] == [f"{CONFIG}: cannot be read: No such file or directory; give the right path, or create it"]
+    assert refused["problems"] == [
+        f"{CONFIG}: cannot be read: No such file or directory; give the right path, or create it"
+    ]
     assert member.running
     assert member.agent("reload", document(group(**STEADY), generation=7))["ok"]
     member.wait_state("MASTER")
@@ -73,7 +75,9 @@ def test_a_file_that_is_gone_or_wrong_changes_nothing(lab: Lab) -> None:
     assert member.state == "MASTER"
     member.kill()
     member.start()
-    assert "not valid JSON" in member.status()["config"]["problems"][0], "it starts all the same: the agent mends the file"
+    assert "not valid JSON" in member.status()["config"]["problems"][0], (
+        "it starts all the same: the agent mends the file"
+    )
     assert member.agent("reload", document(group(**STEADY)))["ok"]
     member.wait_state("MASTER")
 
@@ -88,7 +92,9 @@ def test_a_stranger_gets_neither_keys_nor_control(lab: Lab) -> None:
     assert member.agent("reload", document(group(**STEADY)))["ok"]
     file = member.agent_folder / "sidecar.json"
     file.chmod(0o644)
-    assert member.agent("reload")["problems"] == [f"{CONFIG}: holds keys and can be read by everybody (mode 0644); run: chmod o= {CONFIG}"]
+    assert member.agent("reload")["problems"] == [
+        f"{CONFIG}: holds keys and can be read by everybody (mode 0644); run: chmod o= {CONFIG}"
+    ]
 
 
 @pytest.mark.usefixtures("real_root")
@@ -97,7 +103,10 @@ def test_a_group_the_process_is_not_in_is_a_sentence(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"], groups=[])
     member.start(wait=False)
     assert member.reap() == 2
-    assert f"/var/lib/kubecarp/agent cannot be given to group {AGENT}: Operation not permitted; add it to the groups" in member.log()
+    assert (
+        f"/var/lib/kubecarp/agent cannot be given to group {AGENT}: Operation not permitted; add it to the groups"
+        in member.log()
+    )
 
 
 @pytest.mark.usefixtures("real_root")
@@ -122,7 +131,9 @@ def test_a_watcher_learns_of_interfaces_once_a_second(lab: Lab) -> None:
     lan = {"name": "eth0", "state": "up", "addresses": ["10.77.0.1/24", "fd77::1/64"]}
     assert member.status()["interfaces"] == [lan]
     with watching(member) as changes:
-        pods = (f"link add pod{number} type bridge\naddr add 10.9.{number}.1/24 dev pod{number}" for number in range(20))
+        pods = (
+            f"link add pod{number} type bridge\naddr add 10.9.{number}.1/24 dev pod{number}" for number in range(20)
+        )
         began = time.monotonic()
         lab["a"].namespace.ip(*pods)
         told = [next(changes)]

@@ -51,7 +51,11 @@ def strike(segment: tuple[Lab, list[Sidecar], bytes], frame: bytes, reason: str,
     before = [(one.state, one.group()["transitions"]) for one in members]
     refused = [rejected(one, reason) for one in struck]
     inject(lab["c"].namespace, "eth0", [frame])
-    wait_until(lambda: all(rejected(one, reason) > count for one, count in zip(struck, refused, strict=True)), 10, f"{reason} everywhere")
+    wait_until(
+        lambda: all(rejected(one, reason) > count for one, count in zip(struck, refused, strict=True)),
+        10,
+        f"{reason} everywhere",
+    )
     assert [(one.state, one.group()["transitions"]) for one in members] == before
     assert [bool(one.host.held_addresses()) for one in members] == [True, False]
 
@@ -69,12 +73,16 @@ def test_fragments_other_groups_and_noise_reach_nobody(segment: tuple[Lab, list[
     lab, members, advert = segment
     before = [(one.state, one.group()["transitions"], one.group()["adverts"]["rejected"]) for one in members]
     fragments = [refitted(advert, {20: flags}) for flags in (b"\x20\x00", b"\x20\x04", b"\x00\x04")]
-    inject(lab["c"].namespace, "eth0", [*fragments, altered(advert, {1: b"\x63"}), advert[:34], refitted(advert[:35])] * 20)
+    inject(
+        lab["c"].namespace, "eth0", [*fragments, altered(advert, {1: b"\x63"}), advert[:34], refitted(advert[:35])] * 20
+    )
     strike(segment, altered(advert, {16: bytes(20)}), "bad-digest")  # so what went before has been read
     after = [(one.state, one.group()["transitions"], one.group()["adverts"]["rejected"]) for one in members]
     for (state, transitions, then), (still, since, now) in zip(before, after, strict=True):
         assert (state, transitions) == (still, since)
-        assert {reason: now[reason] - then.get(reason, 0) for reason in now if now[reason] != then.get(reason, 0)} == {"bad-digest": 1}
+        assert {reason: now[reason] - then.get(reason, 0) for reason in now if now[reason] != then.get(reason, 0)} == {
+            "bad-digest": 1
+        }
 
 
 @pytest.mark.acceptance
@@ -107,7 +115,12 @@ def question(lab: Lab, asked: Host) -> bytes:
     ends = [bytes(map(int, host.address().split("."))) for host in (lab["c"], asked)]
     header = b"\x45\x00\x00\x00\x00\x00\x40\x00\x40\x11\x00\x00" + b"".join(ends)
     datagram = b"carp\x00\x00\x00\x00" + b"unknown!"
-    udp = (40000).to_bytes(2, "big") + PROBE_PORT.to_bytes(2, "big") + (8 + len(datagram)).to_bytes(2, "big") + b"\x00\x00"
+    udp = (
+        (40000).to_bytes(2, "big")
+        + PROBE_PORT.to_bytes(2, "big")
+        + (8 + len(datagram)).to_bytes(2, "big")
+        + b"\x00\x00"
+    )
     return refitted(b"".join(macs) + b"\x08\x00" + header + udp + datagram)
 
 
@@ -126,7 +139,9 @@ def flooded() -> Iterator[tuple[Lab, list[Sidecar]]]:
             password.write_text("secret\n")
             common: dict[str, Any] = {"advertisement_interval": "1s", "advskew": 100 * rank}
             compatible = {"mode": "Compatible", "key_file": str(password)}
-            member.configure([group(**common), group("old", 2, addresses=["10.77.0.101"], authentication=compatible, **common)])
+            member.configure(
+                [group(**common), group("old", 2, addresses=["10.77.0.101"], authentication=compatible, **common)]
+            )
             member.start()
             for one in ("web", "old"):
                 wanted = "BACKUP" if rank else "MASTER"
@@ -137,7 +152,9 @@ def flooded() -> Iterator[tuple[Lab, list[Sidecar]]]:
 
 
 def standing(members: list[Sidecar]) -> list[tuple[str, str, int]]:
-    return [(one.host.name, entry["state"], entry["transitions"]) for one in members for entry in one.status()["groups"]]
+    return [
+        (one.host.name, entry["state"], entry["transitions"]) for one in members for entry in one.status()["groups"]
+    ]
 
 
 @pytest.mark.acceptance
@@ -154,7 +171,11 @@ def test_a_flood_moves_no_election_fills_no_memory_and_no_log(flooded: tuple[Lab
         frames = [refitted(frame, stranger) for vhid in (1, 2) for frame in forged(overheard(lab["c"], vhid), 16)]
     if kind == "VRRP":  # RFC 5798, of the highest priority
         frames = [altered(frame, {0: b"\x31", 2: b"\xff"}) for frame in frames]
-    before, memory, lines = standing(members), [one.memory_kb() for one in members], [one.log().count("\n") for one in members]
+    before, memory, lines = (
+        standing(members),
+        [one.memory_kb() for one in members],
+        [one.log().count("\n") for one in members],
+    )
     with Flood(lab["c"], frames, FLOOD_S, READABLE_PER_S) as flood:
         wait_until(lambda: not flood.running, FLOOD_S + 30, "the flood ends", every_s=0.1)
     assert flood.sent > 20_000, "a flood"
@@ -214,7 +235,10 @@ def test_a_crowd_at_the_metrics_moves_no_election_and_keeps_kubelet_out_of_nothi
         asked += 1
         time.sleep(0.2)
     assert asked > 5
-    assert ([one.state for one in members], [one.group()["transitions"] for one in members]) == (["MASTER", "BACKUP"], before)
+    assert ([one.state for one in members], [one.group()["transitions"] for one in members]) == (
+        ["MASTER", "BACKUP"],
+        before,
+    )
 
 
 def healthy(host: Host, address: str) -> bool:

@@ -74,13 +74,22 @@ def udp_server(lab):
     for name in "ab":
         lab[name].namespace.start([sys.executable, "-c", SERVER], lab.directory / f"server-{name}.log")
         wait_until(lambda name=name: ":1194" in lab[name].namespace.run("ss", "-lun"), 15, "the server listens")
-    return {"UDP behind the router": lambda: "b'echo'" in lab["far"].namespace.run(sys.executable, "-c", CLIENT, check=False)}
+    return {
+        "UDP behind the router": lambda: (
+            "b'echo'" in lab["far"].namespace.run(sys.executable, "-c", CLIENT, check=False)
+        )
+    }
 
 
 def filtering_uplink(lab):
     known = ", ".join(lab[name].port().mac for name in "ab")
     rule = f'oifname "{lab["router"].port().device}" ether saddr != {{ {known} }} drop'
-    lab.switch.run("nft", "-f", "-", stdin=f"table bridge uplink {{\nchain out {{\ntype filter hook forward priority 1\n{rule}\n}}\n}}\n")
+    lab.switch.run(
+        "nft",
+        "-f",
+        "-",
+        stdin=f"table bridge uplink {{\nchain out {{\ntype filter hook forward priority 1\n{rule}\n}}\n}}\n",
+    )
     return {}
 
 
@@ -88,7 +97,9 @@ def router_that_ignores_probes(lab):
     """It answers ordinary questions. A kernel asks those now and then, and these hosts ask them all the time."""
     for host in (lab["a"], lab["b"]):
         question = arp_request(host.port().mac, host.address(), ROUTER)
-        host.namespace.start([sys.executable, "-c", REPEATER, question.hex()], lab.directory / f"questions-{host.name}.log")
+        host.namespace.start(
+            [sys.executable, "-c", REPEATER, question.hex()], lab.directory / f"questions-{host.name}.log"
+        )
     rule = "type filter hook ingress device eth0 priority 0; arp saddr ip 0.0.0.0 drop"
     lab["router"].namespace.run("nft", "-f", "-", stdin=f"table netdev quiet {{ chain probes {{ {rule}; }}; }}")
     return {}
@@ -138,7 +149,9 @@ def nftables(interfaces, lab):
 
 def iptables(program, lab):
     for name in "ab":
-        lab[name].namespace.run(f"{program}-restore", stdin="*filter\n:INPUT DROP\n-A INPUT -i eth0 -j ACCEPT\nCOMMIT\n")
+        lab[name].namespace.run(
+            f"{program}-restore", stdin="*filter\n:INPUT DROP\n-A INPUT -i eth0 -j ACCEPT\nCOMMIT\n"
+        )
     return {}
 
 
@@ -165,7 +178,10 @@ HOSTS = {
     "a UDP server": (udp_server, "the server at UDP port 1194"),
     "an uplink that filters MACs": (filtering_uplink, "tested with the gateway 10.77.0.254"),
     "addresses on the loopback": (loopback_addresses, "would stop answering ARP for 10.77.0.5"),
-    "addresses of another subnet on the loopback": (loopback_addresses_of_another_subnet, "would stop answering ARP for 10.88.0.5"),
+    "addresses of another subnet on the loopback": (
+        loopback_addresses_of_another_subnet,
+        "would stop answering ARP for 10.88.0.5",
+    ),
     "the address of the group on the loopback": (address_of_the_group_on_the_loopback, ""),
     "a policy rule": (policy_rule, "a policy rule for IPv4 names eth0"),
     "a server that is bound to the interface": (bound_server, "the server at TCP port 8053 is bound to eth0"),
@@ -200,7 +216,9 @@ def test_clients_reach_the_same_if_the_address_is_in_another_subnet(lab, rp_filt
     add_router(lab)
     sysctl("rp_filter", rp_filter, lab)
     lab["router"].namespace.ip("addr add 10.88.0.254/24 dev eth0")
-    lab.client.namespace.ip("addr flush dev eth0", "addr add 10.88.0.200/24 dev eth0", "route add default via 10.88.0.254")
+    lab.client.namespace.ip(
+        "addr flush dev eth0", "addr add 10.88.0.200/24 dev eth0", "route add default via 10.88.0.254"
+    )
     ways = {client: partial(who_answers, lab, client, FOREIGN) for client in ("client", "far")}
     ways |= {f"own address of {name}": partial(answers, lab, lab[name].address()) for name in "ab"}
     lab["a"].namespace.ip(f"addr add {FOREIGN}/24 dev eth0")
@@ -218,11 +236,16 @@ def compare(lab, ways, reason, **fields):
     without = set(ways)
     for mac in ("Interface", "Auto"):
         settings = [[group(advskew=advskew, mac_address=mac, **STEADY, **fields)] for advskew in (0, 50)]
-        first, second = members = [Sidecar(lab, lab[name], own, name=f"{name}-{mac}") for name, own in zip("ab", settings, strict=True)]
+        first, second = members = [
+            Sidecar(lab, lab[name], own, name=f"{name}-{mac}") for name, own in zip("ab", settings, strict=True)
+        ]
         first.start().wait_state("MASTER")
         second.start().wait_for(lambda status: status["master"], "hears the master")
         for member in members if mac == "Auto" else ():
-            member.wait_for(lambda status: reason in str(status["warnings"]) if reason else status["virtual_mac"], "has chosen its MAC")
+            member.wait_for(
+                lambda status: reason in str(status["warnings"]) if reason else status["virtual_mac"],
+                "has chosen its MAC",
+            )
         assert reached(ways) == without, mac
         hand_over(first, second)
         assert reached(ways) == without, f"{mac}, after a handover"

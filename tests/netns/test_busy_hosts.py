@@ -88,7 +88,8 @@ def test_addresses_are_watched_within_the_memory_that_old_kernels_grant_a_filter
     """20 KB before Linux 6.8."""
     lab["a"].namespace.run("sysctl", "-w", "net.core.optmem_max=20480")
     groups = [
-        group(f"g{number}", number, addresses=[f"fd77::{number}:{one:x}" for one in range(1, 13)], **STEADY) for number in range(1, 5)
+        group(f"g{number}", number, addresses=[f"fd77::{number}:{one:x}" for one in range(1, 13)], **STEADY)
+        for number in range(1, 5)
     ]
     member = Sidecar(lab, lab["a"], groups).start()
     for one in groups:
@@ -128,8 +129,14 @@ def test_a_backup_whose_device_is_set_up_by_another_program_stays_silent(lab: La
     (device,) = (link["ifname"] for link in lab["b"].namespace.ip_json("link") if link["ifname"].startswith("carp"))
     with Prober(lab.client, VIP4) as prober:
         prober.wait_answering()
-        lab["b"].namespace.run("sh", "-c", f"ip link set {device} up; ip addr add fe80::200:5eff:fe00:101/64 dev {device}")
-        wait_until(lambda: "UP" not in lab["b"].namespace.run("ip", "-br", "link", "show", device).split("<")[1], 15, "it is down again")
+        lab["b"].namespace.run(
+            "sh", "-c", f"ip link set {device} up; ip addr add fe80::200:5eff:fe00:101/64 dev {device}"
+        )
+        wait_until(
+            lambda: "UP" not in lab["b"].namespace.run("ip", "-br", "link", "show", device).split("<")[1],
+            15,
+            "it is down again",
+        )
         time.sleep(2)
         result = prober.stop()
     assert second.state == "BACKUP"

@@ -11,7 +11,18 @@ import pytest
 
 from lab.capture import Capture
 from lab.namespace import LabError, wait_until
-from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master, wait_single_master
+from lab.sidecar import (
+    CALM,
+    STEADY,
+    VIP4,
+    VIP6,
+    Sidecar,
+    group,
+    hand_over,
+    start_cluster,
+    wait_master,
+    wait_single_master,
+)
 
 pytestmark = [pytest.mark.needs("netns", "ip", "ping"), pytest.mark.slow]
 
@@ -33,7 +44,10 @@ def test_a_group_goes_on_with_the_bridge_that_its_interface_joins(lab):
     for member in members:
         own = f"{member.host.address()}/24"
         member.host.namespace.ip(
-            "link add br0 up type bridge", "link set eth0 master br0", f"addr del {own} dev eth0", f"addr add {own} dev br0"
+            "link add br0 up type bridge",
+            "link set eth0 master br0",
+            f"addr del {own} dev eth0",
+            f"addr add {own} dev br0",
         )
         assert wait_warning(member, "eth0 is a port of br0, so the group uses br0")["interface"] == "br0"
     wait_single_master(members)
@@ -67,7 +81,11 @@ def test_the_first_announcement_has_the_router_flag_if_forwarding_was_just_turne
 
         def flags():
             sent = [frame for frame in wire.frames() if frame.source_mac == backup.host.port().mac]
-            return [frame.data[58] for frame in sent if frame.destination_mac == "33:33:00:00:00:01" and frame.data[54] == 136]
+            return [
+                frame.data[58]
+                for frame in sent
+                if frame.destination_mac == "33:33:00:00:00:01" and frame.data[54] == 136
+            ]
 
         assert set(wait_until(flags, 15, "the backup announces the address")) == {0xA0}, "router and override"
 
@@ -141,10 +159,16 @@ def test_an_error_in_one_group_hands_over_that_group_alone(lab):
 
 @pytest.mark.acceptance
 def test_an_error_in_a_sync_group_stops_its_groups_alone(lab):
-    faulty = FAULTY.replace("Engine.handle_timer = handle_timer", "import carp_protocol.sync_group as s; del s.SyncGroup.shared_demotions")
+    faulty = FAULTY.replace(
+        "Engine.handle_timer = handle_timer", "import carp_protocol.sync_group as s; del s.SyncGroup.shared_demotions"
+    )
     groups = [group(f"g{vhid}", vhid, addresses=[f"10.77.0.10{vhid}"], sync_group="router") for vhid in (2, 3)]
     member = Sidecar(lab, lab["a"], [group(**CALM), *groups]).start(under=[sys.executable, "-c", faulty, "no-flag"])
-    wait_until(lambda: all("internal error" in str(member.group(name)["warnings"]) for name in ("g2", "g3")), 10, "both groups pause")
+    wait_until(
+        lambda: all("internal error" in str(member.group(name)["warnings"]) for name in ("g2", "g3")),
+        10,
+        "both groups pause",
+    )
     assert member.wait_state("MASTER")["warnings"] == []
     member.log_path.unlink()  # The lab accepts no traceback.
 
@@ -154,7 +178,9 @@ def test_the_device_of_a_killed_master_goes_down_if_its_group_cannot_start(lab):
     member.kill_all()
     member.configure([group(advert_interface="missing", **STEADY)])
     member.start()
-    wait_until(lambda: "carp1-2" not in member.host.namespace.run("ip", "link", "show", "up"), 15, "the virtual MAC is silent")
+    wait_until(
+        lambda: "carp1-2" not in member.host.namespace.run("ip", "link", "show", "up"), 15, "the virtual MAC is silent"
+    )
 
 
 def test_a_master_without_a_route_to_its_clients_gives_way(lab):
@@ -191,7 +217,9 @@ def test_an_address_whose_report_was_filtered_out_is_found_without_blaming_anoth
 # ---- any history --------------------------------------------------------------------------------------------------
 
 GROUPS = [
-    group("virtual", 1, interface="lan", addresses=["10.1.0.100", "fd01::100"], routes=["10.9.0.0/16 dev spare"], **CALM),
+    group(
+        "virtual", 1, interface="lan", addresses=["10.1.0.100", "fd01::100"], routes=["10.9.0.0/16 dev spare"], **CALM
+    ),
     group("plain", 2, virtual_mac=False, interface="wan", addresses=["10.2.0.127"], **CALM),
     group("apart", 3, interface="lan", advert_interface="wan", addresses=["10.3.0.100/24"], **CALM),
 ]
@@ -243,7 +271,9 @@ def picture(member):
         addresses = sorted(address["local"] for address in link["addr_info"] if address["scope"] == "global")
         seen[link["ifname"]] = link["mtu"], "UP" in link["flags"], addresses
         names[str(link["ifindex"])] = link["ifname"]
-    rest = "ip route show proto 112; grep -H . /proc/sys/net/ipv4/conf/*/arp_ignore /proc/sys/net/ipv4/conf/*/arp_announce"
+    rest = (
+        "ip route show proto 112; grep -H . /proc/sys/net/ipv4/conf/*/arp_ignore /proc/sys/net/ipv4/conf/*/arp_announce"
+    )
     seen["routes and sysctls"] = sorted(host.run("sh", "-c", rest, check=False).splitlines())
     # The name of a device ends with the index of its interface, which differs between hosts.
     return json.loads(re.sub(r"(?<=carp\d-)\d+", lambda index: names.get(index[0], "gone"), json.dumps(seen)))
@@ -254,13 +284,19 @@ def picture(member):
 def test_after_any_history_a_host_is_as_after_a_fresh_start(lab, seed):
     """Two hosts that are not connected get the same changes. The sidecar of one runs meanwhile, and that of the other starts afterwards."""
     chance = random.Random(seed)
-    history = [chance.choice(CHANGES).format(**{name: chance.choice(values) for name, values in VALUES.items()}) for _ in range(25)]
+    history = [
+        chance.choice(CHANGES).format(**{name: chance.choice(values) for name, values in VALUES.items()})
+        for _ in range(25)
+    ]
     print(*history, sep="\n")
     veteran, fresh = (Sidecar(lab, lab[name], GROUPS) for name in "ab")
     for member in (veteran, fresh):
         member.host.namespace.run("sh", "-c", "; ".join(PLUG.format(card=card) for card in VALUES["card"]))
         member.host.namespace.ip(
-            "link del eth0", "link add br0 up type bridge", "addr add 10.1.0.1/24 dev lan", "addr add 10.2.0.1/24 dev wan"
+            "link del eth0",
+            "link add br0 up type bridge",
+            "addr add 10.1.0.1/24 dev lan",
+            "addr add 10.2.0.1/24 dev wan",
         )
     veteran.start().wait_state("MASTER")
     paced = [f"{change}; sleep {chance.choice([0, 0, 0.02, 0.3])}" for change in history]
@@ -274,7 +310,9 @@ def test_after_any_history_a_host_is_as_after_a_fresh_start(lab, seed):
     fresh.start()
 
     def is_alike():
-        waits = any(status["state"] == "BACKUP" and not status["demotion"]["excluded"] for status in fresh.status()["groups"])
+        waits = any(
+            status["state"] == "BACKUP" and not status["demotion"]["excluded"] for status in fresh.status()["groups"]
+        )
         return not waits and picture(veteran) == picture(fresh)
 
     try:

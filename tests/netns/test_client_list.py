@@ -16,7 +16,18 @@ from lab.namespace import wait_until
 from lab.network import Lab
 from lab.released import unpack
 from lab.sidecar import STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master, wait_single_master
-from lab.silent_clients import KINDS, LIMIT_S, STRICT_FIREWALL, Clients, ask, serve, sockets_at, wait_copied, wait_outcome, wait_rules
+from lab.silent_clients import (
+    KINDS,
+    LIMIT_S,
+    STRICT_FIREWALL,
+    Clients,
+    ask,
+    serve,
+    sockets_at,
+    wait_copied,
+    wait_outcome,
+    wait_rules,
+)
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
@@ -101,7 +112,9 @@ def test_a_client_that_uses_its_port_again_meets_no_old_socket_after_a_failback(
     """An NFS client does that."""
 
     def mount():
-        connection = lab.client.namespace.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM)
+        connection = lab.client.namespace.socket(
+            socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM
+        )
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         connection.bind(("", 700))
         connection.settimeout(LIMIT_S)
@@ -170,7 +183,9 @@ def test_idle_connections_survive_a_short_fault_as_they_do_without_the_feature(l
     if setting != "Never":
         wait_copied(b, len(idle))
     if is_split:
-        lab.switch.run("nft", "table bridge adverts { chain wire { type filter hook forward priority 0; ip protocol 112 drop; }; }")
+        lab.switch.run(
+            "nft", "table bridge adverts { chain wire { type filter hook forward priority 0; ip protocol 112 drop; }; }"
+        )
     else:
         lab.cut(a.host)
     b.wait_state("MASTER", LIMIT_S)
@@ -192,7 +207,9 @@ def test_clients_behind_a_nat_router_that_drops_invalid_packets_are_reset(lab, s
     lab.plug_in(far, outside, "eth0", "10.99.0.9/24")
     router.namespace.sysctl("net.ipv4.ip_forward", 1)
     far.namespace.ip("route add default via 10.99.0.254")
-    filtering = 'chain forward { type filter hook forward priority 0; ct state invalid drop; iif "eth0" ct state new drop; }'
+    filtering = (
+        'chain forward { type filter hook forward priority 0; ct state invalid drop; iif "eth0" ct state new drop; }'
+    )
     translating = "chain out { type nat hook postrouting priority 100; masquerade fully-random; }"
     router.namespace.run("nft", f"table ip router {{ {filtering}; {translating}; }}")
     a, b = start(lab, **SOON)
@@ -223,7 +240,8 @@ def test_a_group_whose_adverts_come_from_link_local_addresses_has_a_list(lab, cl
 @pytest.mark.slow
 def test_a_closed_port_is_reported_and_the_rules_come_back_and_go(lab):
     lab["a"].namespace.run(
-        "nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 9112 reject with tcp reset; }; }"
+        "nft",
+        "table inet wall { chain input { type filter hook input priority 0; tcp dport 9112 reject with tcp reset; }; }",
     )
     a, b = start(lab)
     wait_list(b, "Missing", f"TCP port 9112 of {a.host.address()} is closed")
@@ -305,13 +323,17 @@ def test_connections_without_the_key_get_no_list_and_keep_no_backup_out(lab, cli
 @pytest.mark.timeout(400)
 def test_a_flood_at_the_address_fills_the_list_only_to_its_limit(lab, clients):
     """The firewall drops the segments, so no reset takes them out of the list again."""
-    lab["a"].namespace.run("nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 81 drop; }; }")
+    lab["a"].namespace.run(
+        "nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 81 drop; }; }"
+    )
     a, b = start(lab)
 
     def flood(flags, numbers):
         with lab.client.namespace.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
             for number in numbers:
-                header = struct.pack("!B7xBB2xI4s", 0x45, 64, socket.IPPROTO_TCP, (10 << 24) + number, socket.inet_aton(VIP4))
+                header = struct.pack(
+                    "!B7xBB2xI4s", 0x45, 64, socket.IPPROTO_TCP, (10 << 24) + number, socket.inet_aton(VIP4)
+                )
                 raw.sendto(header + struct.pack("!HHIIBBH4x", 40000, 81, 1, 1, 0x50, flags, 1000), (VIP4, 0))
 
     clients.connect(VIP4, "a")
@@ -361,9 +383,13 @@ def test_an_upgrade_of_one_host_after_the_other_loses_no_idle_connection(lab, cl
 
 @pytest.mark.acceptance
 def test_doctor_notes_a_firewall_that_drops_the_port(lab):
-    lab["b"].namespace.run("nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 9112 drop; }; }")
+    lab["b"].namespace.run(
+        "nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 9112 drop; }; }"
+    )
     code = "import sys; from carp_sidecar.doctor.client_port import *; print(*check_client_port(dict(b=sys.argv[1], c=sys.argv[2])))"
-    said = lab["a"].namespace.run("env", f"PYTHONPATH={SOURCES}", sys.executable, "-c", code, lab["b"].address(), lab["c"].address())
+    said = lab["a"].namespace.run(
+        "env", f"PYTHONPATH={SOURCES}", sys.executable, "-c", code, lab["b"].address(), lab["c"].address()
+    )
     assert said.startswith("TCP port 9112 of b cannot be reached.")
 
 
@@ -380,7 +406,11 @@ class Nodes(Service):
 @contextlib.contextmanager
 def service(policy):
     """Three nodes with sidecars, detours and a pod each. Node a is master."""
-    with Lab.simple(3) as lab, Nodes(lab, Setup(3, policy), True, (), SOURCES) as nodes, Clients(lab.client.namespace) as clients:
+    with (
+        Lab.simple(3) as lab,
+        Nodes(lab, Setup(3, policy), True, (), SOURCES) as nodes,
+        Clients(lab.client.namespace) as clients,
+    ):
         members = start(lab, 3, host_ports="Closed")
         nodes.master = "a"
         nodes.wait_ready()
@@ -416,7 +446,12 @@ def test_idle_connections_of_a_service_survive_two_handovers():
             master = wait_single_master(members)
             idle += [clients.connect(VIP4) for _ in range(6)]
             hop = f"dup to {master.host.address()} "
-            wait_until(lambda hop=hop, name=successor.host.name: hop in nodes.rules(name), LIMIT_S, "the master claims the address", 0.1)
+            wait_until(
+                lambda hop=hop, name=successor.host.name: hop in nodes.rules(name),
+                LIMIT_S,
+                "the master claims the address",
+                0.1,
+            )
             hand_over(master, successor, to=successor.host.address())
         time.sleep(5)
         assert {ask(one) for one in idle} == set("abc")

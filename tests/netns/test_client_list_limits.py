@@ -16,7 +16,9 @@ def test_a_group_without_a_password_keeps_no_list_and_opens_no_port(lab):
     key = lab.directory / "no-password"
     key.touch(mode=0o600)
     key.write_bytes(b"\0")
-    member = Sidecar(lab, lab["a"], [group(**STEADY, authentication={"mode": "Compatible", "key_file": str(key)})]).start()
+    member = Sidecar(
+        lab, lab["a"], [group(**STEADY, authentication={"mode": "Compatible", "key_file": str(key)})]
+    ).start()
     shown = member.wait_state("BACKUP")["client_list"]
     assert (shown["state"], "no password" in shown["reason"]) == ("Off", True)
     with pytest.raises(ConnectionRefusedError):
@@ -35,7 +37,10 @@ def test_a_refused_syn_is_not_reported(lab):
 def test_an_address_that_changes_its_group_takes_its_clients_along(lab):
     def groups(advskew, one, two):
         common = {"advskew": advskew, "virtual_mac": False, **STEADY}
-        return [group("one", 1, addresses=["10.77.0.101", *one], **common), group("two", 2, addresses=["10.77.0.102", *two], **common)]
+        return [
+            group("one", 1, addresses=["10.77.0.101", *one], **common),
+            group("two", 2, addresses=["10.77.0.102", *two], **common),
+        ]
 
     master = Sidecar(lab, lab["a"], groups(0, [VIP4], [])).start()
     for name in ("one", "two"):

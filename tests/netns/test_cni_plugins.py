@@ -63,7 +63,9 @@ def test_each_sidecar_has_a_signpost_before_calico_starts_again_and_only_while_i
     own = first_found(host)
     host.namespace.ip(CALICO)
     member = Sidecar(lab, host, [group()]).start()
-    static = Sidecar(lab, host, [group("api", 2, addresses=["10.77.0.101"])], name="static", probe_port=9113, metrics_address="").start()
+    static = Sidecar(
+        lab, host, [group("api", 2, addresses=["10.77.0.101"])], name="static", probe_port=9113, metrics_address=""
+    ).start()
     wait_until(lambda: len(signposts(host)) == 2, 15, "both have one")
     static.stop()
     wait_until(lambda: json.loads((member.state_dir / "state.json").read_text())["calico"], 15, "Calico is on the disk")
@@ -85,7 +87,9 @@ def test_without_ipv6_auto_leaves_the_virtual_mac_when_calico_appears(lab):
     own = first_found(host)
     member = Sidecar(lab, host, [group(mac_address="Auto", **CALM)])
     member.state_dir.mkdir()
-    (member.state_dir / "state.json").write_text(json.dumps({"sender_id": 7, "epoch": 3, "demotions": {}, "virtual_macs": {"web": "eth0"}}))
+    (member.state_dir / "state.json").write_text(
+        json.dumps({"sender_id": 7, "epoch": 3, "demotions": {}, "virtual_macs": {"web": "eth0"}})
+    )
     member.start().wait_state("MASTER")
     member.wait_for(lambda web: web["virtual_mac"], "has the virtual MAC")
     host.namespace.ip(CALICO)
@@ -103,7 +107,9 @@ def test_the_address_of_the_node_comes_first_again_after_a_new_lease(lab, ipv6):
     host.namespace.sysctl("net.ipv6.conf.all.disable_ipv6", int(not ipv6))
     host.namespace.sysctl("net.ipv4.conf.eth0.promote_secondaries", 1)
     host.namespace.ip("address add 10.77.0.51/24 dev eth0")
-    member = Sidecar(lab, host, [group(mac_address="Interface", routes=[f"10.99.0.0/24 via 10.77.0.200 src {VIP4}"], **CALM)]).start()
+    member = Sidecar(
+        lab, host, [group(mac_address="Interface", routes=[f"10.99.0.0/24 via 10.77.0.200 src {VIP4}"], **CALM)]
+    ).start()
     member.wait_state("MASTER")
     wait_until(host.held_addresses, 15, "it has the address")
     host.namespace.ip("address del 10.77.0.1/24 dev eth0")
@@ -117,7 +123,8 @@ def test_the_address_of_the_node_comes_first_again_after_a_new_lease(lab, ipv6):
 
 @pytest.mark.needs("iptables")
 @pytest.mark.parametrize(
-    "rules", ["iptables-nft -t raw -N cali-PREROUTING", "iptables-legacy -t raw -N cali-PREROUTING", "nft add table ip calico"]
+    "rules",
+    ["iptables-nft -t raw -N cali-PREROUTING", "iptables-legacy -t raw -N cali-PREROUTING", "nft add table ip calico"],
 )
 @pytest.mark.acceptance
 def test_a_node_without_devices_of_calico_is_known_by_its_rules(lab, rules):
@@ -171,13 +178,19 @@ def test_a_master_reaches_its_own_service_and_its_ports_stay_closed(lab):
     for family, address in ((socket.AF_INET, VIP4), (socket.AF_INET6, VIP6)):
         master.run("ping", "-c1", "-w10", address)
         for place, port, result in ((pod.namespace, 80, 0), (master, 22, errno.ECONNREFUSED)):
-            with place.socket(family, socket.SOCK_STREAM) as server, master.socket(family, socket.SOCK_STREAM) as client:
+            with (
+                place.socket(family, socket.SOCK_STREAM) as server,
+                master.socket(family, socket.SOCK_STREAM) as client,
+            ):
                 server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 server.bind(("", port))
                 server.listen()
                 client.settimeout(10)
                 assert client.connect_ex((address, port)) == result
-        with pod.namespace.socket(family, socket.SOCK_DGRAM) as server, master.socket(family, socket.SOCK_DGRAM) as client:
+        with (
+            pod.namespace.socket(family, socket.SOCK_DGRAM) as server,
+            master.socket(family, socket.SOCK_DGRAM) as client,
+        ):
             server.bind(("", 80))
             server.settimeout(10)
             client.settimeout(10)
@@ -194,10 +207,14 @@ def test_a_router_advertisement_does_not_reach_the_device_of_the_virtual_mac(lab
     for device in ("eth0", "carp1-2"):  # The sidecar of a pod cannot write this setting.
         host.sysctl(f"net.ipv6.conf.{device}.accept_ra", 2)
     lab.client.namespace.ip("address add fe80::99/64 dev eth0 nodad")
-    with lab.client.namespace.call(lambda: socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)) as router:
+    with lab.client.namespace.call(
+        lambda: socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
+    ) as router:
         router.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"eth0")
         router.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
         router.sendto(bytes.fromhex("86000000 40000708") + bytes(8), ("ff02::1", 0))
     wait_until(lambda: "eth0" in host.run("ip", "-6", "route", "show", "default"), 15, "the card has a default route")
-    lab.client.namespace.run("ping", "-c1", "-w10", VIP6)  # Its solicitation waits in the same queue as the advertisement.
+    lab.client.namespace.run(
+        "ping", "-c1", "-w10", VIP6
+    )  # Its solicitation waits in the same queue as the advertisement.
     assert "carp" not in host.run("ip", "-6", "route", "show", "default")

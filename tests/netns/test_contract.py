@@ -109,7 +109,9 @@ class Asker:
         self._sockets = rig.on_other(partial(PacketSockets, "eth0", 2, rig.other_mac))
         self._sockets.start(asyncio.get_running_loop(), self.heard.append, print, print)
         self._sockets.watch([VIP4, VIP6])
-        self._prober = Prober(asyncio.get_running_loop(), self._sockets, 9112, lambda answer, _: self.answers.append(answer))
+        self._prober = Prober(
+            asyncio.get_running_loop(), self._sockets, 9112, lambda answer, _: self.answers.append(answer)
+        )
 
     def __enter__(self):
         return self
@@ -151,7 +153,13 @@ def test_a_macvlan_gets_and_loses_its_addresses(rig):
         links = hands.netlink.snapshot
         plan = await hands.plan(group(1, VIP4, VIP6))
         device = links.get(plan.device)
-        assert (device.name, device.kind, device.parent, device.mac, device.up) == ("carp1-2", "macvlan", 2, VIRTUAL_MAC, False)
+        assert (device.name, device.kind, device.parent, device.mac, device.up) == (
+            "carp1-2",
+            "macvlan",
+            2,
+            VIRTUAL_MAC,
+            False,
+        )
         assert device.alias == f"kubecarp:{STATE_DIR}:0,0:group-1"
         assert not any(await take(hands, plan))
         await until(lambda: hands.held(plan) == {VIP4, VIP6} and links.get(plan.device).running)
@@ -160,7 +168,9 @@ def test_a_macvlan_gets_and_loses_its_addresses(rig):
         await until(lambda: not hands.held(plan))
         assert (await hands.remove(plan), await hands.remove(plan)) == (0, errno.ENODEV)
         assert links.get(plan.device) is None
-        assert await hands.do(*(encode(plan.device, ip_address(VIP4)) for encode in (encode_address_add, encode_address_del))) == [
+        assert await hands.do(
+            *(encode(plan.device, ip_address(VIP4)) for encode in (encode_address_add, encode_address_del))
+        ) == [
             errno.ENODEV,
             0,
         ]
@@ -171,7 +181,12 @@ def test_a_macvlan_gets_and_loses_its_addresses(rig):
 def test_an_address_expires(rig):
     async def work(hands):
         await hands.do(encode_address_add(2, ip_address(VIP4), 1))
-        await until(lambda: [change.kind.value for change in hands.changes if change.address] == ["address-added", "address-removed"])
+        await until(
+            lambda: (
+                [change.kind.value for change in hands.changes if change.address]
+                == ["address-added", "address-removed"]
+            )
+        )
 
     rig.run(work)
 

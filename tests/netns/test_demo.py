@@ -70,7 +70,9 @@ def test_interrupted_it_leaves_nothing(left: Path) -> None:
     """Played as for an ordinary user."""
     interfaces = socket.if_nameindex()
     command = [*WITHOUT_RIGHTS, *DEMO]
-    with subprocess.Popen(command, env=environment(left), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as demo:
+    with subprocess.Popen(
+        command, env=environment(left), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    ) as demo:
         assert demo.stdout is not None
         while "gets replies from a" not in (line := demo.stdout.readline()):
             assert line
@@ -85,14 +87,18 @@ def test_interrupted_it_leaves_nothing(left: Path) -> None:
 @pytest.mark.slow
 def test_on_a_terminal_it_draws_and_gives_the_screen_back(left: Path) -> None:
     ours, theirs = pty.openpty()
-    with subprocess.Popen(DEMO, env=environment(left) | {"TERM": "xterm"}, stdin=theirs, stdout=theirs, stderr=theirs) as demo:
+    with subprocess.Popen(
+        DEMO, env=environment(left) | {"TERM": "xterm"}, stdin=theirs, stdout=theirs, stderr=theirs
+    ) as demo:
         os.close(theirs)
         shown = read_until(ours, "replies for 10.0.0.100", "● MASTER")
         demo.send_signal(signal.SIGINT)
         shown += read_until(ours, "interrupted")
         assert demo.wait(PATIENCE_S) == 130
     os.close(ours)
-    assert shown.index("\x1b[?1049h") < shown.index("● MASTER") < shown.index("\x1b[?1049l") < shown.index("interrupted")
+    assert (
+        shown.index("\x1b[?1049h") < shown.index("● MASTER") < shown.index("\x1b[?1049l") < shown.index("interrupted")
+    )
 
 
 def read_until(terminal: int, *texts: str) -> str:
@@ -107,7 +113,9 @@ def read_until(terminal: int, *texts: str) -> str:
 
 def test_without_namespaces_it_is_simulated_and_installs_nothing(left: Path) -> None:
     command = [*NO_NAMESPACES, "tests/setup.sh", "demo", str(left / "venv")]
-    with subprocess.Popen(command, cwd=ROOT, env=environment(left), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as demo:
+    with subprocess.Popen(
+        command, cwd=ROOT, env=environment(left), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    ) as demo:
         assert demo.stdout is not None
         assert demo.stdout.readline() == "kubecarp: The hosts, the network and all times in this demo are SIMULATED.\n"
         assert "`--privileged`" in demo.stdout.readline()
@@ -123,7 +131,12 @@ def test_without_namespaces_it_is_simulated_and_installs_nothing(left: Path) -> 
 @pytest.mark.slow
 def test_make_demo_gives_an_ordinary_user_the_packages_for_real_sidecars() -> None:
     """A script stands in for the Python of the virtual environment and shows how it was started."""
-    if subprocess.run([*AS_NOBODY, "unshare", "--user", "true"], capture_output=True, timeout=PATIENCE_S, check=False).returncode != 0:
+    if (
+        subprocess.run(
+            [*AS_NOBODY, "unshare", "--user", "true"], capture_output=True, timeout=PATIENCE_S, check=False
+        ).returncode
+        != 0
+    ):
         pytest.skip("this kernel does not let ordinary users make user namespaces")
     with tempfile.TemporaryDirectory(prefix="kubecarp-copy-") as name:
         folder = Path(name)
@@ -160,7 +173,9 @@ def why_simulated(command, env):
 def test_with_the_ip_of_busybox_it_names_the_package(left, tmp_path):
     (tmp_path / "ip").write_text("#!/bin/sh\necho 'BusyBox multi-call binary.' >&2\nexit 1\n")
     (tmp_path / "ip").chmod(0o755)
-    assert "install the package iproute2" in why_simulated(DEMO, environment(left) | {"PATH": f"{tmp_path}:{os.environ['PATH']}"})
+    assert "install the package iproute2" in why_simulated(
+        DEMO, environment(left) | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    )
 
 
 @pytest.mark.slow

@@ -60,9 +60,13 @@ def test_only_the_connections_of_a_former_master_that_dies_are_reset(lab, nodes)
         nodes.hand_over("c")
         of_c = [nodes.connect(address) for address in ADDRESSES]
         nodes.hand_over("b")
-        lab["a"].namespace.ip("neigh flush dev eth0")  # It has to ask for the client, and must not do so in the name of the address.
+        lab["a"].namespace.ip(
+            "neigh flush dev eth0"
+        )  # It has to ask for the client, and must not do so in the name of the address.
         assert (of_a.lost(), list(map(ask, of_c))) == ([], ["c", "c"])
-        assert {entry["lladdr"] for entry in lab.client.namespace.ip_json("neigh") if entry["dst"] in ADDRESSES} == {lab["b"].port().mac}
+        assert {entry["lladdr"] for entry in lab.client.namespace.ip_json("neigh") if entry["dst"] in ADDRESSES} == {
+            lab["b"].port().mac
+        }
 
         lab.cut(lab["c"])
         nodes.detours["b"].wait_avoided(c="Dead")
@@ -83,11 +87,14 @@ def test_only_the_connections_of_a_former_master_that_dies_are_reset(lab, nodes)
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize(
-    "lacks, options", [(("dup", "TEE"), ["NFT_DUP_IPV{}", "NFT_COMPAT", "NETFILTER_XT_TARGET_TEE"]), (("dup", "fib"), ["NFT_FIB_IPV{}"])]
+    "lacks, options",
+    [(("dup", "TEE"), ["NFT_DUP_IPV{}", "NFT_COMPAT", "NETFILTER_XT_TARGET_TEE"]), (("dup", "fib"), ["NFT_FIB_IPV{}"])],
 )
 def test_a_kernel_that_refuses_the_ring_is_reported_with_only_what_it_lacks(lab, lacks, options):
     with Nodes(lab, "a", kernel_lacks={"a": lacks}) as nodes:
-        nodes.detours["a"].wait(lambda status: len(status.get("handoverWarnings", ())) == 2, "both IP versions are reported")
+        nodes.detours["a"].wait(
+            lambda status: len(status.get("handoverWarnings", ())) == 2, "both IP versions are reported"
+        )
         status = nodes.detours["a"].status()
         assert status["problems"] == status["handoverWarnings"]
         for version, problem in zip((4, 6), status["problems"], strict=True):
@@ -165,14 +172,18 @@ def test_an_older_connection_learns_the_path_mtu_and_obeys_filters_and_a_stray_o
     far = behind_a_small_mtu(lab)
     nodes.elect()
     with contextlib.ExitStack() as stack:
-        connections = [stack.enter_context(far.call(socket.create_connection, (address, 80), 15)) for address in ADDRESSES]
+        connections = [
+            stack.enter_context(far.call(socket.create_connection, (address, 80), 15)) for address in ADDRESSES
+        ]
         nodes.hand_over("b")
         for connection in connections:
             connection.sendall(b"large")
             with connection.makefile("rb") as answer:
                 assert len(answer.read(LARGE)) == LARGE
 
-        lab["a"].namespace.run("nft", "add rule ip kube-proxy forwarded iifname eth0 ip saddr 10.88.0.2 reject with tcp reset")
+        lab["a"].namespace.run(
+            "nft", "add rule ip kube-proxy forwarded iifname eth0 ip saddr 10.88.0.2 reject with tcp reset"
+        )
         lab["a"].namespace.run("conntrack", "--delete", "--family", "ipv6")
         for connection in connections:
             connection.sendall(b"?")

@@ -20,7 +20,9 @@ NO_PINGS = """table inet firewall { chain input { type filter hook input priorit
 def view_of(lab, node, version=4):
     hosts = tuple(Host(host.name, (host.address(version),)) for host in lab.hosts)
     pods = tuple(Endpoint(bytes([10, 244, number, 2]), 8080, host.name) for number, host in enumerate(hosts))
-    return View(node, hosts, (Frontend("default/web", ip_address("10.77.0.100").packed, 6, 80, pods),), ("10.77.0.100",))
+    return View(
+        node, hosts, (Frontend("default/web", ip_address("10.77.0.100").packed, 6, 80, pods),), ("10.77.0.100",)
+    )
 
 
 @pytest.mark.acceptance
@@ -75,7 +77,12 @@ def test_without_kube_proxy_it_only_reports_and_it_outlives_a_bad_file(lab):
 
     def wait_off(words):
         detour.wait(lambda status: words in status.get("reason", "") and not status["active"], words)
-        wait_until(lambda: "kubecarp" not in node.run("nft", "list tables"), 20, "the thread of the ring has removed its rules too", 0.1)
+        wait_until(
+            lambda: "kubecarp" not in node.run("nft", "list tables"),
+            20,
+            "the thread of the ring has removed its rules too",
+            0.1,
+        )
 
     node.ip("link add cilium_host type veth peer name cilium_net")
     detour.show(view_of(lab, "a"))

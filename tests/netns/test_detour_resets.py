@@ -35,7 +35,10 @@ def assert_reset(connection):
 
 @pytest.mark.parametrize(
     "setup",
-    [pytest.param(Setup(2, "Cluster"), marks=pytest.mark.slow), pytest.param(Setup(3, "spread", "firewall"), marks=pytest.mark.acceptance)],
+    [
+        pytest.param(Setup(2, "Cluster"), marks=pytest.mark.slow),
+        pytest.param(Setup(3, "spread", "firewall"), marks=pytest.mark.acceptance),
+    ],
     ids=str,
 )
 def test_a_waiting_client_is_woken_and_an_idle_one_goes_on_when_the_host_is_back(setup):
@@ -132,7 +135,9 @@ def test_a_bad_packet_does_not_end_a_connection_of_a_spread_address():
         for sequence in (0x10000000, 0x90000000):  # At least one of them is far beyond the window.
             client.run("nft", shift % sequence)
             connection.send(b"?")
-            wait_until(lambda: "packets 0" not in client.run("nft", "list table ip bad"), WAIT_S, "a bad packet has left")
+            wait_until(
+                lambda: "packets 0" not in client.run("nft", "list table ip bad"), WAIT_S, "a bad packet has left"
+            )
             client.run("nft", "delete table ip bad")
             assert connection.recv(1) == b"b"
 

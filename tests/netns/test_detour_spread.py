@@ -29,7 +29,14 @@ def nodes(lab, request):
 def fields(members="abc", terminating="", **settings):
     pods = tuple(Endpoint(b"", 80, name, Rank.TERMINATING if name in terminating else Rank.READY) for name in "abc")
     frontends = [
-        Frontend("default/web", packed(address), protocol, 80, tuple(pod._replace(address=packed(address)) for pod in pods), **settings)
+        Frontend(
+            "default/web",
+            packed(address),
+            protocol,
+            80,
+            tuple(pod._replace(address=packed(address)) for pod in pods),
+            **settings,
+        )
         for address in ADDRESSES
         for protocol in (socket.IPPROTO_TCP, socket.IPPROTO_UDP)
     ]
@@ -48,7 +55,10 @@ def wait_shares(nodes, master, serving, **left_out):
     expected = [(list(ADDRESSES), dict.fromkeys(serving) | left_out)] if serving else []
 
     def shares(status):
-        return [(one["addresses"], {node["name"]: node.get("reason") for node in one["nodes"]}) for one in status.get("spread", ())]
+        return [
+            (one["addresses"], {node["name"]: node.get("reason") for node in one["nodes"]})
+            for one in status.get("spread", ())
+        ]
 
     nodes.detours[master].wait(lambda status: shares(status) == expected, f"{master} reports {expected}")
 
@@ -181,7 +191,9 @@ def test_two_masters_with_different_tables_pass_a_packet_on_once(lab, nodes):
         lab[name].namespace.ip(*(f"addr add {address} dev eth0 nodad preferred_lft 0" for address in ADDRESSES))
         nodes.show(name, **fields(other))
         wait_shares(nodes, name, other)
-    lab.client.namespace.ip(*(f"neigh replace {address} lladdr {lab['a'].port().mac} dev eth0" for address in ADDRESSES))
+    lab.client.namespace.ip(
+        *(f"neigh replace {address} lladdr {lab['a'].port().mac} dev eth0" for address in ADDRESSES)
+    )
     lab["b"].namespace.ip(f"neigh replace {lab.client.address(6)} lladdr {lab.client.port().mac} dev eth0")
     served(nodes, "b")
 
@@ -192,7 +204,8 @@ def test_pods_and_closed_ports_stay_with_the_master(lab, nodes):
     spread(nodes, "bc")
     wait_shares(nodes, "a", "bc")
     lab["a"].namespace.run(
-        "nft", "add chain ip kube-proxy pods { type nat hook postrouting priority 100; }; add rule ip kube-proxy pods oif pod masquerade"
+        "nft",
+        "add chain ip kube-proxy pods { type nat hook postrouting priority 100; }; add rule ip kube-proxy pods oif pod masquerade",
     )
     assert ask(nodes.connect(VIP4, origin=lab["pod-a"].namespace)) == "a"
     for address in ADDRESSES:
@@ -215,13 +228,17 @@ def test_a_node_gets_no_slots_unless_packets_reach_it_and_its_rules(lab, nodes):
     spread(nodes)
     wait_shares(nodes, "a", "abc")
 
-    lab["b"].namespace.ip("route replace default via 10.244.0.2")  # With its strict rp_filter, b drops distant clients now.
+    lab["b"].namespace.ip(
+        "route replace default via 10.244.0.2"
+    )  # With its strict rp_filter, b drops distant clients now.
     nodes.detours["a"].wait(lambda status: "Filtered" in str(status.get("spread")), "b fails the trial")
     lab["b"].namespace.sysctl("net.ipv4.conf.eth0.rp_filter", 2)
     wait_shares(nodes, "a", "abc")
 
     nodes.stop("b", REPLACED)
-    lab["b"].namespace.run("nft", "delete table ip kubecarp-older; delete table ip6 kubecarp-older")  # as with an older kubecarp
+    lab["b"].namespace.run(
+        "nft", "delete table ip kubecarp-older; delete table ip6 kubecarp-older"
+    )  # as with an older kubecarp
     assert "kubecarp-slots" not in nodes.rules("b")
     wait_shares(nodes, "a", "ac", b="NoDetour")
     served(nodes, "ac")
@@ -234,7 +251,9 @@ def test_a_master_on_a_bridge_serves_alone_and_says_so(lab, nodes):
     node.ip(*(f"addr add {address} dev br0 nodad" for address in lab["a"].port().addresses))
     nodes.elect()
     spread(nodes)
-    nodes.detours["a"].wait(lambda status: ["bridge" in one.get("problem", "") for one in status.get("spread", ())] == [True], "a says why")
+    nodes.detours["a"].wait(
+        lambda status: ["bridge" in one.get("problem", "") for one in status.get("spread", ())] == [True], "a says why"
+    )
     assert "kubecarp-slots" not in nodes.rules("a")
 
 
@@ -248,7 +267,9 @@ def test_the_master_serves_alone_while_its_detour_hangs_and_repairs_lost_rules(l
         nodes.wait_claimant(name)
 
     def wait_served_by(names):
-        wait_until(lambda: all(ask(nodes.connect(address)) in names for address in (VIP4, VIP6)), 30, f"{names} serve", 0.2)
+        wait_until(
+            lambda: all(ask(nodes.connect(address)) in names for address in (VIP4, VIP6)), 30, f"{names} serve", 0.2
+        )
 
     with nodes.detours["a"].frozen():
         wait_served_by("a")

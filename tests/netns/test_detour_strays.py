@@ -17,8 +17,12 @@ from lab.namespace import wait_until
 pytestmark = pytest.mark.needs("netns", "nft")
 
 VIPS = {4: "10.77.0.100", 6: "fd77::100"}
-FRONTENDS = tuple(Frontend("default/web", packed(address), 6, 80, (Endpoint(packed(address), 80, "b"),)) for address in VIPS.values())
-ARRIVALS = "table inet arrivals { chain received { type filter hook prerouting priority 0; tcp dport 80 counter drop; }; }"
+FRONTENDS = tuple(
+    Frontend("default/web", packed(address), 6, 80, (Endpoint(packed(address), 80, "b"),)) for address in VIPS.values()
+)
+ARRIVALS = (
+    "table inet arrivals { chain received { type filter hook prerouting priority 0; tcp dport 80 counter drop; }; }"
+)
 COPIES = """table inet copies { chain sent { type filter hook output priority 0;
     tcp sport 4000 ip ttl 232 counter; tcp sport 4000 ip6 hoplimit 232 counter; }; }"""
 
@@ -34,7 +38,10 @@ def ring(lab):
         detour.show(View(name, hosts, FRONTENDS, tuple(VIPS.values()), spread=spread))
     for name in "ab":
         wait_until(
-            lambda name=name: lab[name].namespace.run("nft", "list ruleset").count(": goto way-") == 2, 40, "a way to the other", 0.1
+            lambda name=name: lab[name].namespace.run("nft", "list ruleset").count(": goto way-") == 2,
+            40,
+            "a way to the other",
+            0.1,
         )
 
 
@@ -54,7 +61,9 @@ def passed_on(host):
 
 
 def wait_arrived(host):
-    wait_until(lambda: counted(host, "inet arrivals") == 2 or passed_on(host) > 2, 10, "both packets are past the ring", 0.1)
+    wait_until(
+        lambda: counted(host, "inet arrivals") == 2 or passed_on(host) > 2, 10, "both packets are past the ring", 0.1
+    )
 
 
 @pytest.mark.slow
@@ -62,7 +71,9 @@ def test_a_packet_goes_round_once_although_routers_lie_on_its_way_back(lab):
     """The limit ends a loop before it takes a whole core."""
     fields = "ip ttl", "ip6 hoplimit"
     rules = "".join(
-        f"tcp dport 80 {field} {ttl} {field} set {ttl - 3} limit rate 100/second accept;" for field in fields for ttl in range(4, 133)
+        f"tcp dport 80 {field} {ttl} {field} set {ttl - 3} limit rate 100/second accept;"
+        for field in fields
+        for ttl in range(4, 133)
     )
     lab["b"].namespace.run(
         "nft",

@@ -83,7 +83,9 @@ class Node:
         self.namespace.call(self.translator.update, View("a", frontends=tuple(listed)), verdicts)
 
     def dial(self, address, kind=TCP, origin="client", port=80):
-        client = self.keep(self.lab[origin].namespace.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind))
+        client = self.keep(
+            self.lab[origin].namespace.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind)
+        )
         client.setblocking(False)
         client.connect_ex((address, port))
         client.settimeout(WAIT_S)
@@ -160,15 +162,22 @@ def test_a_cluster_ip_keeps_the_address_of_a_pod_unless_it_reaches_itself(node):
         for kind in (TCP, UDP):
             node.update(frontends(CLUSTER_IP, external=False))
             assert node.ask(CLUSTER_IP[version], kind, "pod") == ("c", PODS["a"][version])
-            assert node.ask(CLUSTER_IP[version], kind, "client")[0] == "b", "only kube-proxy knows how to treat other hosts"
+            assert node.ask(CLUSTER_IP[version], kind, "client")[0] == "b", (
+                "only kube-proxy knows how to treat other hosts"
+            )
             node.update(frontends(CLUSTER_IP, "ab", external=False))
-            assert node.ask(CLUSTER_IP[version], kind, "pod") == node.ask(CLUSTER_IP[version], kind, "a") == ("a", gateway)
+            assert (
+                node.ask(CLUSTER_IP[version], kind, "pod") == node.ask(CLUSTER_IP[version], kind, "a") == ("a", gateway)
+            )
 
 
 @pytest.mark.parametrize(
-    "version, kernel_filters", [pytest.param(4, True, marks=pytest.mark.slow), pytest.param(6, False, marks=pytest.mark.acceptance)]
+    "version, kernel_filters",
+    [pytest.param(4, True, marks=pytest.mark.slow), pytest.param(6, False, marks=pytest.mark.acceptance)],
 )
-def test_unanswered_connections_are_retried_and_others_reset_only_after_a_certain_death(node, version, kernel_filters, monkeypatch):
+def test_unanswered_connections_are_retried_and_others_reset_only_after_a_certain_death(
+    node, version, kernel_filters, monkeypatch
+):
     if not kernel_filters:
         monkeypatch.setattr(conntrack, "number", lambda *_: b"")  # what an old kernel understands of the request
     ends = {}
@@ -272,7 +281,11 @@ def test_a_pod_is_found_in_each_form_of_the_rules_of_kube_proxy(lab, form, versi
     node, pod = lab["a"].namespace, PODS["b"][version]
     target = f"{pod}:8080" if version == 4 else f"[{pod}]:8080"
     if form.startswith("nftables"):
-        target = f"{family} addr . port to numgen random mod 1 map {{ 0 : {pod} . 8080 }}" if "map" in form else f"to {target}"
+        target = (
+            f"{family} addr . port to numgen random mod 1 map {{ 0 : {pod} . 8080 }}"
+            if "map" in form
+            else f"to {target}"
+        )
         node.run("nft", f"table {family} kube-proxy {{ chain endpoint {{ meta l4proto tcp dnat {target}; }}; }}")
     else:
         program = form.replace("ip", family)

@@ -40,7 +40,13 @@ def state_disk(lab: Lab) -> Iterator[Disk]:
 def test_a_check_on_a_file_server_that_is_gone_fails_and_holds_no_election_up(lab: Lab) -> None:
     """Every host that has the check would fall silent at once: where the program cannot even be started, nobody else may wait for it."""
     path = lab.directory / "share"
-    check = {"name": "share", "exec": {"command": [str(path / "check")]}, "period": "1s", "timeout": "500ms", "demotion": 64}
+    check = {
+        "name": "share",
+        "exec": {"command": [str(path / "check")]},
+        "period": "1s",
+        "timeout": "500ms",
+        "demotion": 64,
+    }
     with file_server_that_is_gone(path):
         first = Sidecar(lab, lab["a"], [group(health_checks=[check], **STEADY)]).start()
         second = Sidecar(lab, lab["b"], [group(advskew=50, **STEADY)]).start()
@@ -61,7 +67,10 @@ def test_a_disk_that_hangs_holds_no_election_up(lab: Lab, state_disk: Disk) -> N
     state_disk.hang()
     refused = first.cli("demote", "web")
     assert refused.returncode == 1
-    assert re.search(r"in force, but a restart may forget it: .* was not written within .* check whether its disk hangs", refused.stderr)
+    assert re.search(
+        r"in force, but a restart may forget it: .* was not written within .* check whether its disk hangs",
+        refused.stderr,
+    )
     wait_master(second, first)
     second.stop()
     first.wait_state("MASTER")
@@ -77,7 +86,9 @@ def test_a_stopped_sidecar_hands_over_and_ends_although_a_reload_hangs(lab: Lab)
     first, second = start_cluster(lab, **STEADY)
     first.key_file.unlink()
     os.mkfifo(first.key_file, 0o600)
-    with open(first.key_file, "r+b", buffering=0) as pipe:  # The rest of the key never comes, as from a file server that is gone.
+    with open(
+        first.key_file, "r+b", buffering=0
+    ) as pipe:  # The rest of the key never comes, as from a file server that is gone.
         pipe.write(b"9f")
         first.signal(signal.SIGHUP)
         wait_until(lambda: not select.select([pipe], [], [], 0)[0], 20, "the reload hangs")

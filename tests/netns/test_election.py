@@ -21,7 +21,9 @@ def test_three_that_start_together_elect_one(lab):
     members = [Sidecar(lab, host, [group(**STEADY)]).start(wait=False) for host in lab.members()]
     for member in members:
         member.wait_ready().wait_for(lambda one: one["master"], "there is a master")
-    wait_until(lambda: wait_single_master(members).host.name == who_answers(lab), 30, "the only master answers the client")
+    wait_until(
+        lambda: wait_single_master(members).host.name == who_answers(lab), 30, "the only master answers the client"
+    )
 
 
 def test_the_backup_takes_over_from_a_dead_host_and_the_logs_tell_how(lab):
@@ -39,7 +41,9 @@ def test_the_backup_takes_over_from_a_dead_host_and_the_logs_tell_how(lab):
     command = [*PROGRAM, "timeline", "web", *map(str, logs)]
     text = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=60, check=True).stdout
     assert text.startswith("b took over web at ")
-    assert re.search(r"the last advert of 10\.77\.0\.1.*BACKUP -> MASTER.*the kernel has the addresses", text, re.DOTALL), text
+    assert re.search(
+        r"the last advert of 10\.77\.0\.1.*BACKUP -> MASTER.*the kernel has the addresses", text, re.DOTALL
+    ), text
 
 
 @pytest.mark.slow

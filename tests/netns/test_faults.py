@@ -34,7 +34,9 @@ def test_an_echo_of_its_own_adverts_changes_nothing(lab: Lab) -> None:
     with Capture(first.host.namespace, "eth0") as own:
         stays([first, second], ["MASTER", "BACKUP"], 5.0)
         own_address = first.host.address()
-        assert [advert for advert in own.adverts() if not advert.frame.outgoing and advert.source == own_address], "no echo, nothing shown"
+        assert [advert for advert in own.adverts() if not advert.frame.outgoing and advert.source == own_address], (
+            "no echo, nothing shown"
+        )
     assert first.group()["transitions"] == before
     assert first.group()["split_brains"] == 0
 
@@ -62,7 +64,9 @@ sys.exit(process.run(sys.argv[-1], None, connection))
 
 @pytest.mark.slow
 @pytest.mark.parametrize("where", ["loop", "netlink thread"])
-def test_after_a_bug_another_host_serves_and_the_sidecar_starts_again(lab: Lab, monkeypatch: pytest.MonkeyPatch, where: str) -> None:
+def test_after_a_bug_another_host_serves_and_the_sidecar_starts_again(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch, where: str
+) -> None:
     with monkeypatch.context() as patch:
         patch.setattr("lab.sidecar.PROGRAM", [sys.executable, "-c", _WITH_BUG, where])
         first = Sidecar(lab, lab["a"], [group(**STEADY)]).start()

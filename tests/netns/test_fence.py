@@ -65,7 +65,9 @@ def pings(host: Host, address: str = VIP4) -> bool:
         pytest.param(True, VIP4, "Compatible", marks=pytest.mark.acceptance),
     ],
 )
-def test_a_stopped_master_is_silent_before_its_successor_answers(lab: Lab, virtual_mac: bool, address: str, mode: str) -> None:
+def test_a_stopped_master_is_silent_before_its_successor_answers(
+    lab: Lab, virtual_mac: bool, address: str, mode: str
+) -> None:
     fields: dict[str, Any] = {"virtual_mac": virtual_mac, "addresses": [address]}
     if mode == "Compatible":
         secret = lab.directory / "secret"
@@ -130,25 +132,44 @@ def test_another_program_that_changes_nftables_costs_no_packet(lab: Lab) -> None
     kinds = [(virtual_mac, interval) for virtual_mac in (True, False) for interval in ("200ms", "1s")]
     groups = [
         group(
-            f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}", f"fd77::{100 + vhid}"], virtual_mac=mac, advertisement_interval=interval
+            f"g{vhid}",
+            vhid,
+            addresses=[f"10.77.0.{100 + vhid}", f"fd77::{100 + vhid}"],
+            virtual_mac=mac,
+            advertisement_interval=interval,
         )
         for vhid, (mac, interval) in enumerate(kinds, 1)
     ]
     member = Sidecar(lab, lab["a"], groups).start()
     for one in groups:
-        member.wait_for(lambda shown: shown["state"] == "MASTER" and shown["fence"]["active"] == "Nftables", "is master", name=one["name"])
+        member.wait_for(
+            lambda shown: shown["state"] == "MASTER" and shown["fence"]["active"] == "Nftables",
+            "is master",
+            name=one["name"],
+        )
     rules = lab.directory / "busy.nft"
     rules.write_text(
-        BUSY % "".join(f"chain c{n} {{ ip daddr 10.{n >> 8}.{n & 255}.1 tcp dport {n + 1} counter; }}\n" for n in range(20_000))
+        BUSY
+        % "".join(
+            f"chain c{n} {{ ip daddr 10.{n >> 8}.{n & 255}.1 tcp dport {n + 1} counter; }}\n" for n in range(20_000)
+        )
     )
     command = ["nice", "-n", "19", "sh", "-c", f"while nft -f {rules}; do echo done; done"]
     busy = [member.host.namespace.start(command, lab.directory / "busy.log") for _ in range(3)]
     with contextlib.ExitStack() as stack:
-        probers = {address: stack.enter_context(Prober(lab.client, address, every_ms=10)) for one in groups for address in one["addresses"]}
+        probers = {
+            address: stack.enter_context(Prober(lab.client, address, every_ms=10))
+            for one in groups
+            for address in one["addresses"]
+        }
         for prober in probers.values():
             prober.wait_answering()
         time.sleep(BUSY_S)
-        lost = {address: f"{result.lost} of {result.sent}" for address, prober in probers.items() if (result := prober.stop()).lost}
+        lost = {
+            address: f"{result.lost} of {result.sent}"
+            for address, prober in probers.items()
+            if (result := prober.stop()).lost
+        }
     for process in busy:
         process.kill()
     assert "done\ndone" in (lab.directory / "busy.log").read_text()
@@ -163,9 +184,15 @@ def test_a_master_with_a_new_interval_answers_before_the_tables_for_it_are_writt
     fenced(member)
     rules = lab.directory / "busy.nft"
     rules.write_text(
-        BUSY % "".join(f"chain c{n} {{ ip daddr 10.{n >> 8}.{n & 255}.1 tcp dport {n + 1} counter; }}\n" for n in range(20_000))
+        BUSY
+        % "".join(
+            f"chain c{n} {{ ip daddr 10.{n >> 8}.{n & 255}.1 tcp dport {n + 1} counter; }}\n" for n in range(20_000)
+        )
     )
-    busy = [lab["a"].namespace.start(["sh", "-c", f"while nft -f {rules}; do :; done"], lab.directory / "busy.log") for _ in range(2)]
+    busy = [
+        lab["a"].namespace.start(["sh", "-c", f"while nft -f {rules}; do :; done"], lab.directory / "busy.log")
+        for _ in range(2)
+    ]
     with Prober(lab.client, VIP4, every_ms=10) as prober:
         prober.wait_answering()
         time.sleep(1)
@@ -185,7 +212,9 @@ def test_a_master_that_hangs_is_silent_on_an_interface_that_was_renamed(lab: Lab
     member.wait_state("MASTER")
     fenced(member)
     lab["a"].namespace.ip("link set eth0 name lan0")
-    wait_until(lambda: 'device "lan0"' in lab["a"].namespace.run("nft", "list", "ruleset"), 15, "the fence knows the new name")
+    wait_until(
+        lambda: 'device "lan0"' in lab["a"].namespace.run("nft", "list", "ruleset"), 15, "the fence knows the new name"
+    )
     member.wait_long_lifetimes(VIP4)
     with Witness(lab, lab.client, VIP4, [member.host]) as witness:
         witness.wait_answering(member.host)
@@ -308,7 +337,9 @@ runpy.run_module("carp_sidecar", run_name="__main__")
 @pytest.mark.slow
 def test_a_master_that_took_over_while_the_tables_were_written_has_a_lease_that_ends(lab: Lab) -> None:
     """It must not have the endless lease of a backup until its next advert, because it may hang before that."""
-    member = Sidecar(lab, lab["a"], [group(advertisement_interval="60s")]).start(under=[sys.executable, "-c", SLOW_WRITE])
+    member = Sidecar(lab, lab["a"], [group(advertisement_interval="60s")]).start(
+        under=[sys.executable, "-c", SLOW_WRITE]
+    )
     member.wait_state("MASTER")
     listing = partial(member.host.namespace.run, "nft", "list", "ruleset")
     wait_until(lambda: "expires 2m" in listing(), 15, "its lease ends within 150 s", every_s=0.1)
@@ -365,11 +396,15 @@ def test_without_nftables_the_lifetime_has_to_do_and_who_requires_more_abstains(
     profile = json.loads(seccomp.PROFILE.read_text())
     for rule in profile["syscalls"]:
         if rule.get("comment") == "AF_NETLINK":
-            rule["args"].append({"index": 2, "value": 0, "op": "SCMP_CMP_EQ"})  # NETLINK_ROUTE; a kernel without NETLINK_NETFILTER
+            rule["args"].append(
+                {"index": 2, "value": 0, "op": "SCMP_CMP_EQ"}
+            )  # NETLINK_ROUTE; a kernel without NETLINK_NETFILTER
     path = tmp_path / "profile.json"
     path.write_text(json.dumps(profile))
     groups = [group("auto", 1, **STEADY), group("required", 2, addresses=["10.77.0.102"], fence="Required", **STEADY)]
-    member = Sidecar(lab, lab["a"], groups).start(under=[sys.executable, "-IS", seccomp.__file__, "--profile", str(path), "--"])
+    member = Sidecar(lab, lab["a"], groups).start(
+        under=[sys.executable, "-IS", seccomp.__file__, "--profile", str(path), "--"]
+    )
     wait_until(lambda: "not answered yet" not in member.status()["fence"]["problem"], 15, "it has tried nftables")
     shown = member.wait_state("MASTER", name="auto")
     assert shown["fence"]["active"] == "Lifetime"
@@ -400,7 +435,10 @@ def test_who_hands_over_answers_packets_and_leaves_it_to_the_successor_to_say_wh
     """
     only = Sidecar(lab, lab["a"], [group(virtual_mac=virtual_mac, addresses=[address], fence=fence)]).start()
     only.wait_for(
-        lambda one: one["state"] == "MASTER" and one["fence"]["active"] == ("Nftables" if fence == "Auto" else "Lifetime"), "is master"
+        lambda one: (
+            one["state"] == "MASTER" and one["fence"]["active"] == ("Nftables" if fence == "Auto" else "Lifetime")
+        ),
+        "is master",
     )
     wait_until(lambda: "kubecarp" in lab["a"].namespace.run("nft", "list", "tables"), 5, "the tables are there")
     with Witness(lab, lab.client, address, [only.host]) as witness, Prober(lab.client, address) as prober:
@@ -451,7 +489,12 @@ def test_what_a_killed_master_left_is_not_answered_for_when_its_group_is_gone(la
 
 def test_programs_of_the_host_are_not_reached_at_an_address_with_closed_ports(lab: Lab) -> None:
     member = Sidecar(
-        lab, lab["a"], [group(addresses=[VIP4, VIP6], host_ports="Closed", **STEADY), group("open", 2, addresses=["10.77.0.101"], **STEADY)]
+        lab,
+        lab["a"],
+        [
+            group(addresses=[VIP4, VIP6], host_ports="Closed", **STEADY),
+            group("open", 2, addresses=["10.77.0.101"], **STEADY),
+        ],
     )
     member.start().wait_state("MASTER", name="web")
     member.wait_state("MASTER", name="open")

@@ -29,7 +29,9 @@ table inet filter { chain input { type filter hook input priority 0; policy drop
   iifname "eth0" tcp dport 80 accept
 }; }
 """
-NODE_PORT = "table ip nat { chain services { type nat hook prerouting priority dstnat; tcp dport 30080 redirect to :80; }; }"
+NODE_PORT = (
+    "table ip nat { chain services { type nat hook prerouting priority dstnat; tcp dport 30080 redirect to :80; }; }"
+)
 
 
 def connects(client: Host, address: str, port: int) -> bool:

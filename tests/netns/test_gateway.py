@@ -27,19 +27,31 @@ _KNOWN_S = 0.5
 
 def firewall() -> str:
     """One that drops packets by default, with the rules that the README gives."""
-    (rules,) = (block for block in code_blocks("examples/gateway/README.md", "Set up the gateways") if block.startswith("input:"))
-    chains = {chain: ["ct state established,related accept", "icmp type echo-request accept"] for chain in ("input", "forward")}
+    (rules,) = (
+        block
+        for block in code_blocks("examples/gateway/README.md", "Set up the gateways")
+        if block.startswith("input:")
+    )
+    chains = {
+        chain: ["ct state established,related accept", "icmp type echo-request accept"]
+        for chain in ("input", "forward")
+    }
     for line in rules.splitlines():
         chain, _, rule = line.partition(":")
         chains[chain].append(rule.strip())
-    hooks = (f"chain {name} {{ type filter hook {name} priority 0; policy drop; {'; '.join(rules)}; }}" for name, rules in chains.items())
+    hooks = (
+        f"chain {name} {{ type filter hook {name} priority 0; policy drop; {'; '.join(rules)}; }}"
+        for name, rules in chains.items()
+    )
     return "\n".join(["table ip filter {", *hooks, "}"])
 
 
 class Gateway:
     """One of the two, set up as the README of the example says."""
 
-    def __init__(self, lab: Lab, number: int, inside: Segment, outside: Segment, *, own_address: bool = True, **fields: str) -> None:
+    def __init__(
+        self, lab: Lab, number: int, inside: Segment, outside: Segment, *, own_address: bool = True, **fields: str
+    ) -> None:
         self.host = lab.host(f"gateway-{number}")
         lab.plug_in(self.host, inside, "eth0", f"10.0.0.{number + 1}/24")
         lab.plug_in(self.host, outside, "eth1", *([f"203.0.113.{number + 1}/24"] if own_address else []))
@@ -60,7 +72,9 @@ class Gateway:
         self._conntrackd = self._start_conntrackd()
         groups = tomllib.loads((EXAMPLE / f"gateway-{number}.toml").read_text())["group"]
         if not own_address:
-            (groups[1],) = tomllib.loads(code_blocks("examples/gateway/README.md", "Only one public address")[0])["group"]
+            (groups[1],) = tomllib.loads(code_blocks("examples/gateway/README.md", "Only one public address")[0])[
+                "group"
+            ]
             groups[1]["priority"] = groups[0]["priority"]
             del groups[0]["health_checks"]
         groups[0]["hook"] = [str(hook)]
@@ -158,18 +172,28 @@ def network(request: pytest.FixtureRequest) -> Iterator[tuple[Lab, Gateway, Gate
             server.bind(SERVER)
             server.listen()
             threading.Thread(target=serve, args=(server,), daemon=True).start()
-            wait_until(lambda: first.addresses == [INSIDE, OUTSIDE] and not second.addresses, 20, "the first gateway has both addresses")
+            wait_until(
+                lambda: first.addresses == [INSIDE, OUTSIDE] and not second.addresses,
+                20,
+                "the first gateway has both addresses",
+            )
             wait_until(lambda: all(one.knows_the_other for one in (first, second)), 10, "the gateways know each other")
             yield lab, first, second, client
 
 
 def moved(source: Gateway, target: Gateway) -> None:
     """Until both addresses are on ``target``."""
-    wait_until(lambda: target.addresses == [INSIDE, OUTSIDE] and not source.addresses, 10, f"{target.host.name} has both addresses")
+    wait_until(
+        lambda: target.addresses == [INSIDE, OUTSIDE] and not source.addresses,
+        10,
+        f"{target.host.name} has both addresses",
+    )
 
 
 @pytest.mark.acceptance
-@pytest.mark.parametrize("network", [{}, {"own_address": False}], ids=["own-addresses", "one-public-address"], indirect=True)
+@pytest.mark.parametrize(
+    "network", [{}, {"own_address": False}], ids=["own-addresses", "one-public-address"], indirect=True
+)
 def test_a_connection_outlives_its_gateway(network: tuple[Lab, Gateway, Gateway, Host], goal) -> None:
     lab, first, second, client = network
     with contextlib.closing(Conversation(client)) as conversation:
@@ -189,7 +213,9 @@ def test_a_gateway_that_was_rebooted_learns_the_connections(network: tuple[Lab, 
     with contextlib.closing(Conversation(client)) as conversation:
         second.forget_connections()
         wait_until(
-            lambda: "ESTABLISHED" in second.host.namespace.run("conntrack", "-L", "-p", "tcp"), 10, "the other gateway has sent them"
+            lambda: "ESTABLISHED" in second.host.namespace.run("conntrack", "-L", "-p", "tcp"),
+            10,
+            "the other gateway has sent them",
         )
         hand_over(first.sidecar, second.sidecar, "inside")
         moved(first, second)

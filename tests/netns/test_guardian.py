@@ -34,7 +34,9 @@ class Contained(Sidecar):
     def guardian(self) -> int:
         outside = super().guardian
         children = Path(f"/proc/{outside}/task/{outside}/children")
-        return int(wait_until(lambda: children.exists() and children.read_text().strip(), 15, "the container has a process"))
+        return int(
+            wait_until(lambda: children.exists() and children.read_text().strip(), 15, "the container has a process")
+        )
 
 
 def pair(lab: Lab, *, kind: type[Sidecar] = Sidecar, advskew: int = 16, **fields: Any) -> tuple[Sidecar, Sidecar]:
@@ -92,7 +94,9 @@ CASES: dict[str, dict[str, Any]] = {
 def test_clients_do_not_notice_that_the_sidecar_is_killed(lab: Lab, case: str) -> None:
     first, second = pair(lab, **CASES[case])
     assert lost(lab, second, first.crash) == (0, 0)
-    first.wait_ready().wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "runs again and hears its successor")
+    first.wait_ready().wait_for(
+        lambda one: one["state"] == "BACKUP" and one["master"], "runs again and hears its successor"
+    )
 
 
 @pytest.mark.parametrize("kind", [Sidecar, pytest.param(Contained, marks=pytest.mark.slow)])
@@ -128,7 +132,9 @@ def test_two_hosts_answer_until_the_lease_ends_when_everything_is_killed(lab: La
     first, second = pair(lab)
     first.wait_long_lifetimes(VIP4, VIP6)
     goal("two hosts answer", both_answered_ms(lab, first, second, first.kill_all), limit_ms=2.5 * INTERVAL_MS)
-    assert sorted(first.host.held_addresses()) == [VIP4, VIP6], "the fence has silenced a kernel that still has the addresses"
+    assert sorted(first.host.held_addresses()) == [VIP4, VIP6], (
+        "the fence has silenced a kernel that still has the addresses"
+    )
 
 
 def stop_main(member: Sidecar) -> None:
@@ -216,11 +222,15 @@ def test_many_groups_of_a_killed_sidecar_are_cleaned_up_before_it_starts_again(l
     addresses = [f"10.77.0.{100 + number}" for number in range(GROUPS)]
     members = []
     for host, advskew in (("a", 0), ("b", 100)):
-        groups = [group(f"g{number}", number + 1, addresses=[one], advskew=advskew) for number, one in enumerate(addresses)]
+        groups = [
+            group(f"g{number}", number + 1, addresses=[one], advskew=advskew) for number, one in enumerate(addresses)
+        ]
         members.append(Sidecar(lab, lab[host], groups).start())
         wait_until(lambda: len(lab["a"].held_addresses()) == GROUPS, 10, "the first is master of all")
     first, second = members
-    wait_until(lambda: all(one["master"] for one in second.status()["groups"]), 10, "the second follows it in all groups")
+    wait_until(
+        lambda: all(one["master"] for one in second.status()["groups"]), 10, "the second follows it in all groups"
+    )
     killed = first.pid
     with Prober(lab.client, addresses[0]) as one, Prober(lab.client, addresses[-1]) as last:
         one.wait_answering()

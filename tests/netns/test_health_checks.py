@@ -28,7 +28,9 @@ def routers(lab: Lab) -> Lab:
 
 def test_a_host_that_cannot_reach_its_gateway_is_demoted(routers: Lab) -> None:
     quick = {"period": "200ms", "timeout": "1s"}
-    checks = [{"name": f"gateway-{number}", "ping": {"host": host}} | quick for number, host in enumerate(GATEWAYS["eth1"])]
+    checks = [
+        {"name": f"gateway-{number}", "ping": {"host": host}} | quick for number, host in enumerate(GATEWAYS["eth1"])
+    ]
     checks.append({"name": "bound", "ping": {"host": GATEWAYS["eth2"][0], "interface": "eth2"}} | quick)
     (member,) = start_cluster(routers, 1, health_checks=checks, **STEADY)
     member.wait_for(lambda one: passing(one) == [True, True, True], "reaches its gateways")

@@ -33,7 +33,9 @@ class Node(contextlib.ExitStack):
         self.clients = {"outside": lab.client.namespace, "node": self.host, "pod": self._add_pod(lab, "other", 1)}
         for setting in ("ipv4.ip_forward", "ipv6.conf.all.forwarding"):
             self.host.sysctl(f"net.{setting}", 1)
-        self._servers = {self.enter_context(self.pod.call(lambda port=port: _listen(port))): name for name, port in TARGETS.items()}
+        self._servers = {
+            self.enter_context(self.pod.call(lambda port=port: _listen(port))): name for name, port in TARGETS.items()
+        }
 
     def _add_pod(self, lab, name, number):
         pod = lab.host(name).namespace
@@ -48,7 +50,9 @@ class Node(contextlib.ExitStack):
 
     def answer(self, address, port, client="outside"):
         """Who accepts a new connection, or "refused"."""
-        with self.clients[client].socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM) as connection:
+        with self.clients[client].socket(
+            socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM
+        ) as connection:
             connection.settimeout(15)
             try:
                 connection.connect((address, port))
@@ -59,13 +63,31 @@ class Node(contextlib.ExitStack):
             return self._servers[server]
 
     def portmap(self, command="ADD", *, path="/usr/sbin", **settings):
-        mappings = [{"hostPort": port, "containerPort": TARGETS["hostPort"], "protocol": "tcp"} for port in (SERVICE_PORT, HOST_PORT)]
+        mappings = [
+            {"hostPort": port, "containerPort": TARGETS["hostPort"], "protocol": "tcp"}
+            for port in (SERVICE_PORT, HOST_PORT)
+        ]
         addresses = [{"address": address, "interface": 0} for address in (f"{PODS[4]}/24", f"{PODS[6]}/64")]
         sandbox = f"/proc/{self.pod.pid}/ns/net"
-        network = {"cniVersion": "1.0.0", "name": "pods", "type": "portmap", "runtimeConfig": {"portMappings": mappings}}
+        network = {
+            "cniVersion": "1.0.0",
+            "name": "pods",
+            "type": "portmap",
+            "runtimeConfig": {"portMappings": mappings},
+        }
         network |= settings
-        network["prevResult"] = {"cniVersion": "1.0.0", "interfaces": [{"name": "eth0", "sandbox": sandbox}], "ips": addresses}
-        environment = [f"CNI_COMMAND={command}", "CNI_CONTAINERID=pod", f"CNI_NETNS={sandbox}", "CNI_IFNAME=eth0", "CNI_PATH=/usr/lib/cni"]
+        network["prevResult"] = {
+            "cniVersion": "1.0.0",
+            "interfaces": [{"name": "eth0", "sandbox": sandbox}],
+            "ips": addresses,
+        }
+        environment = [
+            f"CNI_COMMAND={command}",
+            "CNI_CONTAINERID=pod",
+            f"CNI_NETNS={sandbox}",
+            "CNI_IFNAME=eth0",
+            "CNI_PATH=/usr/lib/cni",
+        ]
         self.host.run("env", f"PATH={path}", *environment, PORTMAP, stdin=json.dumps(network), timeout_s=60)
 
     def portmap_with_nftables(self):
@@ -104,7 +126,12 @@ COMMIT
             self.host.run(f"{program}-restore", "--noflush", stdin=rules)
 
     def wait_closed(self, *addresses):
-        wait_until(lambda: all(self.answer(address, HOST_PORT) == "refused" for address in addresses), 15, "the hostPort is closed", 0.1)
+        wait_until(
+            lambda: all(self.answer(address, HOST_PORT) == "refused" for address in addresses),
+            15,
+            "the hostPort is closed",
+            0.1,
+        )
 
 
 def _listen(port):
@@ -143,11 +170,17 @@ def test_a_host_port_answers_at_the_address_of_the_node_and_not_at_a_closed_one(
     node.wait_closed(VIP4, VIP6)
     for client in node.clients:
         for address in (VIP4, VIP6):
-            assert [node.answer(address, port, client) for port in (SERVICE_PORT, HOST_PORT)] == ["service", "refused"], client
+            assert [node.answer(address, port, client) for port in (SERVICE_PORT, HOST_PORT)] == [
+                "service",
+                "refused",
+            ], client
             if Node.proxy_with_iptables in programs:
                 assert node.answer(address, NODE_PORT, client) == "service"
         for address in (lab["a"].address(), lab["a"].address(6)):
-            assert [node.answer(address, port, client) for port in (SERVICE_PORT, HOST_PORT)] == ["hostPort", "hostPort"], client
+            assert [node.answer(address, port, client) for port in (SERVICE_PORT, HOST_PORT)] == [
+                "hostPort",
+                "hostPort",
+            ], client
 
 
 @pytest.mark.acceptance
@@ -168,7 +201,9 @@ def test_host_ports_follow_the_setting_and_portmap_goes_on_working(lab, node):
     rules = node.host.run("nft", "--handle", "--stateless", "list chain ip nat CNI-HOSTPORT-DNAT")
     member.kill_all()
     member.start().wait_state("MASTER", name="web")
-    assert node.host.run("nft", "--handle", "--stateless", "list chain ip nat CNI-HOSTPORT-DNAT") == rules, "a restart leaves no gap"
+    assert node.host.run("nft", "--handle", "--stateless", "list chain ip nat CNI-HOSTPORT-DNAT") == rules, (
+        "a restart leaves no gap"
+    )
 
     node.host.run("sh", "-c", "iptables-save -t nat | iptables-restore")
     member.kill_all()
@@ -216,4 +251,8 @@ def test_the_sidecar_of_a_node_reports_its_host_ports(lab, node):
     member = FedSidecar(lab, lab["a"]).start()
     assert member.agent("reload", document(group(**CALM)))["ok"]
     node.portmap()
-    wait_until(lambda: [one["port"] for one in member.status()["host_ports"]] == [SERVICE_PORT, HOST_PORT], 20, "they are reported")
+    wait_until(
+        lambda: [one["port"] for one in member.status()["host_ports"]] == [SERVICE_PORT, HOST_PORT],
+        20,
+        "they are reported",
+    )

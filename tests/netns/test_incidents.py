@@ -12,7 +12,18 @@ from lab.clients import wait_answered_by
 from lab.namespace import wait_until
 from lab.network import Host, Lab
 from lab.prober import Prober
-from lab.sidecar import BURST_S, STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master, wait_single_master
+from lab.sidecar import (
+    BURST_S,
+    STEADY,
+    VIP4,
+    VIP6,
+    Sidecar,
+    group,
+    hand_over,
+    start_cluster,
+    wait_master,
+    wait_single_master,
+)
 
 pytestmark = pytest.mark.needs("netns")
 
@@ -66,7 +77,11 @@ def test_hosts_without_any_ipv4_address(lab: Lab) -> None:
 def test_the_virtual_mac_on_a_bridge(lab: Lab) -> None:
     """As hypervisors have it: the bridge must take frames for a MAC that none of its ports has."""
     lab["a"].namespace.ip(
-        "addr flush dev eth0", "link add br0 type bridge", "link set eth0 master br0", "addr add 10.77.0.1/24 dev br0", "link set br0 up"
+        "addr flush dev eth0",
+        "link add br0 type bridge",
+        "link set eth0 master br0",
+        "addr add 10.77.0.1/24 dev br0",
+        "link set br0 up",
     )
     first = Sidecar(lab, lab["a"], [group(interface="br0", vhid=VHID, **STEADY)]).start()
     first.wait_state("MASTER")
@@ -124,7 +139,11 @@ def test_an_announcement_comes_in_both_forms_from_the_groups_interface_alone(lab
     with Capture(lab.client.namespace, "eth0") as wire, Capture(lab.client.namespace, "eth1") as elsewhere:
         Sidecar(lab, lab["a"], [group(vhid=VHID, addresses=[VIP4, VIP6], **STEADY)]).start().wait_state("MASTER")
         forms = {1: "request", 2: "reply"}
-        wait_until(lambda: {one.data[21] for one in announcements(wire.frames(), VIP4)} == set(forms), 15, "both forms are seen")
+        wait_until(
+            lambda: {one.data[21] for one in announcements(wire.frames(), VIP4)} == set(forms),
+            15,
+            "both forms are seen",
+        )
         told = announcements(wire.frames(), VIP4)
         assert {(one.source_mac, one.data[22:28].hex(":")) for one in told} == {(VMAC, VMAC)}
         assert announcements(elsewhere.frames(), VIP4) == []
@@ -154,7 +173,11 @@ def test_unicast_peers_keep_the_virtual_mac_known_to_the_switch(lab: Lab) -> Non
 def test_an_interface_that_is_flushed_gets_its_address_back(lab: Lab, virtual_mac: bool) -> None:
     """What the restart of a network manager does: every address goes, the host's own comes back."""
     first, second = start_cluster(lab, virtual_mac=virtual_mac, **STEADY)
-    device = next(link["ifname"] for link in lab["a"].namespace.ip_json("addr") if any(e.get("local") == VIP4 for e in link["addr_info"]))
+    device = next(
+        link["ifname"]
+        for link in lab["a"].namespace.ip_json("addr")
+        if any(e.get("local") == VIP4 for e in link["addr_info"])
+    )
     for name in {device, "eth0"}:  # it may give up: what it removes is put back under its hands
         lab["a"].namespace.run("ip", "addr", "flush", "dev", name, check=False)
     lab["a"].namespace.ip("addr add 10.77.0.1/24 dev eth0")
@@ -238,6 +261,8 @@ def test_groups_follow_their_subnet_to_another_interface(lab: Lab) -> None:
         own = host.address()
         host.namespace.ip(f"addr del {own}/24 dev eth0", f"addr add {own}/24 dev eth1")
     for member in members:
-        member.wait_for(lambda one: one["interface"] == "eth1" and one["state"] in ("MASTER", "BACKUP"), "follows its subnet")
+        member.wait_for(
+            lambda one: one["interface"] == "eth1" and one["state"] in ("MASTER", "BACKUP"), "follows its subnet"
+        )
     wait_single_master(members)
     lab.client.namespace.run("ping", "-c1", "-w15", VIP4)

@@ -166,7 +166,11 @@ def test_device_settings_are_made_and_put_back(lab: Lab) -> None:
     async def work(hands: Hands) -> None:
         settings = ArpSysctls(hands.netlink.snapshot)
         plan = await hands.plan(group())
-        assert [sysctl(host, plan.device_name, name) for name in ("arp_ignore", "arp_announce", "rp_filter")] == ["1", "2", "2"]
+        assert [sysctl(host, plan.device_name, name) for name in ("arp_ignore", "arp_announce", "rp_filter")] == [
+            "1",
+            "2",
+            "2",
+        ]
         assert await hands.do(*settings.claim(hands.parent, "one")) == [0]
         assert settings.claim(hands.parent, "two") == ()
         assert [sysctl(host, "eth0", name) for name in ("arp_ignore", "arp_announce")] == ["1", "2"]
@@ -230,7 +234,10 @@ def test_a_device_that_was_never_marked_is_marked_and_that_of_another_program_is
         assert plan.device_name == name
         await hands.remove(plan)
         host.ip(create, f"link set {name} alias mine")
-        assert await hands.run(lambda routes: macvlan.make(routes, parent, name, plan.mac, "kubecarp:/:0,0:web")) == errno.EEXIST
+        assert (
+            await hands.run(lambda routes: macvlan.make(routes, parent, name, plan.mac, "kubecarp:/:0,0:web"))
+            == errno.EEXIST
+        )
         host.ip(f"link del {name}")
 
     inside(lab["a"], work)
@@ -253,7 +260,9 @@ def test_the_snapshot_follows_carrier_addresses_and_lost_notifications(lab: Lab)
         await until(lambda: hands.netlink.snapshot.address(index, "10.78.0.59", 32))
         assert sum(item.address.startswith("10.78.") for item in hands.netlink.snapshot.addresses(index)) == 59
         host.namespace.ip(*(f"addr del 10.78.0.{number}/32 dev eth0" for number in range(1, 60)))
-        await until(lambda: not any(item.address.startswith("10.78.") for item in hands.netlink.snapshot.addresses(index)))
+        await until(
+            lambda: not any(item.address.startswith("10.78.") for item in hands.netlink.snapshot.addresses(index))
+        )
 
     inside(host, work)
 
@@ -275,7 +284,9 @@ def test_only_the_kernel_is_believed(lab: Lab) -> None:
     inside(lab["a"], work)
 
 
-def test_a_kernel_that_does_not_list_its_links_in_time_is_asked_again(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_kernel_that_does_not_list_its_links_in_time_is_asked_again(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Another program may keep the kernel busy for seconds."""
     silent = 0
     ask = netlink._list

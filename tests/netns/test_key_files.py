@@ -31,14 +31,38 @@ def check(lab: Lab, key: str, mode: int, mount: str = "ro", owner: int = 0) -> s
         file.write_text(text)
         file.chmod(mode)
         os.chown(file, owner if name == "carp" else 0, 0)
-    argv = ["setpriv", "--bounding-set", "-all,+net_admin,+net_raw", "--inh-caps", "-all", sys.executable, "-m", "carp_sidecar", "check"]
+    argv = [
+        "setpriv",
+        "--bounding-set",
+        "-all,+net_admin,+net_raw",
+        "--inh-caps",
+        "-all",
+        sys.executable,
+        "-m",
+        "carp_sidecar",
+        "check",
+    ]
     environment = ["env", *(f"{name}={value}" for name, value in ENVIRONMENT.items())]
-    command = ["unshare", "--mount", "sh", "-ec", CHECK, "sh", str(secrets), mount, *environment, *argv, str(secrets / "sidecar.toml")]
+    command = [
+        "unshare",
+        "--mount",
+        "sh",
+        "-ec",
+        CHECK,
+        "sh",
+        str(secrets),
+        mount,
+        *environment,
+        *argv,
+        str(secrets / "sidecar.toml"),
+    ]
     return lab["a"].namespace.run(*command, check=False, timeout_s=PROGRAM_TIMEOUT_S)
 
 
 @pytest.mark.parametrize(
-    "key, mode", [('key_file = "carp"', 0o444), ('key_file = "carp"', 0o440), (f'key = "{KEY}"', 0o444)], ids=["file", "group", "text"]
+    "key, mode",
+    [('key_file = "carp"', 0o444), ('key_file = "carp"', 0o440), (f'key = "{KEY}"', 0o444)],
+    ids=["file", "group", "text"],
 )
 def test_a_key_on_a_read_only_mount_is_taken_as_it_is(lab: Lab, mode: int, key: str) -> None:
     said = check(lab, key, mode)

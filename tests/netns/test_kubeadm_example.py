@@ -57,7 +57,14 @@ def static_pods(lab: Lab) -> list[StaticPod]:
     """What the example's second command writes, on its nodes."""
     folder = lab.directory / "static"
     with redirect_stdout(io.StringIO()):
-        argv = ["render", "-f", str(EXAMPLE / "carpgroup.yaml"), "--node-file", str(EXAMPLE / "nodes.yaml"), "--static-pod"]
+        argv = [
+            "render",
+            "-f",
+            str(EXAMPLE / "carpgroup.yaml"),
+            "--node-file",
+            str(EXAMPLE / "nodes.yaml"),
+            "--static-pod",
+        ]
         assert main([*argv, "-o", str(folder)]) == 0
     return [StaticPod(lab, host, folder / host.name) for host in lab.members()]
 
@@ -112,13 +119,18 @@ def dies(members: list[Sidecar], master: Sidecar) -> Sidecar:
 
 def settings(host: Host) -> list[str]:
     """How the interface answers and asks by ARP."""
-    return [host.namespace.run("cat", f"/proc/sys/net/ipv4/conf/eth0/{name}").strip() for name in ("arp_ignore", "arp_announce")]
+    return [
+        host.namespace.run("cat", f"/proc/sys/net/ipv4/conf/eth0/{name}").strip()
+        for name in ("arp_ignore", "arp_announce")
+    ]
 
 
 def test_both_fail_over_and_neither_disturbs_the_other(nodes: Lab, goal) -> None:
     static: list[Sidecar] = [pod.start() for pod in static_pods(nodes)]
     wait_single_master(static)
-    assert not any(one.group()["health_checks"][0]["passing"] for one in static), "the address is there before any API server"
+    assert not any(one.group()["health_checks"][0]["passing"] for one in static), (
+        "the address is there before any API server"
+    )
     servers = Servers(nodes)
     for one in static:
         one.wait_for(lambda status: status["demotion"]["total"] == 0, "its API server lives", timeout_s=20)
@@ -135,11 +147,18 @@ def test_both_fail_over_and_neither_disturbs_the_other(nodes: Lab, goal) -> None
     control_plane = wait_single_master_but(static, control_plane)
     seen = clients.stop()
     assert seen[WEB].macs == {MACS[WEB]}
-    assert seen[CONTROL_PLANE].macs <= {MACS[CONTROL_PLANE], *(host.port().mac for host in nodes.members())}, "the first was alone"
+    assert seen[CONTROL_PLANE].macs <= {MACS[CONTROL_PLANE], *(host.port().mac for host in nodes.members())}, (
+        "the first was alone"
+    )
     goal("longest outage", max(result.longest_ms for result in seen.values()), limit_ms=100)
 
     for metrics in (10112, 10115):
-        assert control_plane.host.namespace.call(lambda port: urlopen(f"http://127.0.0.1:{port}/healthz", timeout=5).status, metrics) == 200
+        assert (
+            control_plane.host.namespace.call(
+                lambda port: urlopen(f"http://127.0.0.1:{port}/healthz", timeout=5).status, metrics
+            )
+            == 200
+        )
     nodes.kill(control_plane.host)
     static, pods = ([one for one in members if one.host is not control_plane.host] for members in (static, pods))
     for members, name in ((static, "control-plane"), (pods, "web")):

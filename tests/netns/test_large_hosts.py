@@ -37,7 +37,9 @@ def count(monkeypatch):
     """Sidecars log each call of these methods. With ``takes_s``, a few groups are as much work as hundreds."""
 
     def patch(*methods, takes_s=0):
-        monkeypatch.setattr(sidecar, "PROGRAM", [sys.executable, "-c", COUNTING.format(methods=methods, takes_s=takes_s)])
+        monkeypatch.setattr(
+            sidecar, "PROGRAM", [sys.executable, "-c", COUNTING.format(methods=methods, takes_s=takes_s)]
+        )
 
     return patch
 
@@ -49,7 +51,8 @@ def calls(member, name):
 
 def many(number, **fields):
     return [
-        group(f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}"], virtual_mac=False, **STEADY | fields) for vhid in range(1, number + 1)
+        group(f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}"], virtual_mac=False, **STEADY | fields)
+        for vhid in range(1, number + 1)
     ]
 
 
@@ -64,7 +67,12 @@ def start_master(lab, groups):
 
 
 def add_interfaces(host, *names):
-    steps = ("link add {0} type veth peer name {0}p", "link set {0} addrgenmode none", "link set {0} up", "link set {0}p up")
+    steps = (
+        "link add {0} type veth peer name {0}p",
+        "link set {0} addrgenmode none",
+        "link set {0} up",
+        "link set {0}p up",
+    )
     host.namespace.ip(*(step.format(name) for name in names for step in steps))
 
 
@@ -86,7 +94,9 @@ def test_a_reload_and_a_burst_of_reports_that_outlast_the_dead_time_move_no_grou
 def test_a_change_reaches_only_the_groups_that_it_concerns(lab, count):
     count("group.GroupRunner.host_changed", "group.GroupRunner.address_removed")
     add_interfaces(lab["a"], "other")
-    member = start_master(lab, [*many(5), group(interface="other", addresses=["10.78.0.9"], virtual_mac=False, **STEADY)])
+    member = start_master(
+        lab, [*many(5), group(interface="other", addresses=["10.78.0.9"], virtual_mac=False, **STEADY)]
+    )
     before = calls(member, "host_changed")
     add_interfaces(lab["a"], "pod1", "pod2")
     lab["a"].namespace.ip("addr add 10.244.0.1/24 dev pod1", "link del pod2")
@@ -120,7 +130,10 @@ def test_interfaces_that_do_not_fit_are_refused_and_the_others_run(lab):
     groups = [entry | {"interface": name} for entry, name in zip(many(13), names, strict=True)]
     member = Sidecar(lab, lab["a"], groups).start(under=["prlimit", "--nofile=128:256"])
     wait_until(lambda: of_all(member, "state") == ["MASTER"] * 12 + ["INIT"], 30, "twelve run", every_s=0.1)
-    assert "v12 does not fit, because 256 open files are enough for 12 interfaces: raise" in member.group("g13")["warnings"][0]
+    assert (
+        "v12 does not fit, because 256 open files are enough for 12 interfaces: raise"
+        in member.group("g13")["warnings"][0]
+    )
     assert len(os.listdir(f"/proc/{member.pid}/fd")) < 30 + 3 * 12
 
 

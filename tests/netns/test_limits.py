@@ -39,9 +39,19 @@ def test_255_groups_move_when_their_host_dies(lab: Lab, goal) -> None:
         for number in range(1, MANY + 1)
     ]
     first = Sidecar(lab, a, groups).start()
-    wait_until(lambda: all(one["state"] == "MASTER" for one in first.status()["groups"]), 60, "255 masters on the first", every_s=0.2)
+    wait_until(
+        lambda: all(one["state"] == "MASTER" for one in first.status()["groups"]),
+        60,
+        "255 masters on the first",
+        every_s=0.2,
+    )
     second = Sidecar(lab, b, [one | {"advskew": 50} for one in groups]).start()
-    wait_until(lambda: all(one["master"] for one in second.status()["groups"]), 60, "255 masters heard by the second", every_s=0.2)
+    wait_until(
+        lambda: all(one["master"] for one in second.status()["groups"]),
+        60,
+        "255 masters heard by the second",
+        every_s=0.2,
+    )
     addresses = [many_address(number) for number in range(1, MANY + 1)]
     with Sweep(client, addresses, "wide0") as sweep:
         sweep.wait_answered_by(a.ttl, timeout_s=30)
@@ -69,7 +79,9 @@ def test_memory_with_ten_groups(lab: Lab, record_property: Callable[[str, object
 def test_without_a_capability_the_status_names_it_and_nothing_shows_a_traceback(lab: Lab, missing: str) -> None:
     """The lab fails a test whose programs print one."""
     left = "net_admin" if missing == "net_raw" else "net_raw"
-    member = Sidecar(lab, lab["a"], [group(**STEADY)]).start(under=["setpriv", "--bounding-set", f"-all,+{left}", "--inh-caps", "-all"])
+    member = Sidecar(lab, lab["a"], [group(**STEADY)]).start(
+        under=["setpriv", "--bounding-set", f"-all,+{left}", "--inh-caps", "-all"]
+    )
     said = member.wait_for(lambda one: one["warnings"], "says why it does nothing")
     assert said["state"] == "INIT"
     assert "Operation not permitted" in said["warnings"][0]

@@ -42,7 +42,9 @@ def members(lab: Lab, **fields: Any) -> tuple[Sidecar, Sidecar]:
 @pytest.mark.parametrize("survivor", ["master", "backup"])
 def test_the_survivor_at_a_direct_cable_serves_without_a_carrier(lab: Lab, virtual_mac: bool, survivor: str) -> None:
     address = "10.99.0.100"
-    master, backup = members(lab, virtual_mac=virtual_mac, interface=CABLE, addresses=[address], ignore_carrier=True, **STEADY)
+    master, backup = members(
+        lab, virtual_mac=virtual_mac, interface=CABLE, addresses=[address], ignore_carrier=True, **STEADY
+    )
     stays_up, dies = (master, backup) if survivor == "master" else (backup, master)
     lab.kill(dies.host)
     lab.unplug(stays_up.host, CABLE)
@@ -57,7 +59,9 @@ def test_a_master_whose_interface_is_removed_tells_the_others(lab: Lab) -> None:
     master, backup = members(lab, advert_interface=CABLE, **STEADY)
     master.host.namespace.ip("link del eth0")
     assert backup.wait_state("MASTER")["reason"] in PLANNED
-    master.wait_for(lambda one: one["state"] == "INIT" and "interface eth0 does not exist yet" in str(one["warnings"]), "waits")
+    master.wait_for(
+        lambda one: one["state"] == "INIT" and "interface eth0 does not exist yet" in str(one["warnings"]), "waits"
+    )
 
 
 def open_tunnel(name: str) -> int:
@@ -109,4 +113,6 @@ def test_a_group_runs_on_a_tunnel_with_unicast_adverts(lab: Lab, tunnel: str) ->
 def test_a_tunnel_needs_unicast_adverts_and_no_virtual_mac(lab: Lab, tunnel: str) -> None:
     member = Sidecar(lab, lab["a"], [group(interface=tunnel, addresses=["10.88.0.100"])]).start()
     changes = 'list the other members in `peers` with mode = "Unicast" and set mac_address = "Interface"'
-    assert member.group()["warnings"] == [f"vpn0 is a tunnel and has no MAC address: {changes}, or name another interface"]
+    assert member.group()["warnings"] == [
+        f"vpn0 is a tunnel and has no MAC address: {changes}, or name another interface"
+    ]

@@ -103,7 +103,9 @@ def test_metrics_and_health(lab: Lab) -> None:
         'carp_masters_seen{group="web"} 1.0',
     ):
         assert line in page
-    assert f'carp_address_held{{address="{VIP4}",group="web"}} 0.0' in wait_until(lambda: fetch(second.host, "/metrics"), 30, "here too")
+    assert f'carp_address_held{{address="{VIP4}",group="web"}} 0.0' in wait_until(
+        lambda: fetch(second.host, "/metrics"), 30, "here too"
+    )
     assert fetch(first.host, "/healthz")
     assert fetch(first.host, "/readyz")
 
@@ -175,6 +177,8 @@ def test_a_corrupt_state_file_is_survived(lab: Lab) -> None:
 @pytest.mark.acceptance
 @pytest.mark.timing  # The kernel removes one device after the other, under a lock that all namespaces share.
 def test_a_stop_in_the_middle_of_the_start_leaves_nothing(lab: Lab) -> None:
-    member = Sidecar(lab, lab["a"], [group(f"g{number}", number, addresses=[f"10.77.1.{number}"]) for number in range(1, 101)]).start()
+    member = Sidecar(
+        lab, lab["a"], [group(f"g{number}", number, addresses=[f"10.77.1.{number}"]) for number in range(1, 101)]
+    ).start()
     assert member.stop() == 0
     assert [link["ifname"] for link in lab["a"].namespace.ip_json("link") if link["ifname"].startswith("carp")] == []

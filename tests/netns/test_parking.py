@@ -22,11 +22,19 @@ def start(lab, names="ab", **fields):
     (lab.directory / "service-a").touch()
     for rank, name in enumerate(names):
         command = ["test", "-e", str(lab.directory / f"service-{name}")]
-        check = {"name": "endpoint", "exec": {"command": command}, "period": "200ms", "timeout": "5s", "failure_threshold": 1}
+        check = {
+            "name": "endpoint",
+            "exec": {"command": command},
+            "period": "200ms",
+            "timeout": "5s",
+            "failure_threshold": 1,
+        }
         own = group(advskew=100 - 50 * rank, health_checks=[check | {"demotion": 254}], **STEADY) | fields
         member = FedSidecar(lab, lab[name], options=["--allow-exec"]).start()
         assert member.agent("reload", document(own))["ok"]
-        member.wait_for(lambda status: status["master"] and status["health_checks"][0]["passing"] is not None, "knows the master")
+        member.wait_for(
+            lambda status: status["master"] and status["health_checks"][0]["passing"] is not None, "knows the master"
+        )
         members.append(member)
     wait_master(*members)
     return members
@@ -39,7 +47,11 @@ def report(member, word):
 
 
 def traces(host):
-    devices = [link["ifname"] for link in json.loads(host.namespace.run("ip", "-j", "link")) if link["ifname"].startswith("carp")]
+    devices = [
+        link["ifname"]
+        for link in json.loads(host.namespace.run("ip", "-j", "link"))
+        if link["ifname"].startswith("carp")
+    ]
     return [*host.held_addresses(), *devices, *host.namespace.run("nft", "list", "tables").split()]
 
 

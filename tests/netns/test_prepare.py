@@ -30,7 +30,9 @@ def slow_server(lab: Lab) -> str:
     """A program that starts the server of a host, which takes two seconds. On the first master it runs already."""
     said = f"{lab.directory}/$(hostname)-says"
     start = f"setsid {sys.executable} -c '{SERVER}' > {said} 2>&1 < /dev/null &"
-    return executable(lab.directory / "start-server", "sleep 2", start, f"until grep -q listens {said}; do sleep 0.02; done")
+    return executable(
+        lab.directory / "start-server", "sleep 2", start, f"until grep -q listens {said}; do sleep 0.02; done"
+    )
 
 
 WAYS: dict[str, Callable[[Sidecar], object]] = {
@@ -60,8 +62,12 @@ def test_no_connection_is_lost_while_the_server_of_the_successor_starts(lab: Lab
 
 @pytest.mark.slow
 def test_a_program_that_fails_leaves_the_address_where_it_is(lab: Lab) -> None:
-    first, second = start_cluster(lab, prepare=[executable(lab.directory / "fails", "echo no disk", "exit 1")], **STEADY)
+    first, second = start_cluster(
+        lab, prepare=[executable(lab.directory / "fails", "echo no disk", "exit 1")], **STEADY
+    )
     # On a busy machine, the master may give up before its successor has answered at all.
-    wait_until(lambda: "`prepare` failed on 10.77.0.2" in first.cli("handover", "web").stderr, 30, "the handover is refused")
+    wait_until(
+        lambda: "`prepare` failed on 10.77.0.2" in first.cli("handover", "web").stderr, 30, "the handover is refused"
+    )
     second.wait_logged("no disk")
     assert (first.state, second.state) == ("MASTER", "BACKUP")

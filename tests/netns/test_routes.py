@@ -20,7 +20,13 @@ RESTORED_S = 15.0
 
 def routing(host: Host) -> str:
     """Everything that decides about packets which the host sends, except the table of its own addresses."""
-    tables = [["route", "show", "table", "main"], ["route", "show", "table", "100"], ["-6", "route"], ["rule"], ["-6", "rule"]]
+    tables = [
+        ["route", "show", "table", "main"],
+        ["route", "show", "table", "100"],
+        ["-6", "route"],
+        ["rule"],
+        ["-6", "rule"],
+    ]
     return "\n".join(host.namespace.run("ip", *words, check=False) for words in tables).replace(" linkdown", "")
 
 
@@ -62,10 +68,14 @@ def source_at(far: Host, host: Host) -> str:
 def test_routes_of_a_killed_master_are_removed_although_the_configuration_has_changed(lab):
     """keepalived 2.0 gives its routes and rules the same protocol number, and they have to stay."""
     host = lab["a"]
-    host.namespace.ip("route add 198.18.0.0/24 via 10.77.0.3 table 100 proto 112", "rule add to 198.18.0.0/24 lookup 100 protocol 112")
+    host.namespace.ip(
+        "route add 198.18.0.0/24 via 10.77.0.3 table 100 proto 112", "rule add to 198.18.0.0/24 lookup 100 protocol 112"
+    )
     before = routing(host)
     routes = ["203.0.113.0/24 via 10.77.0.2 table 100", "2001:db8::/64"]
-    member = Sidecar(lab, host, [group(virtual_mac=False, routes=routes, rules=["to 203.0.113.0/24 lookup 100"], **STEADY)]).start()
+    member = Sidecar(
+        lab, host, [group(virtual_mac=False, routes=routes, rules=["to 203.0.113.0/24 lookup 100"], **STEADY)]
+    ).start()
     member.wait_state("MASTER")
     assert routing(host).count("198.18.0.0/24") == 2
     wait_until(lambda: routing(host).count("proto 112") == 5, 15, "the master has its routes and its rule")
@@ -91,13 +101,17 @@ def test_two_gateways_share_one_public_address(lab: Lab, virtual_mac: bool) -> N
     fields = WAN | {"routes": routes, "rules": [f"from {PUBLIC} table 100"], "virtual_mac": virtual_mac}
     if virtual_mac:  # the provider accepts no other MAC for the address
         strange = f"ether saddr != 00:00:5e:00:01:01 ip saddr {PUBLIC} drop"
-        lab["c"].namespace.run("nft", f"table ip one {{ chain mac {{ type filter hook prerouting priority 0; {strange}; }}; }}")
+        lab["c"].namespace.run(
+            "nft", f"table ip one {{ chain mac {{ type filter hook prerouting priority 0; {strange}; }}; }}"
+        )
     own = {name: routing(lab[name]) for name in "ab"}
     a, b = (Sidecar(lab, lab[name], [group(**fields, advskew=skew, **STEADY)]) for name, skew in (("a", 0), ("b", 50)))
 
     def serves(master: Sidecar, backup: Sidecar) -> None:
         wait_master(master, backup)
-        wait_until(leaves_nothing(backup, own[backup.host.name]), 15, f"{backup.host.name} has its own routes and rules again")
+        wait_until(
+            leaves_nothing(backup, own[backup.host.name]), 15, f"{backup.host.name} has its own routes and rules again"
+        )
         assert source_at(far, master.host) == source_at(far, backup.host) == PUBLIC
         assert f"from {PUBLIC} lookup 100" in routing(master.host)
         far.namespace.run("ping", "-c1", "-w15", PUBLIC)
@@ -169,7 +183,9 @@ def test_routes_come_and_go_without_the_addresses(lab: Lab) -> None:
     lab.plug_in(a, lab.segment("other"), "eth1", "10.66.0.1/24")
     member.configure([group(**fields | {"routes": ["10.8.0.0/16 via 10.77.0.2", refused, missing]}, **STEADY)])
     member.request("reload")
-    status = member.wait_for(lambda one: any(refused in warning for warning in one["warnings"]), "names the refused route")
+    status = member.wait_for(
+        lambda one: any(refused in warning for warning in one["warnings"]), "names the refused route"
+    )
     assert (status["state"], status["transitions"]) == ("MASTER", transitions)
     assert "Deleted" not in changes.read_text()
     assert "10.8.0.0/16 via 10.77.0.2" in routing(a)

@@ -14,7 +14,9 @@ def naming_eth0(host, read):
     """The titles of the rules that match packets from eth0, and of those that match packets to it."""
     patterns = patterns_of("eth0") | {host.call(socket.if_nametoindex, "eth0")}
     found = host.call(read)
-    return {one.title for one in found if one.incoming & patterns}, {one.title for one in found if one.outgoing & patterns}
+    return {one.title for one in found if one.incoming & patterns}, {
+        one.title for one in found if one.outgoing & patterns
+    }
 
 
 def test_nftables(lab):
@@ -31,13 +33,25 @@ def test_nftables(lab):
         "tcp dport . iifname { 80 . eth0, 22 . lo } accept",
         'iifname . tcp dport { "eth*" . 80, lo . 22 } accept',
     ]
-    others = ["iifname eth01 accept", "iifname { eth, lo } accept", 'iifname { "cali*", lo } accept', "iif lo meta mark 2 accept"]
-    rules = {f"inet yes{number}": rule for number, rule in enumerate(matching)} | {f"inet no{n}": rule for n, rule in enumerate(others)}
+    others = [
+        "iifname eth01 accept",
+        "iifname { eth, lo } accept",
+        'iifname { "cali*", lo } accept',
+        "iif lo meta mark 2 accept",
+    ]
+    rules = {f"inet yes{number}": rule for number, rule in enumerate(matching)} | {
+        f"inet no{n}": rule for n, rule in enumerate(others)
+    }
     rules |= {"ip out": "oifname eth0 accept", "bridge ports": matching[0], "inet kubecarp-pods": matching[0]}
     cards = "set cards { type ifname; elements = { eth0 }; }"
     host, reader = lab["a"].namespace, Nftables()
     assert host.call(reader.read) == []
-    host.run("nft", "-f", "-", stdin="".join(f"table {name} {{ {cards}; chain c {{ {rule}; }}; }}\n" for name, rule in rules.items()))
+    host.run(
+        "nft",
+        "-f",
+        "-",
+        stdin="".join(f"table {name} {{ {cards}; chain c {{ {rule}; }}; }}\n" for name, rule in rules.items()),
+    )
     expected = {f"the nftables table inet yes{number}" for number in range(len(matching))}
     assert naming_eth0(host, reader.read) == (expected, {"the nftables table ip out"})
     assert host.call(reader.read) is host.call(reader.read), "unchanged rules are not read again"

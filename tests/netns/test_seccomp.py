@@ -92,12 +92,18 @@ def members(lab: Lab) -> Iterator[tuple[Sidecar, Sidecar]]:
 def test_a_whole_life_under_the_profile(lab: Lab, members: tuple[Sidecar, Sidecar]) -> None:
     """Start, takeover, metrics, health checks, hook, handover, demotion, reload, a link that goes, a guardian that works, a clean stop."""
     first, second = members
-    wait_until(lambda: all(check["passing"] for one in members for check in one.group()["health_checks"]), 20, "the checks pass")
+    wait_until(
+        lambda: all(check["passing"] for one in members for check in one.group()["health_checks"]),
+        20,
+        "the checks pass",
+    )
     if wait_single_master(members) is second:
         hand_over(second, first)
     assert "carp_build_info" in lab["a"].namespace.run(*fetch("http://127.0.0.1:10112/metrics"))
     told = first.directory / "hook.last"
-    wait_until(lambda: told.exists() and "BACKUP MASTER" in told.read_text(), 20, "the hook was told, and moved what it wrote")
+    wait_until(
+        lambda: told.exists() and "BACKUP MASTER" in told.read_text(), 20, "the hook was told, and moved what it wrote"
+    )
     hand_over(first, second)
     second.request("demote")
     wait_master(first, second)
@@ -105,7 +111,9 @@ def test_a_whole_life_under_the_profile(lab: Lab, members: tuple[Sidecar, Sideca
     for member, skew in ((first, 0), (second, 50)):
         member.configure([group(addresses=[VIP4, "10.77.0.101"], virtual_mac=False, advskew=skew, **STEADY)])
         member.request("reload")
-    wait_until(lambda: "10.77.0.101" in lab["a"].held_addresses() + lab["b"].held_addresses(), 20, "the new address is there")
+    wait_until(
+        lambda: "10.77.0.101" in lab["a"].held_addresses() + lab["b"].held_addresses(), 20, "the new address is there"
+    )
     lab["a"].namespace.ip("link set eth0 down")
     wait_master(second)
     lab["a"].namespace.ip("link set eth0 up")
@@ -118,7 +126,9 @@ def test_a_whole_life_under_the_profile(lab: Lab, members: tuple[Sidecar, Sideca
 
 def test_what_no_sidecar_needs_is_refused() -> None:
     """By the kernel, with "no such call": so that a C library which knows newer calls tries the older ones."""
-    done = subprocess.run([*under(), sys.executable, "-IS", "-c", FORBIDDEN], capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run(
+        [*under(), sys.executable, "-IS", "-c", FORBIDDEN], capture_output=True, text=True, timeout=60, check=False
+    )
     assert (done.stdout.split(), done.stderr, done.returncode) == ([], "", 0)
 
 
@@ -134,10 +144,17 @@ def test_a_call_that_is_missing_is_named(tmp_path: Path) -> None:
     """So that the test of the whole life means something."""
     log = tmp_path / "refused"
     program = "import ctypes; ctypes.CDLL(None).chroot(b'/'); import socket; socket.socket(socket.AF_ALG)"
-    done = subprocess.run([*under(log), sys.executable, "-IS", "-c", program], capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run(
+        [*under(log), sys.executable, "-IS", "-c", program], capture_output=True, text=True, timeout=60, check=False
+    )
     assert "Function not implemented" in done.stderr
     wait_until(lambda: {call.partition("(")[0] for call in missing(log)} == {"chroot", "socket"}, 15, "both were noted")
 
 
 def fetch(url: str) -> list[str]:
-    return [sys.executable, "-IS", "-c", f"import urllib.request; print(urllib.request.urlopen({url!r}, timeout=10).read().decode())"]
+    return [
+        sys.executable,
+        "-IS",
+        "-c",
+        f"import urllib.request; print(urllib.request.urlopen({url!r}, timeout=10).read().decode())",
+    ]

@@ -54,7 +54,9 @@ def health(host: Host) -> int:
 
 
 @pytest.mark.slow
-def test_a_member_whose_kernel_does_not_answer_is_unhealthy_and_serves_when_it_does(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_member_whose_kernel_does_not_answer_is_unhealthy_and_serves_when_it_does(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
     lock = lab.directory / "lock"
     (first,) = start_cluster(lab, 1, **STEADY)
     second = start_with_lock(lab, lab["b"], lock, monkeypatch, advskew=50, **STEADY)
@@ -84,10 +86,13 @@ def test_what_no_member_can_have_does_not_take_the_other_addresses_away(lab: Lab
     for name in "ab":
         lab[name].namespace.run("sysctl", "-qw", "net.ipv6.conf.default.disable_ipv6=1")
     members = [
-        Sidecar(lab, lab[name], [group(addresses=[VIP4, VIP6], advskew=50 * rank, **STEADY)]).start() for rank, name in enumerate("ab")
+        Sidecar(lab, lab[name], [group(addresses=[VIP4, VIP6], advskew=50 * rank, **STEADY)]).start()
+        for rank, name in enumerate("ab")
     ]
     # Until then the members try in turn, and each answers for a moment.
-    wait_until(lambda: any("serves only the addresses" in member.log() for member in members), 20, "a member stays master")
+    wait_until(
+        lambda: any("serves only the addresses" in member.log() for member in members), 20, "a member stays master"
+    )
     with Prober(lab.client, VIP4) as prober:
         prober.wait_answering()
         answering = time.monotonic()
@@ -96,5 +101,7 @@ def test_what_no_member_can_have_does_not_take_the_other_addresses_away(lab: Lab
     master = next(one for one in members if one.state == "MASTER")
     assert f"the kernel refused {VIP6}" in " ".join(master.group()["warnings"])
     master.host.namespace.run("sysctl", "-qw", "net.ipv6.conf.carp1-2.disable_ipv6=0")
-    wait_until(lambda: set(master.host.held_addresses()) == {VIP4, VIP6}, 15, "the master takes the other address when it can")
+    wait_until(
+        lambda: set(master.host.held_addresses()) == {VIP4, VIP6}, 15, "the master takes the other address when it can"
+    )
     wait_until(lambda: not master.group()["warnings"], 5, "it has nothing to complain about any more")

@@ -22,7 +22,9 @@ def rendered(lab: Lab, host: Host, **spec: object) -> Sidecar:
     metadata = {"name": "control-plane"}
     spec = {"addresses": [STATIC_VIP], "vhid": 250, "advertisementInterval": STEADY["advertisement_interval"]} | spec
     manifest = lab.directory / "carpgroup.yaml"
-    manifest.write_text(yaml.safe_dump({"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpGroup", "metadata": metadata, "spec": spec}))
+    manifest.write_text(
+        yaml.safe_dump({"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpGroup", "metadata": metadata, "spec": spec})
+    )
     nodes = [word for one in lab.members() for word in ("--node", f"{one.name}={one.address(4)}/24")]
     files = ["--state-dir", str(sidecar.state_dir), "--key-file", str(sidecar.key_file)]
     out = io.StringIO()
@@ -39,6 +41,10 @@ def test_the_address_goes_to_a_node_whose_api_server_lives(lab: Lab) -> None:
         sidecar.start()
     first = wait_single_master(static)
     alive = next(one for one in static if one is not first)
-    server = [sys.executable, "-c", "import socket, time; one = socket.create_server(('127.0.0.1', 6443)); time.sleep(60)"]
+    server = [
+        sys.executable,
+        "-c",
+        "import socket, time; one = socket.create_server(('127.0.0.1', 6443)); time.sleep(60)",
+    ]
     alive.host.namespace.start(server, lab.directory / "server.log")
     alive.wait_state("MASTER")

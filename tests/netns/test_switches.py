@@ -11,7 +11,19 @@ from lab.capture import ETH_P_ARP, ETH_P_IPV6, Capture, Frame, inject, parse_car
 from lab.namespace import wait_until
 from lab.network import Lab, Port
 from lab.prober import Prober
-from lab.sidecar import CALM, STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, stays, wait_master, wait_single_master
+from lab.sidecar import (
+    CALM,
+    STEADY,
+    VIP4,
+    VIP6,
+    Sidecar,
+    group,
+    hand_over,
+    start_cluster,
+    stays,
+    wait_master,
+    wait_single_master,
+)
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("nft")]
 
@@ -27,7 +39,8 @@ def start(lab: Lab, count: int = 2, **fields: Any) -> list[Sidecar]:
     """Members with advskew 0, 50...: what they become is the network's doing."""
     hosts = list(lab.members())[:count]
     members = [
-        Sidecar(lab, host, [group(**{"advskew": rank * 50} | fields, **STEADY)]).start(wait=False) for rank, host in enumerate(hosts)
+        Sidecar(lab, host, [group(**{"advskew": rank * 50} | fields, **STEADY)]).start(wait=False)
+        for rank, host in enumerate(hosts)
     ]
     return [member.wait_ready() for member in members]
 
@@ -35,7 +48,12 @@ def start(lab: Lab, count: int = 2, **fields: Any) -> list[Sidecar]:
 def police(lab: Lab, *rules: str) -> None:
     """Rules of the switch, in the words of nft; none: it forwards everything."""
     chain = "\n".join(["chain ports {", "type filter hook forward priority -10", *rules, "}"])
-    lab.switch.run("nft", "-f", "-", stdin=f"add table bridge police\ndelete table bridge police\ntable bridge police {{\n{chain}\n}}\n")
+    lab.switch.run(
+        "nft",
+        "-f",
+        "-",
+        stdin=f"add table bridge police\ndelete table bridge police\ntable bridge police {{\n{chain}\n}}\n",
+    )
 
 
 def answerers(lab: Lab, address: str = VIP4) -> set[str]:
@@ -46,14 +64,20 @@ def answerers(lab: Lab, address: str = VIP4) -> set[str]:
             inject(lab.client.namespace, port.interface, [arp_request(port.mac, lab.client.address(), address)])
             time.sleep(LISTENING_S / 3)
         replies = [frame for frame in wire.frames() if frame.ethertype == ETH_P_ARP and not frame.outgoing]
-    return {frame.data[22:28].hex(":") for frame in replies if frame.destination_mac == port.mac and frame.data[20:22] == b"\x00\x02"}
+    return {
+        frame.data[22:28].hex(":")
+        for frame in replies
+        if frame.destination_mac == port.mac and frame.data[20:22] == b"\x00\x02"
+    }
 
 
 def wait_answerers(lab: Lab, *macs: str) -> None:
     """Until exactly these answer."""
     deadline = time.monotonic() + 20
     while (found := answerers(lab)) != set(macs):
-        assert time.monotonic() < deadline, f"{VIP4} is answered by {found or 'no host'}, not by {set(macs) or 'no host'}"
+        assert time.monotonic() < deadline, (
+            f"{VIP4} is answered by {found or 'no host'}, not by {set(macs) or 'no host'}"
+        )
 
 
 def fail_over(lab: Lab, members: list[Sidecar]) -> Sidecar:
@@ -74,7 +98,9 @@ def test_where_only_the_own_mac_may_speak_the_virtual_mac_fails_and_the_physical
     members = start(lab)
     for member in members:
         member.wait_state("MASTER")
-    assert [member.group()["masters_seen"] for member in members] == [1, 1], "neither hears the other: no status on the host shows it"
+    assert [member.group()["masters_seen"] for member in members] == [1, 1], (
+        "neither hears the other: no status on the host shows it"
+    )
     wait_answerers(lab)
     for rank, member in enumerate(members):
         member.configure([group(advskew=rank * 50, virtual_mac=False, **STEADY)])
@@ -161,7 +187,9 @@ def test_a_master_that_was_alone_moves_to_the_virtual_mac_when_a_member_appears(
 
 @pytest.mark.acceptance
 def test_ipv6_addresses_and_routes_stay_when_a_master_moves_to_the_virtual_mac(lab):
-    web = group(mac_address="Auto", addresses=[VIP4, VIP6], routes=[f"10.99.0.0/24 via 10.77.0.200 src {VIP4}"], **STEADY)
+    web = group(
+        mac_address="Auto", addresses=[VIP4, VIP6], routes=[f"10.99.0.0/24 via 10.77.0.200 src {VIP4}"], **STEADY
+    )
     alone = Sidecar(lab, lab["a"], [web]).start()
     alone.wait_state("MASTER")
     Sidecar(lab, lab["b"], [web | {"advskew": 50}]).start()
@@ -214,7 +242,10 @@ def test_arp_inspection_lets_the_election_pass_and_no_answer(lab: Lab, virtual_m
 def test_a_snooping_switch_passes_adverts_of_both_families(lab: Lab) -> None:
     """A Linux bridge that snoops, with a querier: 224.0.0.18 is flooded as RFC 4541 wants, ff02::12 goes to whoever has joined."""
     lan = "link set br-lan type bridge"
-    lab.switch.ip(f"{lan} mcast_snooping 1 mcast_query_response_interval 10 mcast_startup_query_interval 10", f"{lan} mcast_querier 1")
+    lab.switch.ip(
+        f"{lan} mcast_snooping 1 mcast_query_response_interval 10 mcast_startup_query_interval 10",
+        f"{lan} mcast_querier 1",
+    )
     lab.switch.ip("addr add 10.77.0.250/24 dev br-lan", "addr add fe80::ff/64 dev br-lan nodad")
     with Capture(lab["b"].namespace, "eth0") as wire:
 
@@ -247,7 +278,9 @@ def test_a_snooping_switch_passes_adverts_of_both_families(lab: Lab) -> None:
 def everywhere(lab: Lab) -> Lab:
     """Every node has the address of the Service on an interface of its own, as kube-proxy in IPVS mode does (kube-ipvs0)."""
     for host in lab.members():
-        host.namespace.ip("link add kube-ipvs0 type bridge", "link set kube-ipvs0 up", f"addr add {VIP4}/32 dev kube-ipvs0")
+        host.namespace.ip(
+            "link add kube-ipvs0 type bridge", "link set kube-ipvs0 up", f"addr add {VIP4}/32 dev kube-ipvs0"
+        )
     return lab
 
 
@@ -297,11 +330,17 @@ def test_a_firewall_on_the_host_stops_unicast_adverts_and_no_multicast_ones(lab:
     for rank, name in enumerate("ab"):
         lab[name].namespace.run("nft", "-f", "-", stdin=FIREWALL)
         addresses = {"addresses": [lab["b" if name == "a" else "a"].address()]} if peers == "Unicast" else {}
-        members.append(Sidecar(lab, lab[name], [group(advskew=rank * 50, peers={"mode": peers} | addresses, **STEADY)]).start())
+        members.append(
+            Sidecar(lab, lab[name], [group(advskew=rank * 50, peers={"mode": peers} | addresses, **STEADY)]).start()
+        )
         members[0].wait_state("MASTER")
     if peers == "Unicast":
         unsent = "no advert could be sent"
-        wait_until(lambda: all(unsent in member.log() for member in members), 15, "they step down once, in case another member serves")
+        wait_until(
+            lambda: all(unsent in member.log() for member in members),
+            15,
+            "they step down once, in case another member serves",
+        )
         for member in members:
             member.wait_state("MASTER")
         stays(members, ["MASTER", "MASTER"], 7.0)  # longer than it took them to step down
@@ -322,7 +361,9 @@ def test_a_former_master_pulls_no_switch_back(lab: Lab) -> None:
     """The kernel says that it leaves the multicast group of an IPv6 address that is removed; of many groups their devices still are up."""
     names = [f"g{number}" for number in range(1, 31)]
     groups = [group(name, vhid, addresses=[f"fd77::1:{vhid:x}"], **CALM) for vhid, name in enumerate(names, 1)]
-    first, second = (Sidecar(lab, lab[name], [one | {"advskew": rank * 50} for one in groups]) for rank, name in enumerate("ab"))
+    first, second = (
+        Sidecar(lab, lab[name], [one | {"advskew": rank * 50} for one in groups]) for rank, name in enumerate("ab")
+    )
     first.start()
     for name in names:
         first.wait_state("MASTER", name=name)
@@ -349,7 +390,9 @@ def test_a_master_says_nothing_but_its_adverts_while_all_is_well(lab: Lab, virtu
         time.sleep(QUIET_S)
         said = [one for one in wire.frames() if not one.outgoing and parse_carp(one) is None and to_many(one)]
     reports = [one for one in said if one.ethertype == ETH_P_IPV6 and one.data[LISTENER_REPORT] == b"\x8f"]
-    assert len(reports) <= (0 if virtual_mac else QUIET_S), "two for each renewal, of which there is one in three seconds"
+    assert len(reports) <= (0 if virtual_mac else QUIET_S), (
+        "two for each renewal, of which there is one in three seconds"
+    )
     assert [one for one in said if one not in reports] == []
 
 
@@ -373,7 +416,9 @@ def test_a_master_that_cannot_send_adverts_steps_down(lab: Lab) -> None:
 def test_a_peer_that_cannot_be_reached_does_not_matter_while_another_can(lab: Lab) -> None:
     hosts = [lab[name] for name in "ab"]
     peers = [{"mode": "Unicast", "addresses": [address, "10.77.0.3"]} for address in ("10.77.0.2", "10.77.0.1")]
-    first, second = (Sidecar(lab, host, [group(advskew=50 * rank, peers=peers[rank], **STEADY)]) for rank, host in enumerate(hosts))
+    first, second = (
+        Sidecar(lab, host, [group(advskew=50 * rank, peers=peers[rank], **STEADY)]) for rank, host in enumerate(hosts)
+    )
     first.start().wait_state("MASTER")
     second.start().wait_state("BACKUP")
     nft = first.host.namespace
@@ -402,5 +447,9 @@ def test_of_two_cards_in_one_subnet_one_answers(lab: Lab, virtual_mac: bool) -> 
         prober.wait_answering()
         assert prober.stop().macs == {answer}
     assert member.stop() == 0
-    settings = [f"/proc/sys/net/ipv4/conf/{card}/{name}" for card in ("eth0", "eth1", "eth2") for name in ("arp_ignore", "arp_announce")]
+    settings = [
+        f"/proc/sys/net/ipv4/conf/{card}/{name}"
+        for card in ("eth0", "eth1", "eth2")
+        for name in ("arp_ignore", "arp_announce")
+    ]
     assert host.namespace.run("cat", *settings).split() == ["0"] * 6

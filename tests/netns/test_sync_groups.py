@@ -16,7 +16,10 @@ def test_one_dead_link_moves_both_addresses(lab):
     for number, name in enumerate("ab", 1):
         lab.plug_in(lab[name], wan, "eth1", f"10.78.0.{number}/24")
         common = {"sync_group": "gateway", "advskew": 50 * number, **STEADY}
-        groups = [group("lan", 1, addresses=[LAN], **common), group("wan", 2, addresses=[WAN], interface="eth1", **common)]
+        groups = [
+            group("lan", 1, addresses=[LAN], **common),
+            group("wan", 2, addresses=[WAN], interface="eth1", **common),
+        ]
         routers.append(Sidecar(lab, lab[name], groups).start())
         for one in groups:
             routers[-1].wait_for(lambda status: status["master"], "knows the master", name=one["name"])

@@ -37,14 +37,22 @@ def test_clients_notice_neither_a_killed_process_nor_a_stop(lab: Lab) -> None:
             serves()
             systemd.run("pkill", "--signal=KILL", f"--parent={main}")
             other.wait_state("MASTER")
-            wait_until(lambda: "BACKUP" in systemd.run("sh", "-c", "carp-sidecar status || true"), 10, "the guardian has started it again")
+            wait_until(
+                lambda: "BACKUP" in systemd.run("sh", "-c", "carp-sidecar status || true"),
+                10,
+                "the guardian has started it again",
+            )
             systemd.run("systemctl", "reload", NAME)
             assert (systemd.show("MainPID"), systemd.show("NRestarts")) == (main, "0")
 
             serves()
             systemd.run("systemctl", "kill", "--signal=KILL", "--kill-who=main", NAME)
             other.wait_state("MASTER")
-            wait_until(lambda: "BACKUP" in systemd.run("sh", "-c", "carp-sidecar status || true"), 10, "systemd has started it again")
+            wait_until(
+                lambda: "BACKUP" in systemd.run("sh", "-c", "carp-sidecar status || true"),
+                10,
+                "systemd has started it again",
+            )
             assert systemd.show("NRestarts") == "1"
 
             serves()
@@ -76,7 +84,9 @@ def test_check_knows_what_a_stricter_drop_in_forbids(lab: Lab) -> None:
     one = Sidecar(lab, lab["a"], [group()])
     text = one.config_path.read_text().replace(str(one.key_file), "/etc/kubecarp/key")
     one.config_path.write_text('state_dir = "/var/lib/carp"\n' + text[text.index("[[group]]") :])
-    add_setting = f'printf "[Service]\\n$0\\n" >>/usr/lib/systemd/system/{NAME}.service.d/strict.conf; systemctl daemon-reload'
+    add_setting = (
+        f'printf "[Service]\\n$0\\n" >>/usr/lib/systemd/system/{NAME}.service.d/strict.conf; systemctl daemon-reload'
+    )
     with Systemd.with_sources(lab["a"], one.directory) as systemd:
         systemd.run("sh", "-ec", add_setting, "ProtectSystem=strict")
         said = systemd.run("sh", "-c", "carp-sidecar check || echo exit code $?")

@@ -143,7 +143,9 @@ def test_what_is_written_meanwhile_is_undone_at_once_and_put_back_at_the_end(lab
     start_all(one)
 
     async def write(hands: Hands) -> None:
-        assert await hands.do(encode_device_sysctls(hands.parent.index, {Sysctl.ARP_IGNORE: 0, Sysctl.ARP_ANNOUNCE: 0})) == [0]
+        assert await hands.do(
+            encode_device_sysctls(hands.parent.index, {Sysctl.ARP_IGNORE: 0, Sysctl.ARP_ANNOUNCE: 0})
+        ) == [0]
 
     inside(host, write)
     wait_until(lambda: settings(host) == OURS, 30, "the settings are made again")
@@ -191,4 +193,6 @@ def test_a_port_of_another_sidecar_is_reported_and_costs_no_election(lab: Lab) -
     for name, vhid in (("one", 1), ("two", 2)):
         named[name].configure([group(name, vhid, addresses=[ADDRESSES[name]], **STEADY)], probe_port=9112)
     start_all(*named.values())
-    named["two"].wait_logged("UDP port 9112 is used by another program: give each sidecar of this host its own probe_port")
+    named["two"].wait_logged(
+        "UDP port 9112 is used by another program: give each sidecar of this host its own probe_port"
+    )

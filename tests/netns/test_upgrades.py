@@ -37,7 +37,9 @@ def wait_ports(member, *ports):
     def listening():
         return {line.split()[3] for line in member.host.namespace.run("ss", "-Hltn").splitlines()}
 
-    wait_until(lambda: listening() == {"*:9112", *(f"127.0.0.1:{port}" for port in ports)}, 15, f"it listens on {ports}")
+    wait_until(
+        lambda: listening() == {"*:9112", *(f"127.0.0.1:{port}" for port in ports)}, 15, f"it listens on {ports}"
+    )
 
 
 def test_a_host_of_211f64c_keeps_mac_and_port_also_after_a_power_cut(lab):

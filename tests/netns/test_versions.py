@@ -20,7 +20,12 @@ SETTINGS = Settings("node-a", metrics_address="", probe_port=9112)
 def entry(name: str, number: int, **fields: Any) -> dict[str, Any]:
     """A group of a CarpNode."""
     authentication = {"mode": "Strict", "owner": "uid", "sign": "key-1"}
-    wanted = {"addresses": [f"10.77.0.{100 + number}"], "interface": "eth0", "authentication": authentication, "version": f"v{number}"}
+    wanted = {
+        "addresses": [f"10.77.0.{100 + number}"],
+        "interface": "eth0",
+        "authentication": authentication,
+        "version": f"v{number}",
+    }
     return group(name, vhid=number, advertisementInterval=STEADY["advertisement_interval"], **wanted | fields)
 
 
@@ -53,7 +58,10 @@ def test_a_sidecar_that_starts_from_such_a_file_runs_the_others(lab: Lab) -> Non
     """A rollback, while no agent runs: the file is still that of the later release."""
     member = FedSidecar(lab, lab["a"]).start()
     unknown = {"mode": "Quantum", "owner": "uid", "sign": "key-1"}
-    member.agent("reload", written(1, entry("web", 1), entry("mail", 2, fence="Quantum"), entry("old", 3, authentication=unknown)))
+    member.agent(
+        "reload",
+        written(1, entry("web", 1), entry("mail", 2, fence="Quantum"), entry("old", 3, authentication=unknown)),
+    )
     assert member.stop() == 0
     member.start()
     for name in ("web", "mail"):

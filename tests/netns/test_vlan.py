@@ -15,7 +15,12 @@ pytestmark = pytest.mark.needs("netns")
 NETWORK = {
     "subnets": ["198.51.100.0/24", "2001:db8:1::/64"],
     # The last two are typing errors, which name the networks of the nodes and of the pods.
-    "routes": ["default via 198.51.100.1", "default via 2001:db8:1::1", "10.77.0.0/25 via 198.51.100.1", "10.244.0.0/25 via 198.51.100.1"],
+    "routes": [
+        "default via 198.51.100.1",
+        "default via 2001:db8:1::1",
+        "10.77.0.0/25 via 198.51.100.1",
+        "10.244.0.0/25 via 198.51.100.1",
+    ],
 }
 POD_PORT, NODE_PORT = 80, 81
 
@@ -42,12 +47,18 @@ def build(lab):
             ip daddr 198.51.100.0/24 tcp dport {NODE_PORT} dnat ip to {node.address()}
             ip6 daddr 2001:db8:1::/64 tcp dport {NODE_PORT} dnat ip6 to {node.address(6)}
         """
-        node.namespace.run("nft", f"table inet proxy {{ chain services {{ type nat hook prerouting priority -100; {rules} }}; }}")
+        node.namespace.run(
+            "nft", f"table inet proxy {{ chain services {{ type nat hook prerouting priority -100; {rules} }}; }}"
+        )
         lab.plug_in(node, vlan, "eth1")
         lab.plug_in(node, pods, "cni0", "10.244.0.1/24", "fd44::1/64")
         lab.plug_in(pod, pods, "eth0", "10.244.0.2/24", "fd44::2/64")
         pod.namespace.ip("route add default via 10.244.0.1", "route add default via fd44::1")
-        node.namespace.ip("route add default via 10.77.0.254", "route add default via fd77::fe", "link add cali1 type veth peer name lxc1")
+        node.namespace.ip(
+            "route add default via 10.77.0.254",
+            "route add default via fd77::fe",
+            "link add cali1 type veth peer name lxc1",
+        )
         node.namespace.sysctl("net.ipv4.conf.eth1.rp_filter", 2)
         forward(node)
 
@@ -66,7 +77,9 @@ def configure(members, mac):
         world.service(name, ipFamilies=["IPv4", "IPv6"], ipFamilyPolicy="RequireDualStack")
     world.rest()
     for member, advskew in zip(members, (0, 50), strict=True):
-        entries = [snake(world.entries(name)[member.host.name]) | STEADY | {"advskew": advskew} for name in world.groups()]
+        entries = [
+            snake(world.entries(name)[member.host.name]) | STEADY | {"advskew": advskew} for name in world.groups()
+        ]
         member.configure([{key: value for key, value in entry.items() if key != "authentication"} for entry in entries])
         member.request("reload")
     return world.groups()
@@ -74,7 +87,10 @@ def configure(members, mac):
 
 def connect(client, address, port, server):
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with server.namespace.socket(family, socket.SOCK_STREAM) as listener, client.namespace.socket(family, socket.SOCK_STREAM) as caller:
+    with (
+        server.namespace.socket(family, socket.SOCK_STREAM) as listener,
+        client.namespace.socket(family, socket.SOCK_STREAM) as caller,
+    ):
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind(("", port))
         listener.listen()
@@ -83,11 +99,18 @@ def connect(client, address, port, server):
 
 
 def own_ways(node):
-    return [node.namespace.run("ip", "route", "get", to) for to in ("10.77.0.3", "10.244.0.2", "203.0.113.5", "2001:db8:2::5")]
+    return [
+        node.namespace.run("ip", "route", "get", to)
+        for to in ("10.77.0.3", "10.244.0.2", "203.0.113.5", "2001:db8:2::5")
+    ]
 
 
 def leftovers(node):
-    listed = (node.namespace.run("ip", version, *what.split()) for version in ("-4", "-6") for what in ("rule", "route show table all"))
+    listed = (
+        node.namespace.run("ip", version, *what.split())
+        for version in ("-4", "-6")
+        for what in ("rule", "route show table all")
+    )
     return [line for text in listed for line in text.splitlines() if "proto 112" in line]
 
 
@@ -126,7 +149,11 @@ def test_clients_in_the_vlan_and_behind_its_router_reach_all_groups_of_a_pool(la
     if mac == "Virtual":
         serves(a, second)
     else:
-        wait_until(lambda: "set net.ipv4.conf.eth1.rp_filter to 2" in str(a.group(second)["warnings"]), 20, "the status names the filter")
+        wait_until(
+            lambda: "set net.ipv4.conf.eth1.rp_filter to 2" in str(a.group(second)["warnings"]),
+            20,
+            "the status names the filter",
+        )
     assert leftovers(a.host)
     assert a.stop() == 0
     assert not leftovers(a.host)
@@ -139,7 +166,10 @@ def test_a_handover_reaches_the_member_that_its_agent_names(lab):
     for name in "ab":
         lab[name].namespace.run("ip", "-4", "address", "flush", "dev", "eth0")
     members = start_cluster(lab, interface="eth0", network={"subnets": ["10.77.0.0/24"]}, **STEADY)
-    reports = [build_untrusted(StatusInput(member.status(), time="2026-03-01T13:00:00Z", agent_version=""), {}) for member in members]
+    reports = [
+        build_untrusted(StatusInput(member.status(), time="2026-03-01T13:00:00Z", agent_version=""), {})
+        for member in members
+    ]
     names = [report["groups"][0]["source"] for report in reports]
     assert len(set(names)) == 2
     hand_over(*members, to=names[1])

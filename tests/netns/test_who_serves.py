@@ -43,7 +43,12 @@ def test_a_route_in_another_table_leads_to_the_clients_too(lab):
 @pytest.mark.acceptance
 def test_a_card_can_join_its_bridge_again_after_a_restart_of_the_network(lab):
     host = lab["a"].namespace
-    bridge = "link add br0 up type bridge", "link set eth0 master br0", "link set eth0 up", "addr add 10.77.0.1/24 dev br0"
+    bridge = (
+        "link add br0 up type bridge",
+        "link set eth0 master br0",
+        "link set eth0 up",
+        "addr add 10.77.0.1/24 dev br0",
+    )
     host.ip("addr flush dev eth0", *bridge)
     (member,) = start_cluster(lab, 1, **STEADY)
     host.ip("link set eth0 down", "link del br0")
@@ -59,6 +64,8 @@ def test_a_host_serves_although_its_state_cannot_be_written(lab, has_run):
     member.state_dir.mkdir()
     if has_run:
         member.start().stop()
-    member.start(under=["unshare", "-m", "sh", "-c", 'mount --bind -o ro "$0" "$0" && exec "$@"', str(member.state_dir)])
+    member.start(
+        under=["unshare", "-m", "sh", "-c", 'mount --bind -o ro "$0" "$0" && exec "$@"', str(member.state_dir)]
+    )
     wait_answer(lab, "a")
     member.wait_logged("was not written: Read-only file system")

@@ -41,7 +41,9 @@ def two_masters(lab: Lab) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("family", [4, 6])
-def test_two_masters_with_one_virtual_mac_hear_each_other_and_not_themselves(lab: Lab, two_masters: str, family: int) -> None:
+def test_two_masters_with_one_virtual_mac_hear_each_other_and_not_themselves(
+    lab: Lab, two_masters: str, family: int
+) -> None:
     async def work(one: Ear, two: Ear) -> None:
         sources = ("10.77.0.1", "10.77.0.2") if family == 4 else ("fe80::1", "fe80::2")
         for ear, source in zip((one, two), sources, strict=True):
@@ -84,7 +86,12 @@ def test_the_filters_let_only_what_concerns_us_pass(lab: Lab) -> None:
         ):
             assert two.wire.send(frame)
         await until(lambda: len(one.heard) == 4)
-        assert sorted(type(frame).__name__ for frame in one.heard) == ["ArpReply", "NeighborAdvert", "ReceivedAdvert", "ReceivedAdvert"]
+        assert sorted(type(frame).__name__ for frame in one.heard) == [
+            "ArpReply",
+            "NeighborAdvert",
+            "ReceivedAdvert",
+            "ReceivedAdvert",
+        ]
         assert one.rejected == []
         assert two.heard == []
         one.heard.clear()
@@ -100,7 +107,11 @@ def test_the_filters_let_only_what_concerns_us_pass(lab: Lab) -> None:
         ):
             assert two.wire.send(frame)
         await until(lambda: len(one.heard) == 5)
-        assert sorted(type(frame).__name__ for frame in one.heard) == ["ArpRequest", "NeighborAdvert", *["ReceivedAdvert"] * 3]
+        assert sorted(type(frame).__name__ for frame in one.heard) == [
+            "ArpRequest",
+            "NeighborAdvert",
+            *["ReceivedAdvert"] * 3,
+        ]
         assert sorted(one.payloads) == [b"advert", b"stranger", b"stranger"]
 
     with_ears(lab, work)

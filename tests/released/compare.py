@@ -4,11 +4,16 @@ from pathlib import Path
 
 import yaml
 
-RECORDS = {path.stem: yaml.load(path.read_text(), yaml.CSafeLoader) for path in sorted(Path(__file__).parent.glob("*.yaml"))}
+RECORDS = {
+    path.stem: yaml.load(path.read_text(), yaml.CSafeLoader) for path in sorted(Path(__file__).parent.glob("*.yaml"))
+}
 GONE = {
     ("carp_agent.key_program", "main()"): "the agent decrypts keys in its own process",
     ("carp_agent.key_program", "main"): "the agent decrypts keys in its own process",
-    ("carp_detour.plan.ring", "Ring(own,services,hops=,answering=,doubtful=)"): "rounds no longer count hops, and none is quiet",
+    (
+        "carp_detour.plan.ring",
+        "Ring(own,services,hops=,answering=,doubtful=)",
+    ): "rounds no longer count hops, and none is quiet",
 }
 """The internals of mechanisms that were removed. Nothing else may be listed here, and nothing of carp_protocol."""
 

@@ -62,7 +62,12 @@ def definitions():
             if not version["served"]:
                 continue
             kind = f"{version['name']} {known['kind']}"
-            for name in (known["plural"], known["singular"], *known.get("shortNames", ()), *known.get("categories", ())):
+            for name in (
+                known["plural"],
+                known["singular"],
+                *known.get("shortNames", ()),
+                *known.get("categories", ()),
+            ):
                 yield f"{kind} names", name
             for column in version["additionalPrinterColumns"]:
                 yield f"{kind} columns", column["name"].replace(" ", "_")
@@ -151,7 +156,9 @@ def _click(place, command):
     context = click.Context(command, **command.context_settings)
     for parameter in command.get_params(context):
         takes_value = not getattr(parameter, "is_flag", False)
-        yield from _flags(place, parameter.opts + parameter.secondary_opts, takes_value, getattr(parameter.type, "choices", None))
+        yield from _flags(
+            place, parameter.opts + parameter.secondary_opts, takes_value, getattr(parameter.type, "choices", None)
+        )
         if parameter.envvar:
             yield place, f"${parameter.envvar}"
     if isinstance(command, click.Group):
@@ -170,8 +177,14 @@ def pages():
     """The routes of the three servers, and their metrics with type and labels."""
     stats = carp_agent.agent.Stats(SimpleNamespace(last=0, counts=lambda: {("GET", 200): 1}))
     agent = {route: carp_agent.endpoints.page(route, stats, 0) for route in ROUTES}
-    for program, answers in (("agent", agent), ("sidecar", asyncio.run(_sidecar_pages())), ("operator", asyncio.run(_operator_pages()))):
-        yield from ((f"routes of the {program}", route) for route, (status, _) in answers.items() if status in (200, 503))
+    for program, answers in (
+        ("agent", agent),
+        ("sidecar", asyncio.run(_sidecar_pages())),
+        ("operator", asyncio.run(_operator_pages())),
+    ):
+        yield from (
+            (f"routes of the {program}", route) for route, (status, _) in answers.items() if status in (200, 503)
+        )
         for family in text_string_to_metric_families(answers["/metrics"][1]):
             if family.name.startswith("carp_") and not family.name.endswith("_created"):
                 yield family.name, f"({family.type})"
@@ -182,7 +195,9 @@ async def _sidecar_pages():
     measurements = Measurements()
     measurements.takeover["intranet"] = measurements.loop_lateness
     measurements.steps["decision"] = measurements.loop_lateness
-    server = Endpoints("127.0.0.1:0", FakeDaemon(group_status(health_checks=[{"name": "web", "passing": True}])), measurements)
+    server = Endpoints(
+        "127.0.0.1:0", FakeDaemon(group_status(health_checks=[{"name": "web", "passing": True}])), measurements
+    )
     server.start()
     try:
         return await _get(wait_until(lambda: server.bound, DEADLINE_S, "the sidecar listens")[1])
@@ -275,7 +290,9 @@ def _fields(place, value):
     if isinstance(value, list):
         for item in value:
             yield from _fields(f"{place}[]", item)
-    elif isinstance(value, dict) and not place.endswith(("_by_reason", ".rejected", ".services")):  # Their keys are data.
+    elif isinstance(value, dict) and not place.endswith(
+        ("_by_reason", ".rejected", ".services")
+    ):  # Their keys are data.
         for name, inner in value.items():
             yield place, name
             yield from _fields(f"{place}.{name}", inner)
@@ -290,8 +307,12 @@ def library():
             continue
         for base in exported.__mro__:
             if base.__module__.startswith("carp_"):
-                members = [member for member in (*vars(base), *inspect.get_annotations(base)) if not member.startswith("_")]
-                yield from ((f"{module}.{name}", member + _parameters(getattr(exported, member, None))) for member in members)
+                members = [
+                    member for member in (*vars(base), *inspect.get_annotations(base)) if not member.startswith("_")
+                ]
+                yield from (
+                    (f"{module}.{name}", member + _parameters(getattr(exported, member, None))) for member in members
+                )
 
 
 def exports():
@@ -330,9 +351,22 @@ def _parameters(exported):
     except (TypeError, ValueError):
         return ""
     bare = [parameter.replace(annotation=parameter.empty) for parameter in parameters]
-    bare = [parameter if parameter.default is parameter.empty else parameter.replace(default=None) for parameter in bare]
+    bare = [
+        parameter if parameter.default is parameter.empty else parameter.replace(default=None) for parameter in bare
+    ]
     return str(inspect.Signature(bare)).replace("=None", "=").replace(" ", "")
 
 
-SURVEYS = (definitions, helm_values, configuration, commands, pages, cluster_names, kubectl_json, library, exports, all_names)
+SURVEYS = (
+    definitions,
+    helm_values,
+    configuration,
+    commands,
+    pages,
+    cluster_names,
+    kubectl_json,
+    library,
+    exports,
+    all_names,
+)
 """All but ``sidecar_json``, which needs network namespaces."""

@@ -62,7 +62,8 @@ def stored(folder):
     state_dir.save(state)
 
     examples = {
-        str(path.relative_to(offers.ROOT)): tomllib.loads(path.read_text()) for path in sorted(offers.ROOT.glob("examples/*/*.toml"))
+        str(path.relative_to(offers.ROOT)): tomllib.loads(path.read_text())
+        for path in sorted(offers.ROOT.glob("examples/*/*.toml"))
     }
     files = {
         "state.json": (folder / "state.json").read_text(),
@@ -81,7 +82,9 @@ def stored(folder):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("release", help="the name of the record")
-    parser.add_argument("--without-library", action="store_true", help="for a release that promised nothing about carp_protocol")
+    parser.add_argument(
+        "--without-library", action="store_true", help="for a release that promised nothing about carp_protocol"
+    )
     options = parser.parse_args()
     become_root()
     offered = {survey.__name__: by_place(survey()) for survey in offers.SURVEYS}

@@ -43,7 +43,9 @@ def make_config(mode: Mode = Mode.STRICT, **fields: Any) -> GroupConfig:
     return replace(_CONFIG, **fields)
 
 
-def make_engine(config: GroupConfig, number: int = 1, epoch: int = 1, random_bits: Callable[[int], int] | None = None) -> Engine:
+def make_engine(
+    config: GroupConfig, number: int = 1, epoch: int = 1, random_bits: Callable[[int], int] | None = None
+) -> Engine:
     """An engine that is not started; its number is its sender id, and seeds its randomness."""
     return Engine(config, Identity(number, epoch), random_bits or random.Random(number).getrandbits)
 

@@ -10,7 +10,18 @@ from dataclasses import replace
 from random import Random
 
 from carp_protocol import health
-from carp_protocol.config import Authentication, Detection, Dialect, HealthCheck, MacAddress, Mode, PeerMode, Peers, Preemption, TcpSocket
+from carp_protocol.config import (
+    Authentication,
+    Detection,
+    Dialect,
+    HealthCheck,
+    MacAddress,
+    Mode,
+    PeerMode,
+    Peers,
+    Preemption,
+    TcpSocket,
+)
 from carp_protocol.effects import State
 from carp_protocol.health import Standing, Thresholds
 from carp_sidecar.group.wanted import Host, wanted_state
@@ -90,7 +101,9 @@ class Machine:
 
     def reconcile(self):
         links = Links()
-        links.replace([ETH0], [Address(index=2, address=address_of(self.number), prefix=24, family=4)] if self.has_address else [])
+        links.replace(
+            [ETH0], [Address(index=2, address=address_of(self.number), prefix=24, family=4)] if self.has_address else []
+        )
         wanted = wanted_state(self.config, self.picture(links), self.wanted)
         self.wanted = None if isinstance(wanted, Missing) else wanted
         if self.wanted:
@@ -166,7 +179,9 @@ class History:
         for number in numbers:
             others = tuple(address_of(other) for other in numbers if other != number)
             peers = Peers(mode=PeerMode.UNICAST, addresses=others) if is_unicast else Peers()
-            configs.append(make_config(advskew=16 * number, peers=peers, preemption=Preemption(enabled=self.preempts()), **shared))
+            configs.append(
+                make_config(advskew=16 * number, peers=peers, preemption=Preemption(enabled=self.preempts()), **shared)
+            )
         self.events.append(f"{len(configs)} members, unicast {is_unicast}, hook {bool(shared['hook'])}")
         return configs
 
@@ -180,7 +195,11 @@ class History:
     def run(self, count):
         for machine in self.machines:
             machine.start()
-        events = [self.service] * 3 + [self.handover] * 2 + [self.demotion, self.restart, self.reload, self.address, self.partition]
+        events = (
+            [self.service] * 3
+            + [self.handover] * 2
+            + [self.demotion, self.restart, self.reload, self.address, self.partition]
+        )
         for _ in range(count):
             event, machine = self.dice.choice(events), self.dice.choice(self.machines)
             self.events.append(f"{self.world.now:.2f} {event(machine)}")
@@ -224,7 +243,11 @@ class History:
 
     def reload(self, machine):
         preemption = replace(machine.config.preemption, enabled=self.preempts())
-        fields = {"advskew": self.dice.randrange(200), "demotion": self.dice.choice([0, 0, 100, 200]), "preemption": preemption}
+        fields = {
+            "advskew": self.dice.randrange(200),
+            "demotion": self.dice.choice([0, 0, 100, 200]),
+            "preemption": preemption,
+        }
         machine.reload(**fields)
         return f"{machine.number} reloads {fields}"
 

@@ -18,7 +18,11 @@ both = pytest.mark.parametrize("kernel", [FreeBsd, OpenBsd])
 def config_beside(kernel, *, preempt=False, **fields):
     dialect = Dialect.OPENBSD if kernel is OpenBsd else Dialect.COMMON
     authentication = Authentication(mode=Mode.COMPATIBLE, key=PASSWORD, dialect=dialect)
-    fields |= {"advertisement_interval_s": 1.0, "detection": Detection.DEAD_TIME, "preemption": Preemption(enabled=preempt)}
+    fields |= {
+        "advertisement_interval_s": 1.0,
+        "detection": Detection.DEAD_TIME,
+        "preemption": Preemption(enabled=preempt),
+    }
     return make_config(authentication=authentication, **fields)
 
 
@@ -123,7 +127,9 @@ def hear_both_families(member, advert):
 
 def test_a_master_of_both_families_is_one_master():
     config = config_beside(OpenBsd, addresses=(ip_address("10.0.0.100"), ip_address("fd00::64")), advskew=50)
-    member = Member.make(1, **{name: getattr(config, name) for name in ("authentication", "addresses", "advertisement_interval_s")})
+    member = Member.make(
+        1, **{name: getattr(config, name) for name in ("authentication", "addresses", "advertisement_interval_s")}
+    )
     bsd = OpenBsd(config, lambda _bits: 7)
     member.start()
     assert {master.source for _ in range(3) for master in hear_both_families(member, bsd.packet(1, 50))} == {"10.0.0.9"}

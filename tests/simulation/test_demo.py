@@ -70,7 +70,9 @@ def test_a_step_that_costs_too_much_is_slow_and_one_with_the_wrong_master_fails(
 
 
 def test_it_needs_nothing_that_only_linux_or_a_package_has() -> None:
-    done = subprocess.run([sys.executable, "-I", "-S", "-c", AS_ON_MACOS], capture_output=True, text=True, timeout=100, check=False)
+    done = subprocess.run(
+        [sys.executable, "-I", "-S", "-c", AS_ON_MACOS], capture_output=True, text=True, timeout=100, check=False
+    )
     assert done.stderr == ""
     assert done.returncode == 0
     what, why, preemption, *_ = done.stdout.splitlines()
@@ -81,7 +83,10 @@ def test_it_needs_nothing_that_only_linux_or_a_package_has() -> None:
 
 def story() -> Story:
     """In the middle of the second step."""
-    hosts = {name: HostLine(name, f"10.77.0.{number}", state) for number, (name, state) in enumerate((("a", ""), ("b", "MASTER")), 1)}
+    hosts = {
+        name: HostLine(name, f"10.77.0.{number}", state)
+        for number, (name, state) in enumerate((("a", ""), ("b", "MASTER")), 1)
+    }
     told = Story("10.77.0.100", ["one", "two", "three"], hosts, step=2, outcomes=[Outcome(412, 411)])
     for number, answerer in enumerate(["a"] * 3 + [""] * 4 + ["b"] * 5):  # Three probes make a letter.
         told.probed(number / 16, answerer)
@@ -122,6 +127,8 @@ def test_an_outage_lasts_from_the_first_lost_probe_of_the_step_to_the_next_reply
 
 def test_a_dumb_terminal_gets_no_escape_codes():
     on_a_terminal = "import sys; sys.stdout.isatty = lambda: True" + AS_ON_MACOS
-    shown = subprocess.check_output([sys.executable, "-I", "-S", "-c", on_a_terminal], env={"TERM": "dumb"}, text=True, timeout=100)
+    shown = subprocess.check_output(
+        [sys.executable, "-I", "-S", "-c", on_a_terminal], env={"TERM": "dumb"}, text=True, timeout=100
+    )
     assert "RESULT" in shown
     assert "\x1b" not in shown

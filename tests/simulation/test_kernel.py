@@ -20,7 +20,9 @@ def serving(world: World) -> list[int]:
 @pytest.fixture(params=range(4))
 def world(request: pytest.FixtureRequest) -> World:
     """Three members; the first is master."""
-    made = World([make_config(advskew=16 * number, advertisement_interval_s=INTERVAL_S) for number in range(3)], request.param)
+    made = World(
+        [make_config(advskew=16 * number, advertisement_interval_s=INTERVAL_S) for number in range(3)], request.param
+    )
     made.boot()
     made.run(2)
     assert serving(made) == [1]

@@ -70,7 +70,9 @@ class Cluster(RuleBasedStateMachine):
         detection=st.sampled_from(Detection),
         previous=st.sets(MEMBERS),
     )
-    def build(self, seed: int, members: int, slow: bool, preempt: bool, detection: Detection, previous: set[int]) -> None:
+    def build(
+        self, seed: int, members: int, slow: bool, preempt: bool, detection: Detection, previous: set[int]
+    ) -> None:
         """``previous``: members that run the previous version."""
         self.interval_s = 1.0 if slow or self.mode is Mode.COMPATIBLE else 0.1
         self.dice = random.Random(seed)
@@ -184,7 +186,12 @@ class Cluster(RuleBasedStateMachine):
         for number, host in self.world.hosts.items():
             if number == claims:
                 continue
-            quiet = host.engine is not None and not host.stalled and host.state is not host.state.INIT and not self.is_news(host, data)
+            quiet = (
+                host.engine is not None
+                and not host.stalled
+                and host.state is not host.state.INIT
+                and not self.is_news(host, data)
+            )
             if not quiet or self.is_stalled_by_clock(host):
                 self.world.inject(data, claims, number)
                 continue
@@ -193,7 +200,10 @@ class Cluster(RuleBasedStateMachine):
             assert standing_of(host) == before
             limit = max(self.world.now, takeover), max(self.world.now, dead)
             later = deadlines_of(host)
-            assert all(new <= old + VERIFY_WAIT_S + 0.128 for new, old in zip(later, limit, strict=True)), (later, limit)
+            assert all(new <= old + VERIFY_WAIT_S + 0.128 for new, old in zip(later, limit, strict=True)), (
+                later,
+                limit,
+            )
 
     def is_stalled_by_clock(self, host: Host) -> bool:
         """A master that would step down at any input: not the attacker's doing."""

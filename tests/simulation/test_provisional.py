@@ -17,7 +17,9 @@ SEEDS = range(4)
 
 def make_world(seed: int = 0, *advskews: int) -> World:
     """Members of one group, by default three of which the first is the best. None of them may preempt."""
-    return World([make_config(advskew=advskew, advertisement_interval_s=INTERVAL_S) for advskew in advskews or (0, 16, 32)], seed)
+    return World(
+        [make_config(advskew=advskew, advertisement_interval_s=INTERVAL_S) for advskew in advskews or (0, 16, 32)], seed
+    )
 
 
 def isolate(world: World, number: int) -> None:
@@ -158,7 +160,9 @@ def meet(versions: tuple[type[Engine], type[Engine]], established: tuple[bool, b
         for number in world.hosts:
             if established[number - 1] is early:
                 world.boot(number)
-        world.run(PROVISIONAL_S + 1.4 if early else 3 + seed / 4)  # Their adverts are 0.4 s apart, and either may come first.
+        world.run(
+            PROVISIONAL_S + 1.4 if early else 3 + seed / 4
+        )  # Their adverts are 0.4 s apart, and either may come first.
     assert world.masters() == [1, 2]
     world.network.heal()
     return world
@@ -177,7 +181,9 @@ def test_when_two_masters_meet_exactly_one_stays(
     assert world.longest_gap_s(met_at) == 0, "they never both step down"
     before = meet((PreviousEngine, PreviousEngine), established, seed)
     before.run(10)
-    assert max(end for _, end in world.overlaps) - met_at <= max(end for _, end in before.overlaps) - met_at + INTERVAL_S
+    assert (
+        max(end for _, end in world.overlaps) - met_at <= max(end for _, end in before.overlaps) - met_at + INTERVAL_S
+    )
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -328,7 +328,9 @@ def test_a_large_group_that_starts_at_once_is_no_storm(seed: int) -> None:
         codec = world.engine(number).strict
         assert codec
         known = {peer.source for peer in codec.peers.values()}
-        assert {f"10.0.0.{heir}" for heir in range(1, 9)} - {f"10.0.0.{number}"} <= known, "who succeeds is believed at once"
+        assert {f"10.0.0.{heir}" for heir in range(1, 9)} - {f"10.0.0.{number}"} <= known, (
+            "who succeeds is believed at once"
+        )
 
 
 @pytest.mark.parametrize("seed", FEW_SEEDS)

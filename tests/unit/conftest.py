@@ -8,7 +8,19 @@ from pathlib import Path
 import pytest
 
 _PROXIES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
-_FAKE_FOLDERS = ("etc", "home", "root", "run", "srv", "usr/bin", "usr/lib", "usr/share", "var/cache", "var/lib", "var/tmp")
+_FAKE_FOLDERS = (
+    "etc",
+    "home",
+    "root",
+    "run",
+    "srv",
+    "usr/bin",
+    "usr/lib",
+    "usr/share",
+    "var/cache",
+    "var/lib",
+    "var/tmp",
+)
 _FAKE_FILES = {"etc/passwd": 0o644, "usr/bin/cat": 0o755, "usr/bin/sh": 0o755}
 
 

@@ -42,7 +42,14 @@ def group_status(name: str = "intranet", **fields: Any) -> dict[str, Any]:
         "parked": False,
         "demotion": {"total": 0, "excluded": False, "reasons": []},
         "addresses": [{"address": "172.27.27.13", "held": False}],
-        "master": {"source": "172.27.27.2", "id": "9f", "advskew": 0, "demotion": 0, "advert_age_s": 0.1, "local": False},
+        "master": {
+            "source": "172.27.27.2",
+            "id": "9f",
+            "advskew": 0,
+            "demotion": 0,
+            "advert_age_s": 0.1,
+            "local": False,
+        },
         "peers": [{"source": "172.27.27.2", "id": "9f", "advskew": 0, "demotion": 0, "seen_s_ago": 0.1}],
         "transitions": 1,
         "transitions_by_reason": {"started": 1},
@@ -56,7 +63,15 @@ def group_status(name: str = "intranet", **fields: Any) -> dict[str, Any]:
         "health_checks": [],
         "fence": {"wanted": "Auto", "active": "Nftables", "reason": ""},
         "warnings": [],
-        "client_list": {"state": "Copied", "reason": "", "connections": 3, "backups": [], "woken": 0, "evicted": 0, "reset_after_s": 3.0},
+        "client_list": {
+            "state": "Copied",
+            "reason": "",
+            "connections": 3,
+            "backups": [],
+            "woken": 0,
+            "evicted": 0,
+            "reset_after_s": 3.0,
+        },
     } | fields
 
 
@@ -67,7 +82,13 @@ def status_document(*groups: dict[str, Any], **fields: Any) -> dict[str, Any]:
         "node": "router-003",
         "pid": 1,
         "started": "2026-03-01T11:59:00Z",
-        "config": {"path": "/etc/kubecarp/sidecar.toml", "generation": 4, "loaded": "2026-03-01T11:59:00Z", "problems": [], "refused": []},
+        "config": {
+            "path": "/etc/kubecarp/sidecar.toml",
+            "generation": 4,
+            "loaded": "2026-03-01T11:59:00Z",
+            "problems": [],
+            "refused": [],
+        },
         "fence": {"table": "kubecarp-dbb834f8", "problem": "", "rebuilt": 0},
         "loop_lateness_s": 0.001,
         "memory_blocks": 141_210,
@@ -80,7 +101,9 @@ def status_document(*groups: dict[str, Any], **fields: Any) -> dict[str, Any]:
     } | fields
 
 
-def transition(old: str = "BACKUP", new: str = "MASTER", reason: str = "master-timed-out", group: str = "intranet") -> dict[str, Any]:
+def transition(
+    old: str = "BACKUP", new: str = "MASTER", reason: str = "master-timed-out", group: str = "intranet"
+) -> dict[str, Any]:
     """A transition of the change stream."""
     return {
         "event": "transition",
@@ -112,7 +135,9 @@ class FakeDaemon:
         return [group["name"] for group in self.document["groups"]]
 
     def status(self, names: Collection[str] | None = None) -> dict[str, Any]:
-        return self.document | {"groups": [group for group in self.document["groups"] if names is None or group["name"] in names]}
+        return self.document | {
+            "groups": [group for group in self.document["groups"] if names is None or group["name"] in names]
+        }
 
     async def catch_up(self, timeout_s: float) -> bool:
         self.caught_up += 1

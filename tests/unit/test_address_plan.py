@@ -43,16 +43,29 @@ def group(
 def address(text: str, index: int = 2, flags: int = 0, *, ours: bool = False) -> Address:
     parsed = ip_interface(text)
     prefix, protocol = parsed.network.prefixlen, 112 if ours else 0
-    return Address(index=index, address=str(parsed.ip), prefix=prefix, family=parsed.version, flags=flags, protocol=protocol)
+    return Address(
+        index=index, address=str(parsed.ip), prefix=prefix, family=parsed.version, flags=flags, protocol=protocol
+    )
 
 
 def macvlan(name: str = "carp7-2", index: int = 5, alias: str = MARK.alias, *, vhid: int = 7, up: bool = False) -> Link:
-    return Link(index=index, name=name, mac=f"00:00:5e:00:01:{vhid:02x}", up=up, running=up, kind="macvlan", alias=alias, parent=2)
+    return Link(
+        index=index,
+        name=name,
+        mac=f"00:00:5e:00:01:{vhid:02x}",
+        up=up,
+        running=up,
+        kind="macvlan",
+        alias=alias,
+        parent=2,
+    )
 
 
 def snapshot(*items: Link | Address) -> Links:
     links = Links()
-    links.replace([item for item in items if isinstance(item, Link)], [item for item in items if isinstance(item, Address)])
+    links.replace(
+        [item for item in items if isinstance(item, Link)], [item for item in items if isinstance(item, Address)]
+    )
     return links
 
 
@@ -76,7 +89,9 @@ def test_with_its_device_a_plan_takes_renews_and_releases() -> None:
     assert kinds(plan.drop) == [DELADDR, DELADDR]
 
 
-@pytest.mark.parametrize("fence, interval_s, lease_ms", [(Fence.AUTO, 0.05, 125), (Fence.AUTO, 0.049, 0), (Fence.LIFETIME, 1.0, 0)])
+@pytest.mark.parametrize(
+    "fence, interval_s, lease_ms", [(Fence.AUTO, 0.05, 125), (Fence.AUTO, 0.049, 0), (Fence.LIFETIME, 1.0, 0)]
+)
 def test_a_short_interval_has_no_lease_like_a_group_that_wants_none(fence, interval_s, lease_ms) -> None:
     config = replace(group(), fence=fence, advertisement_interval_s=interval_s)
     assert address_plan.plan_addresses(config, ETH0, snapshot(ETH0, macvlan()), MARK).fenced.lease_ms == lease_ms
@@ -119,7 +134,9 @@ def test_held_is_what_the_kernel_shows_on_a_device_that_is_up() -> None:
 
 def test_the_longest_subnet_chooses_the_interface() -> None:
     eth1 = Link(index=3, name="eth1", mac="02:00:00:00:00:02", up=True, running=True)
-    links = snapshot(ETH0, eth1, address("10.0.0.1/8", 2), address("10.0.0.2/24", 3), address("10.0.0.9/32", 2, ours=True))
+    links = snapshot(
+        ETH0, eth1, address("10.0.0.1/8", 2), address("10.0.0.2/24", 3), address("10.0.0.9/32", 2, ours=True)
+    )
     assert address_plan.choose_interface(links, group(interface=None)) == eth1
     assert address_plan.choose_interface(links, group("10.1.0.9", interface=None)) == ETH0
     assert address_plan.choose_interface(links, group(interface="eth0")) == ETH0
@@ -137,8 +154,12 @@ def link(index: int, name: str, **fields: Any) -> Link:
 
 def test_a_pattern_chooses_by_subnet_and_then_by_name() -> None:
     ens2, ens1, eno1 = link(3, "ens2"), link(4, "ens1"), link(5, "eno1")
-    links = snapshot(ETH0, ens2, ens1, eno1, address("10.0.0.1/24", 2), address("10.0.0.2/16", 3), address("10.0.0.3/8", 5))
-    assert address_plan.choose_interface(links, group(pattern="^en")) == ens2, "eth0 has the longer subnet, and another name"
+    links = snapshot(
+        ETH0, ens2, ens1, eno1, address("10.0.0.1/24", 2), address("10.0.0.2/16", 3), address("10.0.0.3/8", 5)
+    )
+    assert address_plan.choose_interface(links, group(pattern="^en")) == ens2, (
+        "eth0 has the longer subnet, and another name"
+    )
     assert address_plan.choose_interface(links, group(pattern="o1$")) == eno1
     assert address_plan.choose_interface(links, group("192.0.2.1", pattern="^en")) == eno1
     assert address_plan.choose_interface(links, group("192.0.2.1", pattern="s")) == ens1
@@ -148,7 +169,10 @@ def test_a_pattern_chooses_by_subnet_and_then_by_name() -> None:
 
 
 def test_a_pattern_never_means_a_virtual_mac_or_the_loopback() -> None:
-    loopback, young = link(1, "lo", mac="00:00:00:00:00:00"), link(6, "carp9-2", mac="00:00:5e:00:01:09", kind="macvlan", parent=2)
+    loopback, young = (
+        link(1, "lo", mac="00:00:00:00:00:00"),
+        link(6, "carp9-2", mac="00:00:5e:00:01:09", kind="macvlan", parent=2),
+    )
     links = snapshot(loopback, macvlan(), young, ETH0)
     assert address_plan.choose_interface(links, group(pattern=".")) == ETH0
 
@@ -181,10 +205,17 @@ def test_an_interface_that_is_missing_is_named() -> None:
 
 
 def test_an_interface_that_cannot_carry_the_group_is_refused_with_what_to_change() -> None:
-    vrf, tunnel = replace(ETH0, index=3, name="red", kind="vrf"), Link(index=4, name="a-wg0", mac="", up=True, running=True)
+    vrf, tunnel = (
+        replace(ETH0, index=3, name="red", kind="vrf"),
+        Link(index=4, name="a-wg0", mac="", up=True, running=True),
+    )
     infiniband = replace(ETH0, index=5, name="ib0", mac=":".join(["80"] * 20))
     links = snapshot(ETH0, vrf, tunnel, infiniband)
-    sentences = {"red": "name an interface that belongs to it", "a-wg0": 'mode = "Unicast" and set mac_address', "ib0": "not an Ethernet"}
+    sentences = {
+        "red": "name an interface that belongs to it",
+        "a-wg0": 'mode = "Unicast" and set mac_address',
+        "ib0": "not an Ethernet",
+    }
     for name, sentence in sentences.items():
         found = address_plan.choose_interface(links, group(interface=name))
         assert isinstance(found, address_plan.Missing)
@@ -234,9 +265,15 @@ def test_the_sweep_keeps_what_fits_and_removes_the_rest() -> None:
 
 
 def test_an_address_that_exists_was_added_and_one_that_is_missing_removed() -> None:
-    add, remove = (encode(2, ip_address("10.0.0.9")) for encode in (requests.encode_address_add, requests.encode_address_del))
+    add, remove = (
+        encode(2, ip_address("10.0.0.9")) for encode in (requests.encode_address_add, requests.encode_address_del)
+    )
     assert [requests.remaining_errno(add, error) for error in (errno.EEXIST, errno.ENODEV)] == [0, errno.ENODEV]
-    assert [requests.remaining_errno(remove, error) for error in (errno.ENODEV, errno.EADDRNOTAVAIL, errno.EPERM)] == [0, 0, errno.EPERM]
+    assert [requests.remaining_errno(remove, error) for error in (errno.ENODEV, errno.EADDRNOTAVAIL, errno.EPERM)] == [
+        0,
+        0,
+        errno.EPERM,
+    ]
     assert requests.remaining_errno(requests.encode_link_up(2), errno.ENODEV) == errno.ENODEV
     routes = address_plan.plan_addresses(
         replace(group(virtual_mac=False), routes=(parse_route("10.9.0.0/16"),)), ETH0, Links(), MARK
@@ -256,7 +293,10 @@ def test_links_tell_what_changed() -> None:
     assert gone is not None
     assert (gone.kind, gone.link) == (ChangeKind.ADDRESS_REMOVED, down)
     assert links.drop_address(address("10.0.0.1/24")) is None
-    assert [change.kind for change in links.replace([ETH0], [address("10.0.0.2/24")])] == [ChangeKind.LINK_UP, ChangeKind.ADDRESS_ADDED]
+    assert [change.kind for change in links.replace([ETH0], [address("10.0.0.2/24")])] == [
+        ChangeKind.LINK_UP,
+        ChangeKind.ADDRESS_ADDED,
+    ]
     assert [change.kind for change in links.replace([], [])] == [ChangeKind.ADDRESS_REMOVED, ChangeKind.LINK_GONE]
 
 
@@ -272,7 +312,9 @@ def test_links_tell_what_changed() -> None:
         ("10.0.0.9/32", NOPREFIXROUTE | DEPRECATED, 18, False),
     ],
 )
-def test_whose_an_address_is_can_be_told_on_a_kernel_that_keeps_no_protocol(text: str, flags: int, protocol: int, ours: bool) -> None:
+def test_whose_an_address_is_can_be_told_on_a_kernel_that_keeps_no_protocol(
+    text: str, flags: int, protocol: int, ours: bool
+) -> None:
     assert replace(address(text, flags=flags), protocol=protocol).ours is ours
 
 
@@ -291,12 +333,18 @@ NO_IPV6 = "this kernel runs without IPv6: start it with IPv6, or remove the addr
     ],
 )
 def test_what_the_kernel_refused_is_said_with_what_helps(errnos: list[int], sentence: str) -> None:
-    assert address_plan.refusal(address_plan.plan_addresses(group(), ETH0, snapshot(ETH0, macvlan()), MARK), errnos) == sentence
+    assert (
+        address_plan.refusal(address_plan.plan_addresses(group(), ETH0, snapshot(ETH0, macvlan()), MARK), errnos)
+        == sentence
+    )
 
 
 def test_other_cards_that_may_be_on_the_same_segment_do_not_answer() -> None:
     """Linux answers ARP on every interface, also on a card without an address. Devices of pods are not touched."""
-    same, bare, pod = (Link(index=index, name=f"x{index}", mac=f"02:00:00:00:00:0{index}", up=True, running=True) for index in (3, 4, 5))
+    same, bare, pod = (
+        Link(index=index, name=f"x{index}", mac=f"02:00:00:00:00:0{index}", up=True, running=True)
+        for index in (3, 4, 5)
+    )
     links = snapshot(ETH0, same, bare, replace(pod, kind="veth"), address("10.0.0.1/24"), address("10.0.0.2/24", 3))
     assert [link.index for link in address_plan.others_in_subnet(links, links, group(), 2)] == [3, 4]
 

@@ -9,12 +9,16 @@ from carp_sidecar.kernel.requests import Sysctl, encode_device_sysctls
 
 
 def parent(ignore: int = 0, announce: int = 1) -> Link:
-    return Link(index=2, name="eth0", mac="02:00:00:00:00:01", up=True, running=True, arp_ignore=ignore, arp_announce=announce)
+    return Link(
+        index=2, name="eth0", mac="02:00:00:00:00:01", up=True, running=True, arp_ignore=ignore, arp_announce=announce
+    )
 
 
 def macvlan(alias: str, index: int = 5) -> Link:
     mac = f"00:00:5e:00:01:{index:02x}"
-    return Link(index=index, name=f"carp{index}-2", mac=mac, up=True, running=True, kind="macvlan", alias=alias, parent=2)
+    return Link(
+        index=index, name=f"carp{index}-2", mac=mac, up=True, running=True, kind="macvlan", alias=alias, parent=2
+    )
 
 
 def snapshot(*links: Link) -> Links:

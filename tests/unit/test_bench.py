@@ -15,15 +15,26 @@ MACHINE = {"command": "make bench", "processor": "2 x test"}
 
 
 def run(longest_ms: float, lost: int, **more: Any) -> dict[str, Any]:
-    seen = {"longest_ms": longest_ms, "lost": lost, "sent": 1000, "skipped": 1, "late_by_ms": 0.5, "two_hosts_ms": 0.0, "nobody_ms": 0.0}
+    seen = {
+        "longest_ms": longest_ms,
+        "lost": lost,
+        "sent": 1000,
+        "skipped": 1,
+        "late_by_ms": 0.5,
+        "two_hosts_ms": 0.0,
+        "nobody_ms": 0.0,
+    }
     return {
-        "4": seen | {"outages": [[1.0, longest_ms]] if lost else [], "answered_by": ["a", "b"], "answering_at_the_end": ["b"]},
+        "4": seen
+        | {"outages": [[1.0, longest_ms]] if lost else [], "answered_by": ["a", "b"], "answering_at_the_end": ["b"]},
         "decided_ms": 10.0,
         "to_kernel_ms": 1.5,
     } | more
 
 
-def cell(column: str, fault: str, runs: list[dict[str, Any]], interval_s: float = 0.1, groups: int = 1) -> dict[str, Any]:
+def cell(
+    column: str, fault: str, runs: list[dict[str, Any]], interval_s: float = 0.1, groups: int = 1
+) -> dict[str, Any]:
     return {
         "contender": column.partition(",")[0], "column": column, "fault": fault, "interval_s": interval_s, "groups": groups,
         "virtual_mac": "virtual" in column, "families": [4], "runs": runs, "failures": [],
@@ -57,7 +68,10 @@ def test_the_ratio_is_of_medians_beside_each_other() -> None:
     theirs = cell("keepalived", "host dies", [run(200, 200), run(300, 300), run(310, 310)])
     page = table(document(ours, theirs))
     assert "| - | outage ms 60 (90), two hosts ms 0 (0) | outage ms 300 (310), two hosts ms 0 (0) | - |" in page
-    assert "| host dies, adverts every 100 ms, kubecarp: median at most 0.5 of keepalived's | - | - | - | - | yes: 0.20 |" in page
+    assert (
+        "| host dies, adverts every 100 ms, kubecarp: median at most 0.5 of keepalived's | - | - | - | - | yes: 0.20 |"
+        in page
+    )
 
 
 def test_a_promise_that_is_not_kept_is_said() -> None:
@@ -67,7 +81,14 @@ def test_a_promise_that_is_not_kept_is_said() -> None:
     assert "| **no**: 1 lost in 2 runs |" in table(lossy)
     false = document(cell("kubecarp", "loss", [{"takeovers": 3}]), cell("keepalived", "loss", [{"takeovers": 2}]))
     assert "| **no**: 3.0 and 2.0 in a run |" in table(false)
-    many = document(cell("kubecarp", "host dies", [{"answers_ms": [1.0, 2.0], "to_answer_ms": 101.0, "to_kernel_ms": 9.0}], groups=255))
+    many = document(
+        cell(
+            "kubecarp",
+            "host dies",
+            [{"answers_ms": [1.0, 2.0], "to_answer_ms": 101.0, "to_kernel_ms": 9.0}],
+            groups=255,
+        )
+    )
     assert "| **no**: 101 ms |" in table(many)
 
 
@@ -78,7 +99,12 @@ def test_a_cell_whose_runs_all_failed_is_shown_as_such() -> None:
 
 
 def test_files(tmp_path: Path) -> None:
-    many = cell("kubecarp", "host dies", [{"answers_ms": [100.0, 140.0], "to_kernel_ms": 20.0, "to_answer_ms": 104.0}], groups=50)
+    many = cell(
+        "kubecarp",
+        "host dies",
+        [{"answers_ms": [100.0, 140.0], "to_kernel_ms": 20.0, "to_answer_ms": 104.0}],
+        groups=50,
+    )
     measured = document(cell("kubecarp", "host dies", [run(40, 40), run(0, 0)]), many)
     write(measured, tmp_path)
     assert json.loads((tmp_path / "outages.json").read_text()) == measured

@@ -68,7 +68,10 @@ def test_a_pasted_sysctl_command_counts():
     [
         ("ID=1\nfor ID in 7; do\nucarp -i eth0 -v $ID -a 192.0.2.10 -p hunter2\ndone\n", "vhid"),
         ('ucarp_enable="NO"\nucarp_addr="192.0.2.10"\nucarp_pass="hunter2"\n', "does not start ucarp"),
-        ("source more/*\niface eth0 inet manual\n ucarp-vid 1\n ucarp-vip 192.0.2.10\n ucarp-password hunter2\n", "not read"),
+        (
+            "source more/*\niface eth0 inet manual\n ucarp-vid 1\n ucarp-vip 192.0.2.10\n ucarp-password hunter2\n",
+            "not read",
+        ),
         ('ifconfig_em0_alias0="inet vhid 1 pass hunter2 alias 192.0.2.10/32 192.0.2.11/32"\n', "second address"),
         ('ifconfig_em0_alias0="inet6 vhid 1 pass hunter2 fe80::1/64"\n', "so set `interface`"),
     ],
@@ -112,7 +115,9 @@ def test_the_routers_of_the_examples(router, skews, tmp_path):
     groups, left = imported(rc_conf, more={"sysctl.conf": files.SYSCTL_CONF})
     example = tmp_path / "sidecar.toml"
     example.write_text(
-        (ROOT / f"examples/routers/{router}.toml").read_text().replace('key_file = "/etc/kubecarp/key"', f'key = "{"42" * 32}"')
+        (ROOT / f"examples/routers/{router}.toml")
+        .read_text()
+        .replace('key_file = "/etc/kubecarp/key"', f'key = "{"42" * 32}"')
     )
     example.chmod(0o600)
     for ours, theirs in zip(groups, load(str(example)).groups, strict=True):
@@ -196,7 +201,9 @@ def test_no_command_is_run(tmp_path):
 
 @pytest.mark.parametrize("joins, peers", [(False, ("192.0.2.3",)), (True, ("192.0.2.2", "192.0.2.3"))])
 def test_a_unicast_peer_of_freebsd_needs_the_mac_of_the_interface(joins, peers):
-    (group,), left = imported('ifconfig_em0="inet 192.0.2.2/24"\n' + ALIAS.replace("vhid 1", "vhid 1 peer 192.0.2.3"), joins=joins)
+    (group,), left = imported(
+        'ifconfig_em0="inet 192.0.2.2/24"\n' + ALIAS.replace("vhid 1", "vhid 1 peer 192.0.2.3"), joins=joins
+    )
     assert (group.peers.addresses, group.mac_address, left) == (peers, MacAddress.INTERFACE, [(2, "peer")])
 
 
@@ -254,7 +261,12 @@ def test_the_firewalls_change_a_password_on_its_way_to_the_kernel(text, written,
 @pytest.mark.parametrize("name", ["hostname.carp0", "copy.txt"])
 def test_openbsd(name):
     group = only(files.HOSTNAME_CARP, name)
-    assert (group.vhid, group.advskew, group.advertisement_interval_s, group.authentication.key) == (1, 20, 2, b"hunter2")
+    assert (group.vhid, group.advskew, group.advertisement_interval_s, group.authentication.key) == (
+        1,
+        20,
+        2,
+        b"hunter2",
+    )
     assert addresses(group) == {"192.0.2.10", "192.0.2.11", "2001:db8::10"}
     assert (group.authentication.dialect, group.mac_address) == (Dialect.OPENBSD, MacAddress.VIRTUAL)
 
@@ -262,7 +274,11 @@ def test_openbsd(name):
 @pytest.mark.parametrize("name", ["ifconfig.carp0", "copy.txt"])
 def test_netbsd(name):
     group = only(files.IFCONFIG_CARP, name)
-    assert (group.advskew, addresses(group), group.authentication.dialect) == (20, {"192.0.2.10", "192.0.2.11"}, Dialect.COMMON)
+    assert (group.advskew, addresses(group), group.authentication.dialect) == (
+        20,
+        {"192.0.2.10", "192.0.2.11"},
+        Dialect.COMMON,
+    )
     assert imported(files.IFCONFIG_CARP + "inet6 2001:db8::10 prefixlen 64\n", name)[1] == [(1, "inet6")]
 
 
@@ -274,9 +290,16 @@ def test_the_name_decides_where_both_bsds_write_the_same():
 
 
 def test_openbsd_demotes_together_without_preemption():
-    more = {"hostname.carp1": "inet 10.0.0.1/8 vhid 2 advskew 20 pass x", "hostname.em0": "inet 192.0.2.2/24", "hostname.em1": "up"}
+    more = {
+        "hostname.carp1": "inet 10.0.0.1/8 vhid 2 advskew 20 pass x",
+        "hostname.em0": "inet 192.0.2.2/24",
+        "hostname.em1": "up",
+    }
     groups, left = imported(files.HOSTNAME_CARP, "hostname.carp0", more=more)
-    assert ([(group.sync_group, group.preemption.enabled) for group in groups], left) == ([("em0-vhid1", False)] * 2, [])
+    assert ([(group.sync_group, group.preemption.enabled) for group in groups], left) == (
+        [("em0-vhid1", False)] * 2,
+        [],
+    )
 
 
 def test_lines_of_openbsd_that_need_attention():
@@ -284,7 +307,9 @@ def test_lines_of_openbsd_that_need_attention():
     (group,), left = imported(text, "hostname.carp0")
     assert addresses(group) == {"192.0.2.12", "192.0.2.11", "2001:db8::10"}
     assert (group.peers.addresses, left) == (("192.0.2.3",), [(8, "inet"), (9, "!"), (10, "peer")])
-    assert "balancing of OpenBSD" in refusal("inet 192.0.2.10 255.255.255.0 NONE carpnodes 1:0,2:100 balancing ip pass hunter2")
+    assert "balancing of OpenBSD" in refusal(
+        "inet 192.0.2.10 255.255.255.0 NONE carpnodes 1:0,2:100 balancing ip pass hunter2"
+    )
 
 
 # ---- the firewalls --------------------------------------------------------------------------------------------
@@ -302,7 +327,11 @@ def test_opnsense():
 @pytest.mark.parametrize("parent", ["_vip5f00aa", "lan_vip1", "vip1"])
 def test_pfsense(parent):
     group = only(files.PFSENSE.replace("_vip5f00aa", parent))
-    assert (addresses(group), group.authentication.key, group.preemption.enabled) == ({"192.0.2.10", "192.0.2.11"}, b"hunter2", True)
+    assert (addresses(group), group.authentication.key, group.preemption.enabled) == (
+        {"192.0.2.10", "192.0.2.11"},
+        b"hunter2",
+        True,
+    )
 
 
 def test_a_backup_of_the_virtual_ips_alone():
@@ -366,7 +395,12 @@ def test_a_refusal_names_the_cause(text, cause):
 )
 def test_ucarp(text):
     group = only(text)
-    assert (group.name, group.advskew, addresses(group), group.authentication.key) == ("eth0-vhid1", 20, {"192.0.2.10"}, b"hunter2")
+    assert (group.name, group.advskew, addresses(group), group.authentication.key) == (
+        "eth0-vhid1",
+        20,
+        {"192.0.2.10"},
+        b"hunter2",
+    )
     assert (group.preemption.enabled, group.mac_address) == (True, MacAddress.INTERFACE)
 
 
@@ -378,7 +412,9 @@ def test_the_name_of_a_vip_file_is_its_vhid_and_ucarp_reads_it_as_octal():
 
 
 def test_the_password_file_of_ucarp_stays_in_use():
-    documents, host = convert({"file": "ucarp -v 1 -a 192.0.2.10 --passfile /etc/ucarp/password --upscript=/root/up -r 5"})
+    documents, host = convert(
+        {"file": "ucarp -v 1 -a 192.0.2.10 --passfile /etc/ucarp/password --upscript=/root/up -r 5"}
+    )
     assert 'key_file = "/etc/ucarp/password"' in documents.text
     assert (documents.secrets, {keyword for _, keyword, _ in host.left}) == ({}, {"upscript", "deadratio"})
 
@@ -425,7 +461,9 @@ def test_all_formats_give_the_same_group(vhid, advskew, hosts, password, random)
     arguments = " ".join(words)
     rc_conf = f"ifconfig_em0={shlex.quote(f'inet {first}/24 {arguments}')}\n"
     rc_conf += "".join(f'ifconfig_em0_alias{n}="inet vhid {vhid} alias {one}/32"\n' for n, one in enumerate(others))
-    hostname = f"inet {first} 255.255.255.0 NONE {arguments}\n" + "".join(f"inet alias {one} 255.255.255.255\n" for one in others)
+    hostname = f"inet {first} 255.255.255.0 NONE {arguments}\n" + "".join(
+        f"inet alias {one} 255.255.255.255\n" for one in others
+    )
     escaped = password.replace("&", "&amp;").replace("<", "&lt;")
     vips = [f"<mode>carp</mode><subnet>{first}</subnet><advskew>{advskew}</advskew><password>{escaped}</password>"]
     vips += [f"<mode>ipalias</mode><subnet>{one}</subnet>" for one in others]
@@ -460,7 +498,9 @@ def test_the_result_runs_and_its_passwords_are_private(folder, capsys):
     password.parent.mkdir()
     password.write_text("older")
     assert main(["import", "rc.conf", "sysctl.conf", "--join", "-o", "new/sidecar.toml"]) == 0
-    assert [(group.advskew, group.authentication.key) for group in load("new/sidecar.toml").groups] == [(36, b"hunter2")] * 2
+    assert [(group.advskew, group.authentication.key) for group in load("new/sidecar.toml").groups] == [
+        (36, b"hunter2")
+    ] * 2
     backup = password.with_name("em0-vhid1.password.1.bak")
     assert (mode(password), mode(backup), backup.read_text()) == (0o600, 0o600, "older")
     assert PASSWORD not in "".join(capsys.readouterr()) + (folder / "new/sidecar.toml").read_text()
@@ -479,7 +519,10 @@ def test_carp_groups_and_their_secrets(folder, capsys):
     assert main(["import", "rc.conf", "sysctl.conf", "--kubernetes", "--passwords", "private"]) == 0
     out, err = capsys.readouterr()
     path = folder / "private/carp-passwords.yaml"
-    secrets = {body["metadata"]["name"]: base64.b64decode(body["data"]["password"]) for body in yaml.safe_load_all(path.read_text())}
+    secrets = {
+        body["metadata"]["name"]: base64.b64decode(body["data"]["password"])
+        for body in yaml.safe_load_all(path.read_text())
+    }
     groups = read_carp_groups(out)
     assert [(group.vhid, group.config.sync_group, secrets[group.secret]) for group in groups] == [
         (vhid, "em0-vhid1", b"hunter2") for vhid in (1, 7)
@@ -490,7 +533,9 @@ def test_carp_groups_and_their_secrets(folder, capsys):
 
 def test_a_large_backup_as_windows_saves_it(folder):
     graphs = f"<rrddata>{'A' * 1000}</rrddata>\n" * 5000
-    (folder / "backup").write_text(files.PFSENSE.replace("</pfsense>", graphs + "</pfsense>"), encoding="utf-16", newline="\r\n")
+    (folder / "backup").write_text(
+        files.PFSENSE.replace("</pfsense>", graphs + "</pfsense>"), encoding="utf-16", newline="\r\n"
+    )
     assert (folder / "backup").stat().st_size > 9 * MB
     assert main(["import", "backup", "-o", "sidecar.toml"]) == 0
     assert addresses(load("sidecar.toml").groups[0]) == {"192.0.2.10", "192.0.2.11"}
@@ -520,6 +565,8 @@ def test_wrong_use(words, sentence, folder, capsys):
 def test_the_daemon_does_not_load_the_import():
     script = "import sys, carp_sidecar.cli, carp_sidecar.daemon.process; print(*sys.modules)"
     environment = os.environ | {"PYTHONPATH": str(ROOT / "sidecar")}
-    loaded = subprocess.run([sys.executable, "-c", script], env=environment, capture_output=True, text=True, timeout=60, check=True).stdout
+    loaded = subprocess.run(
+        [sys.executable, "-c", script], env=environment, capture_output=True, text=True, timeout=60, check=True
+    ).stdout
     assert "carp_sidecar.daemon.daemon" in loaded.split()
     assert not {"carp_sidecar.importer", "carp_sidecar.bsd", "carp_sidecar.keepalived", "pyexpat"} & set(loaded.split())

@@ -5,7 +5,9 @@ from ipaddress import IPv6Interface
 from carp_sidecar.host.calico import _node_addresses, found_before_the_node
 from carp_sidecar.kernel.links import Address, Link, Links
 
-CARD, LATER = (Link(index=index, name=f"eth{index}", mac="02:00:00:00:00:01", up=True, running=True) for index in (2, 257))
+CARD, LATER = (
+    Link(index=index, name=f"eth{index}", mac="02:00:00:00:00:01", up=True, running=True) for index in (2, 257)
+)
 OWN = Address(index=2, address="192.0.2.1", prefix=24, family=4)
 VIRTUAL = Address(index=2, address="192.0.2.10", prefix=32, family=4, protocol=112)
 

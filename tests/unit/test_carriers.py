@@ -24,7 +24,9 @@ class Clock:
         loop = SimpleNamespace(time=lambda: self.now, call_later=lambda *_: timer)
         self.carriers = Carriers(cast(AbstractEventLoop, loop), lambda: None)
 
-    def judge(self, now: float, link: Link, adverts: Link, *, group: GroupConfig = GROUP, is_master: bool = False) -> Verdict:
+    def judge(
+        self, now: float, link: Link, adverts: Link, *, group: GroupConfig = GROUP, is_master: bool = False
+    ) -> Verdict:
         self.now = now
         return self.carriers.judge(group, link, adverts, is_master=is_master, ask=self.ask)
 

@@ -14,12 +14,18 @@ BOUNDS = bounds_of(interval_s=0.2, worst_advskew=100, mode="Strict", remade=Fals
 
 
 def timeline(
-    happenings: Sequence[Happening] = (), pauses: Sequence[tuple[float, float]] = (), best: str = "", **answering: Sequence[Interval]
+    happenings: Sequence[Happening] = (),
+    pauses: Sequence[tuple[float, float]] = (),
+    best: str = "",
+    **answering: Sequence[Interval],
 ) -> Timeline:
     """Hosts a, b and c, asked in every slot; ``answering`` says who answered from when to when."""
     questions = [number * SLOT_S for number in range(round(LENGTH_S / SLOT_S))]
     answers = {
-        host: [at_s + 0.001 for at_s in questions if any(first <= at_s < last for first, last in answering.get(host, ()))] for host in "abc"
+        host: [
+            at_s + 0.001 for at_s in questions if any(first <= at_s < last for first, last in answering.get(host, ()))
+        ]
+        for host in "abc"
     }
     return Timeline(0.0, LENGTH_S, ("a", "b", "c"), questions, {"10.77.0.100": answers}, pauses, happenings, best)
 
@@ -46,7 +52,9 @@ def test_two_answer_too_long_without_a_reason() -> None:
     assert told(timeline(a=[WHOLE], b=[(3.0, 3.0 + BOUNDS.peace_s - 0.05)])) == []
 
 
-@pytest.mark.parametrize("word, allowed_s", [("stop", BOUNDS.stopped_s), ("kill", BOUNDS.killed_s), ("kill-both", BOUNDS.orphaned_s)])
+@pytest.mark.parametrize(
+    "word, allowed_s", [("stop", BOUNDS.stopped_s), ("kill", BOUNDS.killed_s), ("kill-both", BOUNDS.orphaned_s)]
+)
 def test_each_reason_has_its_own_bound(word: str, allowed_s: float) -> None:
     for over_s, expected in ((0.05, ["two answer"]), (-0.05, [])):
         seen = timeline([Happening(word, ("a",), 2.0, 6.0)], a=[(0.0, 2.2 + allowed_s + over_s)], b=[(2.2, LENGTH_S)])
@@ -97,7 +105,9 @@ def test_at_the_end_the_best_answers_where_it_may_preempt() -> None:
 
 def test_an_unhurt_master_keeps_the_address() -> None:
     stopped = Happening("stop", ("a",), 1.0, 5.0)
-    assert told(timeline([stopped], a=[(0.0, 1.2), (5.3, LENGTH_S)], b=[(1.5, 5.3)])) == ["an unhurt master fell silent"]
+    assert told(timeline([stopped], a=[(0.0, 1.2), (5.3, LENGTH_S)], b=[(1.5, 5.3)])) == [
+        "an unhurt master fell silent"
+    ]
     hurt = Happening("carrier", ("b",), 5.2, 5.4)
     assert told(timeline([stopped, hurt], a=[(0.0, 1.2), (5.5, LENGTH_S)], b=[(1.5, 5.3)])) == []
 

@@ -9,8 +9,12 @@ SEEDS = range(200)
 
 def test_a_seed_makes_the_same_plan_and_another_seed_another() -> None:
     one, again, other = (Options(seed=seed) for seed in (1, 1, 2))
-    assert [make_round(one, 4, number) for number in range(20)] == [make_round(again, 4, number) for number in range(20)]
-    assert [make_round(one, 4, number) for number in range(20)] != [make_round(other, 4, number) for number in range(20)]
+    assert [make_round(one, 4, number) for number in range(20)] == [
+        make_round(again, 4, number) for number in range(20)
+    ]
+    assert [make_round(one, 4, number) for number in range(20)] != [
+        make_round(other, 4, number) for number in range(20)
+    ]
 
 
 def test_a_round_can_be_repeated_without_those_before_it() -> None:
@@ -30,7 +34,9 @@ def test_every_fault_comes_up_and_scenes_take_turns() -> None:
 def test_one_host_is_spared_and_no_two_faults_of_a_kind_meet(hosts: int) -> None:
     for seed in SEEDS:
         strikes = make_round(Options(seed=seed), hosts, 0).strikes
-        hurt = [(FAULTS[one.word].kind, victim) for one in strikes if FAULTS[one.word].disables for victim in one.victims]
+        hurt = [
+            (FAULTS[one.word].kind, victim) for one in strikes if FAULTS[one.word].disables for victim in one.victims
+        ]
         assert len(hurt) == len(set(hurt))
         assert len({victim for _, victim in hurt}) < hosts
         assert sum(FAULTS[one.word].kind is Kind.LAN for one in strikes) <= 1

@@ -38,12 +38,19 @@ def config(tmp_path):
 
 
 def test_the_shipped_sandbox_is_that_of_the_unit():
-    settings = dict(line.split("=", 1) for line in UNIT.read_text().splitlines() if "=" in line and not line.startswith("#"))
+    settings = dict(
+        line.split("=", 1) for line in UNIT.read_text().splitlines() if "=" in line and not line.startswith("#")
+    )
     assert read_sandbox(settings | {"CapabilityBoundingSet": settings["CapabilityBoundingSet"].lower()}) == SHIPPED
 
 
 def test_what_a_drop_in_allows_is_no_obstacle():
-    shown = {"ProtectHome": "yes", "BindReadOnlyPaths": "/root/keys", "ProtectSystem": "no", "CapabilityBoundingSet": "cap_dac_override"}
+    shown = {
+        "ProtectHome": "yes",
+        "BindReadOnlyPaths": "/root/keys",
+        "ProtectSystem": "no",
+        "CapabilityBoundingSet": "cap_dac_override",
+    }
     assert read_sandbox(shown) == Sandbox(("/home", "/run/user"), ("/root/keys",), obeys_permissions=False)
 
 
@@ -55,9 +62,15 @@ def state_obstacles(folder, sandbox):
 
 def test_an_exception_for_one_folder_leaves_the_others_as_they_are():
     shown = {"ProtectHome": "yes", "PrivateTmp": "yes", "ProtectSystem": "full"}
-    sandbox = read_sandbox(shown | {"BindPaths": "/root/x:/srv/x:rbind /srv/y:/tmp/y:rbind", "ReadWritePaths": "-/usr/lib"})
+    sandbox = read_sandbox(
+        shown | {"BindPaths": "/root/x:/srv/x:rbind /srv/y:/tmp/y:rbind", "ReadWritePaths": "-/usr/lib"}
+    )
     assert sandbox.hidden == (*HOMES, "/var/tmp")
-    assert [bool(state_obstacles(folder, sandbox)) for folder in ("/usr/lib/carp", "/etc/carp", "/usr/carp")] == [False, True, True]
+    assert [bool(state_obstacles(folder, sandbox)) for folder in ("/usr/lib/carp", "/etc/carp", "/usr/carp")] == [
+        False,
+        True,
+        True,
+    ]
 
 
 @pytest.mark.parametrize(
@@ -102,15 +115,21 @@ def test_what_a_strict_unit_leaves_writable_is_no_obstacle(drop_in, folder):
 def test_the_folders_of_a_drop_in_may_be_links(tmp_path):
     (tmp_path / "run").mkdir()
     (link := tmp_path / "link").symlink_to("run")
-    assert state_obstacles(f"{link}/state", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": str(link)})) == []
+    assert (
+        state_obstacles(f"{link}/state", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": str(link)})) == []
+    )
     (said,) = state_obstacles(f"{link}/state", read_sandbox({"ReadOnlyPaths": str(link)}))
     assert "read-only" in said
 
 
 def test_a_drop_in_that_names_a_missing_folder_is_an_obstacle():
-    (said,) = state_obstacles("/srv/no-carp", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": "-/srv/no-carp"}))
+    (said,) = state_obstacles(
+        "/srv/no-carp", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": "-/srv/no-carp"})
+    )
     assert "makes / read-only" in said
-    (problem,) = start_obstacles(SidecarConfig(), [], read_sandbox({"ReadWritePaths": "/usr /srv/no-carp", "User": "carp"}))
+    (problem,) = start_obstacles(
+        SidecarConfig(), [], read_sandbox({"ReadWritePaths": "/usr /srv/no-carp", "User": "carp"})
+    )
     assert str(problem).startswith("/srv/no-carp: the systemd unit names it, but it does not exist")
 
 
@@ -130,8 +149,16 @@ def test_only_a_shell_reads_a_tilde_as_the_home_folder(words, paths):
 @pytest.mark.parametrize(
     "settings, files, said",
     [
-        ({}, ["/root/key"], "/root/key: the service cannot read it, because the systemd unit hides /root; move the file to /etc/kubecarp"),
-        ({"state_dir": "/home/carp"}, [], "state_dir: the service cannot use /home/carp, because the systemd unit hides /home"),
+        (
+            {},
+            ["/root/key"],
+            "/root/key: the service cannot read it, because the systemd unit hides /root; move the file to /etc/kubecarp",
+        ),
+        (
+            {"state_dir": "/home/carp"},
+            [],
+            "state_dir: the service cannot use /home/carp, because the systemd unit hides /home",
+        ),
         ({"state_dir": "/usr/share/no-carp"}, [], "because the systemd unit makes /usr read-only"),
         ({"control_socket": "/etc/carp.sock"}, [], "control_socket: the service cannot make /etc/carp.sock, because"),
         ({"control_socket": "/run/kubecarp/" + "x" * 100}, [], "control_socket: is longer than the 107 bytes"),
@@ -260,7 +287,9 @@ def test_the_file_of_the_unit_is_known_by_any_of_its_names(config, unit, capsys)
     assert codes == [2, 2, 0]
 
 
-def test_a_sidecar_outside_the_unit_and_a_socket_that_the_unit_does_not_know_are_notes(config, unit, capsys, monkeypatch):
+def test_a_sidecar_outside_the_unit_and_a_socket_that_the_unit_does_not_know_are_notes(
+    config, unit, capsys, monkeypatch
+):
     monkeypatch.chdir(config.parent)  # The whole path may be too long for a socket.
     config.write_text(f'control_socket = "/proc/self/cwd/s"\n{CONFIG}')
     with socket.create_server("s", family=socket.AF_UNIX):
@@ -309,7 +338,9 @@ def test_a_program_that_runs_in_this_shell_may_not_run_in_the_service(tmp_path, 
 
 def test_a_drop_in_may_give_the_service_another_path(tmp_path):
     (tmp_path / "alive").touch(0o755)
-    assert notes_about("alive", sandbox=read_sandbox({"User": "carp", "Environment": f"A=b PATH=/bin:{tmp_path}"})) == []
+    assert (
+        notes_about("alive", sandbox=read_sandbox({"User": "carp", "Environment": f"A=b PATH=/bin:{tmp_path}"})) == []
+    )
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="the advice is for root")
@@ -326,7 +357,9 @@ def test_a_file_in_a_line_for_a_shell_counts_too(tmp_path):
     for file in (tmp_path / "alive", "/root/alive"):
         (note,) = notes_about("sh", "-c", f"true && . {file}", sandbox=sandbox)
         assert note.startswith(f"names {file}, but the systemd unit hides")
-    assert notes_about("sh", "-c", f"date > {tmp_path}/scratch", sandbox=sandbox) == [], "a private /tmp is good for new files"
+    assert notes_about("sh", "-c", f"date > {tmp_path}/scratch", sandbox=sandbox) == [], (
+        "a private /tmp is good for new files"
+    )
 
 
 def test_the_defaults_and_the_programs_of_the_system_are_no_obstacle():
@@ -353,14 +386,19 @@ def test_a_key_of_another_user_in_a_file_that_no_unit_reads_is_a_note(config, ca
 def test_the_advice_for_a_missing_key_is_to_copy_it(config, capsys):
     config.with_name("key").unlink()
     assert main(["check", str(config)]) == 2
-    assert 'copy the key of the other members; only if none has one, make one with "(umask 077; ' in capsys.readouterr().out
+    assert (
+        'copy the key of the other members; only if none has one, make one with "(umask 077; '
+        in capsys.readouterr().out
+    )
 
 
 def test_check_reads_the_addresses_of_this_host(config, capsys, monkeypatch):
     assert read_links().named("lo")
     monkeypatch.setattr("carp_sidecar.check.command.read_links", Links)
     assert main(["check", "--config", str(config)]) == 0
-    assert "no interface of this host is in the subnet of 198.51.100.10; the group would wait" in capsys.readouterr().err
+    assert (
+        "no interface of this host is in the subnet of 198.51.100.10; the group would wait" in capsys.readouterr().err
+    )
 
 
 @pytest.mark.parametrize(

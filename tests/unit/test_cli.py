@@ -117,7 +117,17 @@ def program(*argv: str, **options: Any) -> "subprocess.CompletedProcess[str]":
 def test_status(served: Served, run: Run) -> None:
     code, out, err = run("status")
     assert (code, err) == (0, "")
-    assert out.splitlines()[0].split() == ["GROUP", "VHID", "INTERFACE", "ADDRESSES", "STATE", "SINCE", "MASTER", "HEALTH", "NOTE"]
+    assert out.splitlines()[0].split() == [
+        "GROUP",
+        "VHID",
+        "INTERFACE",
+        "ADDRESSES",
+        "STATE",
+        "SINCE",
+        "MASTER",
+        "HEALTH",
+        "NOTE",
+    ]
     assert out.splitlines()[1].startswith("intranet")
     assert "\x1b" not in out
 
@@ -148,7 +158,11 @@ def test_an_unknown_group_fails(served: Served, run: Run) -> None:
         (["demote", "*", "--exclude"], ("demote", None, None), "all groups: demoted\n"),
         (["undemote", "intranet"], ("undemote", "intranet"), "intranet: not demoted by hand any more\n"),
         (["resign", "intranet"], ("resign", "intranet"), "intranet: resigned\n"),
-        (["handover", "intranet", "--no-wait", "--to", "10.0.0.2"], ("handover", "intranet", "10.0.0.2"), "intranet: handover begun\n"),
+        (
+            ["handover", "intranet", "--no-wait", "--to", "10.0.0.2"],
+            ("handover", "intranet", "10.0.0.2"),
+            "intranet: handover begun\n",
+        ),
         (["reload"], ("reload",), "the configuration was read again: 1 group on this host\n"),
     ],
 )
@@ -195,7 +209,9 @@ def test_handover_waits_for_the_successor(served: Served, run: Run) -> None:
 
 def test_handover_says_that_the_successor_is_demoted(served, run):
     group = master(served)
-    served.daemon.on_handover = lambda: group.update(state="BACKUP", transitions=7, master=MASTER | {"demotion": 192, "local": False})
+    served.daemon.on_handover = lambda: group.update(
+        state="BACKUP", transitions=7, master=MASTER | {"demotion": 192, "local": False}
+    )
     code, out, _ = run("handover", "intranet")
     assert code == 0
     assert "is the master now, but it is demoted by 192" in out
@@ -233,8 +249,12 @@ def test_other_reasons_why_nobody_answers(tmp_path: Path, capsys: pytest.Capture
     assert "cannot be used" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("answer, words", [(b"hello\n", "is not a sidecar"), (b"[1]\n", "is not a sidecar"), (b"", "has gone away")])
-def test_something_else_on_the_socket(tmp_path: Path, capsys: pytest.CaptureFixture[str], answer: bytes, words: str) -> None:
+@pytest.mark.parametrize(
+    "answer, words", [(b"hello\n", "is not a sidecar"), (b"[1]\n", "is not a sidecar"), (b"", "has gone away")]
+)
+def test_something_else_on_the_socket(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], answer: bytes, words: str
+) -> None:
     import socket
 
     path = str(tmp_path / "other.sock")
@@ -270,7 +290,9 @@ def test_a_daemon_that_hangs_does_not_hang_the_command(
 
 @contextlib.contextmanager
 def started(argv: Sequence[str], stdout: int) -> "Iterator[subprocess.Popen[bytes]]":
-    process = subprocess.Popen([sys.executable, "-m", "carp_sidecar", *argv], env=ENVIRONMENT, stdout=stdout, stderr=subprocess.PIPE)
+    process = subprocess.Popen(
+        [sys.executable, "-m", "carp_sidecar", *argv], env=ENVIRONMENT, stdout=stdout, stderr=subprocess.PIPE
+    )
     try:
         yield process
     finally:
@@ -291,7 +313,9 @@ def test_watch_prints_lines_and_ends_quietly_at_an_interrupt(served: Served) -> 
         served.in_loop(served.daemon.publish, transition())
         assert process.stdout
         assert process.stdout.readline() == b"intranet: BACKUP\n"
-        expected = b"2026-03-01T12:00:00.123Z intranet: BACKUP -> MASTER: no advert of the master within the dead time\n"
+        expected = (
+            b"2026-03-01T12:00:00.123Z intranet: BACKUP -> MASTER: no advert of the master within the dead time\n"
+        )
         assert process.stdout.readline() == expected
         process.send_signal(signal.SIGINT)
         _, complaints = process.communicate(timeout=DEADLINE_S)
@@ -370,7 +394,12 @@ def test_check_shows_what_would_run(config, capsys):
     assert columns[7:] == ["auto", "Multicast", "-", "-"]
     assert main(["check", str(config), "-o", "json"]) == 0
     side_effects = [line.removeprefix("Side effect: ") for line in lines[2:]]
-    assert json.loads(capsys.readouterr().out) == {"problems": [], "groups": ["intranet"], "notices": [], "side_effects": side_effects}
+    assert json.loads(capsys.readouterr().out) == {
+        "problems": [],
+        "groups": ["intranet"],
+        "notices": [],
+        "side_effects": side_effects,
+    }
 
 
 @pytest.mark.parametrize("mac, is_named", [("Auto", True), ("Virtual", True), ("Interface", False)])
@@ -392,7 +421,9 @@ def test_check_tells_of_an_interface_that_does_not_exist_yet(config: Path, capsy
     config.write_text(config.read_text().replace('"lo"', '"vmx9"'))
     assert main(["check", str(config)]) == 0
     assert "no such interface here yet" in capsys.readouterr().out
-    config.write_text(config.read_text().replace("vhid = 1", 'vhid = 1\nadvert_interface = "eth99"').replace('"vmx9"', '"lo"'))
+    config.write_text(
+        config.read_text().replace("vhid = 1", 'vhid = 1\nadvert_interface = "eth99"').replace('"vmx9"', '"lo"')
+    )
     assert main(["check", str(config)]) == 0
     assert "no such interface here yet" in capsys.readouterr().out
 
@@ -425,7 +456,9 @@ def test_completion_is_a_script_the_shell_understands(shell: str) -> None:
     for command in COMMANDS:
         assert f" {command}" in script
     if shutil.which(shell):
-        done = subprocess.run([shell, "-n"], input=script, text=True, capture_output=True, timeout=DEADLINE_S, check=False)
+        done = subprocess.run(
+            [shell, "-n"], input=script, text=True, capture_output=True, timeout=DEADLINE_S, check=False
+        )
         assert (done.returncode, done.stderr) == (0, "")
 
 
@@ -445,7 +478,9 @@ def test_completion_completes(words: list[str], expected: set[str]) -> None:
     quoted = " ".join(f"'{word}'" for word in words)
     ask = f'COMP_WORDS=({quoted}); COMP_CWORD={len(words) - 1}; _carp_sidecar; printf "%s\\n" "${{COMPREPLY[@]}}"'
     script = program("completion", "bash").stdout
-    done = subprocess.run(["bash", "-c", f"{script}\n{ask}"], capture_output=True, text=True, timeout=DEADLINE_S, check=True)
+    done = subprocess.run(
+        ["bash", "-c", f"{script}\n{ask}"], capture_output=True, text=True, timeout=DEADLINE_S, check=True
+    )
     assert set(done.stdout.split()) == expected
 
 
@@ -454,7 +489,14 @@ def test_help_is_a_manual(capsys: pytest.CaptureFixture[str]) -> None:
         main(["--help"])
     assert ended.value.code == 0
     text = capsys.readouterr().out
-    for part in ("exit codes:", "files:", "examples:", "/etc/kubecarp/sidecar.toml", "/run/kubecarp/control.sock", *COMMANDS):
+    for part in (
+        "exit codes:",
+        "files:",
+        "examples:",
+        "/etc/kubecarp/sidecar.toml",
+        "/run/kubecarp/control.sock",
+        *COMMANDS,
+    ):
         assert part in text
     assert max(map(len, text.splitlines())) <= 120
 
@@ -524,7 +566,17 @@ def test_the_path_to_run_imports_nothing_heavy(tmp_path: Path) -> None:
     words = ["run", "--config", str(tmp_path / "missing.toml")]
     guardian = imported_by(f"os.fork = report; sys.argv[1:] = {words}; from carp_sidecar.__main__ import main; main()")
     assert "carp_sidecar.guardian.supervisor" in guardian
-    assert not guardian & {"argparse", "asyncio", "dataclasses", "json", "logging", "pyroute2", "ssl", "subprocess", "carp_protocol"}
+    assert not guardian & {
+        "argparse",
+        "asyncio",
+        "dataclasses",
+        "json",
+        "logging",
+        "pyroute2",
+        "ssl",
+        "subprocess",
+        "carp_protocol",
+    }
 
     sidecar = imported_by(f"from carp_sidecar.cli import main; assert main({words}) == 2; report()")
     assert "carp_sidecar.daemon.process" in sidecar

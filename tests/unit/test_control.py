@@ -90,7 +90,9 @@ async def test_many_groups_are_described_in_steps(tmp_path: Path) -> None:
     assert daemon.calls == [(0,)] + [(8,)] * 5
 
 
-async def test_a_kernel_that_does_not_answer_does_not_keep_the_status(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_kernel_that_does_not_answer_does_not_keep_the_status(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     daemon = FakeDaemon()
     daemon.kernel_answers = False
     async with client_of(tmp_path, daemon) as client:
@@ -142,7 +144,11 @@ async def test_reload_with_problems(tmp_path: Path) -> None:
     daemon.problems = ["group[0].vhid: is 300"]
     async with client_of(tmp_path, daemon) as client:
         answer = await client.ask(command="reload")
-    assert answer == {"ok": False, "error": "the new configuration has 1 problem; the old one runs on", "problems": daemon.problems}
+    assert answer == {
+        "ok": False,
+        "error": "the new configuration has 1 problem; the old one runs on",
+        "problems": daemon.problems,
+    }
 
 
 @pytest.mark.parametrize(
@@ -168,7 +174,9 @@ async def test_reload_with_problems(tmp_path: Path) -> None:
         (b'{"command":"demote","exclude":1}\n', "exclude is 1"),
     ],
 )
-async def test_malformed_requests_get_a_sentence_and_the_connection_lives(tmp_path: Path, line: bytes, words: str) -> None:
+async def test_malformed_requests_get_a_sentence_and_the_connection_lives(
+    tmp_path: Path, line: bytes, words: str
+) -> None:
     daemon = FakeDaemon()
     async with client_of(tmp_path, daemon) as client:
         answer = await client.raw(line)
@@ -326,7 +334,8 @@ async def test_a_folder_the_group_may_not_enter(tmp_path: Path) -> None:
     folder.mkdir(mode=0o700)
     (folder / "other").touch()
     with pytest.raises(
-        ControlSocketError, match=rf"control_socket: {folder} exists, but .*; run: chgrp {os.getgid()} {folder} && chmod 750"
+        ControlSocketError,
+        match=rf"control_socket: {folder} exists, but .*; run: chgrp {os.getgid()} {folder} && chmod 750",
     ):
         await ControlSocket(folder / "control.sock", FakeDaemon(), group=os.getgid()).open()
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700

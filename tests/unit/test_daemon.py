@@ -44,7 +44,11 @@ class Slow(Daemon):
         self.added: list[str] = []
         monkeypatch.setattr(module, "load", lambda _: config)
         monkeypatch.setattr(self, "_sweep", lambda: None)
-        for part, steps in ((self._netlink, ("start", "catch_up")), (self._control, ("open", "close")), (self._hooks, ("close",))):
+        for part, steps in (
+            (self._netlink, ("start", "catch_up")),
+            (self._control, ("open", "close")),
+            (self._hooks, ("close",)),
+        ):
             for step in steps:
                 monkeypatch.setattr(part, step, self._wait)
         monkeypatch.setattr(self._fence, "start", lambda: None)
@@ -114,7 +118,9 @@ async def test_a_handover_of_all_groups_that_one_of_them_cannot_do_is_not_begun(
     assert given == [7, 0, 0]
 
 
-async def test_a_reload_during_the_start_does_not_make_the_groups_twice(state_dir: StateDir, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_reload_during_the_start_does_not_make_the_groups_twice(
+    state_dir: StateDir, monkeypatch: pytest.MonkeyPatch
+) -> None:
     daemon = Slow(state_dir, monkeypatch)
     start, reload = asyncio.create_task(daemon.start()), daemon.reload()
     await finish(daemon, start, reload)
@@ -123,7 +129,9 @@ async def test_a_reload_during_the_start_does_not_make_the_groups_twice(state_di
     await daemon.stop()
 
 
-async def test_a_reload_during_the_stop_makes_no_group_that_nobody_ends(state_dir: StateDir, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_reload_during_the_stop_makes_no_group_that_nobody_ends(
+    state_dir: StateDir, monkeypatch: pytest.MonkeyPatch
+) -> None:
     daemon = Slow(state_dir, monkeypatch)
     stop, reload = asyncio.create_task(daemon.stop()), daemon.reload()
     await finish(daemon, stop, reload)
@@ -153,7 +161,9 @@ async def test_a_reload_is_carried_out_whole_though_nobody_waits_for_it_any_more
     await daemon.stop()
 
 
-async def test_reloads_do_not_pile_up_behind_one_that_hangs(state_dir: StateDir, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_reloads_do_not_pile_up_behind_one_that_hangs(
+    state_dir: StateDir, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """An agent asks again and again; one that has not begun reads what the last of them wrote."""
     daemon = Slow(state_dir, monkeypatch)
     daemon.go.set()
@@ -168,7 +178,9 @@ async def test_reloads_do_not_pile_up_behind_one_that_hangs(state_dir: StateDir,
     await daemon.stop()
 
 
-async def test_names_that_do_not_resolve_delay_neither_a_reload_nor_the_fence(state_dir: StateDir, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_names_that_do_not_resolve_delay_neither_a_reload_nor_the_fence(
+    state_dir: StateDir, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """asyncio resolves the names of health checks in its own threads, and each may wait for seconds."""
     daemon, resolved = Slow(state_dir, monkeypatch), Event()
     daemon.go.set()

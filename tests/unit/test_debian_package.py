@@ -22,7 +22,9 @@ def test_the_modes_in_the_package_do_not_depend_on_the_umask(tmp_path, monkeypat
         packages.debian_package(tmp_path / "wheel", tmp_path / "deb")
     finally:
         os.umask(before)
-    listing = subprocess.run(["dpkg-deb", "--contents", tmp_path / "deb"], capture_output=True, text=True, timeout=30, check=True).stdout
+    listing = subprocess.run(
+        ["dpkg-deb", "--contents", tmp_path / "deb"], capture_output=True, text=True, timeout=30, check=True
+    ).stdout
     modes = {line.split()[-1]: line.split()[0] for line in listing.splitlines()}
     assert set(modes.values()) == {"drwxr-xr-x", "-rwxr-xr-x", "-rw-r--r--"}
     assert modes["./usr/sbin/carp-sidecar"] == "-rwxr-xr-x"

@@ -17,7 +17,9 @@ def mac(number: int) -> str:
 
 def healthy(count: int = 3) -> list[Report]:
     """Members named a, b, c..., each of which has received everything."""
-    reports = [Report(mac(number), chr(97 + number), f"10.0.0.{number + 1}", 1500, announces=True) for number in range(count)]
+    reports = [
+        Report(mac(number), chr(97 + number), f"10.0.0.{number + 1}", 1500, announces=True) for number in range(count)
+    ]
     for one in reports:
         one.received = {kind: {other.mac for other in reports if other is not one} for kind in Kind}
     return reports
@@ -80,7 +82,9 @@ def test_the_report_of_a_large_cluster_fits_into_a_frame() -> None:
     assert received == report
 
 
-@pytest.mark.parametrize("field", [{"mtu": math.inf}, {"time": 10**400}, {"received": []}, {"source": "x"}, {"mac": 1}, {"vhid_users": 1}])
+@pytest.mark.parametrize(
+    "field", [{"mtu": math.inf}, {"time": 10**400}, {"received": []}, {"source": "x"}, {"mac": 1}, {"vhid_users": 1}]
+)
 def test_a_bad_report_raises_what_the_receiver_expects(field: dict[str, Any]) -> None:
     fields = healthy()[0].to_json() | {"time": 0.0} | field
     with pytest.raises((AttributeError, KeyError, OverflowError, TypeError, ValueError)):

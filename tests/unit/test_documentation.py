@@ -18,7 +18,12 @@ from carp_protocol.config_reader import read_document
 from carp_sidecar.cli import build_parser
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = [ROOT / "README.md", *ROOT.glob("docs/*.md"), *ROOT.glob("examples/**/*.md"), ROOT / "charts/kubecarp/README.md"]
+PAGES = [
+    ROOT / "README.md",
+    *ROOT.glob("docs/*.md"),
+    *ROOT.glob("examples/**/*.md"),
+    ROOT / "charts/kubecarp/README.md",
+]
 _MEANINGS = {"ADDRESS": "192.0.2.10", "GID": "0", "NAME=ADDRESS...": "a=192.0.2.1", "SHELL": "bash"}
 _END = {"|", "||", "&&", ";", ">", ">>", "<", "&", ")", "#"}
 
@@ -60,7 +65,11 @@ def test_every_command_of_the_sidecar_is_one() -> None:
 
 def test_every_command_of_the_plugin_is_one() -> None:
     context = click.Context(carp)
-    shown = [(place, words) for place, words in commands("kubectl carp") if words[1:] and words[0] in carp.list_commands(context)]
+    shown = [
+        (place, words)
+        for place, words in commands("kubectl carp")
+        if words[1:] and words[0] in carp.list_commands(context)
+    ]
     assert shown
     for place, words in shown:
         command = carp.get_command(context, words[0])
@@ -86,12 +95,20 @@ def test_every_configuration_can_run() -> None:
     assert shown
     shown.append((ROOT / "README.md", typed.split("EOF")[1]))
     for page, block in shown:
-        assert read_document(tomllib.loads(block), load_key=lambda path: b"secret" if "password" in path else b"42" * 32).groups, page
+        assert read_document(
+            tomllib.loads(block), load_key=lambda path: b"secret" if "password" in path else b"42" * 32
+        ).groups, page
 
 
 def test_every_manifest_fits_its_schema() -> None:
     definitions = {"CarpGroup": group_crd(), "CarpPool": pool_crd()}
-    shown = [body for page in PAGES for block in blocks(page, "yaml") if "kubecarp.io/v1" in block for body in yaml.safe_load_all(block)]
+    shown = [
+        body
+        for page in PAGES
+        for block in blocks(page, "yaml")
+        if "kubecarp.io/v1" in block
+        for body in yaml.safe_load_all(block)
+    ]
     assert shown
     for body in shown:
         (version,) = definitions[body["kind"]]["spec"]["versions"]
@@ -102,7 +119,10 @@ def test_every_manifest_fits_its_schema() -> None:
 def test_the_files_that_contributing_names_exist_and_have_what_it_says() -> None:
     """A short path belongs to the package that its row has named before, or to carp_sidecar."""
     sources = [
-        path.as_posix() for folder in ("operator", "sidecar") for path in (ROOT / folder).rglob("*") if "__pycache__" not in path.parts
+        path.as_posix()
+        for folder in ("operator", "sidecar")
+        for path in (ROOT / folder).rglob("*")
+        if "__pycache__" not in path.parts
     ]
     text = (ROOT / "CONTRIBUTING.md").read_text()
     rows = text.partition("## Which file do I open?")[2].partition("## Add a setting")[0].splitlines()
@@ -112,8 +132,12 @@ def test_the_files_that_contributing_names_exist_and_have_what_it_says() -> None
         for path, function in re.findall(r"`([\w/]+(?:\.py|/))`(?:: `(\w+)`)?", row):
             if path.startswith("carp_"):
                 package, _, path = path.partition("/")  # noqa: PLW2901
-            found = [source for source in sources if f"/{package}/" in source and source.endswith(f"/{path.rstrip('/')}")]
+            found = [
+                source for source in sources if f"/{package}/" in source and source.endswith(f"/{path.rstrip('/')}")
+            ]
             assert found, f"{package} has no {path}"
-            assert not function or any(f"def {function}(" in Path(source).read_text() for source in found), f"{path} has no {function}"
+            assert not function or any(f"def {function}(" in Path(source).read_text() for source in found), (
+                f"{path} has no {function}"
+            )
             named += 1
     assert named

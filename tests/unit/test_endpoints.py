@@ -74,7 +74,9 @@ async def test_pages() -> None:
 
 async def test_not_ready_names_the_group_and_the_interface() -> None:
     sentence = "interface vmx1 does not exist yet; the group starts when it does"
-    daemon = FakeDaemon(group_status(), group_status("uplink", interface="vmx1", interface_state="missing", warnings=[sentence]))
+    daemon = FakeDaemon(
+        group_status(), group_status("uplink", interface="vmx1", interface_state="missing", warnings=[sentence])
+    )
     async with served(daemon) as address:
         assert await get(address, "/readyz") == (503, f"group uplink: {sentence}\n")
         assert (await get(address, "/healthz"))[0] == 200
@@ -94,7 +96,10 @@ async def test_who_is_master() -> None:
         assert await get(address, "/groups/good/master") == (200, "MASTER: the master is 172.27.27.3\n")
         assert await get(address, "/groups/intranet/master") == (503, "BACKUP: the master is 172.27.27.2\n")
         assert await get(address, "/groups/lonely/master") == (503, "BACKUP\n")
-        assert await get(address, "/groups/empty/master") == (503, "MASTER, but the kernel does not have 172.27.27.13\n")
+        assert await get(address, "/groups/empty/master") == (
+            503,
+            "MASTER, but the kernel does not have 172.27.27.13\n",
+        )
         assert await get(address, "/groups/leaves/master") == (503, "HANDOVER\n")
         assert (await get(address, "/groups/other/master"))[0] == 404
         assert (await get(address, "/groups//master"))[0] == 404
@@ -142,7 +147,10 @@ async def test_strangers_keep_this_host_out_of_nothing(everywhere: str, near: st
         _, port = await bound(server)
         for address in (near, far):
             assert await get((address, port), "/healthz") == (200, "ok\n")
-        strangers += [await asyncio.to_thread(socket.create_connection, (far, port), DEADLINE_S) for _ in range(2 * webserver._CLIENTS)]
+        strangers += [
+            await asyncio.to_thread(socket.create_connection, (far, port), DEADLINE_S)
+            for _ in range(2 * webserver._CLIENTS)
+        ]
         assert await get((near, port), "/healthz") == (200, "ok\n")
         assert await get((far, port), "/healthz") == (200, "ok\n")
     finally:
@@ -225,22 +233,33 @@ def test_addresses(text: str, address: tuple[str, int] | None) -> None:
     assert read_document({"metrics_address": text}, load_key=lambda _path: b"").metrics_address == text
 
 
-@pytest.mark.parametrize("text", ["10112", "127.0.0.1", "127.0.0.1:", "127.0.0.1:http", "127.0.0.1:70000", "fd00::1", "x:-1", "a b:1"])
+@pytest.mark.parametrize(
+    "text", ["10112", "127.0.0.1", "127.0.0.1:", "127.0.0.1:http", "127.0.0.1:70000", "fd00::1", "x:-1", "a b:1"]
+)
 def test_bad_addresses_are_problems_of_the_configuration(text: str) -> None:
     with pytest.raises(ConfigError) as raised:
         Endpoints(text, FakeDaemon(), Measurements())
     [problem] = raised.value.problems
     assert problem.place == "metrics_address"
     assert text in problem.message
-    with pytest.raises(ConfigError, match="metrics_address"):  # or a reload would break off in the middle of what is new
+    with pytest.raises(
+        ConfigError, match="metrics_address"
+    ):  # or a reload would break off in the middle of what is new
         read_document({"metrics_address": text}, load_key=lambda _path: b"")
 
 
 def test_everything_is_loaded_before_the_first_election() -> None:
     """Importing takes the interpreter from the event loop. A new master with adverts every 10 ms stepped down because of that."""
     libraries = ("http.server", "prometheus_client")
-    script = f"import sys, carp_sidecar.daemon.process; print([name for name in {libraries} if name not in sys.modules])"
+    script = (
+        f"import sys, carp_sidecar.daemon.process; print([name for name in {libraries} if name not in sys.modules])"
+    )
     done = subprocess.run(
-        [sys.executable, "-c", script], capture_output=True, text=True, timeout=60, check=True, env={"PYTHONPATH": ":".join(sys.path)}
+        [sys.executable, "-c", script],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=True,
+        env={"PYTHONPATH": ":".join(sys.path)},
     )
     assert done.stdout == "[]\n"

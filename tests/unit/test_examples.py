@@ -78,7 +78,14 @@ def test_each_router_is_best_for_one_network(tmp_path: Path) -> None:
 
 def test_routers_agree_on_everything_else(tmp_path: Path) -> None:
     def shared(group: GroupConfig) -> tuple[object, ...]:
-        return (group.name, group.vhid, group.interface, group.addresses, group.advertisement_interval_s, group.authentication)
+        return (
+            group.name,
+            group.vhid,
+            group.interface,
+            group.addresses,
+            group.advertisement_interval_s,
+            group.authentication,
+        )
 
     first, second = routers(tmp_path)
     assert [shared(group) for group in first.groups] == [shared(group) for group in second.groups]
@@ -146,4 +153,7 @@ def test_image_has_the_version_of_the_program() -> None:
 
 def test_image_starts_the_sidecar_without_a_shell() -> None:
     dockerfile = (ROOT / "Dockerfile").read_text()
-    assert re.findall(r"^(?:ENTRYPOINT|CMD) .*$", dockerfile, re.MULTILINE) == ['ENTRYPOINT ["carp-sidecar"]', 'CMD ["run"]']
+    assert re.findall(r"^(?:ENTRYPOINT|CMD) .*$", dockerfile, re.MULTILINE) == [
+        'ENTRYPOINT ["carp-sidecar"]',
+        'CMD ["run"]',
+    ]

@@ -23,7 +23,11 @@ FAMILIES = pytest.mark.parametrize("family", [nft.NETDEV, nft.INET])
 
 def requests(kind, family):
     """The attributes of each request of this kind for the table of this family."""
-    return [dict(attributes(one.body[4:])) for one in messages(TRANSACTION) if one.kind & 0xFF == kind and one.body[0] == family]
+    return [
+        dict(attributes(one.body[4:]))
+        for one in messages(TRANSACTION)
+        if one.kind & 0xFF == kind and one.body[0] == family
+    ]
 
 
 @FAMILIES

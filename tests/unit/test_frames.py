@@ -9,7 +9,14 @@ from hypothesis import strategies as st
 
 from carp_protocol.errors import BadPacket
 from carp_sidecar.packets import frames
-from carp_sidecar.packets.frames import AdvertHeader, ArpReply, ArpRequest, NeighborAdvert, ReceivedAdvert, decode_frame_untrusted
+from carp_sidecar.packets.frames import (
+    AdvertHeader,
+    ArpReply,
+    ArpRequest,
+    NeighborAdvert,
+    ReceivedAdvert,
+    decode_frame_untrusted,
+)
 from vectors import pcap
 
 VMAC = "00:00:5e:00:01:07"
@@ -68,7 +75,9 @@ def test_an_ipv6_advert_has_every_field_in_its_place() -> None:
     assert frame[54:] == b"payload!"
 
 
-addresses = st.one_of(st.ip_addresses(v=4), st.ip_addresses(v=6, network="fe80::/10"), st.ip_addresses(v=6, network="2000::/3"))
+addresses = st.one_of(
+    st.ip_addresses(v=4), st.ip_addresses(v=6, network="fe80::/10"), st.ip_addresses(v=6, network="2000::/3")
+)
 
 
 @given(addresses, st.binary(max_size=300))
@@ -181,7 +190,11 @@ def rfc1071_fix(frame: bytes) -> int:
     return icmpv6_sum(cleared)
 
 
-@given(st.binary(max_size=200), st.sampled_from([ADVERT, ADVERT6, frames.gratuitous_arp_reply(MAC, "10.0.0.1"), b""]), st.data())
+@given(
+    st.binary(max_size=200),
+    st.sampled_from([ADVERT, ADVERT6, frames.gratuitous_arp_reply(MAC, "10.0.0.1"), b""]),
+    st.data(),
+)
 @example(b"", b"", None)
 def test_noise_raises_nothing_but_a_known_reason(noise: bytes, start: bytes, data: st.DataObject | None) -> None:
     kept = data.draw(st.integers(0, len(start))) if data else 0

@@ -64,7 +64,9 @@ class Host:
     def __init__(self, group: GroupConfig) -> None:
         loop = asyncio.get_running_loop()
         mac, alias = group.virtual_mac_address, DeviceAlias(STATE_DIR, "web", ArpSettings(0, 0)).alias
-        self.device = Link(index=5, name="carp7-2", mac=mac, up=True, running=True, kind="macvlan", alias=alias, parent=2)
+        self.device = Link(
+            index=5, name="carp7-2", mac=mac, up=True, running=True, kind="macvlan", alias=alias, parent=2
+        )
         self.snapshot = Links()
         self.snapshot.replace([ETH0, self.device], [OWN])
         self.asked: list[bytes] = []
@@ -74,7 +76,9 @@ class Host:
         self.refused = self.deaf = False
         self.errno = 0
         self.tasks: list[tuple[Task, Callable[[int], None] | None]] = []
-        taken = SimpleNamespace(submit=self.submit, run=lambda task, done=None: self.tasks.append((task, done)), snapshot=self.snapshot)
+        taken = SimpleNamespace(
+            submit=self.submit, run=lambda task, done=None: self.tasks.append((task, done)), snapshot=self.snapshot
+        )
         taken.after_tasks = partial(Netlink.after_tasks, taken)
         fence = SimpleNamespace(
             problem="",
@@ -114,7 +118,9 @@ class Host:
         self.runner: GroupRunner = GroupRunner(group, Identity(1, 1), cast(HostServices, services), {})
 
     def open_interface(self, _: Link) -> SimpleNamespace:
-        sockets = SimpleNamespace(send=self.send, send_unicast=lambda packet, _: self.send(packet), last_error="Permission denied")
+        sockets = SimpleNamespace(
+            send=self.send, send_unicast=lambda packet, _: self.send(packet), last_error="Permission denied"
+        )
         prober = SimpleNamespace(ask_address=lambda _: None)
         return SimpleNamespace(
             join=lambda *_, **__: not self.refused,
@@ -123,7 +129,10 @@ class Host:
             questions_changed=lambda: None,
             test_virtual_mac=lambda _, done: done(""),
             vhid_users=SimpleNamespace(
-                carrier_changed=lambda *_: None, has_listened=lambda *_: True, set_sending=lambda *_: None, user_of_mac=lambda *_: None
+                carrier_changed=lambda *_: None,
+                has_listened=lambda *_: True,
+                set_sending=lambda *_: None,
+                user_of_mac=lambda *_: None,
             ),
             sockets=sockets,
             prober=prober,
@@ -282,7 +291,9 @@ async def test_a_master_that_a_reload_sends_away_leaves_the_announcing_to_its_su
     assert not host.announcements()
 
 
-async def test_a_master_that_hears_a_better_one_answers_packets_a_little_longer(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_master_that_hears_a_better_one_answers_packets_a_little_longer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Its answers to ARP of just now may have taken a switch back; and what was on its way to it is not lost."""
     monkeypatch.setattr(ownership, "YIELDING_S", 0.02)
     host = Host(config(**COMPATIBLE, advskew=100))
@@ -398,7 +409,9 @@ async def test_a_kernel_without_macvlan_is_no_reason_to_wait_unless_the_user_wan
         assert host.runner.needs_restart(config(mac_address=MacAddress.VIRTUAL)) is (wanted is MacAddress.AUTO)
 
 
-async def test_the_network_is_tested_when_the_interface_has_a_carrier_and_an_address(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_network_is_tested_when_the_interface_has_a_carrier_and_an_address(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """At boot, both come after the interface. A network without IPv4 cannot be tested, so the group does not wait forever."""
     monkeypatch.setattr("carp_sidecar.group.mac_choice._ADDRESS_S", 0.05)
     for comes, chosen in ((True, MacAddress.VIRTUAL), (False, MacAddress.INTERFACE)):
@@ -462,7 +475,9 @@ async def test_after_a_pause_it_is_asked_again(monkeypatch: pytest.MonkeyPatch) 
     assert host.state() is State.MASTER
 
 
-async def test_addresses_that_the_kernel_did_not_remove_stay_silent_until_it_does(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_addresses_that_the_kernel_did_not_remove_stay_silent_until_it_does(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(ownership, "_REMOVE_AGAIN_S", 0.01)
     host = Host(config())
     await host.become_master()
@@ -516,15 +531,23 @@ async def test_of_two_members_with_one_rank_the_one_that_was_seen_last_is_meant(
     assert host.runner.engine.strict is not None
     for sender_id, seen_at in ((1, 10.0), (3, 30.0), (2, 20.0)):
         host.runner.engine.strict.peers[sender_id] = Peer(sender_id, 1, "10.0.0.2", seen_at, 100, 0, 0)
-    assert (host.runner.succession.peer_with(100), host.runner.succession.peer_with(50), host.runner.succession.peer_with(None)) == (
+    assert (
+        host.runner.succession.peer_with(100),
+        host.runner.succession.peer_with(50),
+        host.runner.succession.peer_with(None),
+    ) == (
         3,
         0,
         0,
     )
 
 
-@pytest.mark.parametrize("part, method", [("wire", "send"), ("wire", "bow_outs"), ("_reports", "note"), ("placement", "_furnish")])
-async def test_a_master_gives_up_its_addresses_although_a_part_keeps_failing_and_returns_later(monkeypatch, part, method):
+@pytest.mark.parametrize(
+    "part, method", [("wire", "send"), ("wire", "bow_outs"), ("_reports", "note"), ("placement", "_furnish")]
+)
+async def test_a_master_gives_up_its_addresses_although_a_part_keeps_failing_and_returns_later(
+    monkeypatch, part, method
+):
     monkeypatch.setattr("carp_sidecar.group.breaker._FIRST_PAUSE_S", 0.05)
     host = Host(config(advertisement_interval_s=1.0))
     host.runner.start()
@@ -548,7 +571,9 @@ async def test_no_announcement_has_the_virtual_mac_after_a_router_has_claimed_it
     host.errno = errno.ETIME
     host.runner.wire.announce_all()
     host.frames.clear()
-    host.runner.wire.interface.vhid_users.user_of_mac = lambda *_: SimpleNamespace(source="10.77.0.254", protocol="VRRP")
+    host.runner.wire.interface.vhid_users.user_of_mac = lambda *_: SimpleNamespace(
+        source="10.77.0.254", protocol="VRRP"
+    )
     host.runner.mac_taken()
     await asyncio.sleep(0.02)
     assert host.runner.plan.mac == ETH0.mac

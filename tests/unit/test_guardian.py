@@ -23,7 +23,9 @@ def supervised(sidecar: str, **constants: float) -> "subprocess.Popen[str]":
     """A guardian with other values for these constants, and Python code in the place of the sidecar."""
     imports = "import os, signal, sys, time\nfrom carp_sidecar.guardian import supervisor"
     code = f"{imports}\nvars(supervisor).update({constants})\nguardian = supervisor.supervise()\n{sidecar}"
-    return subprocess.Popen([sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, stderr=subprocess.PIPE, text=True)
+    return subprocess.Popen(
+        [sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, stderr=subprocess.PIPE, text=True
+    )
 
 
 def test_the_guardian_waits_for_a_successor_as_long_as_the_sidecar() -> None:
@@ -38,7 +40,10 @@ def test_a_sidecar_that_is_killed_in_the_middle_of_a_write_leaves_a_whole_versio
         if not pid:
             for number in range(1 << 20):
                 filling = bytes([number & 255]) * 500
-                orders.write([Cleanup(number, number, [("", filling)], (number, filling), [], filling, filling)] * (number % 50), filling)
+                orders.write(
+                    [Cleanup(number, number, [("", filling)], (number, filling), [], filling, filling)] * (number % 50),
+                    filling,
+                )
             os._exit(0)
         time.sleep(0.002 + trial / 5000)
         os.kill(pid, signal.SIGKILL)
@@ -113,7 +118,9 @@ threading.Thread(target=reload).start()
 supervise()
 sys.exit(7 if signal.sigtimedwait([signal.SIGHUP], 10) else 0)
 """
-    done = subprocess.run([sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, timeout=TIMEOUT_S, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, timeout=TIMEOUT_S, check=False
+    )
     assert done.returncode == 7
 
 
@@ -128,7 +135,9 @@ for _ in range(1024):
 supervise()
 sys.exit(7)
 """
-    done = subprocess.run([sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, timeout=TIMEOUT_S, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", code], env={"PYTHONPATH": str(SOURCES)}, timeout=TIMEOUT_S, check=False
+    )
     assert done.returncode == 7
 
 

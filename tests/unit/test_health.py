@@ -41,7 +41,9 @@ async def _attempt(check: HealthCheck) -> tuple[bool, str]:
 
 
 @asynccontextmanager
-async def server(answer: bytes | None, tls: ssl.SSLContext | None = None, seen: list[bytes] | None = None) -> AsyncIterator[int]:
+async def server(
+    answer: bytes | None, tls: ssl.SSLContext | None = None, seen: list[bytes] | None = None
+) -> AsyncIterator[int]:
     """A server on loopback that reads a request and answers; with None it never does."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -97,14 +99,21 @@ def check(action: Action, **fields: float) -> HealthCheck:
     return HealthCheck(name="web", action=action, timeout_s=fields.pop("timeout_s", DEADLINE_S), **fields)  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("status, passed", [(200, True), (204, True), (302, True), (399, True), (400, False), (503, False), (101, False)])
+@pytest.mark.parametrize(
+    "status, passed", [(200, True), (204, True), (302, True), (399, True), (400, False), (503, False), (101, False)]
+)
 async def test_http_status(status: int, passed: bool) -> None:
     async with server(f"HTTP/1.1 {status} Whatever\r\n\r\n".encode()) as port:
         assert await _attempt(check(HttpGet(port=port))) == (passed, f"HTTP status {status}")
-        assert await _attempt(check(HttpGet(port=port, statuses=(400, 503)))) == (status in (400, 503), f"HTTP status {status}")
+        assert await _attempt(check(HttpGet(port=port, statuses=(400, 503)))) == (
+            status in (400, 503),
+            f"HTTP status {status}",
+        )
 
 
-@pytest.mark.parametrize("answer", [b"SSH-2.0-OpenSSH_9\r\n", b"HTTP/1.1\r\n", b"x" * 100_000, b"HTTP/1.1 abc OK\r\n", b""])
+@pytest.mark.parametrize(
+    "answer", [b"SSH-2.0-OpenSSH_9\r\n", b"HTTP/1.1\r\n", b"x" * 100_000, b"HTTP/1.1 abc OK\r\n", b""]
+)
 async def test_an_answer_that_is_not_http(answer: bytes) -> None:
     async with server(answer) as port:
         passed, message = await _attempt(check(HttpGet(port=port), timeout_s=1.0 if not answer else DEADLINE_S))
@@ -155,9 +164,15 @@ async def test_an_answer_that_arrives_byte_by_byte() -> None:
 
 async def test_interim_answers_alone_do_not_pass() -> None:
     async with server(HINTS * 5000) as port:
-        assert await _attempt(check(HttpGet(port=port))) == (False, "more than 1000 interim answers (1xx), and no final one")
+        assert await _attempt(check(HttpGet(port=port))) == (
+            False,
+            "more than 1000 interim answers (1xx), and no final one",
+        )
     with server_in_a_thread(lambda connection: (connection.recv(4096), connection.sendall(HINTS))) as port:
-        assert await _attempt(check(HttpGet(port=port))) == (False, "the connection was closed before the final HTTP status")
+        assert await _attempt(check(HttpGet(port=port))) == (
+            False,
+            "the connection was closed before the final HTTP status",
+        )
 
 
 async def test_a_redirect_passes_and_is_not_followed() -> None:
@@ -182,7 +197,11 @@ async def test_a_name_that_does_not_resolve_fails_no_other_check(monkeypatch: py
     asyncio.get_running_loop().set_exception_handler(lambda _, context: problems.append(context["message"]))
     try:
         async with server(None) as port:
-            for action in (TcpSocket(host="far.example", port=port), HttpGet(host="far.example", port=port), Ping(host="far.example")) * 2:
+            for action in (
+                TcpSocket(host="far.example", port=port),
+                HttpGet(host="far.example", port=port),
+                Ping(host="far.example"),
+            ) * 2:
                 assert await _attempt(check(action, timeout_s=0.01)) == (False, "no answer within 0.01 s")
             assert await _attempt(check(TcpSocket(host="localhost", port=port))) == (True, "connected")
     finally:
@@ -266,7 +285,8 @@ async def test_a_check_can_ask_for_a_websocket() -> None:
 
 
 @pytest.mark.parametrize(
-    "host, header", [("::1", "[::1]:PORT"), ("fe80::1%eth0", "[fe80::1]:PORT"), ("bücher.example", "xn--bcher-kva.example:PORT")]
+    "host, header",
+    [("::1", "[::1]:PORT"), ("fe80::1%eth0", "[fe80::1]:PORT"), ("bücher.example", "xn--bcher-kva.example:PORT")],
 )
 async def test_the_default_host_header(monkeypatch: pytest.MonkeyPatch, host: str, header: str) -> None:
     resolve_to(monkeypatch, "127.0.0.1")
@@ -283,7 +303,9 @@ def silence_at(address: str, port: int) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("action", [TcpSocket, HttpGet])
-async def test_one_address_of_a_name_is_enough(monkeypatch: pytest.MonkeyPatch, action: type[TcpSocket | HttpGet]) -> None:
+async def test_one_address_of_a_name_is_enough(
+    monkeypatch: pytest.MonkeyPatch, action: type[TcpSocket | HttpGet]
+) -> None:
     resolve_to(monkeypatch, "127.0.0.2", "127.0.0.3", "127.0.0.1")
     async with server(OK) as port:
         with silence_at("127.0.0.2", port):
@@ -355,7 +377,9 @@ async def test_https_believes_any_certificate(tmp_path: Path) -> None:
         ("web.example", "backend.example", "backend.example"),
     ],
 )
-async def test_https_names_the_host_that_the_request_is_for(tmp_path: Path, host: str, given: str, name: str | None) -> None:
+async def test_https_names_the_host_that_the_request_is_for(
+    tmp_path: Path, host: str, given: str, name: str | None
+) -> None:
     """Ingress controllers end a handshake that names no host of theirs."""
     tls, asked = self_signed(tmp_path), list[str | None]()
 
@@ -372,7 +396,12 @@ async def test_https_names_the_host_that_the_request_is_for(tmp_path: Path, host
 
 @pytest.mark.needs("openssl")
 @pytest.mark.parametrize(
-    "key, cipher", [("ec", "ECDHE-ECDSA-AES128-SHA"), ("rsa:1024", "ECDHE-RSA-AES256-SHA"), ("rsa:1024", "ECDHE-RSA-AES128-GCM-SHA256")]
+    "key, cipher",
+    [
+        ("ec", "ECDHE-ECDSA-AES128-SHA"),
+        ("rsa:1024", "ECDHE-RSA-AES256-SHA"),
+        ("rsa:1024", "ECDHE-RSA-AES128-GCM-SHA256"),
+    ],
 )
 async def test_https_with_an_old_cipher_or_a_short_key(tmp_path: Path, key: str, cipher: str) -> None:
     tls = self_signed(tmp_path, key)
@@ -384,7 +413,9 @@ async def test_https_with_an_old_cipher_or_a_short_key(tmp_path: Path, key: str,
 
 async def test_https_goes_on_with_a_server_that_knows_no_secure_renegotiation() -> None:
     """OpenSSL cannot play such a server. So this one sends a hello without extensions, and then ends the handshake with an alert."""
-    hello = b"\x03\x03" + bytes(32) + b"\x00" + b"\xc0\x2f" + b"\x00"  # TLS 1.2, random, no session, cipher, no compression
+    hello = (
+        b"\x03\x03" + bytes(32) + b"\x00" + b"\xc0\x2f" + b"\x00"
+    )  # TLS 1.2, random, no session, cipher, no compression
     handshake = b"\x16\x03\x03" + struct.pack("!HI", len(hello) + 4, 2 << 24 | len(hello)) + hello
     access_denied = b"\x15\x03\x03\x00\x02\x02\x31"
 
@@ -450,7 +481,10 @@ async def test_tls_to_a_server_without_it() -> None:
 
 async def test_a_handshake_that_the_server_ends_has_a_message() -> None:
     with server_in_a_thread(lambda connection: connection.recv(4096)) as port:
-        assert await _attempt(check(HttpGet(port=port, scheme="HTTPS"))) == (False, "the connection was closed during the TLS handshake")
+        assert await _attempt(check(HttpGet(port=port, scheme="HTTPS"))) == (
+            False,
+            "the connection was closed during the TLS handshake",
+        )
 
 
 async def test_a_host_name_that_does_not_exist() -> None:
@@ -512,7 +546,10 @@ async def test_a_program_that_cannot_be_killed_fails_the_check_and_is_not_starte
     os.mkfifo(hung)
     probe = check(Exec(command=("/bin/sh", "-c", f"echo >> {runs}; read line < {hung}")), timeout_s=1.0)
     assert await _attempt(probe) == (False, "killed after 1 s")
-    assert await _attempt(probe) == (False, "not started again, because it was killed and has not ended; something that it uses hangs")
+    assert await _attempt(probe) == (
+        False,
+        "not started again, because it was killed and has not ended; something that it uses hangs",
+    )
     assert len(runs.read_text()) == 1
     server = os.open(hung, os.O_RDWR)
     try:
@@ -546,10 +583,15 @@ async def test_a_link_is_looked_at_when_it_changes() -> None:
     """The period is ten minutes."""
     links, changes = Links(), Changes()
     eth1 = Link(index=3, name="eth1", mac="02:00:00:00:00:01", up=True, running=True)
-    checker = await checker_with(changes, check(LinkUp(interface="eth1"), period_s=600.0, failure_threshold=1), links=links)
+    checker = await checker_with(
+        changes, check(LinkUp(interface="eth1"), period_s=600.0, failure_threshold=1), links=links
+    )
     try:
         assert await soon(changes.get()) == ("web", False, "there is no interface eth1")
-        for link, change in ((eth1, (True, "has a carrier")), (replace(eth1, running=False), (False, "has no carrier"))):
+        for link, change in (
+            (eth1, (True, "has a carrier")),
+            (replace(eth1, running=False), (False, "has no carrier")),
+        ):
             links.put_link(link)
             checker.links_changed()
             assert await soon(changes.get()) == ("web", *change)
@@ -563,7 +605,9 @@ async def test_a_link_is_looked_at_when_it_changes() -> None:
 
 
 async def checker_with(changes: Changes, *checks: HealthCheck, links: Links | None = None) -> HealthChecker:
-    checker = HealthChecker(links or Links(), lambda *change: changes.put_nowait(change), lambda: None, spread=lambda: 0.0)
+    checker = HealthChecker(
+        links or Links(), lambda *change: changes.put_nowait(change), lambda: None, spread=lambda: 0.0
+    )
     checker.update(checks)
     return checker
 
@@ -586,7 +630,9 @@ async def test_checker_reports_changes_and_shows_its_state(tmp_path: Path) -> No
     flag, changes = tmp_path / "up", Changes()
     action = Exec(command=("/usr/bin/test", "-e", str(flag)))
     checker = await checker_with(changes, check(action, period_s=0.02, success_threshold=2, failure_threshold=2))
-    assert checker.snapshot() == [{"name": "web", "passing": None, "message": "not checked yet", "http_status": 0, "consecutive": 0}]
+    assert checker.snapshot() == [
+        {"name": "web", "passing": None, "message": "not checked yet", "http_status": 0, "consecutive": 0}
+    ]
     assert checker.standings()[0][1] is Standing.UNKNOWN
     try:
         assert await soon(changes.get()) == ("web", False, "exit code 1")
@@ -617,12 +663,17 @@ async def test_update_keeps_unchanged_checks_and_restarts_changed_ones() -> None
     changes = Changes()
     kept = HealthCheck(name="kept", action=Exec(command=("/bin/true",)), period_s=600.0, timeout_s=DEADLINE_S)
     old = HealthCheck(name="changed", action=Exec(command=("/bin/true",)), period_s=600.0, timeout_s=DEADLINE_S)
-    new = HealthCheck(name="changed", action=Exec(command=("/bin/false",)), period_s=600.0, timeout_s=DEADLINE_S, failure_threshold=1)
+    new = HealthCheck(
+        name="changed", action=Exec(command=("/bin/false",)), period_s=600.0, timeout_s=DEADLINE_S, failure_threshold=1
+    )
     checker = await checker_with(changes, kept, old)
     try:
         assert {(await soon(changes.get()))[:2], (await soon(changes.get()))[:2]} == {("kept", True), ("changed", True)}
         checker.update((new, kept))
-        assert [(state["name"], state["passing"]) for state in checker.snapshot()] == [("changed", None), ("kept", True)]
+        assert [(state["name"], state["passing"]) for state in checker.snapshot()] == [
+            ("changed", None),
+            ("kept", True),
+        ]
         assert [standing for _, standing in checker.standings()] == [Standing.PASSING] * 2, "the last result counts"
         assert (await soon(changes.get()))[:2] == ("changed", False)
         assert changes.empty()
@@ -645,7 +696,9 @@ async def test_an_internal_error_fails_a_check_which_is_then_tried_again(monkeyp
     results = iter([1, 0])
     monkeypatch.setattr("carp_sidecar.group.health._link_up", lambda *_: (bool(1 / next(results, 1)), "has a carrier"))
     changes = Changes()
-    checker = await checker_with(changes, check(LinkUp(interface="eth0"), period_s=0.01, success_threshold=1, failure_threshold=1))
+    checker = await checker_with(
+        changes, check(LinkUp(interface="eth0"), period_s=0.01, success_threshold=1, failure_threshold=1)
+    )
     try:
         seen = [await soon(changes.get()) for _ in range(3)]
     finally:

@@ -115,9 +115,15 @@ async def test_groups_do_not_wait_for_each_other(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "script, words",
-    [("echo one; echo two; exit 7", ("exit code 7", "two")), ("exit 0", ("hook ran",)), ("kill -TERM $$", ("ended by SIGTERM",))],
+    [
+        ("echo one; echo two; exit 7", ("exit code 7", "two")),
+        ("exit 0", ("hook ran",)),
+        ("kill -TERM $$", ("ended by SIGTERM",)),
+    ],
 )
-async def test_the_end_of_a_hook_is_logged(script: str, words: tuple[str, ...], caplog: pytest.LogCaptureFixture) -> None:
+async def test_the_end_of_a_hook_is_logged(
+    script: str, words: tuple[str, ...], caplog: pytest.LogCaptureFixture
+) -> None:
     caplog.set_level(logging.INFO)
     runner = HookRunner()
     runner.fire(("/bin/sh", "-c", script), transition())
@@ -136,7 +142,9 @@ async def test_a_missing_hook_is_a_log_line(caplog: pytest.LogCaptureFixture) ->
     assert "/nonexistent/hook: not found" in record.__dict__["fields"]["output"]
 
 
-async def test_a_hook_that_hangs_is_killed_and_leaves_no_zombie(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_hook_that_hangs_is_killed_and_leaves_no_zombie(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     pid_file = tmp_path / "pid"
     runner = HookRunner(timeout_s=1.0)
     runner.fire(("/bin/sh", "-c", f"echo $$ > {pid_file}; sleep 300"), transition())

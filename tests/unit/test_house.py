@@ -48,7 +48,9 @@ def short(path: Path) -> str:
 
 @pytest.mark.parametrize("folder", ["operator", "sidecar"])
 def test_program_folders_are_not_packages(folder: str) -> None:
-    assert not (ROOT / folder / "__init__.py").exists(), f"{folder}/__init__.py breaks Python: a package {folder} hides the standard one"
+    assert not (ROOT / folder / "__init__.py").exists(), (
+        f"{folder}/__init__.py breaks Python: a package {folder} hides the standard one"
+    )
 
 
 def test_tests_are_not_packages() -> None:
@@ -123,7 +125,16 @@ def test_a_closure_holds_all_that_its_packages_require(entries: str) -> None:
 
 
 def test_a_closure_is_of_entries_of_the_lock_and_holds_nothing_of_development() -> None:
-    assert {"kopf", "kubernetes", "cryptography", "click", "rich", "pyyaml", "pyroute2", "prometheus-client"} <= names_in(RUNTIME)
+    assert {
+        "kopf",
+        "kubernetes",
+        "cryptography",
+        "click",
+        "rich",
+        "pyyaml",
+        "pyroute2",
+        "prometheus-client",
+    } <= names_in(RUNTIME)
     assert not names_in(RUNTIME) & (roots(PYPROJECT, ["dev"]) - roots(PYPROJECT, ["operator"]))
     assert not names_in(RUNTIME) & names_in(BACKEND)
     for entry in re.split(r"^(?=[a-z])", RUNTIME + BACKEND, flags=re.MULTILINE):
@@ -167,7 +178,9 @@ def test_readers_of_network_bytes_say_so() -> None:
         f"{short(path)}: {node.name}"
         for path in sorted((ROOT / "sidecar" / "carp_protocol").rglob("*.py"))
         for node in ast.walk(tree(path))
-        if isinstance(node, ast.FunctionDef) and re.match(r"_?(decode|unpack)", node.name) and not node.name.endswith("_untrusted")
+        if isinstance(node, ast.FunctionDef)
+        and re.match(r"_?(decode|unpack)", node.name)
+        and not node.name.endswith("_untrusted")
     ]
     assert not suspects
 

@@ -28,7 +28,9 @@ def checked(text):
     """The first group. In ``text``, a semicolon ends a line, and ! marks exactly the lines that the import lists."""
     text = text.replace(";", "\n")
     groups, left = translate(text)
-    assert {number for number, _ in left} == {number for number, line in enumerate(text.split("\n"), 1) if line.endswith("!")}
+    assert {number for number, _ in left} == {
+        number for number, line in enumerate(text.split("\n"), 1) if line.endswith("!")
+    }
     return groups[0]
 
 
@@ -43,7 +45,10 @@ def checked(text):
         ("nopreempt;preempt", PREEMPTS),
         ("strict_mode;preempt_delay 9 !", PREEMPTS),
         ("strict_mode;state MASTER;priority 9;nopreempt", {"preemption": {"enabled": False}}),
-        ("state MASTER;priority 9;nopreempt;authentication {;auth_type AH;auth_pass a;}", {"preemption": {"enabled": False}}),
+        (
+            "state MASTER;priority 9;nopreempt;authentication {;auth_type AH;auth_pass a;}",
+            {"preemption": {"enabled": False}},
+        ),
         ("accept !;strict_mode", {"host_ports": "Closed"}),
         ("no_accept;strict_mode off", {"host_ports": "Closed"}),
         ("accept;strict_mode;version 3", {"host_ports": None}),
@@ -51,13 +56,19 @@ def checked(text):
         ("virtual_ipaddress { fd77::9 } !", {"addresses": ["10.77.0.100/24"]}),
         ("virtual_ipaddress { 10.77.0.9/255.0.0.0 } !", {"addresses": ["10.77.0.100/24"]}),
         ("virtual_ipaddress 10.77.0.9 !", {"addresses": ["10.77.0.100/24"]}),
-        ("virtual_ipaddress_excluded { fd77::9 preferred_lft forever } !", {"addresses": ["10.77.0.100/24", "fd77::9"]}),
+        (
+            "virtual_ipaddress_excluded { fd77::9 preferred_lft forever } !",
+            {"addresses": ["10.77.0.100/24", "fd77::9"]},
+        ),
         ("virtual_ipaddress { 10.78.0.9 dev eth1 };dont_track_primary !", {"ignore_carrier": True}),
         ("virtual_routes { inet6 default dev gw no_track }", {"routes": ["::/0 dev gw"]}),
         ("virtual_routes { 10.9.0.0/16 dev eth0 proto 9 } !", {"routes": ["10.9.0.0/16"]}),
         ("virtual_rules { fwmark 1 inet6 table 2 } !", {"rules": None}),
         ("virtual_rules { from 10.9.0.0/16 table 2 } !", {"rules": ["from 10.9.0.0/16 table 2"]}),
-        ("unicast_peer {;10.77.0.2 min_ttl 9 !;fd77::2 !;}", {"peers": {"mode": "Unicast", "addresses": ["10.77.0.2"]}}),
+        (
+            "unicast_peer {;10.77.0.2 min_ttl 9 !;fd77::2 !;}",
+            {"peers": {"mode": "Unicast", "addresses": ["10.77.0.2"]}},
+        ),
         ("use_vmac vip 02:00:00:00:00:09 !", {"mac_address": "Virtual"}),
         ("down_timer_adverts 9 !;track_src_ip !;mcast_dst_ip 224.0.0.9 !;garp_master_refresh 5 !", {}),
         ("down_timer_adverts 3;garp_master_refresh 60", {}),
@@ -101,7 +112,9 @@ def test_a_weight_counts_where_it_counts_in_keepalived(text, priority, demotions
     assert (group["priority"], [check["demotion"] for check in group.get("health_checks", [])]) == (priority, demotions)
 
 
-@pytest.mark.parametrize("script, command", [("/bin/a b", ["/bin/a"]), ('"a | b"', ["a", "|", "b"]), ('"kill -0 7"', ["kill", "-0", "7"])])
+@pytest.mark.parametrize(
+    "script, command", [("/bin/a b", ["/bin/a"]), ('"a | b"', ["a", "|", "b"]), ('"kill -0 7"', ["kill", "-0", "7"])]
+)
 def test_a_command_that_does_not_do_what_it_seems_to_is_listed(script, command):
     group = checked(f"vrrp_script up {{;script {script} !;}};" + web("track_script { up }"))
     assert group["health_checks"][0]["exec"] == {"command": command}
@@ -109,7 +122,9 @@ def test_a_command_that_does_not_do_what_it_seems_to_is_listed(script, command):
 
 @pytest.mark.parametrize("text", ["gateway #2", "a;; b) c", "$(id) `id` $1", "* ~ > x", "шлюз 网关", "a\u202eb"])
 def test_the_arguments_of_a_script_stay_text(text, tmp_path):
-    [group], _ = translate(INSTANCE.replace("web", f'"{text}"') + f'notify_master "/bin/echo {text}"\nnotify echo\nnotify_stop done\n}}')
+    [group], _ = translate(
+        INSTANCE.replace("web", f'"{text}"') + f'notify_master "/bin/echo {text}"\nnotify echo\nnotify_stop done\n}}'
+    )
     command = [*group["hook"], "web", "51", "eth0", "BACKUP", "MASTER", "nobody-there"]
     said = subprocess.run(command, capture_output=True, text=True, timeout=10, check=True, cwd=tmp_path).stdout
     assert said == f"{text}\nINSTANCE {text} MASTER 100\n"
@@ -121,7 +136,9 @@ def numbered(number):
 
 
 def test_sync_groups_with_names_in_another_script_stay_apart():
-    text = "vrrp_sync_group 东 { group { v0 v1 } }\nvrrp_sync_group 西 { group { v2 v3 } }\n" + "".join(map(numbered, range(4)))
+    text = "vrrp_sync_group 东 { group { v0 v1 } }\nvrrp_sync_group 西 { group { v2 v3 } }\n" + "".join(
+        map(numbered, range(4))
+    )
     assert [group["sync_group"] for group in translate(text)[0]] == ["unnamed", "unnamed", "unnamed-2", "unnamed-2"]
 
 

@@ -21,7 +21,13 @@ LINK = {"name": "link-eth1", "link": {"interface": "eth1"}}
 
 def tree(text: str, host: str = "main", **files: str) -> list[Any]:
     """The statements as lists of words, each with the list of its block."""
-    lines = expand("/etc/keepalived.conf", text, host=host, read_files=lambda path: [(path, files[path.rpartition("/")[2]])], unread=[])
+    lines = expand(
+        "/etc/keepalived.conf",
+        text,
+        host=host,
+        read_files=lambda path: [(path, files[path.rpartition("/")[2]])],
+        unread=[],
+    )
     statements, unmatched = parse(lines)
     assert not unmatched
     return [shape(statement) for statement in statements]
@@ -51,7 +57,10 @@ def translate(text: str) -> tuple[list[dict[str, Any]], list[tuple[int, str]]]:
         ("$UNKNOWN", ["$UNKNOWN"]),
         ("$IF=@main\n$IF a\n$IF=@other\n$IF b", ["a"]),
         ("$B= \\\n  v V${N} { \\\n  @main p 1 \\\n  }\n$N=0\n$B\n$N=1\n$B", [{"v V0": ["p 1"]}, {"v V1": ["p 1"]}]),
-        ("~SEQ(I, 3) a$I\n~SEQ(I, 4, -2, 0) ${I}\n~SEQx(J, 9, 11) ${J}", ["a1", "a2", "a3", "4", "2", "0", "9", "a", "b"]),
+        (
+            "~SEQ(I, 3) a$I\n~SEQ(I, 4, -2, 0) ${I}\n~SEQx(J, 9, 11) ${J}",
+            ["a1", "a2", "a3", "4", "2", "0", "9", "a", "b"],
+        ),
         ("~LST({A, B}, {1,2},{3}) ~LST(C, x, y) ${A}-${B}${C}", ["1-2x", "1-2y", "3-x", "3-y"]),
         ("a\ninclude conf.d/b\nc", ["a", "in b", "c"]),
     ],
@@ -104,14 +113,23 @@ def test_defaults_of_keepalived_are_written_out() -> None:
         ("version 3\nadvert_int 0.25", {"advertisement_interval": "250ms"}),
         ("dont_track_primary", {"ignore_carrier": True}),
         ("strict_mode", {"host_ports": "Closed"}),
-        ("unicast_src_ip 10.77.0.1\nunicast_peer { 10.77.0.1\n10.77.0.2/24 }", {"peers": {"mode": "Unicast", "addresses": ["10.77.0.2"]}}),
-        ("virtual_routes { src 10.77.0.100 to 0.0.0.0/0 gw 10.77.0.9 no_track }", {"routes": ["default via 10.77.0.9 src 10.77.0.100"]}),
+        (
+            "unicast_src_ip 10.77.0.1\nunicast_peer { 10.77.0.1\n10.77.0.2/24 }",
+            {"peers": {"mode": "Unicast", "addresses": ["10.77.0.2"]}},
+        ),
+        (
+            "virtual_routes { src 10.77.0.100 to 0.0.0.0/0 gw 10.77.0.9 no_track }",
+            {"routes": ["default via 10.77.0.9 src 10.77.0.100"]},
+        ),
         ("virtual_rules { from 10.78.0.0/24 table 2 priority 9 }", {"rules": ["from 10.78.0.0/24 table 2 priority 9"]}),
         (
             "track_interface { eth0\neth1 }",
             {"health_checks": [{"name": "link-eth1", "link": {"interface": "eth1"}, "demotion": "Exclude"}]},
         ),
-        ("track_interface { eth1 weight -99 }", {"health_checks": [{"name": "link-eth1", "link": {"interface": "eth1"}, "demotion": 99}]}),
+        (
+            "track_interface { eth1 weight -99 }",
+            {"health_checks": [{"name": "link-eth1", "link": {"interface": "eth1"}, "demotion": 99}]},
+        ),
     ],
 )
 def test_a_statement_has_a_counterpart(statement: str, expected: dict[str, Any]) -> None:
@@ -129,7 +147,10 @@ def test_a_statement_has_a_counterpart(statement: str, expected: dict[str, Any])
         ('"curl http://a/?b=1&c=*"', {"exec": {"command": ["curl", "http://a/?b=1&c=*"]}}),
         ("'awk {exit} /run/a'", {"exec": {"command": ["awk", "{exit}", "/run/a"]}}),
         ('"killall -0 haproxy"', {"exec": {"command": ["pgrep", "-x", "haproxy"]}}),
-        ("\"/bin/sh -c 'kill -0 `cat /run/a.pid`'\"", {"exec": {"command": ["/bin/sh", "-c", "test -d /proc/`cat /run/a.pid`/task"]}}),
+        (
+            "\"/bin/sh -c 'kill -0 `cat /run/a.pid`'\"",
+            {"exec": {"command": ["/bin/sh", "-c", "test -d /proc/`cat /run/a.pid`/task"]}},
+        ),
         ("\"/bin/sh -c 'ss -ltn | grep :80'\"", {"exec": {"command": ["/bin/sh", "-c", "ss -ltn | grep :80"]}}),
         ('"/bin/ping -c 1 -W1 10.77.0.9"', {"ping": {"host": "10.77.0.9"}}),
         ("\"bash -c '</dev/tcp/127.0.0.1/80'\"", {"tcp_socket": {"host": "127.0.0.1", "port": 80}}),
@@ -144,9 +165,7 @@ def test_a_script_becomes_a_health_check(script: str, action: dict[str, Any]) ->
 
 
 def test_a_hook_calls_the_scripts_as_keepalived_does(tmp_path: Path) -> None:
-    scripts = (
-        'notify "echo any"\nnotify_master "echo \'to master\'"\nnotify_stop "echo stopped"\nnotify_master_rx_lower_pri "echo rival"\n}\n'
-    )
+    scripts = 'notify "echo any"\nnotify_master "echo \'to master\'"\nnotify_stop "echo stopped"\nnotify_master_rx_lower_pri "echo rival"\n}\n'
     [group], left = translate(INSTANCE + scripts)
     assert not left
 
@@ -172,7 +191,9 @@ def test_a_script_of_another_user_is_translated_and_reported() -> None:
 def test_addresses_on_other_interfaces_become_groups_that_fail_together() -> None:
     more = "virtual_ipaddress_excluded {\n10.78.0.1/24 dev eth1 label eth1:1\n10.79.0.1/24 dev eth2 noprefixroute\n}\n"
     more += "virtual_routes { default via 10.78.0.9 }\n}\n"
-    groups, left = translate(INSTANCE + more + INSTANCE.replace("web", "mail").replace("51", "52").replace("100", "101") + "}")
+    groups, left = translate(
+        INSTANCE + more + INSTANCE.replace("web", "mail").replace("51", "52").replace("100", "101") + "}"
+    )
     assert not left
     assert [(group["name"], group["vhid"], group["interface"]) for group in groups] == [
         ("web", 51, "eth0"), ("web-eth1", 53, "eth1"), ("web-eth2", 54, "eth2"), ("mail", 52, "eth0"),
@@ -195,7 +216,9 @@ def test_the_device_of_the_virtual_mac_is_not_an_interface_of_its_own(statement:
 
 def test_an_address_that_is_on_two_interfaces_is_reported() -> None:
     """keepalived allows this for link-local addresses. A sidecar has each address only once."""
-    [group], left = translate(INSTANCE + "virtual_ipaddress_excluded {\nfe80::1/64\nfe80::1/64\nfe80::1/64 dev eth1\n}\n}")
+    [group], left = translate(
+        INSTANCE + "virtual_ipaddress_excluded {\nfe80::1/64\nfe80::1/64\nfe80::1/64 dev eth1\n}\n}"
+    )
     assert group["addresses"] == ["10.77.0.100/24", "fe80::1/64"]
     assert left == [(8, "virtual_ipaddress_excluded")]
 
@@ -205,7 +228,10 @@ def test_the_members_of_a_sync_group_have_one_priority_and_one_hook() -> None:
     sync = 'vrrp_sync_group both {\ngroup { web mail }\nnotify_master "echo both"\n}\n'
     groups, left = translate(f"{sync}{INSTANCE}priority 150\n}}\n{second}priority 90\n}}")
     assert left == [(15, "priority")]
-    assert [(group["sync_group"], group["priority"], "hook" in group) for group in groups] == [("both", 150, True), ("both", 150, False)]
+    assert [(group["sync_group"], group["priority"], "hook" in group) for group in groups] == [
+        ("both", 150, True),
+        ("both", 150, False),
+    ]
 
 
 @pytest.mark.parametrize("path", CONFIGURATIONS, ids=lambda path: path.stem)
@@ -226,14 +252,31 @@ def test_a_server_keeps_its_checks():
     queue, spooler = group["health_checks"]
     assert (group["vhid"], group["priority"], group["addresses"]) == (63, 140, ["192.0.2.63/26"])
     assert queue.pop("exec") == {"command": ["/opt/print/probe", "--queue", "first floor"]}
-    assert queue == {"name": "queue", "period": "4s", "timeout": "3s", "success_threshold": 2, "failure_threshold": 5, "demotion": 35}
+    assert queue == {
+        "name": "queue",
+        "period": "4s",
+        "timeout": "3s",
+        "success_threshold": 2,
+        "failure_threshold": 5,
+        "demotion": 35,
+    }
     assert spooler.pop("exec") == {"command": ["pgrep", "-x", "cupsd"]}
-    assert spooler == {"name": "spooler", "period": "1s", "success_threshold": 2, "failure_threshold": 4, "demotion": 45}
+    assert spooler == {
+        "name": "spooler",
+        "period": "1s",
+        "success_threshold": 2,
+        "failure_threshold": 4,
+        "demotion": 45,
+    }
 
 
 def test_a_router_keeps_what_has_a_counterpart():
     uplink, library = groups_of("campus-router.conf")
-    assert (uplink["addresses"], uplink["routes"], uplink["host_ports"]) == (["198.51.100.2/28"], ["10.91.0.0/16"], "Closed")
+    assert (uplink["addresses"], uplink["routes"], uplink["host_ports"]) == (
+        ["198.51.100.2/28"],
+        ["10.91.0.0/16"],
+        "Closed",
+    )
     assert (library["addresses"], library["interface"]) == (["2001:db8:18::1/64"], "copper0")
     assert uplink["sync_group"] == library["sync_group"] == "campus"
 
@@ -279,7 +322,13 @@ def test_the_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
     assert f"{old}:2: virtual_server: kubecarp does not balance load" in err
     assert "hunter2" not in err + new.read_text()
 
-    for arguments in ([str(tmp_path / "missing")], [str(tmp_path)], ["/dev/zero"], [str(new)], [str(old), "-o", str(tmp_path)]):
+    for arguments in (
+        [str(tmp_path / "missing")],
+        [str(tmp_path)],
+        ["/dev/zero"],
+        [str(new)],
+        [str(old), "-o", str(tmp_path)],
+    ):
         assert main(["import", *arguments]) == 2
         assert capsys.readouterr().err.startswith("carp-sidecar: /")
 

@@ -108,7 +108,14 @@ class Claim(NamedTuple):
 
 
 def compile_c(*options: str, text: str) -> str:
-    done = subprocess.run(["cc", "-x", "c", "-", *options], input=INCLUDES + text, capture_output=True, text=True, timeout=120, check=False)
+    done = subprocess.run(
+        ["cc", "-x", "c", "-", *options],
+        input=INCLUDES + text,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout
 

@@ -18,7 +18,9 @@ from carp_sidecar.packets import sockets
 
 
 def message(kind, fixed, attributes):
-    body = fixed + b"".join(struct.pack("=HH", 4 + len(data), key) + data + bytes(-len(data) % 4) for key, data in attributes.items())
+    body = fixed + b"".join(
+        struct.pack("=HH", 4 + len(data), key) + data + bytes(-len(data) % 4) for key, data in attributes.items()
+    )
     return struct.pack("=IHHII", 16 + len(body), kind, 0, 0, 0) + body
 
 
@@ -70,7 +72,9 @@ def test_a_kernel_without_ipv6_is_not_asked_for_such_a_socket(monkeypatch):
 
 
 def group(name, address, **settings):
-    return GroupConfig(name=name, vhid=1, addresses=(ip_address(address),), authentication=Authentication(key=bytes(32)), **settings)
+    return GroupConfig(
+        name=name, vhid=1, addresses=(ip_address(address),), authentication=Authentication(key=bytes(32)), **settings
+    )
 
 
 GROUPS = [
@@ -105,7 +109,9 @@ def test_a_link_concerns_groups_by_what_it_is_and_by_what_it_was(fields, names):
     assert concerned(links.put_link(POD), links) == names
 
 
-@pytest.mark.parametrize("text, prefix, names", [("fe80::1", 64, set()), ("10.2.0.1", 24, {"by-subnet"}), ("fd00::1", 64, {"routed"})])
+@pytest.mark.parametrize(
+    "text, prefix, names", [("fe80::1", 64, set()), ("10.2.0.1", 24, {"by-subnet"}), ("fd00::1", 64, {"routed"})]
+)
 def test_a_subnet_concerns_the_groups_in_it(text, prefix, names):
     links, address = Links(), Address(index=POD.index, address=text, prefix=prefix, family=ip_address(text).version)
     links.put_link(POD)

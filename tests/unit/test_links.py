@@ -87,7 +87,10 @@ def test_pages_that_sources_name_exist() -> None:
         named |= {(short(file), path, anchor) for path, anchor in paths}
     assert len(named) > 20, "the pattern finds what sources name"
     assert sorted((file, path) for file, path, _ in named if not (ROOT / path).exists()) == []
-    assert sorted((file, path, anchor) for file, path, anchor in named if anchor and anchor not in anchors(ROOT / path)) == []
+    assert (
+        sorted((file, path, anchor) for file, path, anchor in named if anchor and anchor not in anchors(ROOT / path))
+        == []
+    )
 
 
 def sections_read(source: Path) -> Iterator[list[str]]:
@@ -98,13 +101,19 @@ def sections_read(source: Path) -> Iterator[list[str]]:
         if isinstance(call, ast.Call) and ast.unparse(call.func).endswith("code_blocks"):
             arguments = [constants.get(ast.unparse(argument), argument) for argument in call.args]
             plain = all(isinstance(argument, ast.Constant) for argument in arguments)
-            assert plain, f"{short(source)}:{call.lineno}: give page and heading as plain strings, so that they can be checked"
+            assert plain, (
+                f"{short(source)}:{call.lineno}: give page and heading as plain strings, so that they can be checked"
+            )
             yield [ast.literal_eval(argument) for argument in arguments]
 
 
 def test_sections_that_tests_read_have_code() -> None:
     """Some of these tests run only before a release."""
-    readers = [file for file in ROOT.glob("tests/**/*.py") if "code_blocks(" in file.read_text() and not file.samefile(__file__)]
+    readers = [
+        file
+        for file in ROOT.glob("tests/**/*.py")
+        if "code_blocks(" in file.read_text() and not file.samefile(__file__)
+    ]
     sections = [section for file in readers for section in sections_read(file)]
     assert len(sections) > 10, "the calls are found"
     assert [section for section in sections if not code_blocks(*section)] == []
@@ -137,10 +146,14 @@ def test_tests_that_pages_name_exist() -> None:
     named = {
         (short(page), path, test)
         for page in PAGES
-        for path, test in re.findall(r"`(?:tests/)?([a-z_/]+/test_[a-z_0-9]+\.py)(?:::(test_[a-z_0-9]+))?`", page.read_text())
+        for path, test in re.findall(
+            r"`(?:tests/)?([a-z_/]+/test_[a-z_0-9]+\.py)(?:::(test_[a-z_0-9]+))?`", page.read_text()
+        )
     }
     assert named, "the pattern finds what pages name"
     sources = {path: (ROOT / "tests" / path) for _, path, _ in named}
     texts = {path: file.read_text() if file.exists() else "" for path, file in sources.items()}
-    missing = [one for one in sorted(named) if not (re.search(rf"def {one[2]}\(", texts[one[1]]) if one[2] else texts[one[1]])]
+    missing = [
+        one for one in sorted(named) if not (re.search(rf"def {one[2]}\(", texts[one[1]]) if one[2] else texts[one[1]])
+    ]
     assert missing == []

@@ -43,7 +43,9 @@ def written(log_format: str, level: str, *, terminal: bool = False, **fields: ob
 
 
 def test_json_has_stable_keys() -> None:
-    line = json.loads(written("json", "info", group="intranet", vhid=1, interface=None, from_="BACKUP", to="MASTER", reason="started"))
+    line = json.loads(
+        written("json", "info", group="intranet", vhid=1, interface=None, from_="BACKUP", to="MASTER", reason="started")
+    )
     assert line.pop("time").endswith("Z")
     assert line == {
         "level": "warning",
@@ -161,7 +163,9 @@ def test_an_unloggable_record_is_a_line() -> None:
         ({"event": "link", "group": "a", "state": "up"}, logging.INFO),
     ],
 )
-def test_changes_are_as_loud_as_they_matter(change: dict[str, object], level: int, caplog: pytest.LogCaptureFixture) -> None:
+def test_changes_are_as_loud_as_they_matter(
+    change: dict[str, object], level: int, caplog: pytest.LogCaptureFixture
+) -> None:
     caplog.set_level(logging.DEBUG)
     log_change(LOGGER, change)
     [record] = caplog.records

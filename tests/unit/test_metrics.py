@@ -24,11 +24,15 @@ def full_status() -> dict[str, object]:
         {"name": "web", "passing": True, "message": "", "consecutive": 1},
         {"name": "dns", "passing": None, "message": "", "consecutive": 0},
     ]
-    master = group_status("uplink", state="MASTER", master={"source": "10.0.0.1", "local": True, "advert_age_s": 0.0}, interface=None)
+    master = group_status(
+        "uplink", state="MASTER", master={"source": "10.0.0.1", "local": True, "advert_age_s": 0.0}, interface=None
+    )
     return status_document(group_status(health_checks=checks), master)
 
 
-def samples(status: dict[str, object], measurements: Measurements | None = None) -> dict[tuple[str, frozenset[tuple[str, str]]], float]:
+def samples(
+    status: dict[str, object], measurements: Measurements | None = None
+) -> dict[tuple[str, frozenset[tuple[str, str]]], float]:
     text = render(status, measurements or Measurements())[0].decode()
     return {
         (sample.name, frozenset(sample.labels.items())): sample.value
@@ -47,7 +51,9 @@ def test_values() -> None:
     assert got[key("carp_state", group="intranet", state="MASTER")] == 0
     assert got[key("carp_state", group="uplink", state="MASTER")] == 1
     assert got[key("carp_transitions_total", group="intranet", reason="started")] == 1
-    assert got[key("carp_transitions_total", group="intranet", reason="stalled")] == 0, "or an alert would miss the first one"
+    assert got[key("carp_transitions_total", group="intranet", reason="stalled")] == 0, (
+        "or an alert would miss the first one"
+    )
     assert got[key("carp_packets_rejected_total", group="intranet", reason="bad-digest")] == 2
     assert got[key("carp_advertisements_received_total", group="intranet")] == 7
     assert got[key("carp_address_held", group="intranet", address="172.27.27.13")] == 0
@@ -62,7 +68,9 @@ def test_the_age_of_an_advert_is_about_another_master() -> None:
     got = samples(full_status())
     assert got[key("carp_last_advert_age_seconds", group="intranet")] == 0.1
     assert key("carp_last_advert_age_seconds", group="uplink") not in got
-    assert key("carp_last_advert_age_seconds", group="intranet") not in samples(status_document(group_status(master=None)))
+    assert key("carp_last_advert_age_seconds", group="intranet") not in samples(
+        status_document(group_status(master=None))
+    )
 
 
 def test_histograms() -> None:
@@ -79,9 +87,13 @@ def test_histograms() -> None:
     assert got[key("carp_loop_lateness_seconds_bucket", le="2.5")] == 1
     assert got[key("carp_loop_lateness_seconds_bucket", le="+Inf")] == 2
     assert got[key("carp_loop_lateness_seconds_sum")] == pytest.approx(99.0004)
-    assert got[key("carp_takeover_seconds_bucket", group="intranet", le="0.001")] == 1, "an upper bound belongs to its bucket"
+    assert got[key("carp_takeover_seconds_bucket", group="intranet", le="0.001")] == 1, (
+        "an upper bound belongs to its bucket"
+    )
     assert key("carp_takeover_seconds_count", group="gone") not in got
-    assert [got[key("carp_takeover_step_seconds_count", step=step)] for step in ("decision", "addresses", "announcement")] == [1, 0, 0]
+    assert [
+        got[key("carp_takeover_step_seconds_count", step=step)] for step in ("decision", "addresses", "announcement")
+    ] == [1, 0, 0]
     assert got[key("carp_takeover_step_seconds_sum", step="decision")] == pytest.approx(0.02)
 
 
@@ -121,7 +133,8 @@ def operator_page() -> str:
 
 
 @pytest.mark.parametrize(
-    "prefix, exposition", [("carp_agent_", agent_page), ("carp_operator_", operator_page), ("carp_(?!agent_|operator_)", sidecar_page)]
+    "prefix, exposition",
+    [("carp_agent_", agent_page), ("carp_operator_", operator_page), ("carp_(?!agent_|operator_)", sidecar_page)],
 )
 def test_documentation_lists_exactly_the_metrics(prefix: str, exposition: Callable[[], str]) -> None:
     types = re.findall(r"^# TYPE (carp_\w+) (\w+)$", exposition(), re.MULTILINE)

@@ -19,7 +19,9 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def run(script):
     """The output of a new program that takes warnings for errors."""
-    done = subprocess.run([sys.executable, "-W", "error", "-c", script], capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run(
+        [sys.executable, "-W", "error", "-c", script], capture_output=True, text=True, timeout=60, check=False
+    )
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout.strip()
 
@@ -58,7 +60,9 @@ def test_a_patch_of_the_old_module_reaches_the_new_one():
 def test_an_old_name_is_logged_with_its_place(caplog):
     with caplog.at_level(logging.INFO, "carp_compat"):
         assert importlib.import_module("carp_protocol.election").Standing.__name__ == "Rank"
-    assert caplog.messages == ["carp_protocol.election:Standing is an old name: import carp_protocol.election:Rank instead"]
+    assert caplog.messages == [
+        "carp_protocol.election:Standing is an old name: import carp_protocol.election:Rank instead"
+    ]
 
 
 @pytest.mark.parametrize("module", ["carp_protocol.election", "carp_protocol.heard", "carp_sidecar.daemon"])
@@ -69,7 +73,12 @@ def test_a_name_that_never_existed_is_an_ordinary_error(module):
 
 def test_the_old_demotion_of_a_weight():
     demotion = importlib.import_module("carp_sidecar.keepalived.values").demotion
-    assert [demotion(words.split()) for words in ("weight -20", "weight 5 noreverse", "weight 0", "")] == [20, 5, "Exclude", "Exclude"]
+    assert [demotion(words.split()) for words in ("weight -20", "weight 5 noreverse", "weight 0", "")] == [
+        20,
+        5,
+        "Exclude",
+        "Exclude",
+    ]
 
 
 def test_the_old_entry_of_the_completion(capsys):

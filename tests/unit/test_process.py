@@ -9,9 +9,17 @@ from carp_sidecar.daemon import process
 
 @pytest.mark.parametrize(
     "granted, most, asked",
-    [(1024, 524_288, [(32768, 524_288)]), (1024, 2048, [(2048, 2048)]), (1024, -1, [(32768, -1)]), (65536, 65536, []), (-1, -1, [])],
+    [
+        (1024, 524_288, [(32768, 524_288)]),
+        (1024, 2048, [(2048, 2048)]),
+        (1024, -1, [(32768, -1)]),
+        (65536, 65536, []),
+        (-1, -1, []),
+    ],
 )
-def test_descriptors_for_hundreds_of_interfaces(granted: int, most: int, asked: list[object], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_descriptors_for_hundreds_of_interfaces(
+    granted: int, most: int, asked: list[object], monkeypatch: pytest.MonkeyPatch
+) -> None:
     taken: list[object] = []
     monkeypatch.setattr(resource, "getrlimit", lambda _: (granted, most))
     monkeypatch.setattr(resource, "setrlimit", lambda _, limits: taken.append(limits))

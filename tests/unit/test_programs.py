@@ -23,7 +23,14 @@ def install_go(folder: Path, monkeypatch: pytest.MonkeyPatch, version: str, buil
     (folder / "bin").mkdir()
     log = folder / "calls"
     find_target = 'while [ "$1" != -o ]; do shift; done; target=$2'
-    lines = ["#!/bin/sh", "PATH=/usr/bin:/bin", f'[ "$1" = env ] && echo {version} && exit', f'echo "$@" >>"{log}"', find_target, build]
+    lines = [
+        "#!/bin/sh",
+        "PATH=/usr/bin:/bin",
+        f'[ "$1" = env ] && echo {version} && exit',
+        f'echo "$@" >>"{log}"',
+        find_target,
+        build,
+    ]
     (folder / "bin" / "go").write_text("\n".join(lines))
     (folder / "bin" / "go").chmod(0o755)
     monkeypatch.setenv("PATH", str(folder / "bin"))
@@ -40,7 +47,9 @@ def install_micromamba(folder: Path, status: int = 0) -> None:
     script.chmod(0o755)
 
 
-def test_conda_forge_replaces_the_build_unless_sources_are_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_conda_forge_replaces_the_build_unless_sources_are_asked_for(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     log = install_go(tmp_path, monkeypatch, "go1.26.0")
     install_micromamba(tmp_path)
     programs.build("kubectl")
@@ -54,7 +63,9 @@ def test_conda_forge_replaces_the_build_unless_sources_are_asked_for(tmp_path: P
     assert f"gitVersion={programs.version('kubectl')} " in log.read_text()
 
 
-def test_a_failed_installation_is_ignored_and_the_program_is_built(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_installation_is_ignored_and_the_program_is_built(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     log = install_go(tmp_path, monkeypatch, "go1.26.0")
     install_micromamba(tmp_path, status=1)
     programs.build("kubectl")
@@ -67,7 +78,9 @@ def test_every_program_is_a_tool_of_a_module_with_hashes(name: str) -> None:
     module, package = programs.PROGRAMS[name]
     go_mod, go_sum = (path.read_text() for path in programs.MODULES[module].files)
     assert re.search(rf"^(tool |\t){re.escape(package)}$", go_mod, re.MULTILINE)
-    assert re.search(rf"^{re.escape(programs.MODULES[module].source)} {re.escape(programs.version(name))} h1:", go_sum, re.MULTILINE)
+    assert re.search(
+        rf"^{re.escape(programs.MODULES[module].source)} {re.escape(programs.version(name))} h1:", go_sum, re.MULTILINE
+    )
 
 
 def test_it_is_built_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:

@@ -37,7 +37,9 @@ def test_a_function_may_accept_more(new):
     assert replaces(new, "f(a,b=,*,c)")
 
 
-@pytest.mark.parametrize("new", ["f", "g(a,b=,*,c)", "f(a,b,*,c)", "f(a,d=,b=,*,c)", "f(a,*,b=,c)", "f(a,b=)", "f(a,b=,*,c,d)"])
+@pytest.mark.parametrize(
+    "new", ["f", "g(a,b=,*,c)", "f(a,b,*,c)", "f(a,d=,b=,*,c)", "f(a,*,b=,c)", "f(a,b=)", "f(a,b=,*,c,d)"]
+)
 def test_a_function_may_not_accept_less(new):
     assert not replaces(new, "f(a,b=,*,c)")
 
@@ -47,7 +49,11 @@ def assert_is_the_sample(config, key):
     (group,) = config.groups
     (check,) = group.health_checks
     assert (group.vhid, list(map(str, group.addresses)), group.advertisement_interval_s) == (7, ["10.77.0.100"], 0.5)
-    assert (group.mac_address, group.detection, group.preemption.enabled) == (MacAddress.INTERFACE, Detection.DEAD_TIME, True)
+    assert (group.mac_address, group.detection, group.preemption.enabled) == (
+        MacAddress.INTERFACE,
+        Detection.DEAD_TIME,
+        True,
+    )
     assert (check.action.port, check.period_s, check.timeout_s, check.initial_delay_s) == (80, 4, 3, 2)
     assert group.authentication.key.hex() == key
 
@@ -79,7 +85,9 @@ def test_the_state_file_learns_subnets_and_keeps_the_fields_that_a_rollback_read
     state_dir.save(state)
     assert state_dir.load().subnets == state.subnets
     state_dir.close()
-    assert json.loads((tmp_path / "state.json").read_text()).keys() >= json.loads(stored["state.json"]).keys() - {"members"}
+    assert json.loads((tmp_path / "state.json").read_text()).keys() >= json.loads(stored["state.json"]).keys() - {
+        "members"
+    }
 
 
 def test_a_rendered_configuration_keeps_its_meaning(stored, tmp_path):
@@ -120,7 +128,9 @@ def test_kubectl_carp_reads_the_objects(stored):
     assert (group["addresses"], group["interval"], group["master"]["node"]) == (["10.77.0.100"], "500ms", "a")
 
 
-@pytest.mark.parametrize("stored", [name for name, record in RECORDS.items() if "sealed keys" in record["stored"]], indirect=True)
+@pytest.mark.parametrize(
+    "stored", [name for name, record in RECORDS.items() if "sealed keys" in record["stored"]], indirect=True
+)
 def test_the_agent_opens_sealed_keys(stored, tmp_path):
     (tmp_path / "private.key").write_bytes(bytes.fromhex(stored["private.key"]))
     node = CarpNode("a", "uid", 1, {"keys": stored["sealed keys"]}, {})

@@ -27,13 +27,18 @@ def test_nothing_needs_earlier_outages(folder):
 
 def test_the_simulation_compares_itself_with_the_two_runs_of_a_quick_benchmark(folder, monkeypatch):
     runs = [{"4": {"longest_ms": 80}}, {"4": {"longest_ms": 120}}]
-    results.save("outages", {"cells": [{"contender": "kubecarp", "fault": "host dies", "groups": 1, "interval_s": 0.1, "runs": runs}]})
+    results.save(
+        "outages",
+        {"cells": [{"contender": "kubecarp", "fault": "host dies", "groups": 1, "interval_s": 0.1, "runs": runs}]},
+    )
     monkeypatch.setattr(simulation, "host_dies", lambda *_: [70, 90, 130])
     (row,) = simulation.against_the_bench()
     assert (row["measured_median"], row["model_median"]) == (100, 90)
 
 
 def test_the_corpus_keeps_the_shortest_input_that_reaches_new_lines():
-    seed, similar, long, short = (("health", data) for data in (b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 404 No\r\n", b"nonsense", b"x"))
+    seed, similar, long, short = (
+        ("health", data) for data in (b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 404 No\r\n", b"nonsense", b"x")
+    )
     assert needed([seed], [similar, long, short]) == [short]
     assert lines_reached([seed, short]) == lines_reached([seed, similar, long, short])

@@ -13,7 +13,9 @@ WG0 = Link(index=9, name="wg0", mac="", up=True, running=True)
 MACVLAN = 7
 
 
-def plan(*routes: str, subnets: tuple[str, ...] = (), rules: tuple[str, ...] = (), own: tuple[str, ...] = ()) -> RoutePlan:
+def plan(
+    *routes: str, subnets: tuple[str, ...] = (), rules: tuple[str, ...] = (), own: tuple[str, ...] = ()
+) -> RoutePlan:
     given = tuple(ip_interface(text) for text in subnets or ("198.51.100.10/29",))
     group = GroupConfig(
         name="wan",
@@ -30,9 +32,14 @@ def plan(*routes: str, subnets: tuple[str, ...] = (), rules: tuple[str, ...] = (
 
 def test_an_address_brings_its_subnet_unless_the_host_has_an_address_there() -> None:
     subnets = ("198.51.100.10/29", "198.51.100.11/29", "2001:db8::10/64")
-    route4, route6 = "route 198.51.100.8/29 src 198.51.100.10 metric 1024", "route 2001:db8::/64 src 2001:db8::10 metric 1024"
+    route4, route6 = (
+        "route 198.51.100.8/29 src 198.51.100.10 metric 1024",
+        "route 2001:db8::/64 src 2001:db8::10 metric 1024",
+    )
     assert {*plan(subnets=subnets, own=("10.0.0.0/24", "fe80::/64")).names} == {route4, route6}
-    assert plan(subnets=subnets, own=("198.51.100.0/24",)).names == (route6,)  # the host's own prefix may be another one
+    assert plan(subnets=subnets, own=("198.51.100.0/24",)).names == (
+        route6,
+    )  # the host's own prefix may be another one
 
 
 def test_a_route_is_on_the_device_of_the_addresses_unless_it_names_another_interface() -> None:
@@ -59,5 +66,10 @@ def test_what_the_kernel_refused_has_a_name() -> None:
     found = plan("default via 198.51.100.9", rules=("from 198.51.100.10 table 100",))
     assert len(found.add) == len(found.drop) == 2
     assert found.problem([0, 0]) == ""
-    assert found.problem([0, errno.EPERM]) == "the kernel refused the rule from 198.51.100.10/32 table 100: Operation not permitted"
-    assert found.problem([errno.ENETDOWN, 0]).endswith("default via 198.51.100.9: Network is down; set its interface up")
+    assert (
+        found.problem([0, errno.EPERM])
+        == "the kernel refused the rule from 198.51.100.10/32 table 100: Operation not permitted"
+    )
+    assert found.problem([errno.ENETDOWN, 0]).endswith(
+        "default via 198.51.100.9: Network is down; set its interface up"
+    )

@@ -46,10 +46,14 @@ def test_each_outcome_is_counted_as_what_it_is(run_source):
     "source, fails",
     [
         pytest.param("import os\ndef test_it(): os._exit(1)", True, id="ends in the middle"),
-        pytest.param("import atexit, os\natexit.register(os._exit, 1)\ndef test_it(): pass", True, id="fails afterwards"),
+        pytest.param(
+            "import atexit, os\natexit.register(os._exit, 1)\ndef test_it(): pass", True, id="fails afterwards"
+        ),
         pytest.param("import nothing_like_that", True, id="does not load"),
         pytest.param("", True, id="has no test"),
-        pytest.param("import pytest\n@pytest.mark.slow\ndef test_it(): assert False", False, id="has tests only in another part"),
+        pytest.param(
+            "import pytest\n@pytest.mark.slow\ndef test_it(): assert False", False, id="has tests only in another part"
+        ),
     ],
 )
 def test_an_unusual_end_of_a_layer(run_source, source, fails):
@@ -72,7 +76,9 @@ def test_only_folders_that_exist_and_that_the_tests_do_not_need_are_hidden(tmp_p
     (tmp_path / "srv").mkdir()
     (tmp_path / "mnt").mkdir()
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "mnt/cache"))
-    assert folders_to_hide([tmp_path / "srv", tmp_path / "mnt", tmp_path / "missing", run.ROOT, sys.prefix]) == [tmp_path / "srv"]
+    assert folders_to_hide([tmp_path / "srv", tmp_path / "mnt", tmp_path / "missing", run.ROOT, sys.prefix]) == [
+        tmp_path / "srv"
+    ]
 
 
 @pytest.mark.needs("netns")

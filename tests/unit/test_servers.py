@@ -45,7 +45,11 @@ def host_with_udp_socket(monkeypatch, own, port, *, peer_port=0, client_ports="3
     packed = ip_address(own).packed
     words = "".join(f"{word:08X}" for (word,) in struct.iter_unpack("=I", packed))
     table = f"heading\n 7: {words}:{port:04X} {'0' * len(words)}:{peer_port:04X} 07\n"
-    files = {"udp" if len(packed) == 4 else "udp6": table, "ip_local_port_range": client_ports, "ip_local_reserved_ports": reserved}
+    files = {
+        "udp" if len(packed) == 4 else "udp6": table,
+        "ip_local_port_range": client_ports,
+        "ip_local_reserved_ports": reserved,
+    }
     monkeypatch.setattr(servers, "_read", lambda path: files.get(path.rpartition("/")[2], ""))
     return surveyed()
 
@@ -107,7 +111,10 @@ def test_a_vpn_counts_for_some_minutes_after_it_has_gone_unless_the_ports_of_the
     ],
 )
 def test_an_address_counts_for_which_the_interface_answers(name, own, answers_for_all, counts):
-    assert bool(obstacle(surveyed(), link(3, name, kind="dummy"), address(own, 3), answers_for_all=answers_for_all)) is counts
+    assert (
+        bool(obstacle(surveyed(), link(3, name, kind="dummy"), address(own, 3), answers_for_all=answers_for_all))
+        is counts
+    )
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,9 @@ def test_growth_is_found_and_lies_within_its_bound(seed: int) -> None:
 def test_what_only_jumps_about_grows_in_few_of_many_runs(samples: int, stick: float) -> None:
     """Two and a half of a hundred are expected to look as if they grew, also when noise sticks, and however often it is looked at."""
     hours = [number / samples for number in range(samples)]
-    grown = [slope - bound > 0 for slope, bound in (slope_of(hours, walk(seed, 0, stick, hours)) for seed in range(200))]
+    grown = [
+        slope - bound > 0 for slope, bound in (slope_of(hours, walk(seed, 0, stick, hours)) for seed in range(200))
+    ]
     assert sum(grown) <= 14
 
 
@@ -42,7 +44,9 @@ def test_what_stands_still_has_no_slope() -> None:
 
 
 def document(**figures: Any) -> dict[str, Any]:
-    samples = [dict.fromkeys((*PROCESS, *KERNEL), 7) | {"at_s": 36.0 * at, "failovers": 10 * at} for at in range(1, 101)]
+    samples = [
+        dict.fromkeys((*PROCESS, *KERNEL), 7) | {"at_s": 36.0 * at, "failovers": 10 * at} for at in range(1, 101)
+    ]
     for name, values in figures.items():
         for sample, value in zip(samples, values, strict=True):
             sample[name] = value

@@ -37,7 +37,9 @@ def passing(program: Sequence[bytes], frames: list[bytes]) -> list[bytes]:
 def advert(source: str, protocol: int = 112) -> bytes:
     address = ip_address(source)
     if address.version == 4:
-        header = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 56, 0, 0, 255, protocol, 0, address.packed, bytes([224, 0, 0, 18]))
+        header = struct.pack(
+            "!BBHHHBBH4s4s", 0x45, 0, 56, 0, 0, 255, protocol, 0, address.packed, bytes([224, 0, 0, 18])
+        )
         return bytes(12) + b"\x08\x00" + header + bytes(36)
     header = struct.pack("!IHBB16s16s", 6 << 28, 36, protocol, 255, address.packed, bytes(16))
     return bytes(12) + b"\x86\xdd" + header + bytes(36)
@@ -48,7 +50,10 @@ def claim(claimed: str, to: bytes = OTHER_MAC) -> bytes:
     address = ip_address(claimed)
     if address.version == 4:
         return (
-            to + OTHER_MAC + b"\x08\x06" + struct.pack("!HHBBH6s4s6s4s", 1, 0x0800, 6, 4, 1, OTHER_MAC, address.packed, bytes(6), bytes(4))
+            to
+            + OTHER_MAC
+            + b"\x08\x06"
+            + struct.pack("!HHBBH6s4s6s4s", 1, 0x0800, 6, 4, 1, OTHER_MAC, address.packed, bytes(6), bytes(4))
         )
     header = struct.pack("!IHBB16s16s", 6 << 28, 24, 58, 255, bytes(16), bytes(16))
     return to + OTHER_MAC + b"\x86\xdd" + header + struct.pack("!BBHI16s", 136, 0, 0, 0, address.packed)
@@ -60,7 +65,11 @@ def test_adverts_answers_and_claims_of_watched_addresses_pass(ipv4: int, ipv6: i
     adverts, claims = [advert(source) for source in STRANGERS], [claim(address) for address in watched]
     noise = [claim(address) for address in STRANGERS] + [advert(source, protocol=17) for source in STRANGERS]
     answer = claim(STRANGERS[1], to=MAC)
-    assert passing(frame_filter(MAC, watched), [*noise, *adverts, *claims, answer, *noise]) == [*adverts, *claims, answer]
+    assert passing(frame_filter(MAC, watched), [*noise, *adverts, *claims, answer, *noise]) == [
+        *adverts,
+        *claims,
+        answer,
+    ]
 
 
 def test_with_too_many_addresses_for_a_filter_every_announcement_passes() -> None:

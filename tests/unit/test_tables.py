@@ -28,14 +28,19 @@ def test_duration(seconds: float, text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "seconds, text", [(0, "0s"), (0.00025, "250us"), (0.0012, "1.2ms"), (0.2, "200ms"), (1, "1s"), (2.5, "2.5s"), (90, "1m30s")]
+    "seconds, text",
+    [(0, "0s"), (0.00025, "250us"), (0.0012, "1.2ms"), (0.2, "200ms"), (1, "1s"), (2.5, "2.5s"), (90, "1m30s")],
 )
 def test_interval(seconds: float, text: str) -> None:
     assert format_interval(seconds) == text
 
 
 def test_columns_line_up_and_empty_cells_show() -> None:
-    assert format_table(("A", "LONG"), [("wide cell", ""), ("b", 7)]) == ["A           LONG", "wide cell   -", "b           7"]
+    assert format_table(("A", "LONG"), [("wide cell", ""), ("b", 7)]) == [
+        "A           LONG",
+        "wide cell   -",
+        "b           7",
+    ]
 
 
 def test_a_table_without_rows_is_its_header() -> None:
@@ -53,7 +58,13 @@ def test_paint_adds_no_width() -> None:
 
 
 @pytest.mark.parametrize(
-    "width, text", [(0, "\x1b[32m\x1b[0m"), (3, "\x1b[32mMAS\x1b[0m"), (8, "\x1b[32mMASTER\x1b[0m x"), (99, "\x1b[32mMASTER\x1b[0m x y")]
+    "width, text",
+    [
+        (0, "\x1b[32m\x1b[0m"),
+        (3, "\x1b[32mMAS\x1b[0m"),
+        (8, "\x1b[32mMASTER\x1b[0m x"),
+        (99, "\x1b[32mMASTER\x1b[0m x y"),
+    ],
 )
 def test_cut_counts_what_is_seen(width: int, text: str) -> None:
     assert cut("\x1b[32mMASTER\x1b[0m x y", width) == text
@@ -65,7 +76,9 @@ def test_control_characters_never_reach_the_terminal() -> None:
     group = group_status(health_checks=[check], warnings=["bad\x1b[0m"])
     status = status_document(group)
     assert not any("\x1b" in line for line in [*status_table(status), *group_detail(status, group)])
-    assert "\x1b" not in change_line({"event": "health", "group": "web", "check": "x", "passing": False, "message": "\x1b[2J"})
+    assert "\x1b" not in change_line(
+        {"event": "health", "group": "web", "check": "x", "passing": False, "message": "\x1b[2J"}
+    )
 
 
 def test_status_of_a_backup() -> None:
@@ -142,13 +155,17 @@ def test_a_provisional_master_and_suspended_preemption_are_shown() -> None:
 
 def test_the_status_of_the_previous_version_can_be_shown() -> None:
     """The command is replaced before the sidecar that runs."""
-    group = {name: value for name, value in group_status().items() if name not in {"provisional_s", "preemption_suspended"}}
+    group = {
+        name: value for name, value in group_status().items() if name not in {"provisional_s", "preemption_suspended"}
+    }
     assert status_table(status_document(group)) == status_table(status_document(group_status()))
     assert group_detail(status_document(group), group) == group_detail(status_document(group_status()), group_status())
 
 
 def test_the_own_node_is_named_as_master() -> None:
-    group = group_status(state="MASTER", master={"source": "172.27.27.3", "advert_age_s": 0.0, "advskew": 0, "local": True})
+    group = group_status(
+        state="MASTER", master={"source": "172.27.27.3", "advert_age_s": 0.0, "advskew": 0, "local": True}
+    )
     assert "router-003" in status_table(status_document(group))[1]
 
 
@@ -167,9 +184,18 @@ INTERFACES = [
     "change, text",
     [
         (transition(), "BACKUP -> MASTER: no advert of the master within the dead time"),
-        ({"event": "split-brain", "source": "10.0.0.2", "won": True}, "10.0.0.2 is master too; this member stays master"),
-        ({"event": "split-brain", "source": "10.0.0.2", "won": False}, "10.0.0.2 is master too; this member steps down"),
-        ({"event": "health", "check": "web", "passing": False, "message": "HTTP status 503"}, "health check web fails: HTTP status 503"),
+        (
+            {"event": "split-brain", "source": "10.0.0.2", "won": True},
+            "10.0.0.2 is master too; this member stays master",
+        ),
+        (
+            {"event": "split-brain", "source": "10.0.0.2", "won": False},
+            "10.0.0.2 is master too; this member steps down",
+        ),
+        (
+            {"event": "health", "check": "web", "passing": False, "message": "HTTP status 503"},
+            "health check web fails: HTTP status 503",
+        ),
         ({"event": "demotion", "total": 128, "excluded": False}, "demoted by 128"),
         ({"event": "demotion", "total": 0, "excluded": True}, "out of the election"),
         ({"event": "demotion", "total": 0, "excluded": False}, "not demoted"),

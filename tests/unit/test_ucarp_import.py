@@ -40,7 +40,10 @@ def report(texts):
         (DEBIAN + " ucarp-advskew 10\n ucarp-advskew 20\n", ("secret", 10, False)),
         (DEBIAN + " ucarp-master no # yes on the other\n", ("secret", 0, False)),
         (DEBIAN + " ucarp-master No\n", ("secret", 0, True)),
-        ("iface base inet static\n ucarp-advskew 5\n" + DEBIAN.replace("static", "static inherits base"), ("secret", 5, False)),
+        (
+            "iface base inet static\n ucarp-advskew 5\n" + DEBIAN.replace("static", "static inherits base"),
+            ("secret", 5, False),
+        ),
     ],
 )
 def test_debian_passes_each_value_without_quotes(text, expected):
@@ -48,7 +51,9 @@ def test_debian_passes_each_value_without_quotes(text, expected):
 
 
 def test_the_address_has_the_netmask_of_the_stanza_that_the_master_brings_up():
-    documents, _ = convert({"interfaces": DEBIAN + "iface eth0:ucarp inet static\n address 192.0.2.10\n netmask 255.255.255.0\n"})
+    documents, _ = convert(
+        {"interfaces": DEBIAN + "iface eth0:ucarp inet static\n address 192.0.2.10\n netmask 255.255.255.0\n"}
+    )
     assert 'addresses = ["192.0.2.10/24"]' in documents.text
 
 
@@ -69,7 +74,10 @@ def test_the_address_has_the_netmask_of_the_stanza_that_the_master_brings_up():
         ("-p ${KEY}\nEnvironment=KEY=old\nEnvironment = KEY=50%%\n[Install]\nEnvironment=KEY=no", ("50%", 0, False)),
         (f"-p old\nExecStart=\nExecStart=:{UCARP} -p $$new", ("$$new", 0, False)),
         (f"-p secret\nExecStop=/usr/bin/pkill -f {UCARP}", ("secret", 0, False)),
-        (f"-p old\nExecStart=\nEnvironment=KEY=new\nExecStart=/bin/sh -c 'exec {UCARP} -p $KEY -P # -k 5'", ("new", 0, True)),
+        (
+            f"-p old\nExecStart=\nEnvironment=KEY=new\nExecStart=/bin/sh -c 'exec {UCARP} -p $KEY -P # -k 5'",
+            ("new", 0, True),
+        ),
     ],
 )
 def test_a_unit_is_not_a_shell_script(rest, expected):
@@ -78,13 +86,23 @@ def test_a_unit_is_not_a_shell_script(rest, expected):
 
 def test_a_drop_in_changes_its_unit():
     unit = UNIT + "-p secret -k ${SKEW}\nEnvironment=SKEW=0\n"
-    assert settings({"override.conf": "[Service]\nEnvironment=SKEW=50\n", "ucarp.service": unit}) == ("secret", 50, False)
+    assert settings({"override.conf": "[Service]\nEnvironment=SKEW=50\n", "ucarp.service": unit}) == (
+        "secret",
+        50,
+        False,
+    )
 
 
 @pytest.mark.parametrize("name", ["ucarp", "renamed.env"])
 @pytest.mark.parametrize(
     "written, password",
-    [("it's$HOME", "it's$HOME"), ("a b # c ", "a b # c"), ('"a\\"$b\\c"', 'a"$b\\c'), ("'a b'", "a b"), ("a\\\nb", "ab")],
+    [
+        ("it's$HOME", "it's$HOME"),
+        ("a b # c ", "a b # c"),
+        ('"a\\"$b\\c"', 'a"$b\\c'),
+        ("'a b'", "a b"),
+        ("a\\\nb", "ab"),
+    ],
 )
 def test_an_environment_file_is_not_a_shell_script(name, written, password):
     unit = UNIT + "-p ${PASSWORD} $MORE\nEnvironmentFile=-/etc/default/ucarp\nEnvironment=MORE=\n"
@@ -103,12 +121,18 @@ def test_an_environment_file_is_not_a_shell_script(name, written, password):
         (DEBIAN.replace("192.0.2.10", "192.0.2.255"), "broadcast address"),
         (DEBIAN.replace("static", "static inherits elsewhere"), "file:1: inherits"),
         ("ucarp -s 192.0.2.2 -a 192.0.2.2 -v 1 -p secret", "192.0.2.2 is that host's own address"),
-        ('ifconfig_em0="inet 192.0.2.2/24"\nifconfig_em0_alias0="inet vhid 1 pass secret alias 192.0.2.2/32"', "own address"),
+        (
+            'ifconfig_em0="inet 192.0.2.2/24"\nifconfig_em0_alias0="inet vhid 1 pass secret alias 192.0.2.2/32"',
+            "own address",
+        ),
         ('ID=1\nVIP_ADDRESS=192.0.2.10\nPASSWORD="two words"\n', "first word"),
         ('ID=1\nVIP_ADDRESS=192.0.2.10\nPASSWORD=secret\n[ -e /a ] && OPTIONS="-k 5"\n', "a condition"),
         (UNIT + "-p 100%sure", "file:2: pass: It depends on"),
         (UNIT + "-p ${KEY}", "file:2: pass: It depends on"),
-        (UNIT + "-p secret -k ${SKEW}\nEnvironment=SKEW=1\nEnvironmentFile=/etc/default/ucarp", "file:4: EnvironmentFile"),
+        (
+            UNIT + "-p secret -k ${SKEW}\nEnvironment=SKEW=1\nEnvironmentFile=/etc/default/ucarp",
+            "file:4: EnvironmentFile",
+        ),
         (UNIT + "-p secret \\ \n -P", "file:3: line: systemd ignores"),
         (UNIT + "-p secret\nNetworkNamespacePath=/run/netns/a", "file:3: NetworkNamespacePath"),
         (UNIT + "-p 'secret", "file:2: has a quote that is never closed"),
@@ -118,7 +142,9 @@ def test_the_report_names_what_will_not_work_as_before(text, words):
     assert words in report({"file": text})
 
 
-KEEPALIVED = "vrrp_instance web {\n interface eth0\n virtual_router_id 1\n virtual_ipaddress {\n 192.0.2.10\n }\n %s\n}\n"
+KEEPALIVED = (
+    "vrrp_instance web {\n interface eth0\n virtual_router_id 1\n virtual_ipaddress {\n 192.0.2.10\n }\n %s\n}\n"
+)
 
 
 @pytest.mark.parametrize(
@@ -153,7 +179,11 @@ def test_members_of_keepalived_that_cannot_reach_each_other_are_listed(tmp_path,
 
 
 def test_a_shell_may_have_options_before_its_script():
-    assert settings({"ucarp.service": f"[Service]\nExecStart=/bin/sh -e -c 'exec {UCARP} -p secret -k 7'\n"}) == ("secret", 7, False)
+    assert settings({"ucarp.service": f"[Service]\nExecStart=/bin/sh -e -c 'exec {UCARP} -p secret -k 7'\n"}) == (
+        "secret",
+        7,
+        False,
+    )
 
 
 def test_a_file_that_the_unit_does_not_use_keeps_its_own_group():
@@ -164,5 +194,9 @@ def test_a_file_that_the_unit_does_not_use_keeps_its_own_group():
 
 
 def test_a_drop_in_of_one_of_two_units_needs_its_folder():
-    texts = {"a.service": UNIT + "-p secret\n", "b.service": UNIT + "-p secret -v 2\n", "override.conf": "[Service]\nExecStart=\n"}
+    texts = {
+        "a.service": UNIT + "-p secret\n",
+        "b.service": UNIT + "-p secret -v 2\n",
+        "override.conf": "[Service]\nExecStart=\n",
+    }
     assert "override.conf: this drop-in could belong to several of the units" in report(texts)

@@ -69,7 +69,9 @@ def test_strings_keep_their_characters(saved):
     hook = ("/bin/echo", "\u201cup\u201d", "[." * 200, "\u2013n")
     config = load(saved(f"{TOML}hook = {json.dumps(hook, ensure_ascii=False)}\n"))
     assert config.groups[0].hook == hook
-    assert [notice.message for notice in config.notices] == ["line 7 has a typographic dash (U+2013); write a plain hyphen (-)"]
+    assert [notice.message for notice in config.notices] == [
+        "line 7 has a typographic dash (U+2013); write a plain hyphen (-)"
+    ]
 
 
 @pytest.mark.parametrize("encoding", UNICODE)
@@ -108,7 +110,8 @@ def test_check_reports_old_spellings(saved, capsys):
 
 
 @pytest.mark.parametrize(
-    "name, cause", [(".", "a directory"), ("/dev/zero", "a device"), ("pipe", "no program writes"), ("a\0", "characters")]
+    "name, cause",
+    [(".", "a directory"), ("/dev/zero", "a device"), ("pipe", "no program writes"), ("a\0", "characters")],
 )
 def test_what_is_no_file_is_named(saved, tmp_path, name, cause):
     os.mkfifo(tmp_path / "pipe")
@@ -123,7 +126,9 @@ def test_a_pipe_with_a_slow_writer_is_read():
         assert read_text(f"/dev/fd/{writer.stdout.fileno()}", MB) == "late\n"
 
 
-@pytest.mark.parametrize("command, silence_s, cause", [(["yes"], 60, "larger than 1 MB"), (["sleep", "100"], 0.01, "silent")])
+@pytest.mark.parametrize(
+    "command, silence_s, cause", [(["yes"], 60, "larger than 1 MB"), (["sleep", "100"], 0.01, "silent")]
+)
 def test_a_pipe_without_an_end_is_refused(monkeypatch, command, silence_s, cause):
     monkeypatch.setattr(user_files, "_SILENCE_S", silence_s)
     with subprocess.Popen(command, stdout=subprocess.PIPE) as writer:
@@ -166,8 +171,14 @@ def test_a_log_that_a_power_cut_damaged_is_read(saved, capsys, encoding):
 
 def test_kubeconfigs_from_windows_are_merged(saved, tmp_path):
     contexts = {"current-context": "x", "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}]}
-    rest = {"clusters": [{"name": "c", "cluster": {"server": "https://192.0.2.1"}}], "users": [{"name": "u", "user": {"tokenFile": "key"}}]}
-    first, second = saved(yaml.safe_dump(contexts).encode("utf-16"), name="first"), saved(yaml.safe_dump(rest), name="second")
+    rest = {
+        "clusters": [{"name": "c", "cluster": {"server": "https://192.0.2.1"}}],
+        "users": [{"name": "u", "user": {"tokenFile": "key"}}],
+    }
+    first, second = (
+        saved(yaml.safe_dump(contexts).encode("utf-16"), name="first"),
+        saved(yaml.safe_dump(rest), name="second"),
+    )
     api = Api(f"{first}:{tmp_path}/missing:{second}")
     assert api.server == "https://192.0.2.1"
     assert f"Bearer {KEY}" in api.configuration.api_key.values()
@@ -175,7 +186,12 @@ def test_kubeconfigs_from_windows_are_merged(saved, tmp_path):
 
 @pytest.mark.parametrize(
     "text, cause",
-    [("hello", "not a valid kubeconfig"), ("a: [", "line 1"), ("a: &a [*a]", "alias"), ("current-context: \u201cx\u201d", "quotes")],
+    [
+        ("hello", "not a valid kubeconfig"),
+        ("a: [", "line 1"),
+        ("a: &a [*a]", "alias"),
+        ("current-context: \u201cx\u201d", "quotes"),
+    ],
 )
 def test_a_bad_kubeconfig_gets_a_sentence(saved, text, cause):
     with pytest.raises(ApiError, match=cause):

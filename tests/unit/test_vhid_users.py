@@ -21,7 +21,9 @@ def signed_with(key):
 
 
 OWN, ROTATED, FOREIGN = map(signed_with, (STRICT_KEY, NEXT_KEY, b"x" * 32))
-IS_SIGNED = Member.make(vhid=1, authentication=Authentication(key=STRICT_KEY, accept=(NEXT_KEY,))).engine.is_signed_untrusted
+IS_SIGNED = Member.make(
+    vhid=1, authentication=Authentication(key=STRICT_KEY, accept=(NEXT_KEY,))
+).engine.is_signed_untrusted
 
 
 def advert(packet, source="10.0.0.9", mac=VIRTUAL, ttl=255):
@@ -43,10 +45,17 @@ def listening():
         pytest.param([advert(VRRP, ttl=254)], False, False, id="routed"),
         pytest.param([advert(FOREIGN)], True, True, id="another cluster"),
         pytest.param([advert(FOREIGN, mac=CARD)], True, False, id="a cluster that has given way"),
-        pytest.param([advert(FOREIGN), advert(Member.make(vhid=1).engine.presigned_bow_out())], False, False, id="a deleted group"),
+        pytest.param(
+            [advert(FOREIGN), advert(Member.make(vhid=1).engine.presigned_bow_out())],
+            False,
+            False,
+            id="a deleted group",
+        ),
         pytest.param([advert(ROTATED)], False, False, id="a member with the next key"),
         pytest.param([advert(OWN), advert(FOREIGN)], False, False, id="a member that has missed a key"),
-        pytest.param([advert(OWN, "0.0.0.0"), advert(FOREIGN, "0.0.0.0")], True, True, id="two clusters without addresses"),
+        pytest.param(
+            [advert(OWN, "0.0.0.0"), advert(FOREIGN, "0.0.0.0")], True, True, id="two clusters without addresses"
+        ),
     ],
 )
 def test_who_is_a_stranger(adverts, is_shown, takes_the_mac):

@@ -81,7 +81,9 @@ def test_a_group_stays_with_the_cable_while_only_wifi_has_the_subnet():
     on_cable = judge(config, ETH0, OWN, *wifi)
     without_address = judge(config, ETH0, *wifi, former=on_cable)
     assert judge(config, ETH0, *wifi, former=without_address).link == ETH0
-    assert judge(config, ETH0, *wifi, former=judge(config, ETH0, OWN)).link.name == "wlan0", "a subnet that has moved is followed"
+    assert judge(config, ETH0, *wifi, former=judge(config, ETH0, OWN)).link.name == "wlan0", (
+        "a subnet that has moved is followed"
+    )
 
 
 def test_a_group_that_began_on_wifi_goes_to_the_cable_when_wifi_is_off():
@@ -105,7 +107,9 @@ def test_an_address_that_keepalived_still_has_is_not_the_own_one_of_the_host(tex
     config = replace(group(text.partition("/")[0]), subnets=(ip_interface(text),))
     wanted = judge(config, ETH0, *map(address, own), address(text))
     assert isinstance(wanted, Wanted) is runs
-    assert not runs or ip_interface("198.51.100.10/29").network not in wanted.subnets, "keepalived will take that subnet away"
+    assert not runs or ip_interface("198.51.100.10/29").network not in wanted.subnets, (
+        "keepalived will take that subnet away"
+    )
 
 
 @pytest.mark.parametrize(
@@ -121,7 +125,9 @@ def test_an_address_that_keepalived_still_has_is_not_the_own_one_of_the_host(tex
 )
 def test_a_lost_subnet_is_an_obstacle_unless_the_group_brings_all_routes(fields, own, is_lost):
     links = snapshot(ETH0, link(3, "eth1"), *map(address, own))
-    host = Host(links, defaultdict(int), STATE_DIR, lacks_route=None, last_subnets=("eth0", (ip_network("10.0.0.0/24"),)))
+    host = Host(
+        links, defaultdict(int), STATE_DIR, lacks_route=None, last_subnets=("eth0", (ip_network("10.0.0.0/24"),))
+    )
     config = replace(group("10.0.0.9"), **fields)
     assert wanted_state(config, host).fitness.is_unable is is_lost
     assert not wanted_state(config, host._replace(lacks_route=False)).obstacles
@@ -149,7 +155,8 @@ def test_a_further_subnet_does_not_replace_the_one_of_the_unicast_peers():
     host = Host(snapshot(ETH0, address("192.168.9.2/24")), defaultdict(int), STATE_DIR)
     assert isinstance(wanted_state(config, host), Wanted)
     assert (
-        "no address at which the adverts" in wanted_state(config, host._replace(last_subnets=("eth0", (ip_network("10.0.0.0/24"),)))).reason
+        "no address at which the adverts"
+        in wanted_state(config, host._replace(last_subnets=("eth0", (ip_network("10.0.0.0/24"),)))).reason
     )
 
 
@@ -177,7 +184,9 @@ def test_a_port_of_open_vswitch_is_an_obstacle_and_its_bridge_may_answer():
 
 @pytest.mark.parametrize("forwards", [0, 1])
 def test_proxy_arp_for_private_vlans_is_reported_on_a_router(forwards):
-    wanted = judge(group(), ETH0, OWN, sysctls={"ipv4/conf/eth0/proxy_arp_pvlan": 1, "ipv4/conf/eth0/forwarding": forwards})
+    wanted = judge(
+        group(), ETH0, OWN, sysctls={"ipv4/conf/eth0/proxy_arp_pvlan": 1, "ipv4/conf/eth0/forwarding": forwards}
+    )
     assert ("net.ipv4.conf.eth0.proxy_arp_pvlan is 1" in str(wanted.notes)) == forwards
 
 

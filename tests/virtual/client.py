@@ -7,7 +7,13 @@ from itertools import groupby, pairwise
 
 from carp_protocol.errors import BadPacket
 from carp_sidecar.demo.simulated.world import CLIENT
-from carp_sidecar.packets.frames import ReceivedAdvert, arp_request, decode_frame_untrusted, mac_to_bytes, neighbor_solicitation
+from carp_sidecar.packets.frames import (
+    ReceivedAdvert,
+    arp_request,
+    decode_frame_untrusted,
+    mac_to_bytes,
+    neighbor_solicitation,
+)
 
 ASK_EVERY_S = 1.0
 """Like Linux, a client that gets no reply asks for the MAC again each second."""
@@ -42,7 +48,9 @@ class Client:
         segment = self.port.segment
         ports = segment.destinations(self.port, self._mac) if self._mac else []
         both_ways = [port for port in ports if segment.connects(self.port, port) and segment.connects(port, self.port)]
-        server = "".join(port.receiver.name for port in both_ways if port.receiver.answers_packet(port, self._mac, self.address))
+        server = "".join(
+            port.receiver.name for port in both_ways if port.receiver.answers_packet(port, self._mac, self.address)
+        )
         if server != self.server:
             self.history.append((self._clock.now, server))
 
@@ -56,7 +64,11 @@ class Client:
 
     def _periods(self, since):
         changes = [*self.history, (self._clock.now, None)]
-        return [(server, end - max(start, since)) for (start, server), (end, _) in pairwise(changes) if end > max(start, since)]
+        return [
+            (server, end - max(start, since))
+            for (start, server), (end, _) in pairwise(changes)
+            if end > max(start, since)
+        ]
 
     def ask(self):
         if ip_address(self.address).version == 4:

@@ -234,12 +234,18 @@ class Host:
 
     def takeovers(self, since=0.0, name=None):
         """The reason of each transition to MASTER."""
-        transitions = [one for one in self.events if one["event"] == "transition" and one["at"] >= since and name in (None, one["group"])]
+        transitions = [
+            one
+            for one in self.events
+            if one["event"] == "transition" and one["at"] >= since and name in (None, one["group"])
+        ]
         return [one["reason"] for one in transitions if one["to"] == "MASTER"]
 
     def hook_states(self, since=0.0, program="/hook"):
         """The new state in each call of the hook."""
-        return [call.environment["KUBECARP_TO"] for call in self.calls if call.argv[0] == program and call.began >= since]
+        return [
+            call.environment["KUBECARP_TO"] for call in self.calls if call.argv[0] == program and call.began >= since
+        ]
 
     def has(self, address):
         return bool(self.kernel.find(address))

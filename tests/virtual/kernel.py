@@ -69,7 +69,10 @@ class Kernel:
         own = ipaddress.ip_interface(text)
         index = self.links.named(name).index
         self._report(
-            Links.put_address, Address(index=index, address=str(own.ip), prefix=own.network.prefixlen, family=own.version, flags=PERMANENT)
+            Links.put_address,
+            Address(
+                index=index, address=str(own.ip), prefix=own.network.prefixlen, family=own.version, flags=PERMANENT
+            ),
         )
 
     def remove_address(self, text):
@@ -95,7 +98,9 @@ class Kernel:
 
     def find(self, text):
         """The entries of this address, on any device."""
-        return [address for link in self.links for address in self.links.addresses(link.index) if address.address == text]
+        return [
+            address for link in self.links for address in self.links.addresses(link.index) if address.address == text
+        ]
 
     # ---- links ------------------------------------------------------------------------------------------------
 
@@ -131,7 +136,9 @@ class Kernel:
     def exchange(self, requests):
         """Carry out encoded requests, and return an errno for each. Routes and rules are accepted, but not modelled."""
         handlers = {NEWLINK: self._new_link, NEWADDR: self._new_address, DELADDR: self._delete_address}
-        return [handlers.get(HEADER.unpack_from(request)[1], lambda _: 0)(request[HEADER.size :]) for request in requests]
+        return [
+            handlers.get(HEADER.unpack_from(request)[1], lambda _: 0)(request[HEADER.size :]) for request in requests
+        ]
 
     def _new_link(self, body):
         _, _, index, flags, changed = struct.unpack_from("=BxHiII", body)
@@ -148,7 +155,9 @@ class Kernel:
             ((_, settings),) = attributes(family)
             for number, value in attributes(settings):
                 self.sysctls[f"ipv4/conf/{link.name}/{Sysctl(number).name.lower()}"] = struct.unpack("=I", value)[0]
-            arp = {name: self.sysctls.get(f"ipv4/conf/{link.name}/{name}", 0) for name in ("arp_ignore", "arp_announce")}
+            arp = {
+                name: self.sysctls.get(f"ipv4/conf/{link.name}/{name}", 0) for name in ("arp_ignore", "arp_announce")
+            }
             link = replace(link, **arp)
         self._change_link(link)
         return 0
@@ -191,7 +200,9 @@ class Kernel:
         if link is None:
             raise NetlinkError(errno.ENODEV)
         if command == "add":
-            self._add_link(name=ifname, mac=fields["address"], kind=fields["kind"], parent=link.index, up=False, running=False)
+            self._add_link(
+                name=ifname, mac=fields["address"], kind=fields["kind"], parent=link.index, up=False, running=False
+            )
         elif command == "del":
             self.remove_link(link.name)
         else:
@@ -211,7 +222,9 @@ class Kernel:
 
     def destinations_over(self, index, version):
         subnets = [
-            ipaddress.ip_interface((own.address, own.prefix)).network for own in self.links.host_addresses(index) if own.family == version
+            ipaddress.ip_interface((own.address, own.prefix)).network
+            for own in self.links.host_addresses(index)
+            if own.family == version
         ]
         has_default = version == 4 and self.links.get(index).name in self.default_routes
         return [*subnets, *[ipaddress.ip_interface("0.0.0.0/0").network] * has_default]
@@ -242,7 +255,11 @@ class Kernel:
     def _devices_for(self, nic, mac):
         """The NIC and those of its macvlans that get a frame for this MAC."""
         is_multicast = mac[0] & 1
-        return [link for link in (nic, *self._macvlans(nic.index)) if link.up and (is_multicast or mac_to_bytes(link.mac) == mac)]
+        return [
+            link
+            for link in (nic, *self._macvlans(nic.index))
+            if link.up and (is_multicast or mac_to_bytes(link.mac) == mac)
+        ]
 
     def _receive_arp(self, nic, frame):
         sender = socket.inet_ntoa(frame[28:32])
@@ -250,7 +267,9 @@ class Kernel:
         if sender == target:
             self.nftables.see_announcement(frame[28:32])
         is_request = frame[21] == 1
-        if not is_request or self.find(sender):  # Linux ignores a request that claims to come from one of its own addresses.
+        if not is_request or self.find(
+            sender
+        ):  # Linux ignores a request that claims to come from one of its own addresses.
             return
         owners = {address.index for address in self.find(target)}
         for device in self._devices_for(nic, frame[:6]):
@@ -276,4 +295,6 @@ class Kernel:
     def answers_packet(self, port, mac, text):
         """Whether a ping for this address gets a reply if it arrives at this port with this destination MAC."""
         nic = self.nic_at(port)
-        return bool(nic and self.find(text) and self._devices_for(nic, mac) and self.nftables.passes(ip_address(text).packed))
+        return bool(
+            nic and self.find(text) and self._devices_for(nic, mac) and self.nftables.passes(ip_address(text).packed)
+        )

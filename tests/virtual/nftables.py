@@ -71,7 +71,9 @@ class Nftables:
         number = (self._groups or {}).get(address)
         if number is None:
             return True
-        return self._lasts(self._leases, number) and not (is_neighbor_discovery and self._lasts(self._handovers, number))
+        return self._lasts(self._leases, number) and not (
+            is_neighbor_discovery and self._lasts(self._handovers, number)
+        )
 
     def _set(self, ends, number, lasts_s):
         ends[number] = self._clock.now + lasts_s

@@ -50,7 +50,11 @@ class Segment:
     def connects(self, sender, receiver):
         """Whether the way from one port to the other is open."""
         is_plugged = sender.has_carrier and receiver.has_carrier
-        return is_plugged and not (sender.is_mute or receiver.is_deaf) and self.network.reaches(sender.number, receiver.number)
+        return (
+            is_plugged
+            and not (sender.is_mute or receiver.is_deaf)
+            and self.network.reaches(sender.number, receiver.number)
+        )
 
     def destinations(self, sender, mac):
         """The ports to which the switch sends a frame for this MAC."""
@@ -60,7 +64,9 @@ class Segment:
 
     def forward(self, sender, frame):
         self.frames.append((self._clock.now, sender, frame))
-        if sender.has_carrier and not sender.is_mute and not self.network.cut:  # The sides of a partition have their own switches.
+        if (
+            sender.has_carrier and not sender.is_mute and not self.network.cut
+        ):  # The sides of a partition have their own switches.
             self._learned[frame[6:12]] = sender
         elif self.network.cut:
             self._learned.clear()

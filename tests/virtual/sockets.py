@@ -132,7 +132,12 @@ class CarpSocket(Socket):
                 frame = ipv4_frame(macs, source, place[0], PROTOCOL_CARP, parts[0])
             else:
                 ends = ip_address(source).packed, ip_address(place[0]).packed
-                frame = struct.pack("!6s6sHIHBB16s16s", *macs, 0x86DD, 6 << 28, len(parts[0]), PROTOCOL_CARP, HOP_LIMIT, *ends) + parts[0]
+                frame = (
+                    struct.pack(
+                        "!6s6sHIHBB16s16s", *macs, 0x86DD, 6 << 28, len(parts[0]), PROTOCOL_CARP, HOP_LIMIT, *ends
+                    )
+                    + parts[0]
+                )
             self.kernel.send(index, frame)
 
 
@@ -168,7 +173,14 @@ class UdpSocket(Socket):
             own.segment.carry(own, other, self._arrive, own, other, place[1], (parts[0], (source, self.port)))
 
     def _bound_to(self, kernel, port):
-        return next((one for one in kernel.sockets if isinstance(one, UdpSocket) and (one.family, one.port) == (self.family, port)), None)
+        return next(
+            (
+                one
+                for one in kernel.sockets
+                if isinstance(one, UdpSocket) and (one.family, one.port) == (self.family, port)
+            ),
+            None,
+        )
 
     def _arrive(self, sender, receiver, port, datagram):
         kernel = receiver.receiver

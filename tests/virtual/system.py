@@ -122,7 +122,9 @@ def closing_thread(target, **_):
     """The only threads that are left close a socket."""
 
     def start():
-        assert isinstance(getattr(target, "__self__", None), Socket), f"{target} needs a thread; give it a stand-in in {__file__}"
+        assert isinstance(getattr(target, "__self__", None), Socket), (
+            f"{target} needs a thread; give it a stand-in in {__file__}"
+        )
         target()
 
     return SimpleNamespace(start=start)
@@ -162,8 +164,22 @@ def stand_ins(clock, dice):
     return [
         (time, overlay(time, time=lambda: EPOCH_S + clock.now, monotonic=lambda: clock.now)),
         (os, overlay(os, urandom=dice.randbytes, fsync=lambda _: None)),
-        (secrets, overlay(secrets, randbits=dice.getrandbits, randbelow=dice.randrange, choice=dice.choice, token_bytes=dice.randbytes)),
-        (socket, overlay(socket, socket=lambda *how: open_socket(asyncio.get_running_loop(), *how), if_nametoindex=name_to_index)),
+        (
+            secrets,
+            overlay(
+                secrets,
+                randbits=dice.getrandbits,
+                randbelow=dice.randrange,
+                choice=dice.choice,
+                token_bytes=dice.randbytes,
+            ),
+        ),
+        (
+            socket,
+            overlay(
+                socket, socket=lambda *how: open_socket(asyncio.get_running_loop(), *how), if_nametoindex=name_to_index
+            ),
+        ),
         (threading, overlay(threading, Thread=closing_thread)),
         (threading.Thread, closing_thread),
         (in_slices, lambda _loop, function, *arguments: function(*arguments)),
@@ -191,7 +207,9 @@ def installed(clock, dice):
     """Replace these objects wherever a module of the product has imported them. All chance comes from ``dice``."""
     replacements = {id(original): stand_in for original, stand_in in stand_ins(clock, dice)}
     namespaces = [vars(module) for name, module in sys.modules.items() if name.startswith(PACKAGES)]
-    replaced = [(names, name, value) for names in namespaces for name, value in names.items() if id(value) in replacements]
+    replaced = [
+        (names, name, value) for names in namespaces for name, value in names.items() if id(value) in replacements
+    ]
     without_open = [names for names in namespaces if "open" not in names]
     state = random.getstate()
     random.seed(dice.random())

@@ -131,7 +131,11 @@ def test_a_backup_whose_mac_has_changed_does_not_take_a_frozen_master_for_dead(w
     began = world.now
     a.freeze()
     world.run(1)
-    probes = [frame for at, port, frame in world.lan.frames if at > began and port is b.port() and frame[28:32] == bytes([10, 77, 0, 2])]
+    probes = [
+        frame
+        for at, port, frame in world.lan.frames
+        if at > began and port is b.port() and frame[28:32] == bytes([10, 77, 0, 2])
+    ]
     assert {frame[place : place + 6].hex(":") for frame in probes for place in (6, 22)} == {"02:00:00:00:77:77"}
     assert b.takeovers() == ["master-timed-out"]
 
@@ -175,7 +179,8 @@ def test_with_preemption_it_takes_the_address_back_after_the_delay(world, delay_
 
 
 @pytest.mark.parametrize(
-    "excluded", [{"priority": 0}, {"health_checks": [{"name": "web", "exec": {"command": ["/fails"]}, "demotion": "Exclude"}]}]
+    "excluded",
+    [{"priority": 0}, {"health_checks": [{"name": "web", "exec": {"command": ["/fails"]}, "demotion": "Exclude"}]}],
 )
 def test_an_excluded_member_never_becomes_master(world, excluded):
     a, b = world.add_hosts(2)
@@ -196,7 +201,9 @@ def test_the_routers_of_the_examples_share_two_groups_and_replace_each_other(wor
     for number, host in enumerate(routers, 2):
         host.plug_in(segments["intranet"], "vmx0", f"172.27.27.{number}/27")
         host.plug_in(segments["internet"], "vmx1", f"203.0.113.{224 + number}/29")
-        example = (EXAMPLES / f"router-00{number}.toml").read_text().replace("/etc/kubecarp/key", str(host.directory / "key"))
+        example = (
+            (EXAMPLES / f"router-00{number}.toml").read_text().replace("/etc/kubecarp/key", str(host.directory / "key"))
+        )
         path = host.configure().directory / "sidecar.toml"
         path.write_text(path.read_text() + re.sub(r"(?m)^node = .*", "", example))
         host.start()
@@ -219,7 +226,9 @@ def test_a_backup_that_hangs_or_dies_is_no_event(world):
     c.cut_power()
     assert world.watch(3) == ["a"]
     assert (a.group()["transitions"], b.takeovers()) == (2, [])
-    assert not [frame for at, port, frame in world.lan.frames if at > began and port is a.port() and frame[12:14] == b"\x08\x06"]
+    assert not [
+        frame for at, port, frame in world.lan.frames if at > began and port is a.port() and frame[12:14] == b"\x08\x06"
+    ]
 
 
 def test_a_better_host_that_boots_behind_a_blocked_port_steps_down_when_the_port_opens(world):
@@ -290,7 +299,9 @@ def test_the_logs_of_the_members_tell_a_failover_in_its_order(world, capsys):
     page = capsys.readouterr().out
     assert "<h1>b took over web</h1>" in page
     assert '<td class="MASTER"></td><td class="BACKUP">an advert is late' in page
-    assert '<td class=""></td><td class="MASTER">BACKUP -&gt; MASTER: the host of the master does not answer</td>' in page
+    assert (
+        '<td class=""></td><td class="MASTER">BACKUP -&gt; MASTER: the host of the master does not answer</td>' in page
+    )
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -105,7 +105,9 @@ def test_undemote_brings_the_address_back_and_a_demotion_outlasts_a_restart_but_
 # ---- changes of the host --------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("fields", [{}, {"hook": ["/hook"]}, {"addresses": [f"{VIP4}/24"], "virtual_mac": False}], ids=str)
+@pytest.mark.parametrize(
+    "fields", [{}, {"hook": ["/hook"]}, {"addresses": [f"{VIP4}/24"], "virtual_mac": False}], ids=str
+)
 def test_a_master_that_loses_its_own_address_gives_way_also_after_a_restart(world, fields):
     a, _ = world.start_group(2, preemption={"enabled": True}, **fields)
     a.kernel.remove_address(a.address)
@@ -167,7 +169,9 @@ def test_the_own_address_of_a_host_is_no_virtual_one(world):
     (a,) = world.add_hosts(1)
     a.configure(group(addresses=[a.address])).start()
     world.run(1)
-    assert a.group()["warnings"] == [f"{a.address} is the own address of this host; a virtual address must be one that no host has"]
+    assert a.group()["warnings"] == [
+        f"{a.address} is the own address of this host; a virtual address must be one that no host has"
+    ]
     a.kernel.add_address("eth0", "10.77.0.11/24")
     a.kernel.remove_address(a.address)
     world.run(1)
@@ -195,13 +199,19 @@ def test_a_master_adds_an_address_again_that_another_program_has_removed(world):
     assert b.takeovers() == []
 
 
-@pytest.mark.parametrize("mood, words", [(Mood.SILENT, "did not add the addresses within 0.5 s"), (Mood.REFUSING, "the kernel refused")])
+@pytest.mark.parametrize(
+    "mood, words", [(Mood.SILENT, "did not add the addresses within 0.5 s"), (Mood.REFUSING, "the kernel refused")]
+)
 def test_the_best_backup_goes_first_and_lets_the_next_one_serve_if_its_kernel_fails(world, mood, words):
     a, b, c = world.start_group(3)
     b.kernel.mood = mood
     a.cut_power()
     assert world.watch(3) == ["", "c"]
-    assert (b.takeovers(), b.state, b.group()["transitions_by_reason"]["address-failed"]) == (["master-host-dead"], "BACKUP", 1)
+    assert (b.takeovers(), b.state, b.group()["transitions_by_reason"]["address-failed"]) == (
+        ["master-host-dead"],
+        "BACKUP",
+        1,
+    )
     assert words in " ".join(b.group()["warnings"])
     b.kernel.mood = Mood.PROMPT
     world.run(3)

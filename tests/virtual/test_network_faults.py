@@ -45,7 +45,12 @@ def test_a_master_without_a_carrier_drops_the_address_at_once_and_returns_as_bac
     a, b, c = world.start_group(3)
     a.unplug()
     world.run(0.001)
-    assert (a.state, a.group()["reason"], a.group()["interface_state"], a.has(VIP4)) == ("INIT", "link-down", "down", False)
+    assert (a.state, a.group()["reason"], a.group()["interface_state"], a.has(VIP4)) == (
+        "INIT",
+        "link-down",
+        "down",
+        False,
+    )
     assert world.watch(1) == ["", "b"]
     a.heal()
     assert world.watch(5) == ["b"]
@@ -98,7 +103,8 @@ def test_altered_adverts_are_counted_by_their_reason_and_change_nothing(world):
     (stranger,) = world.add_hosts(1)
     advert = adverts_of(world, a)[-1]
     cases = {
-        name: (refitted(altered(advert, changes, length=length), {29: b"\x03"}), why) for name, (changes, length, why) in ALTERED.items()
+        name: (refitted(altered(advert, changes, length=length), {29: b"\x03"}), why)
+        for name, (changes, length, why) in ALTERED.items()
     }
     cases["crossed a router"] = refitted(advert, {22: b"\xfe"}), "ttl"
     before = transitions(a, b)

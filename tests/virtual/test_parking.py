@@ -93,7 +93,10 @@ def test_with_a_backup_that_can_serve_nothing_is_parked(world):
 def test_these_masters_hand_over_instead_of_parking(world, case):
     fields = {
         "sync group": {"sync_group": "gateway"},
-        "Compatible": {"authentication": {"mode": "Compatible", "key_file": "password"}, "advertisement_interval": "1s"},
+        "Compatible": {
+            "authentication": {"mode": "Compatible", "key_file": "password"},
+            "advertisement_interval": "1s",
+        },
     }
     (a,) = world.add_hosts(1)
     a.is_pod = case != "no agent"

@@ -18,7 +18,9 @@ def test_the_hook_gets_each_transition_as_arguments_and_in_its_environment(world
     world.run(1)
     assert b.calls[-1].argv == ["/hook", "extra", "web", "1", "eth0", "BACKUP", "MASTER", "master-bowed-out"]
     assert b.calls[-1].environment["KUBECARP_FROM"] == "BACKUP"
-    assert (a.hook_states()[:2], b.hook_states()) == (["BACKUP", "MASTER"], ["BACKUP", "MASTER"]), "a healthy start reports no fault"
+    assert (a.hook_states()[:2], b.hook_states()) == (["BACKUP", "MASTER"], ["BACKUP", "MASTER"]), (
+        "a healthy start reports no fault"
+    )
 
 
 def test_the_hook_runs_once_at_the_start_of_a_group_whose_interface_is_down(world):

@@ -70,7 +70,17 @@ def start_when_ended(world, host):
         host.start()
 
 
-OF_THE_PROCESS = ("power cut", "SIGKILL", "container killed", "SIGTERM", "freeze", "handover", "demote", "resign", "undemote")
+OF_THE_PROCESS = (
+    "power cut",
+    "SIGKILL",
+    "container killed",
+    "SIGTERM",
+    "freeze",
+    "handover",
+    "demote",
+    "resign",
+    "undemote",
+)
 OF_THE_REST = ("unplug", "mute", "deaf", "partition", "bad weather", "service down", "address removed")
 
 
@@ -107,7 +117,9 @@ def wait_for(world, condition):
 def is_final(world):
     """A provisional master loses the address to a higher priority within 30 s."""
     best = max(map(priority, world.hosts))
-    return all(priority(host) == best or not host.group()["provisional_s"] for host in world.hosts if host.state == "MASTER")
+    return all(
+        priority(host) == best or not host.group()["provisional_s"] for host in world.hosts if host.state == "MASTER"
+    )
 
 
 def start_members(world, count, priorities, **fields):
@@ -115,7 +127,9 @@ def start_members(world, count, priorities, **fields):
     ranks = world.dice.sample(PRIORITIES[priorities][:count], count)
     for host, priority in zip(world.add_hosts(count), ranks, strict=True):
         host.configure(
-            group(priority=priority, mac_address=mac, hook=["/hook"], health_checks=[CHECK | {"period": "1s"}], **fields)
+            group(
+                priority=priority, mac_address=mac, hook=["/hook"], health_checks=[CHECK | {"period": "1s"}], **fields
+            )
         ).start()
     world.run(2)
 
@@ -146,7 +160,9 @@ def test_with_preemption_the_highest_priority_is_master_in_the_end(world, priori
 def replace_master(world, how, late_s=0.0):
     """Let the master leave while the best backup is late. Returns the new master, the best backup, and the number of MASTER hooks."""
     wait_for(world, lambda: is_final(world))
-    world.lan.network.weather = Weather(delay_s=0.001, jitter_s=0.0)  # About what a real sidecar needs to decide and send.
+    world.lan.network.weather = Weather(
+        delay_s=0.001, jitter_s=0.0
+    )  # About what a real sidecar needs to decide and send.
     world.run(1)
     master = assert_one_master(world)
     backups = [host for host in world.hosts if host is not master]

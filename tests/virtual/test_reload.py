@@ -50,7 +50,9 @@ class Members:
         before = [host.group()["transitions"] for host in hosts]
         yield
         assert client.servers(began) == ["a"]
-        assert [(host.group()["transitions"], host.group()["split_brains"]) for host in hosts] == [(count, 0) for count in before]
+        assert [(host.group()["transitions"], host.group()["split_brains"]) for host in hosts] == [
+            (count, 0) for count in before
+        ]
         if self._mode == "Strict":
             assert not any("bad-digest" in host.group()["adverts"]["rejected"] for host in hosts)
 
@@ -141,7 +143,10 @@ def test_groups_come_and_go_and_the_others_are_not_touched(world):
     a.reload(*numbered(1, None, 3))
     world.run(2)
     assert world.client().servers(began) == ["a"]
-    assert [(one["name"], one["state"], one["transitions"]) for one in a.status()["groups"]] == [("g0", "MASTER", 2), ("g2", "MASTER", 2)]
+    assert [(one["name"], one["state"], one["transitions"]) for one in a.status()["groups"]] == [
+        ("g0", "MASTER", 2),
+        ("g2", "MASTER", 2),
+    ]
     assert [a.has(f"10.77.0.{last}") for last in (100, 101, 102)] == [True, False, True]
 
 

@@ -28,7 +28,9 @@ def add_routers(world, count=2):
 
 
 def start_routers(world, count=2, **fields):
-    return world.start_in_order(*(host.configure(*gateway(250 - 50 * host.number, **fields)) for host in add_routers(world, count)))
+    return world.start_in_order(
+        *(host.configure(*gateway(250 - 50 * host.number, **fields)) for host in add_routers(world, count))
+    )
 
 
 def servers(world, since):
@@ -100,7 +102,12 @@ def test_the_others_stay_when_a_group_comes_or_goes(world):
     """The master gets a group whose health check has no result for a second. Later, this group is removed again."""
     a, b = start_routers(world)
     began = world.now
-    new = {"name": "dmz", "vhid": 3, "addresses": ["10.77.0.101"], "health_checks": [CHECK | {"period": "500ms", "success_threshold": 3}]}
+    new = {
+        "name": "dmz",
+        "vhid": 3,
+        "addresses": ["10.77.0.101"],
+        "health_checks": [CHECK | {"period": "500ms", "success_threshold": 3}],
+    }
     for host, priority in ((a, 200), (b, 150)):
         host.reload(*gateway(priority), gateway(priority)[0] | new)
         world.run(3)

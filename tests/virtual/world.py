@@ -95,7 +95,9 @@ class World(logging.Handler):
     def start_in_order(self, first, *others):
         """Start configured hosts, so that the first one is master of all its groups and the others follow it."""
         first.start()
-        self.until(lambda: first.daemon.group_names() and all(one["state"] == "MASTER" for one in first.status()["groups"]), 30)
+        self.until(
+            lambda: first.daemon.group_names() and all(one["state"] == "MASTER" for one in first.status()["groups"]), 30
+        )
         for host in others:
             host.start()
         self.run(max(2.0, 5 * first.group()["interval_s"]))

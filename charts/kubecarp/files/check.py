@@ -27,15 +27,22 @@ def ask(path: str, body: dict[str, Any] | None = None) -> tuple[int, dict[str, A
     request = urllib.request.Request(
         f"https://{f'[{host}]' if ':' in host else host}:{port}{path}",
         data=None if body is None else json.dumps(body).encode(),
-        headers={"Authorization": f"Bearer {(ACCOUNT / 'token').read_text()}", "Content-Type": "application/json"},
+        headers={
+            "Authorization": f"Bearer {(ACCOUNT / 'token').read_text()}",
+            "Content-Type": "application/json",
+        },
     )
     trust = ssl.create_default_context(cafile=str(ACCOUNT / "ca.crt"))
-    trust.verify_flags &= ~ssl.VERIFY_X509_STRICT  # from Python 3.13 on it refuses the CAs of many clusters
+    trust.verify_flags &= (
+        ~ssl.VERIFY_X509_STRICT
+    )  # from Python 3.13 on it refuses the CAs of many clusters
     try:
         with urllib.request.urlopen(request, timeout=REQUEST_S, context=trust) as answer:  # noqa: S310  https, always
             return answer.status, json.load(answer)
     except urllib.error.HTTPError as error:
-        text = error.read().decode(errors="replace").strip()  # of a kind it does not know, the server says so in plain text
+        text = (
+            error.read().decode(errors="replace").strip()
+        )  # of a kind it does not know, the server says so in plain text
         return error.code, json.loads(text) if text.startswith("{") else {"message": text}
     except OSError as error:
         return 0, {"message": f"{host}:{port} does not answer: {error}"}
@@ -48,15 +55,24 @@ def refused_groups() -> list[str]:
         return [f"the API server does not take a CarpGroup: {message}"]
     code, message = try_group("nonsense")
     if code != 422:
-        return [f"the API server takes an address that is none ({code} {message}): are the CRDs those of this version?"]
+        return [
+            f"the API server takes an address that is none ({code} {message}): are the CRDs those of this version?"
+        ]
     return []
 
 
 def try_group(address: str) -> tuple[int, str]:
     """What the API server would say to a CarpGroup with this address."""
     metadata = {"generateName": "helm-test-"}
-    group = {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpGroup", "metadata": metadata, "spec": {"addresses": [address]}}
-    code, answer = ask("/apis/kubecarp.io/v1alpha1/carpgroups?dryRun=All&fieldValidation=Strict", group)
+    group = {
+        "apiVersion": "kubecarp.io/v1alpha1",
+        "kind": "CarpGroup",
+        "metadata": metadata,
+        "spec": {"addresses": [address]},
+    }
+    code, answer = ask(
+        "/apis/kubecarp.io/v1alpha1/carpgroups?dryRun=All&fieldValidation=Strict", group
+    )
     return code, answer.get("message", "")
 
 
@@ -71,11 +87,17 @@ def silent_nodes(namespace: str, daemonset: str) -> list[str]:
     code, answer = ask("/apis/kubecarp.io/v1alpha1/carpnodes")
     if code != 200:
         return [f"CarpNodes: {answer.get('message')}"]
-    running = {item["metadata"]["name"]: item.get("status", {}).get("sidecar", {}).get("running", False) for item in answer["items"]}
+    running = {
+        item["metadata"]["name"]: item.get("status", {}).get("sidecar", {}).get("running", False)
+        for item in answer["items"]
+    }
     if wanted and sum(running.values()) >= wanted:
         return []
     silent = sorted(name for name, runs in running.items() if not runs)
-    return [f"{sum(running.values())} of {wanted} nodes report a running sidecar" + (f"; silent: {', '.join(silent)}" if silent else "")]
+    return [
+        f"{sum(running.values())} of {wanted} nodes report a running sidecar"
+        + (f"; silent: {', '.join(silent)}" if silent else "")
+    ]
 
 
 def main(namespace: str, daemonset: str) -> int:

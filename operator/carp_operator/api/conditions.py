@@ -25,10 +25,19 @@ class Condition:
 
 def find_condition(status: Mapping[str, Any], kind: ConditionType) -> Mapping[str, Any]:
     """A condition of a status that was written; empty if it has none of this kind."""
-    return next((condition for condition in status.get("conditions") or () if condition.get("type") == kind), {})
+    return next(
+        (
+            condition
+            for condition in status.get("conditions") or ()
+            if condition.get("type") == kind
+        ),
+        {},
+    )
 
 
-def merge_conditions(before: Iterable[Mapping[str, Any]], now: Iterable[Condition], *, generation: int, time: str) -> list[dict[str, Any]]:
+def merge_conditions(
+    before: Iterable[Mapping[str, Any]], now: Iterable[Condition], *, generation: int, time: str
+) -> list[dict[str, Any]]:
     """The conditions of a status, in the order of ``now``."""
     known = {entry.get("type"): entry for entry in before}
     merged = []

@@ -13,4 +13,9 @@ CRDS = (group_crd(), node_crd(), pool_crd())
 
 def crds_yaml() -> dict[str, str]:
     """Text of the definitions by file name."""
-    return {f"{crd['spec']['names']['plural']}.yaml": yaml.safe_dump(crd, sort_keys=False, allow_unicode=True, width=120) for crd in CRDS}
+    return {
+        f"{crd['spec']['names']['plural']}.yaml": yaml.safe_dump(
+            crd, sort_keys=False, allow_unicode=True, width=120
+        )
+        for crd in CRDS
+    }

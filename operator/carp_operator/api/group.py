@@ -143,7 +143,9 @@ class CarpGroup:
     @property
     def follows_pods(self) -> bool:
         """Whether it was made for a Service whose master has to be a node with a ready pod."""
-        return self.made is not None and any(check.name == ENDPOINT_CHECK for check in self.config.health_checks)
+        return self.made is not None and any(
+            check.name == ENDPOINT_CHECK for check in self.config.health_checks
+        )
 
     @property
     def spread(self) -> frozenset[IPv4Address | IPv6Address]:
@@ -180,7 +182,9 @@ def read_group(body: Mapping[str, Any]) -> CarpGroup:
             problems=problems,
             notices=tuple(notices),
             node_selector=Selector.from_spec(spec.get("nodeSelector") or {}),
-            priorities={str(entry["node"]): int(entry["priority"]) for entry in spec.get("priorities") or ()},
+            priorities={
+                str(entry["node"]): int(entry["priority"]) for entry in spec.get("priorities") or ()
+            },
             secret=(authentication.get("secretRef") or {}).get("name"),
             peer_mode=PeerMode(peers.get("mode", "Multicast")),
             hand_over_on_cordon=spec.get("onCordon", "HandOver") == "HandOver",
@@ -202,9 +206,15 @@ def _read_made(metadata: Mapping[str, Any], spec: Mapping[str, Any]) -> MadeFor 
     name = metadata["name"]
     if labels.get(GROUP_LABEL, name) != name or not name.rpartition("-")[2].isdigit():
         return None
-    is_certain = GROUP_LABEL in labels or any(map(_has_labelled, metadata.get("managedFields") or ()))
+    is_certain = GROUP_LABEL in labels or any(
+        map(_has_labelled, metadata.get("managedFields") or ())
+    )
     annotations = metadata.get("annotations") or {}
-    spread = annotations.get(SPREAD_ADDRESSES_ANNOTATION, "").split(",") if labels.get(SPREAD_LABEL) == SPREAD_ON else []
+    spread = (
+        annotations.get(SPREAD_ADDRESSES_ANNOTATION, "").split(",")
+        if labels.get(SPREAD_LABEL) == SPREAD_ON
+        else []
+    )
     return MadeFor(
         pool=labels[POOL_LABEL],
         version=str(metadata.get("resourceVersion", "")),
@@ -236,7 +246,8 @@ def read_unreadable(body: Mapping[str, Any], why: str) -> CarpGroup:
         created=metadata.get("creationTimestamp") or "",
         addresses=(),
         config=GroupConfig(name=metadata["name"], vhid=1, addresses=()),
-        hand_over_on_cordon=not isinstance(spec, Mapping) or spec.get("onCordon", "HandOver") == "HandOver",
+        hand_over_on_cordon=not isinstance(spec, Mapping)
+        or spec.get("onCordon", "HandOver") == "HandOver",
         status=_read_status(body.get("status") or {}),
         unreadable=why,
     )
@@ -255,23 +266,37 @@ _read_address = lru_cache(maxsize=4096)(ip_address)
 """Each plan of Services reads the addresses of all groups again."""
 
 
-def _read_handover(annotations: Mapping[str, str], managers: Iterable[Mapping[str, Any]]) -> HandoverRequest | None:
+def _read_handover(
+    annotations: Mapping[str, str], managers: Iterable[Mapping[str, Any]]
+) -> HandoverRequest | None:
     """A request without a time is none: annotations are free text, and anybody may write them."""
     text = annotations.get(HANDOVER_ANNOTATION, "")
-    identity, to, time = read_old_handover(text) or (text, annotations.get(HANDOVER_TO_ANNOTATION) or "", text)
+    identity, to, time = read_old_handover(text) or (
+        text,
+        annotations.get(HANDOVER_TO_ANNOTATION) or "",
+        text,
+    )
     at = parse_time(time)
     if at is None or not identity or not identity.isprintable():
         return None
     written = _written_at(managers)
     is_new = written is not None and abs(written - at) < HANDOVER_LIFE_S
     force = annotations.get(HANDOVER_FORCE_ANNOTATION) == text
-    return HandoverRequest(id=identity[:_LONGEST_ID], to=writable(to, _LONGEST_NAME), at=at, was_new=is_new, force=force)
+    return HandoverRequest(
+        id=identity[:_LONGEST_ID],
+        to=writable(to, _LONGEST_NAME),
+        at=at,
+        was_new=is_new,
+        force=force,
+    )
 
 
 def _written_at(managers: Iterable[Mapping[str, Any]]) -> float | None:
     """When the annotation was written, by the clock of the API server."""
     for manager in managers:
-        annotations = ((manager.get("fieldsV1") or {}).get("f:metadata") or {}).get("f:annotations") or {}
+        annotations = ((manager.get("fieldsV1") or {}).get("f:metadata") or {}).get(
+            "f:annotations"
+        ) or {}
         if f"f:{HANDOVER_ANNOTATION}" in annotations:
             return parse_time(manager.get("time") or "")
     return None

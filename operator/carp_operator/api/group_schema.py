@@ -49,7 +49,10 @@ _ADDRESSES_DIFFER = rule(
 _OF_NODE = fields_of(GROUP, Reach.CARP_NODE)
 _INTERFACE = record(
     "The network interface that carries the group. Left out: on each node the interface whose subnet holds the first address.",
-    {"name": _OF_NODE["interface"] | {"pattern": r"^[^\s/]{1,15}$"}, "pattern": _OF_NODE["interfacePattern"] | {"minLength": 1}},
+    {
+        "name": _OF_NODE["interface"] | {"pattern": r"^[^\s/]{1,15}$"},
+        "pattern": _OF_NODE["interfacePattern"] | {"minLength": 1},
+    },
     rules=[rule("has(self.name) != has(self.pattern)", "give exactly one of name and pattern")],
 )
 _PRIORITIES = map_list(
@@ -57,7 +60,10 @@ _PRIORITIES = map_list(
     "below them. The best rank of a new group goes to the node that is the best of the fewest groups, and the ranks stay.",
     record(
         "The priority of one node.",
-        {"node": text("Name of the Node.", minLength=1), "priority": integer("255 is the best; 0 never becomes master.", 0, 255)},
+        {
+            "node": text("Name of the Node.", minLength=1),
+            "priority": integer("255 is the best; 0 never becomes master.", 0, 255),
+        },
         required=("node", "priority"),
     ),
     keys=("node",),
@@ -74,9 +80,16 @@ _PRIORITIES = map_list(
 def _settings() -> dict[str, Schema]:
     """The fields from the table of settings, with the rules and fields that only Kubernetes has."""
     fields = fields_of(GROUP, Reach.CARP_GROUP)
-    fields["addresses"] |= {"items": _ADDRESS, RULES: [_ADDRESSES_DIFFER], "x-kubernetes-list-type": "atomic"}
+    fields["addresses"] |= {
+        "items": _ADDRESS,
+        RULES: [_ADDRESSES_DIFFER],
+        "x-kubernetes-list-type": "atomic",
+    }
     fields["vhid"]["description"] += " Left out: the operator chooses a free one. It never changes."
-    fields["healthChecks"] |= {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}
+    fields["healthChecks"] |= {
+        "x-kubernetes-list-type": "map",
+        "x-kubernetes-list-map-keys": ["name"],
+    }
     fields["requiredChecks"]["maximum"] = fields["healthChecks"]["maxItems"]
     _complete_network(fields["network"]["properties"])
     _complete_authentication(fields["authentication"])
@@ -86,7 +99,9 @@ def _settings() -> dict[str, Schema]:
 
 def _complete_network(fields: dict[str, Schema]) -> None:
     to, via = "self.split(' via ')[0]", "self.split(' via ')[1]"
-    fields["subnets"]["items"][RULES] = [rule("isCIDR(self)", "not a subnet; write it with its prefix length, as 198.51.100.0/24")]
+    fields["subnets"]["items"][RULES] = [
+        rule("isCIDR(self)", "not a subnet; write it with its prefix length, as 198.51.100.0/24")
+    ]
     fields["routes"]["items"][RULES] = [
         rule(
             f"self.split(' via ').size() == 2 && (self.startsWith('default via ') || isCIDR({to}) || isIP({to})) && isIP({via})",
@@ -106,7 +121,10 @@ def _complete_authentication(authentication: Schema) -> None:
         required=("name",),
     )
     authentication[RULES] = [
-        rule("!has(self.dialect) || self.mode == 'Compatible'", "only Compatible mode has dialects; remove dialect or set mode: Compatible")
+        rule(
+            "!has(self.dialect) || self.mode == 'Compatible'",
+            "only Compatible mode has dialects; remove dialect or set mode: Compatible",
+        )
     ]
 
 
@@ -116,9 +134,14 @@ def _complete_health_check(check: Schema) -> None:
     request["httpHeaders"] = request.pop("headers")
     for name in ("period", "timeout"):
         fields[name][RULES] = [
-            rule("duration(self) >= duration('10ms') && duration(self) <= duration('1h')", "give a duration from 10ms to 1h")
+            rule(
+                "duration(self) >= duration('10ms') && duration(self) <= duration('1h')",
+                "give a duration from 10ms to 1h",
+            )
         ]
-    fields["initialDelay"][RULES] = [rule("duration(self) <= duration('1h')", "give a duration of at most 1h")]
+    fields["initialDelay"][RULES] = [
+        rule("duration(self) <= duration('1h')", "give a duration of at most 1h")
+    ]
     fields["onFailure"] = text(
         "Demote: any healthy member takes over, and if none is healthy the best keeps the addresses. Exclude: leave the election, "
         "even if no member has them then.",
@@ -143,7 +166,10 @@ _SPEC = record(
     {
         **_settings(),
         "interface": _INTERFACE,
-        "nodeSelector": record("Which nodes are members, by their labels. Left out: every node that has the network.", LABEL_SELECTOR),
+        "nodeSelector": record(
+            "Which nodes are members, by their labels. Left out: every node that has the network.",
+            LABEL_SELECTOR,
+        ),
         "priorities": _PRIORITIES,
         "onCordon": text(
             "A cordoned or draining node hands its addresses over to another member without loss (HandOver), or keeps them (Keep).",
@@ -177,7 +203,12 @@ _SPEC = record(
     ],
 )
 
-_POOL_FIELDS = ("interface", "nodeSelector", *(setting.field for setting in GROUP.within(Reach.CARP_POOL)), "onCordon")
+_POOL_FIELDS = (
+    "interface",
+    "nodeSelector",
+    *(setting.field for setting in GROUP.within(Reach.CARP_POOL)),
+    "onCordon",
+)
 GROUP_FIELDS = {name: _SPEC["properties"][name] for name in _POOL_FIELDS}
 """What a CarpPool can say about the groups that are made from it."""
 GROUP_FIELDS["hostPorts"] = GROUP_FIELDS["hostPorts"] | {"default": "Closed"}
@@ -187,17 +218,25 @@ _MEMBER = record(
     {
         "node": text("Name of the Node."),
         "state": text(
-            "Master, Backup, Handover (has bowed out and still answers), Init, or Unknown when its agent does not report.", longest=8
+            "Master, Backup, Handover (has bowed out and still answers), Init, or Unknown when its agent does not report.",
+            longest=8,
         ),
         "ready": boolean("It could have the addresses now."),
         "priority": integer("Its priority: the highest wins.", 0, 255),
         "advskew": integer(old_field("priority (255 - advskew)"), 0, 255),
         "fitness": text(
-            "Recovering, or why it cannot serve: Failing (health checks) or Unreachable (its host). Left out: it can serve.", longest=16
+            "Recovering, or why it cannot serve: Failing (health checks) or Unreachable (its host). Left out: it can serve.",
+            longest=16,
         ),
-        "demotion": integer("How far it is demoted; among equally fit members, the least demoted wins before the rank counts.", 0, 65535),
+        "demotion": integer(
+            "How far it is demoted; among equally fit members, the least demoted wins before the rank counts.",
+            0,
+            65535,
+        ),
         "interface": text("Where it runs.", longest=15),
-        "interfaceMac": boolean("It answers from the MAC of the interface. Left out: from a virtual MAC."),
+        "interfaceMac": boolean(
+            "It answers from the MAC of the interface. Left out: from a virtual MAC."
+        ),
         "since": time("When it entered the state."),
         "reason": text("Why it is in the state, or why it is not ready.", longest=64),
         "message": text("The same as a sentence.", longest=512),
@@ -215,7 +254,12 @@ _CONDITION = record(
         "status": text("True, False or Unknown.", longest=7, enum=["True", "False", "Unknown"]),
         "observedGeneration": integer("The generation of the group it speaks of.", 0, 2**53),
         "lastTransitionTime": time("When status last changed."),
-        "reason": text("One word for programs.", longest=1024, minLength=1, pattern="^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"),
+        "reason": text(
+            "One word for programs.",
+            longest=1024,
+            minLength=1,
+            pattern="^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$",
+        ),
         "message": text("A sentence for people.", longest=32768),
     },
     required=("type", "status", "lastTransitionTime", "reason", "message"),
@@ -224,7 +268,9 @@ CONDITIONS = map_list("Conditions.", _CONDITION, keys=("type",), most=16)
 _OUTAGE = record(
     "One reason.",
     {
-        "service": text("The Service that it concerns, as namespace/name. Left out: all addresses of the group."),
+        "service": text(
+            "The Service that it concerns, as namespace/name. Left out: all addresses of the group."
+        ),
         "reason": text("NoLocalPod, NoReadyPod, MasterCannotServe or NoMaster.", longest=64),
         "message": text("What is wrong, and what to do.", longest=1024),
     },
@@ -234,15 +280,25 @@ _STATUS = record(
     "The observed state, as the nodes report it.",
     {
         "observedGeneration": integer("The newest generation the operator has seen.", 0, 2**53),
-        "vhid": integer("The VHID the group runs with; it stays the group's own while no node can run it.", 1, 255),
+        "vhid": integer(
+            "The VHID the group runs with; it stays the group's own while no node can run it.",
+            1,
+            255,
+        ),
         "advertisementInterval": text("Time between two adverts, as it runs.", longest=32),
         "interval": text(old_field("advertisementInterval"), longest=32),
         "addresses": items(
-            "The addresses it runs with: those of the last accepted version.", text("An address.", longest=IP_NETWORK), most=32
+            "The addresses it runs with: those of the last accepted version.",
+            text("An address.", longest=IP_NETWORK),
+            most=32,
         ),
         "master": record(
             "Who has the addresses.",
-            {"node": text("Name of the Node."), "since": time("Since when."), "interface": text("On which interface.", longest=15)},
+            {
+                "node": text("Name of the Node."),
+                "since": time("Since when."),
+                "interface": text("On which interface.", longest=15),
+            },
             required=("node",),
         ),
         "successor": text("The member that takes over if the master dies now."),
@@ -257,11 +313,15 @@ _STATUS = record(
                 "members": text("Ready and all members, such as 2/3.", longest=16),
             },
         ),
-        "members": atomic_list("The members, best rank first; at most 64 are listed.", _MEMBER, most=MAX_LISTED_MEMBERS),
+        "members": atomic_list(
+            "The members, best rank first; at most 64 are listed.", _MEMBER, most=MAX_LISTED_MEMBERS
+        ),
         "spread": record(
             "Present while several nodes should serve an address of a Service (spread of its CarpPool, or its annotation).",
             {
-                "addresses": items("These addresses.", text("An address.", longest=IP_NETWORK), most=32),
+                "addresses": items(
+                    "These addresses.", text("An address.", longest=IP_NETWORK), most=32
+                ),
                 "nodes": items(
                     "The members that may get a share: ready, least demoted, and with their InternalIP on the interface of the group.",
                     text("Name of a Node."),
@@ -269,7 +329,11 @@ _STATUS = record(
                 ),
             },
         ),
-        "unserved": atomic_list("Why clients get no answer. Left out while no reason is known.", _OUTAGE, most=MAX_OUTAGES),
+        "unserved": atomic_list(
+            "Why clients get no answer. Left out while no reason is known.",
+            _OUTAGE,
+            most=MAX_OUTAGES,
+        ),
         "conditions": CONDITIONS,
     },
 )
@@ -280,13 +344,49 @@ def _ready(field: str) -> str:
 
 
 _COLUMNS: list[Schema] = [
-    {"name": "VHID", "type": "integer", "jsonPath": ".status.vhid", "description": "Virtual host ID"},
-    {"name": "Addresses", "type": "string", "jsonPath": ".status.summary.addresses", "description": "The virtual addresses"},
-    {"name": "Master", "type": "string", "jsonPath": ".status.master.node", "description": "The node that has the addresses"},
-    {"name": "Ready", "type": "string", "jsonPath": _ready("status"), "description": "Exactly one master, and it holds every address"},
-    {"name": "Members", "type": "string", "jsonPath": ".status.summary.members", "description": "Ready and all members"},
-    {"name": "Transitions", "type": "integer", "jsonPath": ".status.transitions", "description": "How often the master changed"},
-    {"name": "Since", "type": "date", "jsonPath": ".status.master.since", "description": "Since when the master has them", "priority": 1},
+    {
+        "name": "VHID",
+        "type": "integer",
+        "jsonPath": ".status.vhid",
+        "description": "Virtual host ID",
+    },
+    {
+        "name": "Addresses",
+        "type": "string",
+        "jsonPath": ".status.summary.addresses",
+        "description": "The virtual addresses",
+    },
+    {
+        "name": "Master",
+        "type": "string",
+        "jsonPath": ".status.master.node",
+        "description": "The node that has the addresses",
+    },
+    {
+        "name": "Ready",
+        "type": "string",
+        "jsonPath": _ready("status"),
+        "description": "Exactly one master, and it holds every address",
+    },
+    {
+        "name": "Members",
+        "type": "string",
+        "jsonPath": ".status.summary.members",
+        "description": "Ready and all members",
+    },
+    {
+        "name": "Transitions",
+        "type": "integer",
+        "jsonPath": ".status.transitions",
+        "description": "How often the master changed",
+    },
+    {
+        "name": "Since",
+        "type": "date",
+        "jsonPath": ".status.master.since",
+        "description": "Since when the master has them",
+        "priority": 1,
+    },
     {
         "name": "Successor",
         "type": "string",
@@ -301,9 +401,27 @@ _COLUMNS: list[Schema] = [
         "description": "Between two adverts",
         "priority": 1,
     },
-    {"name": "Mode", "type": "string", "jsonPath": ".spec.authentication.mode", "description": "Strict or Compatible", "priority": 1},
-    {"name": "Reason", "type": "string", "jsonPath": _ready("reason"), "description": "Why it is ready or not", "priority": 1},
-    {"name": "Next", "type": "string", "jsonPath": ".status.next", "description": old_field("Successor"), "priority": 1},
+    {
+        "name": "Mode",
+        "type": "string",
+        "jsonPath": ".spec.authentication.mode",
+        "description": "Strict or Compatible",
+        "priority": 1,
+    },
+    {
+        "name": "Reason",
+        "type": "string",
+        "jsonPath": _ready("reason"),
+        "description": "Why it is ready or not",
+        "priority": 1,
+    },
+    {
+        "name": "Next",
+        "type": "string",
+        "jsonPath": ".status.next",
+        "description": old_field("Successor"),
+        "priority": 1,
+    },
     {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},
 ]
 
@@ -319,7 +437,10 @@ def group_crd() -> Schema:
             "status": _STATUS,
         },
         "x-kubernetes-validations": [
-            rule("self.metadata.name.size() <= 63", "the name has more than 63 characters; choose a shorter one"),
+            rule(
+                "self.metadata.name.size() <= 63",
+                "the name has more than 63 characters; choose a shorter one",
+            ),
             rule(
                 "!has(self.spec.vhid) || !has(self.status) || !has(self.status.vhid) || self.spec.vhid == self.status.vhid",
                 "the group already runs with another VHID (status.vhid), which cannot change; delete the group and create it again",

@@ -195,12 +195,21 @@ class CarpNode:
 
     def has_own(self, address: str) -> bool:
         """A sidecar leaves its virtual addresses out when it reports the interfaces."""
-        return any(str(own.ip) == address for interface in self.interfaces for own in interface.addresses)
+        return any(
+            str(own.ip) == address for interface in self.interfaces for own in interface.addresses
+        )
 
     def problem_of(self, group: str) -> str:
         """The first problem that keeps the group from running as wanted: one of its own, or one of the whole configuration."""
         own = f"group[{group}]"
-        return next((problem for problem in self.problems if problem.startswith(own) or not problem.startswith("group[")), "")
+        return next(
+            (
+                problem
+                for problem in self.problems
+                if problem.startswith(own) or not problem.startswith("group[")
+            ),
+            "",
+        )
 
 
 def read_node(body: Mapping[str, Any]) -> Node:
@@ -209,18 +218,33 @@ def read_node(body: Mapping[str, Any]) -> Node:
         metadata = body["metadata"]
         spec = body.get("spec") or {}
         status = body.get("status") or {}
-        ready = [condition.get("status") == "True" for condition in status.get("conditions") or () if condition.get("type") == "Ready"]
-        addresses = [entry["address"] for entry in status.get("addresses") or () if entry.get("type") == "InternalIP"]
+        ready = [
+            condition.get("status") == "True"
+            for condition in status.get("conditions") or ()
+            if condition.get("type") == "Ready"
+        ]
+        addresses = [
+            entry["address"]
+            for entry in status.get("addresses") or ()
+            if entry.get("type") == "InternalIP"
+        ]
         labels = metadata.get("labels") or {}
         annotations = metadata.get("annotations") or {}
         return Node(
             name=metadata["name"],
             uid=metadata.get("uid", ""),
-            labels={key: value for key, value in labels.items() if not key.startswith(ADDRESS_LABEL_PREFIX)},
-            address_labels={key: value for key, value in labels.items() if key.startswith(ADDRESS_LABEL_PREFIX)},
+            labels={
+                key: value
+                for key, value in labels.items()
+                if not key.startswith(ADDRESS_LABEL_PREFIX)
+            },
+            address_labels={
+                key: value for key, value in labels.items() if key.startswith(ADDRESS_LABEL_PREFIX)
+            },
             ready=bool(ready) and all(ready),  # A Node without the condition has not reported yet.
             cordoned=bool(spec.get("unschedulable")),
-            maintenance=annotations.get(MAINTENANCE_ANNOTATION, "").lower() in {"true", "on", "yes"},
+            maintenance=annotations.get(MAINTENANCE_ANNOTATION, "").lower()
+            in {"true", "on", "yes"},
             addresses=tuple(str(address.ip) for address in _read_interfaces(addresses)),
             detected=read_detected(annotations, [str(address) for address in addresses]),
         )
@@ -235,7 +259,9 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
         spec = body.get("spec") or {}
         status = body.get("status") or {}
         keys = spec.get("keys") or {}
-        owners = metadata.get("ownerReferences") or [{}]  # The operator writes one owner, which is the Node.
+        owners = metadata.get("ownerReferences") or [
+            {}
+        ]  # The operator writes one owner, which is the Node.
         return CarpNode(
             name=metadata["name"],
             generation=int(metadata.get("generation", 0)),
@@ -244,7 +270,11 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
             spec_groups={entry["name"]: entry for entry in spec.get("groups") or ()},
             keys=SealedKeys(keys.get("version", ""), keys.get("sealed", "")),
             public_key=str((status.get("agent") or {}).get("publicKey", "")),
-            links_down=frozenset(entry["name"] for entry in status.get("interfaces") or () if entry.get("state") == "Down"),
+            links_down=frozenset(
+                entry["name"]
+                for entry in status.get("interfaces") or ()
+                if entry.get("state") == "Down"
+            ),
             has_first_agent=status.get("agent") == _FIRST_AGENT,
             reported=bool(status),
             # The rest is read apart, so that a report that cannot be read does not make the spec unreadable too.
@@ -261,13 +291,25 @@ def _read_status(status: Mapping[str, Any], known: Mapping[str, GroupReport]) ->
             "observed_generation": int(status.get("observedGeneration") or 0),
             "problems": tuple(map(str, status.get("problems") or ())),
             "sidecar_running": bool((status.get("sidecar") or {}).get("running")),
-            "interfaces": tuple(sorted((_read_interface(entry) for entry in status.get("interfaces") or ()), key=lambda one: one.name)),
-            "gateways": tuple(address.ip for address in _read_interfaces(status.get("gateways") or ())),
+            "interfaces": tuple(
+                sorted(
+                    (_read_interface(entry) for entry in status.get("interfaces") or ()),
+                    key=lambda one: one.name,
+                )
+            ),
+            "gateways": tuple(
+                address.ip for address in _read_interfaces(status.get("gateways") or ())
+            ),
             "host_ports": _read_ports(status.get("hostPorts") or ()),
-            "legacy_host_ports": _read_ports(entry for entry in status.get("hostPorts") or () if entry.get("legacy")),
+            "legacy_host_ports": _read_ports(
+                entry for entry in status.get("hostPorts") or () if entry.get("legacy")
+            ),
             "detour": _read_detour(status.get("detour") or {}),
             "outdated_view": str(status.get("outdatedView", "")),
-            "groups": {entry["name"]: _read_report(entry, known.get(entry["name"])) for entry in status.get("groups") or ()},
+            "groups": {
+                entry["name"]: _read_report(entry, known.get(entry["name"]))
+                for entry in status.get("groups") or ()
+            },
         }
     except _BAD as error:
         sentence = f"this version of the operator cannot read what the agent reports: {type(error).__name__}: {error}"
@@ -285,13 +327,18 @@ def _read_detour(entry: Mapping[str, Any]) -> DetourReport:
         reason=str(entry.get("reason", "")),
         problems=tuple(map(str, entry.get("problems") or ())),
         avoided={str(host["name"]): str(host["since"]) for host in entry.get("avoidedHosts") or ()},
-        host_states={str(host["name"]): str(host.get("state", "Silent")) for host in entry.get("avoidedHosts") or ()},
+        host_states={
+            str(host["name"]): str(host.get("state", "Silent"))
+            for host in entry.get("avoidedHosts") or ()
+        },
         unknown=tuple(map(str, entry.get("unknownHosts") or ())),
         older_connections=int(entry["olderConnections"]) if "olderConnections" in entry else None,
         has_addresses=bool(entry.get("hasAddresses")),
         spread=dict(pair for one in entry.get("spread") or () for pair in _read_spread(one)),
         handover_warnings=tuple(map(str, entry.get("handoverWarnings") or ())),
-        probing=bool(entry.get("probing", entry.get("active"))),  # Earlier releases probe only while they are active.
+        probing=bool(
+            entry.get("probing", entry.get("active"))
+        ),  # Earlier releases probe only while they are active.
     )
 
 
@@ -321,7 +368,10 @@ def _read_interface(entry: Mapping[str, Any]) -> Interface:
         name=entry["name"],
         addresses=addresses,
         networks=frozenset(map(str, networks)),
-        subnets=tuple((one.version, int(one.network_address), int(one.netmask), one.prefixlen) for one in networks),
+        subnets=tuple(
+            (one.version, int(one.network_address), int(one.netmask), one.prefixlen)
+            for one in networks
+        ),
         vhids_in_use=frozenset(map(int, entry.get("vhidsInUse") or ())),
     )
 
@@ -353,8 +403,14 @@ def _read_report(entry: Mapping[str, Any], before: GroupReport | None) -> GroupR
         authentication_failed=bool(entry.get("authenticationFailed")),
         conflicting_mac=(entry.get("addressConflict") or {}).get("mac", ""),
         checks={check["name"]: check.get("passing") for check in checks},
-        failing_checks={check["name"]: check.get("message", "") for check in checks if check.get("passing") is False},
-        http_statuses={check["name"]: int(check["httpStatus"]) for check in checks if "httpStatus" in check},
+        failing_checks={
+            check["name"]: check.get("message", "")
+            for check in checks
+            if check.get("passing") is False
+        },
+        http_statuses={
+            check["name"]: int(check["httpStatus"]) for check in checks if "httpStatus" in check
+        },
         parked=bool(entry.get("parked")),
         interface_mac=bool(entry.get("interfaceMac")),
         services_without_pods=tuple(map(str, entry.get("servicesWithoutPods") or ())),
@@ -368,6 +424,8 @@ def _read_report(entry: Mapping[str, Any], before: GroupReport | None) -> GroupR
 
 def _missing_addresses(entry: Mapping[str, Any]) -> tuple[str, ...]:
     missing = entry.get("missingAddresses") or ()
-    if not missing and entry.get("state") == "Master":  # An agent of the first release has only the other list.
+    if (
+        not missing and entry.get("state") == "Master"
+    ):  # An agent of the first release has only the other list.
         missing = [found["address"] for found in entry.get("addresses") or () if not found["held"]]
     return tuple(map(without_prefix, missing))

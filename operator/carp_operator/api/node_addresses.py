@@ -40,12 +40,18 @@ class DetectedAddress(NamedTuple):
         return f"{fault}, so connections between pods can fail; {_REMEDIES[self.program]}"
 
 
-def read_detected(annotations: Mapping[str, str], internal_ips: Sequence[str]) -> tuple[DetectedAddress, ...]:
+def read_detected(
+    annotations: Mapping[str, str], internal_ips: Sequence[str]
+) -> tuple[DetectedAddress, ...]:
     """What a Node shows. Cilium and kube-router use the kubelet's address. A text that is no address is left out."""
-    texts = [(program, annotations[key]) for key, program in _ANNOTATIONS.items() if key in annotations]
+    texts = [
+        (program, annotations[key]) for key, program in _ANNOTATIONS.items() if key in annotations
+    ]
     for is_ipv6 in (False, True):
         of_family = [text for text in internal_ips if (":" in text) == is_ipv6]
-        if len(of_family) == 1:  # Several are from a cloud controller, which lists all addresses of the host.
+        if (
+            len(of_family) == 1
+        ):  # Several are from a cloud controller, which lists all addresses of the host.
             texts.append((_KUBELET, of_family[0]))
     found = []
     for program, text in texts:

@@ -1,6 +1,12 @@
 """Translates between the objects of the first release and today's. ``carp_protocol.config_table`` has the old names of settings."""
 
-__all__ = ["entry_for_first_agent", "entry_of_today", "read_old_handover", "spec_of_today", "without_prefix"]
+__all__ = [
+    "entry_for_first_agent",
+    "entry_of_today",
+    "read_old_handover",
+    "spec_of_today",
+    "without_prefix",
+]
 
 import contextlib
 import json
@@ -34,16 +40,22 @@ def spec_of_today(spec: Json, metadata: Json) -> tuple[dict[str, Any], list[str]
     written = list(spec.get("addresses") or ())
     today["addresses"] = list(map(without_prefix, written))
     if today["addresses"] != written:
-        notices.append("a prefix length in spec.addresses is an old spelling without effect (write the address alone)")
+        notices.append(
+            "a prefix length in spec.addresses is an old spelling without effect (write the address alone)"
+        )
     today["healthChecks"] = []
     for check in spec.get("healthChecks") or ():
-        respelled, more = _respell(check, HEALTH_CHECK, f"spec.healthChecks[{check['name']}]", _filled_in(check, metadata))
+        respelled, more = _respell(
+            check, HEALTH_CHECK, f"spec.healthChecks[{check['name']}]", _filled_in(check, metadata)
+        )
         today["healthChecks"].append(respelled)
         notices += more
     return today, notices
 
 
-def _respell(fields: Json, table: Table, place: str, filled_in: Collection[str] = ()) -> tuple[dict[str, Any], list[str]]:
+def _respell(
+    fields: Json, table: Table, place: str, filled_in: Collection[str] = ()
+) -> tuple[dict[str, Any], list[str]]:
     """Of two spellings the new one counts, unless the API server has filled it in."""
     today, notices = dict(fields), []
     for setting in table.settings:
@@ -75,8 +87,12 @@ def _applied_fields(name: str, metadata: Json) -> Iterator[str]:
     for manager in metadata.get("managedFields") or ():
         if manager.get("operation") == "Apply":
             checks = manager.get("fieldsV1", {}).get("f:spec", {}).get("f:healthChecks", {})
-            yield from (field.removeprefix("f:") for field in checks.get(f'k:{{"name":"{name}"}}', ()))
-    with contextlib.suppress(ValueError, TypeError, KeyError, RecursionError):  # An annotation is free text.
+            yield from (
+                field.removeprefix("f:") for field in checks.get(f'k:{{"name":"{name}"}}', ())
+            )
+    with contextlib.suppress(
+        ValueError, TypeError, KeyError, RecursionError
+    ):  # An annotation is free text.
         for check in json.loads(metadata["annotations"][_LAST_APPLIED])["spec"]["healthChecks"]:
             if check["name"] == name:
                 yield from check
@@ -108,5 +124,7 @@ def entry_for_first_agent(entry: Json) -> dict[str, Any] | None:
 
 def _is_known_to_first_agent(value: object) -> bool:
     if isinstance(value, dict):
-        return value.keys() <= _KNOWN_TO_FIRST_AGENT and all(map(_is_known_to_first_agent, value.values()))
+        return value.keys() <= _KNOWN_TO_FIRST_AGENT and all(
+            map(_is_known_to_first_agent, value.values())
+        )
     return not isinstance(value, list) or all(map(_is_known_to_first_agent, value))

@@ -24,12 +24,17 @@ class Outage:
     """As namespace/name. Empty: all addresses of the group."""
 
     def entry(self) -> dict[str, str]:
-        return {"reason": str(self.reason), "message": writable(self.message)} | ({"service": self.service} if self.service else {})
+        return {"reason": str(self.reason), "message": writable(self.message)} | (
+            {"service": self.service} if self.service else {}
+        )
 
 
 def read_outages(status: Mapping[str, Any]) -> list[Outage]:
     """Those in the status of a group."""
-    return [Outage(one.get("reason", ""), one.get("message", ""), one.get("service", "")) for one in status.get("unserved") or ()]
+    return [
+        Outage(one.get("reason", ""), one.get("message", ""), one.get("service", ""))
+        for one in status.get("unserved") or ()
+    ]
 
 
 def outage_of(service: str, outages: Iterable[Outage]) -> Outage | None:

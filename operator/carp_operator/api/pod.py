@@ -1,6 +1,15 @@
 """Pods and their entries in EndpointSlices as typed values: what the operator needs to mark the pods of a silent host."""
 
-__all__ = ["MARK_REASON", "Endpoint", "Pod", "ServicePort", "read_endpoints", "read_local_services", "read_pod", "read_unready_services"]
+__all__ = [
+    "MARK_REASON",
+    "Endpoint",
+    "Pod",
+    "ServicePort",
+    "read_endpoints",
+    "read_local_services",
+    "read_pod",
+    "read_unready_services",
+]
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -48,7 +57,9 @@ class Endpoint(NamedTuple):
 def read_pod(body: Mapping[str, Any]) -> Pod:
     metadata = body["metadata"]
     labels = metadata.get("labels") or {}
-    conditions = {condition["type"]: condition for condition in body["status"].get("conditions") or ()}
+    conditions = {
+        condition["type"]: condition for condition in body["status"].get("conditions") or ()
+    }
     ready = conditions.get("Ready", {})
     return Pod(
         namespace=metadata["namespace"],
@@ -66,11 +77,17 @@ def read_endpoints(body: Mapping[str, Any]) -> Iterator[Endpoint]:
     """Those of an EndpointSlice that are ready."""
     metadata = body["metadata"]
     service = (metadata.get("labels") or {}).get("kubernetes.io/service-name")
-    if not service:  # A slice without this label belongs to no Service, so no client of one depends on it.
+    if (
+        not service
+    ):  # A slice without this label belongs to no Service, so no client of one depends on it.
         return
-    ready = [entry for entry in body.get("endpoints") or () if _is_ready(entry.get("conditions") or {})]
+    ready = [
+        entry for entry in body.get("endpoints") or () if _is_ready(entry.get("conditions") or {})
+    ]
     for port in body.get("ports") or [{}]:  # A headless Service needs no port.
-        service_port = ServicePort(metadata["namespace"], service, body["addressType"], port.get("name") or "")
+        service_port = ServicePort(
+            metadata["namespace"], service, body["addressType"], port.get("name") or ""
+        )
         for entry in ready:
             yield _endpoint(service_port, entry)
     for entry in ready:
@@ -80,7 +97,9 @@ def read_endpoints(body: Mapping[str, Any]) -> Iterator[Endpoint]:
 
 
 def _endpoint(port: ServicePort, entry: Mapping[str, Any]) -> Endpoint:
-    return Endpoint(port, (entry.get("targetRef") or {}).get("uid", ""), entry.get("nodeName") or "")
+    return Endpoint(
+        port, (entry.get("targetRef") or {}).get("uid", ""), entry.get("nodeName") or ""
+    )
 
 
 def read_local_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
@@ -100,4 +119,8 @@ def read_unready_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple
 
 def _is_ready(conditions: Mapping[str, bool]) -> bool:
     """With ``publishNotReadyAddresses`` every entry is called ready, so the other two conditions have to agree."""
-    return conditions.get("ready") is not False and conditions.get("serving") is not False and not conditions.get("terminating")
+    return (
+        conditions.get("ready") is not False
+        and conditions.get("serving") is not False
+        and not conditions.get("terminating")
+    )

@@ -33,7 +33,11 @@ class AddressRange:
     def overlap(self, other: Self) -> "AddressRange | None":
         """The addresses that both have."""
         first, last = max(self.first, other.first), min(self.last, other.last)
-        return AddressRange(self.version, first, last) if self.version == other.version and first <= last else None
+        return (
+            AddressRange(self.version, first, last)
+            if self.version == other.version and first <= last
+            else None
+        )
 
     def without(self, other: Self) -> "list[AddressRange]":
         """Up to two ranges: the addresses that ``other`` does not have."""
@@ -102,7 +106,9 @@ def read_pool(body: Mapping[str, Any]) -> CarpPool:
             status=body.get("status") or {},
         )
     except (KeyError, TypeError, ValueError, AttributeError) as error:
-        raise BadObject(f"CarpPool {metadata.get('name', 'without a name')} cannot be read: {error}") from error
+        raise BadObject(
+            f"CarpPool {metadata.get('name', 'without a name')} cannot be read: {error}"
+        ) from error
 
 
 def _without_repeats(ranges: Iterable[AddressRange]) -> tuple[AddressRange, ...]:
@@ -117,7 +123,9 @@ def read_range(text: str) -> AddressRange:
     first, dash, last = text.partition("-")
     if not dash:
         network = ip_network(text, strict=False)
-        return AddressRange(network.version, int(network.network_address), int(network.broadcast_address))
+        return AddressRange(
+            network.version, int(network.network_address), int(network.broadcast_address)
+        )
     if last.strip().isdigit():
         last = f"{first.rpartition('.')[0]}.{last.strip()}"
     ends = ip_address(first.strip()), ip_address(last.strip())

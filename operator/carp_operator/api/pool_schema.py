@@ -4,7 +4,18 @@ __all__ = ["pool_crd"]
 
 from .group_schema import CONDITIONS, FENCE_RULE, GROUP_FIELDS
 from .names import SPREAD_OFF, SPREAD_ON
-from .schema import LABEL_SELECTOR, Schema, atomic_list, boolean, definition, integer, items, record, rule, text
+from .schema import (
+    LABEL_SELECTOR,
+    Schema,
+    atomic_list,
+    boolean,
+    definition,
+    integer,
+    items,
+    record,
+    rule,
+    text,
+)
 
 _RANGE_LENGTH = 84
 _FIRST, _LAST = "self.split('-')[0].trim()", "self.split('-')[1].trim()"
@@ -33,15 +44,27 @@ _RANGE = text(
 _SPEC = record(
     "Which addresses there are, and who may have them. Only addresses is required.",
     {
-        "addresses": items("The addresses. Leave out what DHCP gives to others.", _RANGE, most=64, minItems=1),
+        "addresses": items(
+            "The addresses. Leave out what DHCP gives to others.", _RANGE, most=64, minItems=1
+        ),
         "autoAssign": boolean(
             "false: a Service gets an address only if it names the pool (annotation kubecarp.io/pool) or the address "
             "(kubecarp.io/addresses).",
             default=True,
         ),
-        "priority": integer("Of several pools that a Service may use, the highest priority is tried first.", -1000, 1000, default=0),
-        "namespaceSelector": record("Namespaces whose Services may use the pool, by their labels. Left out: all.", LABEL_SELECTOR),
-        "serviceSelector": record("Services that may use the pool, by their labels. Left out: all.", LABEL_SELECTOR),
+        "priority": integer(
+            "Of several pools that a Service may use, the highest priority is tried first.",
+            -1000,
+            1000,
+            default=0,
+        ),
+        "namespaceSelector": record(
+            "Namespaces whose Services may use the pool, by their labels. Left out: all.",
+            LABEL_SELECTOR,
+        ),
+        "serviceSelector": record(
+            "Services that may use the pool, by their labels. Left out: all.", LABEL_SELECTOR
+        ),
         "spread": text(
             "Nodes: the master passes a share of the clients of each address to other nodes, which answer them directly. None, or left "
             "out: the master serves alone. The annotation kubecarp.io/spread of a Service overrides it.",
@@ -80,7 +103,12 @@ _STATUS = record(
     },
 )
 _COLUMNS: list[Schema] = [
-    {"name": "Assigned", "type": "string", "jsonPath": ".status.summary", "description": "Addresses that Services have, and all"},
+    {
+        "name": "Assigned",
+        "type": "string",
+        "jsonPath": ".status.summary",
+        "description": "Addresses that Services have, and all",
+    },
     {
         "name": "Outside",
         "type": "integer",
@@ -110,6 +138,11 @@ def pool_crd() -> Schema:
         "description": "Addresses that Services of type LoadBalancer get.",
         "required": ["spec"],
         "properties": {"spec": _SPEC, "status": _STATUS},
-        "x-kubernetes-validations": [rule("self.metadata.name.size() <= 50", "the name has more than 50 characters; choose a shorter one")],
+        "x-kubernetes-validations": [
+            rule(
+                "self.metadata.name.size() <= 50",
+                "the name has more than 50 characters; choose a shorter one",
+            )
+        ],
     }
     return definition("CarpPool", None, schema, _COLUMNS)

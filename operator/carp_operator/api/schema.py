@@ -52,14 +52,22 @@ def time(description: str) -> Schema:
 
 def integer(description: str, lowest: int, highest: int, **more: Any) -> Schema:
     kind = "int32" if highest < 2**31 else "int64"
-    return {"type": "integer", "format": kind, "minimum": lowest, "maximum": highest, **_described(description, more)}
+    return {
+        "type": "integer",
+        "format": kind,
+        "minimum": lowest,
+        "maximum": highest,
+        **_described(description, more),
+    }
 
 
 def boolean(description: str, **more: Any) -> Schema:
     return {"type": "boolean", **_described(description, more)}
 
 
-def record(description: str, properties: dict[str, Schema], *, required: tuple[str, ...] = (), **more: Any) -> Schema:
+def record(
+    description: str, properties: dict[str, Schema], *, required: tuple[str, ...] = (), **more: Any
+) -> Schema:
     needed = {"required": list(required)} if required else {}
     return {"type": "object", **_described(description, more), **needed, "properties": properties}
 
@@ -73,15 +81,27 @@ def atomic_list(description: str, item: Schema, *, most: int, **more: Any) -> Sc
     return items(description, item, most=most, **{"x-kubernetes-list-type": "atomic"}, **more)
 
 
-def map_list(description: str, item: Schema, *, keys: tuple[str, ...], most: int, **more: Any) -> Schema:
+def map_list(
+    description: str, item: Schema, *, keys: tuple[str, ...], most: int, **more: Any
+) -> Schema:
     """A list whose entries are known by ``keys``: server-side apply merges it entry by entry."""
-    return items(description, item, most=most, **{"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": list(keys)}, **more)
+    return items(
+        description,
+        item,
+        most=most,
+        **{"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": list(keys)},
+        **more,
+    )
 
 
 def definition(kind: str, short: str | None, schema: Schema, columns: list[Schema]) -> Schema:
     """A cluster-scoped CustomResourceDefinition, ready to apply; ``schema`` is that of the whole object, without its metadata."""
     singular = kind.lower()
-    metadata = {"apiVersion": {"type": "string"}, "kind": {"type": "string"}, "metadata": {"type": "object"}}
+    metadata = {
+        "apiVersion": {"type": "string"},
+        "kind": {"type": "string"},
+        "metadata": {"type": "object"},
+    }
     whole_object = schema | {"properties": metadata | schema["properties"]}
     status = schema["properties"]["status"]
     if "conditions" in status["properties"]:
@@ -116,12 +136,18 @@ def definition(kind: str, short: str | None, schema: Schema, columns: list[Schem
     }
 
 
-IS_ADDRESS = rule("isIP(self) || isCIDR(self)", "not an IP address; write it as 192.0.2.10 or 2001:db8::10")
+IS_ADDRESS = rule(
+    "isIP(self) || isCIDR(self)", "not an IP address; write it as 192.0.2.10 or 2001:db8::10"
+)
 _EXPRESSION = record(
     "One requirement.",
     {
         "key": text("The label's key.", longest=317),
-        "operator": text("How the label relates to the values.", longest=12, enum=["In", "NotIn", "Exists", "DoesNotExist"]),
+        "operator": text(
+            "How the label relates to the values.",
+            longest=12,
+            enum=["In", "NotIn", "Exists", "DoesNotExist"],
+        ),
         "values": items("For In and NotIn: the values.", text("A value.", longest=63), most=64),
     },
     required=("key", "operator"),
@@ -139,5 +165,7 @@ LABEL_SELECTOR: dict[str, Schema] = {
         "maxProperties": 64,
         "additionalProperties": {"type": "string", "maxLength": 63},
     },
-    "matchExpressions": items("Requirements a node's labels must meet, all of them.", _EXPRESSION, most=64),
+    "matchExpressions": items(
+        "Requirements a node's labels must meet, all of them.", _EXPRESSION, most=64
+    ),
 }

@@ -19,16 +19,30 @@ class Selector:
     @classmethod
     def from_spec(cls, spec: Mapping[str, Any]) -> Self:
         """Raises BadObject for an operator that does not exist."""
-        found = [(str(key), "In", frozenset({str(value)})) for key, value in (spec.get("matchLabels") or {}).items()]
+        found = [
+            (str(key), "In", frozenset({str(value)}))
+            for key, value in (spec.get("matchLabels") or {}).items()
+        ]
         for entry in spec.get("matchExpressions") or []:
             operator = entry.get("operator")
             if operator not in _OPERATORS:
-                raise BadObject(f"nodeSelector has the operator {operator!r}; the operators are {', '.join(_OPERATORS)}")
-            found.append((str(entry.get("key", "")), operator, frozenset(map(str, entry.get("values") or ()))))
+                raise BadObject(
+                    f"nodeSelector has the operator {operator!r}; the operators are {', '.join(_OPERATORS)}"
+                )
+            found.append(
+                (
+                    str(entry.get("key", "")),
+                    operator,
+                    frozenset(map(str, entry.get("values") or ())),
+                )
+            )
         return cls(tuple(found))
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        return all(_OPERATORS[operator](labels.get(key), values) for key, operator, values in self.requirements)
+        return all(
+            _OPERATORS[operator](labels.get(key), values)
+            for key, operator, values in self.requirements
+        )
 
 
 _OPERATORS: dict[str, Callable[[str | None, frozenset[str]], bool]] = {

@@ -22,8 +22,18 @@ from .names import (
 from .reasons import ServiceReason
 
 _VERSIONS = {"IPv4": 4, "IPv6": 6}
-_ADDRESSES = (ADDRESSES_ANNOTATION, "metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs", "kube-vip.io/loadbalancerIPs")
-_SHARE = (SHARE_ANNOTATION, "metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip", "lbipam.cilium.io/sharing-key")
+_ADDRESSES = (
+    ADDRESSES_ANNOTATION,
+    "metallb.io/loadBalancerIPs",
+    "metallb.universe.tf/loadBalancerIPs",
+    "kube-vip.io/loadbalancerIPs",
+)
+_SHARE = (
+    SHARE_ANNOTATION,
+    "metallb.io/allow-shared-ip",
+    "metallb.universe.tf/allow-shared-ip",
+    "lbipam.cilium.io/sharing-key",
+)
 """Ours first, then those that a Service may have from another load balancer."""
 _CILIUM_ADDRESSES = ("lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips")
 _METALLB_POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
@@ -103,12 +113,19 @@ class Service:
     @property
     def is_restored(self) -> bool:
         """Whether it has the operator's annotation, but not the status that was written with it."""
-        return bool(self.last_text) and self.condition.get("reason") in (None, ServiceReason.RESTORING)
+        return bool(self.last_text) and self.condition.get("reason") in (
+            None,
+            ServiceReason.RESTORING,
+        )
 
     def was_given(self, address: IPv4Address | IPv6Address) -> bool:
         """Whether the operator has written this address into the status, and not another program after it."""
         # 0.2.0 wrote no annotation, but with this reason its message is the list of the addresses.
-        listed = self.condition.get("message", "").split() if self.condition.get("reason") == ServiceReason.ASSIGNED else ()
+        listed = (
+            self.condition.get("message", "").split()
+            if self.condition.get("reason") == ServiceReason.ASSIGNED
+            else ()
+        )
         return bool(self.condition) and (address in self.last_addresses or str(address) in listed)
 
     @property
@@ -145,7 +162,9 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
         cilium_requests = [] if requests else _split(_first(annotations, _CILIUM_ADDRESSES))
         pool = annotations.get(POOL_ANNOTATION, "")
         metallb_pool = "" if pool or requests else _first(annotations, _METALLB_POOL)
-        unknown_annotations = [name for name in annotations if name.startswith(f"{GROUP}/") and name not in _OURS]
+        unknown_annotations = [
+            name for name in annotations if name.startswith(f"{GROUP}/") and name not in _OURS
+        ]
         return Service(
             namespace=metadata["namespace"],
             name=metadata["name"],
@@ -157,7 +176,9 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             load_balancer_class=spec.get("loadBalancerClass") or "",
             versions=tuple(_VERSIONS[family] for family in spec.get("ipFamilies") or ("IPv4",)),
             needs_all=spec.get("ipFamilyPolicy") != "PreferDualStack",
-            ports=frozenset((port.get("protocol", "TCP"), int(port["port"])) for port in spec.get("ports") or ()),
+            ports=frozenset(
+                (port.get("protocol", "TCP"), int(port["port"])) for port in spec.get("ports") or ()
+            ),
             endpoint_port=int(spec.get("healthCheckNodePort") or 0) if is_local else 0,
             selector=spec.get("selector") or {},
             requests=tuple(requests),

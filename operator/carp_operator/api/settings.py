@@ -23,7 +23,11 @@ def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[
 
     # These fields have another shape than in a file.
     interface = spec.get("interface") or {}
-    document |= {key: interface[field] for field, key in (("name", "interface"), ("pattern", "interface_pattern")) if field in interface}
+    document |= {
+        key: interface[field]
+        for field, key in (("name", "interface"), ("pattern", "interface_pattern"))
+        if field in interface
+    }
     for given, check in zip(spec["healthChecks"], document["health_checks"], strict=True):
         if given.get("onFailure") == "Exclude":
             check["demotion"] = "Exclude"
@@ -39,10 +43,23 @@ def _in_file(value: Any, kind: Kind, place: str) -> Any:
     """The value as a file has it, without the fields that are not in the table. Raises ValueError for a word of a later version."""
     match kind:
         case Table():
-            given = [setting for setting in kind.within(Reach.CARP_GROUP) if value.get(setting.field) is not None]
-            return {setting.key: _in_file(value[setting.field], setting.kind, f"{place}.{setting.field}") for setting in given}
+            given = [
+                setting
+                for setting in kind.within(Reach.CARP_GROUP)
+                if value.get(setting.field) is not None
+            ]
+            return {
+                setting.key: _in_file(
+                    value[setting.field], setting.kind, f"{place}.{setting.field}"
+                )
+                for setting in given
+            }
         case ListOf():
-            return [_in_file(item, kind.item, f"{place}[{index}]") for index, item in enumerate(value)]
+            return [
+                _in_file(item, kind.item, f"{place}[{index}]") for index, item in enumerate(value)
+            ]
         case Choice() if value not in kind.by_word:
-            raise ValueError(f"{place} is {value!r}, but this version knows only {', '.join(kind.by_word)}")
+            raise ValueError(
+                f"{place} is {value!r}, but this version knows only {', '.join(kind.by_word)}"
+            )
     return value

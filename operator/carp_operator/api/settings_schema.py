@@ -4,7 +4,18 @@ __all__ = ["fields_of", "old_field"]
 
 from dataclasses import MISSING
 
-from carp_protocol.config_kinds import Choice, Duration, Flag, Kind, ListOf, Number, Reach, Setting, Table, Text
+from carp_protocol.config_kinds import (
+    Choice,
+    Duration,
+    Flag,
+    Kind,
+    ListOf,
+    Number,
+    Reach,
+    Setting,
+    Table,
+    Text,
+)
 from carp_protocol.config_writer import write_value
 
 from .schema import DURATION, Schema, boolean, integer, items, record, text
@@ -36,7 +47,9 @@ def _default(table: Table, setting: Setting) -> Schema:
         return {"default": write_value(default, setting.kind)}
     if not setting.left_out and default in (MISSING, None, "", ()):
         return {}
-    return {"description": f"{setting.meaning} Default: {setting.left_out or write_value(default, setting.kind)}."}
+    return {
+        "description": f"{setting.meaning} Default: {setting.left_out or write_value(default, setting.kind)}."
+    }
 
 
 def _schema(kind: Kind, description: str, reach: Reach) -> Schema:
@@ -61,7 +74,9 @@ def _schema(kind: Kind, description: str, reach: Reach) -> Schema:
             schema = items(description, _schema(kind.item, "One entry.", reach), most=kind.most)
             demands = {"minItems": kind.least}
         case _:
-            required = tuple(setting.field for setting in kind.within(reach) if kind.requires(setting))
+            required = tuple(
+                setting.field for setting in kind.within(reach) if kind.requires(setting)
+            )
             schema = record(description, fields_of(kind, reach), required=required)
     if not is_strict:
         return schema

@@ -23,15 +23,21 @@ class _TooSlow(Exception):
     """The cluster has not answered."""
 
 
-def complete_groups(context: click.Context, _parameter: click.Parameter, incomplete: str) -> list[str]:
+def complete_groups(
+    context: click.Context, _parameter: click.Parameter, incomplete: str
+) -> list[str]:
     return _complete(context, incomplete, lambda cluster: cluster.groups())
 
 
-def complete_nodes(context: click.Context, _parameter: click.Parameter, incomplete: str) -> list[str]:
+def complete_nodes(
+    context: click.Context, _parameter: click.Parameter, incomplete: str
+) -> list[str]:
     return _complete(context, incomplete, lambda cluster: cluster.nodes() or cluster.carp_nodes())
 
 
-def _complete(context: click.Context, incomplete: str, ask: Callable[[Cluster], object]) -> list[str]:
+def _complete(
+    context: click.Context, incomplete: str, ask: Callable[[Cluster], object]
+) -> list[str]:
     session = context.ensure_object(Session)
     given = set(_texts(context.params.values()))
     try:
@@ -39,7 +45,11 @@ def _complete(context: click.Context, incomplete: str, ask: Callable[[Cluster], 
             known = ask(session.cluster)
     except (OperatorError, _TooSlow):
         return []
-    return sorted(name for name in known if name.startswith(incomplete) and name not in given) if isinstance(known, dict) else []
+    return (
+        sorted(name for name in known if name.startswith(incomplete) and name not in given)
+        if isinstance(known, dict)
+        else []
+    )
 
 
 def _texts(values: Iterable[object]) -> Iterator[str]:

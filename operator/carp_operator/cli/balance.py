@@ -36,7 +36,9 @@ class Move:
     to: str
 
 
-@click.command("balance", help=_HELP, short_help="share the groups evenly among the nodes, without loss")
+@click.command(
+    "balance", help=_HELP, short_help="share the groups evenly among the nodes, without loss"
+)
 @click.option("--dry-run", is_flag=True, help="only show what would move")
 @wait_options(TIMEOUT_S)
 @for_cluster()
@@ -48,9 +50,16 @@ def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> i
     if not moves:
         screen.say("the groups are balanced, or cannot move")
     elif dry_run:
-        screen.show(rows(("GROUP", "ADDRESSES", "FROM", "TO"), ((m.group.name, addresses(m.group), m.group.master, m.to) for m in moves)))
+        screen.show(
+            rows(
+                ("GROUP", "ADDRESSES", "FROM", "TO"),
+                ((m.group.name, addresses(m.group), m.group.master, m.to) for m in moves),
+            )
+        )
     else:
-        return max(hand_over(session, move.group, move.to, timeout, no_wait=no_wait) for move in moves)
+        return max(
+            hand_over(session, move.group, move.to, timeout, no_wait=no_wait) for move in moves
+        )
     return DONE
 
 
@@ -58,7 +67,11 @@ def plan_moves(groups: Iterable[GroupSeen]) -> list[Move]:
     """The moves after which no node is master of two groups more than another one that could have one of them."""
     groups = list(groups)  # An iterator would be empty after the first of three passes.
     # In Compatible mode a handover cannot name its successor, and a group that preempts would return to its best member.
-    movable = {one.name: one for one in groups if one.master and one.mode is Mode.STRICT and not one.preempts}
+    movable = {
+        one.name: one
+        for one in groups
+        if one.master and one.mode is Mode.STRICT and not one.preempts
+    }
     masters = {one.name: one.master for one in groups if one.master}
     load = {member.node: 0 for one in groups for member in one.members if member.ready}
     for master in masters.values():
@@ -71,15 +84,23 @@ def plan_moves(groups: Iterable[GroupSeen]) -> list[Move]:
         load[node] += 1
         masters[name] = node
     # A group may have been moved several times on paper, but it needs only one handover.
-    return [Move(one, masters[name]) for name, one in sorted(movable.items()) if masters[name] != one.master]
+    return [
+        Move(one, masters[name])
+        for name, one in sorted(movable.items())
+        if masters[name] != one.master
+    ]
 
 
-def _possible_steps(movable: Mapping[str, GroupSeen], masters: Mapping[str, str], load: Mapping[str, int]) -> list[tuple[int, str, str]]:
+def _possible_steps(
+    movable: Mapping[str, GroupSeen], masters: Mapping[str, str], load: Mapping[str, int]
+) -> list[tuple[int, str, str]]:
     """For each group and each other node that could have it: how many groups more its master has, its name, and that node."""
     steps = []
     for name, group in movable.items():
         master = masters[name]
-        steps += [(load[master] - load[node], name, node) for node in _others(group) if node != master]
+        steps += [
+            (load[master] - load[node], name, node) for node in _others(group) if node != master
+        ]
     return steps
 
 

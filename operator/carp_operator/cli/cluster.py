@@ -20,7 +20,16 @@ from carp_operator.api.reasons import EventReason, ServiceReason
 from carp_operator.api.service import Service, read_service
 from carp_operator.kube import paths
 
-from .snapshot import ControlPlaneSeen, EventSeen, GroupSeen, OperatorSeen, Snapshot, read_event, read_operator, see_group
+from .snapshot import (
+    ControlPlaneSeen,
+    EventSeen,
+    GroupSeen,
+    OperatorSeen,
+    Snapshot,
+    read_event,
+    read_operator,
+    see_group,
+)
 from .stuck_pods import PART_OF_KUBECARP, Obstacle, find_obstacles, read_workload
 from .text import unknown
 
@@ -53,7 +62,13 @@ class Requests(Protocol):
 
     def list(self, path: str, fields: str = "", labels: str = "") -> tuple[list[Json], int]: ...
     def request(
-        self, method: str, path: str, body: Mapping[str, Any] | None = None, *, kind: str = "json", query: Mapping[str, str] | None = None
+        self,
+        method: str,
+        path: str,
+        body: Mapping[str, Any] | None = None,
+        *,
+        kind: str = "json",
+        query: Mapping[str, str] | None = None,
     ) -> Any: ...
     def text(self, path: str, query: Mapping[str, str]) -> str: ...
 
@@ -83,7 +98,9 @@ class Cluster:
 
     def snapshot(self) -> Snapshot:
         """Everything that ``status`` shows."""
-        groups = sorted(map(see_group, self._ours(paths.carp_groups())), key=lambda group: group.name)
+        groups = sorted(
+            map(see_group, self._ours(paths.carp_groups())), key=lambda group: group.name
+        )
         carp_nodes = self.carp_nodes()
         is_calm = not any(node.detour.avoided for node in carp_nodes.values())
         operator = self.operator()
@@ -101,11 +118,17 @@ class Cluster:
             control_plane=self._control_plane(groups, nodes or {}),
         )
 
-    def _control_plane(self, groups: Iterable[GroupSeen], nodes: Mapping[str, Node]) -> ControlPlaneSeen | None:
+    def _control_plane(
+        self, groups: Iterable[GroupSeen], nodes: Mapping[str, Node]
+    ) -> ControlPlaneSeen | None:
         pods = self._visible(paths.pods("kube-system"), labels=_STATIC_PODS)
-        mirrors = [pod for pod in pods if _MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})]
+        mirrors = [
+            pod for pod in pods if _MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
+        ]
         static_pods = {pod["spec"]["nodeName"]: pod["metadata"]["name"] for pod in mirrors}
-        endpoint = read_cluster_info(self._optional(paths.cluster_info(), _NOT_FOUND, _FORBIDDEN) or {})
+        endpoint = read_cluster_info(
+            self._optional(paths.cluster_info(), _NOT_FOUND, _FORBIDDEN) or {}
+        )
         if endpoint is None and static_pods:  # Only kubeadm writes cluster-info.
             endpoint = parse_endpoint(self._api.server)
         of_nodes = {host for node in nodes.values() for host in (node.name, *node.addresses)}
@@ -143,7 +166,11 @@ class Cluster:
 
     def handover_warnings(self) -> list[str]:
         """Why a planned move would reset open connections of Services, each with its node. None for a user who may not see them."""
-        return [f"{name}: {warning}" for name, detour in self.detours().items() for warning in detour.handover_warnings]
+        return [
+            f"{name}: {warning}"
+            for name, detour in self.detours().items()
+            for warning in detour.handover_warnings
+        ]
 
     def detours(self) -> dict[str, DetourReport]:
         """By node, in the order of the names. It is empty for a user who may not see CarpNodes."""
@@ -212,13 +239,26 @@ class Cluster:
     def obstacles(self) -> list[Obstacle]:
         """What keeps pods of kubecarp from starting, as far as the user may see it."""
         folders = (paths.deployments(self.namespace), paths.daemon_sets(self.namespace))
-        workloads = [read_workload(body) for folder in folders for body in self._visible(folder, labels=PART_OF_KUBECARP)]
+        workloads = [
+            read_workload(body)
+            for folder in folders
+            for body in self._visible(folder, labels=PART_OF_KUBECARP)
+        ]
         incomplete = [workload for workload in workloads if workload.ready < workload.wanted]
-        if not incomplete:  # The pods of a large cluster are megabytes, and `status --watch` asks every second.
+        if (
+            not incomplete
+        ):  # The pods of a large cluster are megabytes, and `status --watch` asks every second.
             return []
         pods = self._visible(paths.pods(self.namespace), labels=PART_OF_KUBECARP)
-        refusals = [(event.about, event.note) for event in self._events("reason=FailedCreate", self.namespace)]
-        return [obstacle for workload in incomplete for obstacle in find_obstacles(workload, pods, refusals)]
+        refusals = [
+            (event.about, event.note)
+            for event in self._events("reason=FailedCreate", self.namespace)
+        ]
+        return [
+            obstacle
+            for workload in incomplete
+            for obstacle in find_obstacles(workload, pods, refusals)
+        ]
 
     def operator(self) -> OperatorSeen | None:
         """None if there is no Lease, or if the user may not read it."""
@@ -228,9 +268,15 @@ class Cluster:
     def _is_uninstalled(self, operator: OperatorSeen | None) -> bool:
         """False if in doubt. An operator may run outside the cluster, so this needs its Lease as evidence, or a missing namespace."""
         try:
-            if any(self._api.list(folder, labels=PART_OF_KUBECARP)[0] for folder in (paths.deployments(), paths.daemon_sets())):
+            if any(
+                self._api.list(folder, labels=PART_OF_KUBECARP)[0]
+                for folder in (paths.deployments(), paths.daemon_sets())
+            ):
                 return False
-            return operator is not None or self._optional(f"{paths.namespaces()}/{self.namespace}", _NOT_FOUND) is None
+            return (
+                operator is not None
+                or self._optional(f"{paths.namespaces()}/{self.namespace}", _NOT_FOUND) is None
+            )
         except OperatorError as error:
             if _status(error) != _FORBIDDEN:
                 raise
@@ -242,7 +288,9 @@ class Cluster:
         except OperatorError as error:
             if _status(error) != _NOT_FOUND:
                 raise
-            raise OperatorError(f"{self._api.server} knows no CarpGroups: kubecarp is not installed there; install its chart") from error
+            raise OperatorError(
+                f"{self._api.server} knows no CarpGroups: kubecarp is not installed there; install its chart"
+            ) from error
 
     def _visible(self, path: str, fields: str = "", labels: str = "") -> list[Json]:
         """The list is empty for a user who may not see it."""
@@ -273,7 +321,9 @@ class Cluster:
         try:
             return self._api.list(path, fields=f"metadata.name={name}" if name else "")[0]
         except OperatorError as error:
-            if _status(error) == _NOT_FOUND:  # The program is not installed, so the API server does not know its kinds.
+            if (
+                _status(error) == _NOT_FOUND
+            ):  # The program is not installed, so the API server does not know its kinds.
                 return []
             if _status(error) != _FORBIDDEN:
                 raise
@@ -303,16 +353,32 @@ class Cluster:
 
     def reassign(self, service: Service, now: float) -> None:
         """Ask the operator for another address, in the condition in which it says how the Service stands."""
-        condition = {"type": ASSIGNED_CONDITION, "status": "True", "reason": ServiceReason.REASSIGN, "message": ""}
+        condition = {
+            "type": ASSIGNED_CONDITION,
+            "status": "True",
+            "reason": ServiceReason.REASSIGN,
+            "message": "",
+        }
         body = {"status": {"conditions": [condition | {"lastTransitionTime": format_time(now)}]}}
         path = f"{paths.service(service.namespace, service.name)}/status"
-        self._api.request("PATCH", path, body, kind="strategic merge", query={"fieldManager": _FIELD_MANAGER})
+        self._api.request(
+            "PATCH", path, body, kind="strategic merge", query={"fieldManager": _FIELD_MANAGER}
+        )
 
     def _annotate(self, path: str, annotations: Mapping[str, str | None]) -> float | None:
         body = {"metadata": {"annotations": dict(annotations)}}
-        changed = self._api.request("PATCH", path, body, kind="merge", query={"fieldManager": _FIELD_MANAGER})
+        changed = self._api.request(
+            "PATCH", path, body, kind="merge", query={"fieldManager": _FIELD_MANAGER}
+        )
         fields = (changed.get("metadata") or {}).get("managedFields") or ()
-        return next((parse_time(entry.get("time") or "") for entry in fields if entry.get("manager") == _FIELD_MANAGER), None)
+        return next(
+            (
+                parse_time(entry.get("time") or "")
+                for entry in fields
+                if entry.get("manager") == _FIELD_MANAGER
+            ),
+            None,
+        )
 
 
 def _status(error: OperatorError) -> int:

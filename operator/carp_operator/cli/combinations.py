@@ -20,7 +20,11 @@ _DEVICE = "carp123-2"
 _KUBE_PROXY_PORT = 10256
 
 
-def of_nodes(nodes: Iterable[Node], groups: Sequence[GroupSeen], carp_nodes: Mapping[str, CarpNode] | None = None) -> Iterator[Finding]:
+def of_nodes(
+    nodes: Iterable[Node],
+    groups: Sequence[GroupSeen],
+    carp_nodes: Mapping[str, CarpNode] | None = None,
+) -> Iterator[Finding]:
     """The programs that have already taken a virtual address as that of their node."""
     virtual = {address for group in groups if group.members for address in group.addresses}
     for node in nodes:
@@ -34,21 +38,42 @@ def of_nodes(nodes: Iterable[Node], groups: Sequence[GroupSeen], carp_nodes: Map
 def of_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
     """``files``: the data of its ConfigMap, in YAML or JSON."""
     text = re.sub(r"#.*|[\"']", "", "\n".join(files.values()))
-    if re.search(r"\bmode:\s*ipvs\b", text) and not re.search(r"\bstrictARP:\s*true\b", text, re.IGNORECASE):
+    if re.search(r"\bmode:\s*ipvs\b", text) and not re.search(
+        r"\bstrictARP:\s*true\b", text, re.IGNORECASE
+    ):
         fault = "IPVS without strictARP lets several nodes answer ARP for the address of a Service"
-        yield Finding(Level.LOOK, "kube-proxy", f"{fault}; set `strictARP: true` in the ConfigMap kube-proxy, and restart its pods")
+        yield Finding(
+            Level.LOOK,
+            "kube-proxy",
+            f"{fault}; set `strictARP: true` in the ConfigMap kube-proxy, and restart its pods",
+        )
 
 
 def of_calico(daemon_set: Mapping[str, Any], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
     """The sidecar protects the default detection, but not every other method."""
     containers = daemon_set["spec"]["template"]["spec"]["containers"]
-    settings = {entry["name"]: entry.get("value", "") for container in containers for entry in container.get("env") or ()}
+    settings = {
+        entry["name"]: entry.get("value", "")
+        for container in containers
+        for entry in container.get("env") or ()
+    }
     for version, variable in ((4, "IP"), (6, "IP6")):
         method = settings.get(f"{variable}_AUTODETECTION_METHOD", "")
-        addresses = [(group, address) for group in groups for address in group.addresses if ip_address(address).version == version]
+        addresses = [
+            (group, address)
+            for group in groups
+            for address in group.addresses
+            if ip_address(address).version == version
+        ]
         detects = settings.get(variable) == "autodetect"
-        if detects and any(_misleads_calico(method, group, address) for group, address in addresses):
-            yield Finding(Level.LOOK, "Calico", f"with {method}, it can take a wrong address as that of a node; {CALICO_REMEDY}")
+        if detects and any(
+            _misleads_calico(method, group, address) for group, address in addresses
+        ):
+            yield Finding(
+                Level.LOOK,
+                "Calico",
+                f"with {method}, it can take a wrong address as that of a node; {CALICO_REMEDY}",
+            )
 
 
 def _misleads_calico(method: str, group: GroupSeen, address: str) -> bool:
@@ -63,29 +88,48 @@ def _misleads_calico(method: str, group: GroupSeen, address: str) -> bool:
     try:
         if kind in ("interface", "skip-interface"):
             names_our_devices = any(re.search(value, _DEVICE) for value in values)
-            searches_our_devices = names_our_devices if kind == "interface" else not names_our_devices
+            searches_our_devices = (
+                names_our_devices if kind == "interface" else not names_our_devices
+            )
             return is_first_on_card or (may_come_first and searches_our_devices)
         if kind == "cidr":
-            return may_come_first and any(ip_address(address) in ip_network(value, strict=False) for value in values)
+            return may_come_first and any(
+                ip_address(address) in ip_network(value, strict=False) for value in values
+            )
         # The other methods are safe: the sidecar protects first-found, and kubernetes-internal-ip takes the address from the Node.
         return kind == "can-reach" and ip_address(argument) == ip_address(address)
     except (ValueError, re.error):  # a host name, or a value that only Calico can judge
         return False
 
 
-def of_host_endpoints(endpoints: Iterable[Mapping[str, Any]], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
+def of_host_endpoints(
+    endpoints: Iterable[Mapping[str, Any]], groups: Sequence[GroupSeen]
+) -> Iterator[Finding]:
     """A HostEndpoint of Calico covers one interface or all. Packets to a virtual MAC arrive on an interface of their own."""
     specs = [endpoint.get("spec") or {} for endpoint in endpoints]
     partly_covered = {spec.get("node") for spec in specs if spec.get("interfaceName") != "*"}
     # Auto counts too, because a member may choose the virtual MAC.
     with_device = [group for group in groups if group.mac_address is not MacAddress.INTERFACE]
-    nodes = sorted({member.node for group in with_device for member in group.members if member.node in partly_covered})
+    nodes = sorted(
+        {
+            member.node
+            for group in with_device
+            for member in group.members
+            if member.node in partly_covered
+        }
+    )
     if nodes:
         fault = f"a HostEndpoint of {listed(nodes)} covers a single interface, so its policies do not protect addresses with a virtual MAC"
-        yield Finding(Level.LOOK, "Calico", f'{fault}; set `interfaceName: "*"` in it, or `macAddress: Interface` in the groups')
+        yield Finding(
+            Level.LOOK,
+            "Calico",
+            f'{fault}; set `interfaceName: "*"` in it, or `macAddress: Interface` in the groups',
+        )
 
 
-def of_cilium(settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
+def of_cilium(
+    settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSeen]
+) -> Iterator[Finding]:
     """``settings``: the data of the ConfigMap cilium-config."""
     has_firewall = settings.get("enable-host-firewall") == "true"
     replaces_proxy = settings.get("kube-proxy-replacement") in ("true", "strict")
@@ -94,44 +138,66 @@ def of_cilium(settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequen
         # A virtual MAC has a device of its own, and Cilium's rules apply there only once it has attached to that device.
         if not _selects_our_devices(settings):
             fault = "`devices` leaves out the virtual MACs, so host policies do not protect their addresses"
-            yield _cilium(f"{fault}, and its hostPorts and NodePorts do not answer there; remove `devices`, or add carp+ to it")
+            yield _cilium(
+                f"{fault}, and its hostPorts and NodePorts do not answer there; remove `devices`, or add carp+ to it"
+            )
         elif has_firewall:
             fault = "host policies protect a virtual MAC only a moment after a takeover"
-            yield _cilium(f"{fault}; `hostPorts: Closed` and `macAddress: Interface` leave no such gap", Level.NOTE)
+            yield _cilium(
+                f"{fault}; `hostPorts: Closed` and `macAddress: Interface` leave no such gap",
+                Level.NOTE,
+            )
     if has_firewall:
         yield from _dropped_by_host_firewall(settings, groups)
     if replaces_proxy:
         yield from _without_kube_proxy(settings, nodes, groups)
 
 
-def _dropped_by_host_firewall(settings: Mapping[str, str], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
+def _dropped_by_host_firewall(
+    settings: Mapping[str, str], groups: Sequence[GroupSeen]
+) -> Iterator[Finding]:
     """The packets of groups that Cilium's host firewall does not let pass."""
     unicast = [group.name for group in groups if group.peer_mode is PeerMode.UNICAST]
     if unicast and settings.get("enable-extended-ip-protocols") != "true":
         # CARP has the protocol number of VRRP, so a policy has to allow it by that name.
         remedy = "set enable-extended-ip-protocols, and allow VRRP and UDP port 9112"
-        yield _cilium(f"an ingress host policy drops the unicast adverts of {listed(unicast)}; {remedy}")
-    with_ipv6 = [group.name for group in groups if any(":" in address for address in group.addresses)]
+        yield _cilium(
+            f"an ingress host policy drops the unicast adverts of {listed(unicast)}; {remedy}"
+        )
+    with_ipv6 = [
+        group.name for group in groups if any(":" in address for address in group.addresses)
+    ]
     if with_ipv6 and settings.get("enable-ipv6") == "false":
-        yield _cilium(f"its host firewall drops all IPv6 packets, also those of {listed(with_ipv6)}; set enable-ipv6, or use IPv4")
+        yield _cilium(
+            f"its host firewall drops all IPv6 packets, also those of {listed(with_ipv6)}; set enable-ipv6, or use IPv4"
+        )
 
 
-def _without_kube_proxy(settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
+def _without_kube_proxy(
+    settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSeen]
+) -> Iterator[Finding]:
     """What stops working where Cilium replaces kube-proxy."""
     checking = [group.name for group in groups if _KUBE_PROXY_PORT in group.checked_ports]
     # Cilium answers in the place of kube-proxy's health server only if this setting gives it an address for that.
     if checking and not settings.get("kube-proxy-replacement-healthz-bind-address"):
-        yield _cilium(f"it replaces kube-proxy, so the health check of {listed(checking)} on port {_KUBE_PROXY_PORT} fails; use port 9879")
+        yield _cilium(
+            f"it replaces kube-proxy, so the health check of {listed(checking)} on port {_KUBE_PROXY_PORT} fails; use port 9879"
+        )
     on_card = [group for group in groups if _uses_interface_mac(group)]
     # A group that closes its hostPorts does not want them to answer, so it loses nothing.
     with_ports = [group.name for group in on_card if not group.closes_host_ports]
     if with_ports and not settings.get("nodeport-addresses"):
         remedy = "if you need them, add the subnet to nodeport-addresses"
-        yield _cilium(f"hostPorts and NodePorts do not answer at the addresses of {listed(with_ports)}; {remedy}", Level.NOTE)
+        yield _cilium(
+            f"hostPorts and NodePorts do not answer at the addresses of {listed(with_ports)}; {remedy}",
+            Level.NOTE,
+        )
     yield from _wrong_sources(settings, nodes, on_card)
 
 
-def _wrong_sources(settings: Mapping[str, str], nodes: Iterable[Node], on_card: Sequence[GroupSeen]) -> Iterator[Finding]:
+def _wrong_sources(
+    settings: Mapping[str, str], nodes: Iterable[Node], on_card: Sequence[GroupSeen]
+) -> Iterator[Finding]:
     """Of the addresses of a card, Cilium prefers public ones, and then the lowest."""
     own = {node.name: [ip_address(text) for text in node.addresses] for node in nodes}
     routes_natively = settings.get("routing-mode") == "native"
@@ -141,12 +207,17 @@ def _wrong_sources(settings: Mapping[str, str], nodes: Iterable[Node], on_card: 
         for address in map(ip_address, group.addresses):
             rivals = [rival for rival in of_members if rival.version == address.version]
             # False sorts before True, so the smaller pair is the address that Cilium prefers.
-            is_preferred = any((address.is_private, int(address)) < (rival.is_private, int(rival)) for rival in rivals)
+            is_preferred = any(
+                (address.is_private, int(address)) < (rival.is_private, int(rival))
+                for rival in rivals
+            )
             is_only_public = not address.is_private and any(rival.is_private for rival in rivals)
             # With native routing, Cilium sends from the address that it prefers. BPF masquerading only puts public before private.
             if (routes_natively and is_preferred) or (masquerades and is_only_public):
                 fault = f"it can use {address} of {group.name} as the source address of a node, so other connections fail when it moves"
-                yield _cilium(f"{fault}; use the virtual MAC, or an address above those of the nodes in their subnet")
+                yield _cilium(
+                    f"{fault}; use the virtual MAC, or an address above those of the nodes in their subnet"
+                )
                 break  # One finding for a group is enough, because the remedy is the same.
 
 
@@ -161,7 +232,9 @@ def _selects_our_devices(settings: Mapping[str, str]) -> bool:
 
 def _uses_interface_mac(group: GroupSeen) -> bool:
     """With Auto, each member chooses."""
-    return group.mac_address is MacAddress.INTERFACE or any(member.interface_mac for member in group.members)
+    return group.mac_address is MacAddress.INTERFACE or any(
+        member.interface_mac for member in group.members
+    )
 
 
 def _cilium(sentence: str, level: Level = Level.LOOK) -> Finding:

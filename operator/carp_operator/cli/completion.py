@@ -53,12 +53,16 @@ def complete(program: click.Command, typed: Sequence[str]) -> int:
     """``kubectl_complete-carp``. Whatever goes wrong, nothing is offered and nothing is said: the reader is typing."""
     *words, unfinished = typed or [""]
     try:
-        items = ShellComplete(program, {}, _EXECUTABLE, COMPLETE_VARIABLE).get_completions(words, unfinished)
+        items = ShellComplete(program, {}, _EXECUTABLE, COMPLETE_VARIABLE).get_completions(
+            words, unfinished
+        )
     except Exception:  # noqa: BLE001
         return 1
     files = any(item.type in {"file", "dir"} for item in items)
     lines = [_line(item) for item in items if item.type == "plain"]
-    sys.stdout.write("".join(f"{line}\n" for line in [*lines, f":{_DEFAULT if files else _NO_FILES}"]))
+    sys.stdout.write(
+        "".join(f"{line}\n" for line in [*lines, f":{_DEFAULT if files else _NO_FILES}"])
+    )
     return 0
 
 

@@ -47,23 +47,40 @@ class StaticSidecar:
             # The exit code says nothing, because the move resets the connection of kubectl.
             done = self._run("handover", next(iter(groups)))
             obstacle = _complaint(done) or "the address has not moved"
-        raise OperatorError(f"after {timeout_s:g} s, the handover in {self._pod} is not done: {obstacle}")
+        raise OperatorError(
+            f"after {timeout_s:g} s, the handover in {self._pod} is not done: {obstacle}"
+        )
 
     def _master_of(self) -> dict[str, list[str]]:
         done = self._run("status", "--output=json")
         try:
-            groups = [group for group in json.loads(done.stdout)["groups"] if group["state"] == "MASTER"]
-            return {group["name"]: [one["address"] for one in group["addresses"]] for group in groups}
+            groups = [
+                group for group in json.loads(done.stdout)["groups"] if group["state"] == "MASTER"
+            ]
+            return {
+                group["name"]: [one["address"] for one in group["addresses"]] for group in groups
+            }
         except (ValueError, KeyError, TypeError):
-            raise _NoAnswer(f"the pod {self._pod} gave no status: {_complaint(done) or 'no answer'}") from None
+            raise _NoAnswer(
+                f"the pod {self._pod} gave no status: {_complaint(done) or 'no answer'}"
+            ) from None
 
     def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
         place = ["--namespace=kube-system", self._pod]
         argv = ["kubectl", *self._session.options, "exec", *place, "--", "carp-sidecar", *words]
         try:
-            return subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_LIMIT_S, check=False)
+            return subprocess.run(
+                argv,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                timeout=_LIMIT_S,
+                check=False,
+            )
         except FileNotFoundError:
-            raise OperatorError(f"kubectl is not installed here, so the pod {self._pod} cannot be asked") from None
+            raise OperatorError(
+                f"kubectl is not installed here, so the pod {self._pod} cannot be asked"
+            ) from None
         except subprocess.TimeoutExpired:
             return subprocess.CompletedProcess(argv, 1, "", f"no answer within {_LIMIT_S} s")
 
@@ -87,12 +104,14 @@ def drain_note(session: Session, snapshot: Snapshot, node: str) -> str:
         known = (snapshot.nodes or {}).get(node)
         if control_plane.static_pods or (known and _ROLE_LABEL not in known.labels):
             return ""
-        return (
-            f"{node} may have {host}, the address of the control plane; a drain does not move it, and no static pod of kubecarp serves it"
-        )
+        return f"{node} may have {host}, the address of the control plane; a drain does not move it, and no static pod of kubecarp serves it"
     remedy = f"a drain does not move it, but `kubectl carp drain --move {shell_word(node)}` does"
     try:
         addresses = StaticSidecar(session, control_plane.static_pods[node]).addresses()
     except OperatorError as error:
         return f"{node} may have {host}, the address of the control plane ({error}); {remedy}"
-    return f"the static pod for the control plane on {node} has {listed(addresses)}; {remedy}" if addresses else ""
+    return (
+        f"the static pod for the control plane on {node} has {listed(addresses)}; {remedy}"
+        if addresses
+        else ""
+    )

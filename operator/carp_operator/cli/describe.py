@@ -44,7 +44,9 @@ def command(session: Session, group: str, output: str) -> int:
     (seen,), findings = verdict.groups, (*verdict.group_findings[group], *verdict.operator_findings)
     used, spread = snapshot.services_of(seen), snapshot.sharing_of(seen)
     if output != "table":
-        document = group_document(seen, findings, used) | ({"spread": spread_documents(spread)} if spread else {})
+        document = group_document(seen, findings, used) | (
+            {"spread": spread_documents(spread)} if spread else {}
+        )
         write_document(as_text(document | {"events": event_documents(events)}, output))
         return DONE
     detail = Detail(

@@ -62,7 +62,11 @@ def detail_picture(detail: Detail, now: float) -> list[RenderableType]:
     if group.members:
         title = f"Members, the best first ({group.ready_count} of {group.member_count} could have the addresses):"
         headers = ("  NODE", "STATE", "FOR", "PRIORITY", "DEMOTION", "INTERFACE", "WHY")
-        picture += [Text(), Text(title), prose(headers, (_member(member, detail, now) for member in group.members))]
+        picture += [
+            Text(),
+            Text(title),
+            prose(headers, (_member(member, detail, now) for member in group.members)),
+        ]
         if len(group.members) < group.member_count:  # A status lists only 64 members.
             picture.append(Text(f"  and {group.member_count - len(group.members)} more"))
     picture += _shares(detail.spread)
@@ -70,7 +74,10 @@ def detail_picture(detail: Detail, now: float) -> list[RenderableType]:
         picture += [
             Text(),
             Text("Conditions:"),
-            prose(("  TYPE", "IS", "FOR", "REASON"), (_condition(c, now) for c in group.conditions.values())),
+            prose(
+                ("  TYPE", "IS", "FOR", "REASON"),
+                (_condition(c, now) for c in group.conditions.values()),
+            ),
         ]
     picture += _events(detail.events, now)
     if (capture := capture_command(group)) is not None:
@@ -82,7 +89,11 @@ def _events(events: tuple[EventSeen, ...], now: float) -> list[RenderableType]:
     shown = events[-_SHOWN_EVENTS:]
     if not shown:
         return []
-    title = "Events:" if len(shown) == len(events) else f"Events (the last {len(shown)} of {len(events)}):"
+    title = (
+        "Events:"
+        if len(shown) == len(events)
+        else f"Events (the last {len(shown)} of {len(events)}):"
+    )
     lines = []
     for event in shown:
         when = age(event.time, now) or "-"
@@ -143,13 +154,22 @@ def _key(group: GroupSeen, rotation: Rotation | None) -> str:
         Phase.SEND: "is being replaced, step send (2 of 3)",
         Phase.SETTLED: "the newest order is not everywhere yet",
     }[rotation.phase]
-    return f"{source}; {what}{f', waiting for {listed(rotation.waiting)}' if rotation.waiting else ''}"
+    return (
+        f"{source}; {what}{f', waiting for {listed(rotation.waiting)}' if rotation.waiting else ''}"
+    )
 
 
 def _member(member: MemberSeen, detail: Detail, now: float) -> list[object]:
     style = _STATE_STYLES.get(member.state, "")
     node = detail.nodes.get(member.node)
-    standing = [word for word, true in (("maintenance", node and node.maintenance), ("cordoned", node and node.cordoned)) if true]
+    standing = [
+        word
+        for word, true in (
+            ("maintenance", node and node.maintenance),
+            ("cordoned", node and node.cordoned),
+        )
+        if true
+    ]
     why = "; ".join(filter(None, (member.reason, member.message, ", ".join(standing))))
     return [
         f"  {member.node}",
@@ -171,7 +191,14 @@ def _shares(spread: Mapping[str, Sharing]) -> Iterator[RenderableType]:
         alone = "" if sharing.reason is SpreadReason.SPREAD else f" (not spread: {sharing.reason})"
         yield from (Text(), Text(clean(f"Shares of {', '.join(addresses)}{alone}:")))
         if sharing.shares:
-            cells = ([f"  {one.node}", f"{one.percent:.1f}%", ": ".join(filter(None, (one.reason, one.message)))] for one in sharing.shares)
+            cells = (
+                [
+                    f"  {one.node}",
+                    f"{one.percent:.1f}%",
+                    ": ".join(filter(None, (one.reason, one.message))),
+                ]
+                for one in sharing.shares
+            )
             yield prose(("  NODE", "SHARE", "WHY NONE"), cells)
         else:
             yield Text(clean(f"  {sharing.message}"))
@@ -181,7 +208,12 @@ def _condition(condition: ConditionSeen, now: float) -> list[object]:
     bad = condition.status == ("True" if condition.type in _BAD_WHEN_TRUE else "False")
     style = LEVEL_STYLES[Level.LOOK] if bad else ""
     said = f"{condition.reason}: {condition.message}" if condition.message else condition.reason
-    return [f"  {condition.type}", styled(_ANSWERS.get(condition.status, "unknown"), style), age(condition.since, now), said]
+    return [
+        f"  {condition.type}",
+        styled(_ANSWERS.get(condition.status, "unknown"), style),
+        age(condition.since, now),
+        said,
+    ]
 
 
 def capture_command(group: GroupSeen) -> str | None:
@@ -192,7 +224,10 @@ def capture_command(group: GroupSeen) -> str | None:
     if not group.vhid:
         return None
     versions = {ip_address(address).version for address in group.addresses}
-    filters = {4: f"ip proto 112 and ip[21] = {group.vhid}", 6: f"ip6 proto 112 and ip6[41] = {group.vhid}"}
+    filters = {
+        4: f"ip proto 112 and ip[21] = {group.vhid}",
+        6: f"ip6 proto 112 and ip6[41] = {group.vhid}",
+    }
     wanted = [filters[version] for version in sorted(versions)]
     expression = wanted[0] if len(wanted) == 1 else " or ".join(f"({one})" for one in wanted)
     return f"tcpdump -nvi {shell_word(group.interface or 'any')} -T carp '{expression}'"

@@ -59,11 +59,16 @@ def _ipv4(_context: click.Context, _parameter: click.Parameter, value: str | Non
 @click.pass_obj
 def command(session: Session, address: str | None, nodes: tuple[str, ...]) -> int:
     """The command."""
-    findings = [*_check_pods(session.cluster), *dict.fromkeys(_check_settings(session.cluster, address))]
+    findings = [
+        *_check_pods(session.cluster),
+        *dict.fromkeys(_check_settings(session.cluster, address)),
+    ]
     if findings:
         Screen().show(sentences((_label(finding), finding.sentence, "") for finding in findings))
     elif address is None:
-        Screen().say("no harmful setting of kube-proxy or a CNI plugin was found; name an address to test the network too")
+        Screen().say(
+            "no harmful setting of kube-proxy or a CNI plugin was found; name an address to test the network too"
+        )
     result = _test_network(session, address, nodes) if address else DONE
     return FAILED if worst(findings) > Level.NOTE else result
 
@@ -73,7 +78,11 @@ def _label(finding: Finding) -> str:
 
 
 def _check_pods(cluster: Cluster) -> list[Finding]:
-    return [replace(finding, word=name) for name, findings in judge_pods(cluster.obstacles()).items() for finding in findings]
+    return [
+        replace(finding, word=name)
+        for name, findings in judge_pods(cluster.obstacles()).items()
+        for finding in findings
+    ]
 
 
 def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
@@ -83,25 +92,52 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     if address and not any(address in group.addresses for group in groups):
         groups.append(GroupSeen(name=address, addresses=(address,)))
     if nodes is None:
-        yield Finding(Level.NOTE, "nodes", "their addresses were not checked, because you may not list nodes")
+        yield Finding(
+            Level.NOTE, "nodes", "their addresses were not checked, because you may not list nodes"
+        )
     known = list((nodes or {}).values())
     yield from combinations.of_nodes(known, groups, cluster.visible_carp_nodes())
     yield from (Finding(Level.NOTE, "detour", warning) for warning in cluster.handover_warnings())
     yield from _suggest_marks(cluster)
     checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [
-        ("kube-proxy", paths.config_maps(), "kube-proxy", lambda body: combinations.of_kube_proxy(body.get("data") or {})),
-        ("Calico", paths.daemon_sets(), "calico-node", lambda body: combinations.of_calico(body, groups)),
-        ("Cilium", paths.config_maps(), "cilium-config", lambda body: combinations.of_cilium(body.get("data") or {}, known, groups)),
+        (
+            "kube-proxy",
+            paths.config_maps(),
+            "kube-proxy",
+            lambda body: combinations.of_kube_proxy(body.get("data") or {}),
+        ),
+        (
+            "Calico",
+            paths.daemon_sets(),
+            "calico-node",
+            lambda body: combinations.of_calico(body, groups),
+        ),
+        (
+            "Cilium",
+            paths.config_maps(),
+            "cilium-config",
+            lambda body: combinations.of_cilium(body.get("data") or {}, known, groups),
+        ),
     ]
     for program, path, name, check in checks:
         bodies = cluster.foreign_objects(path, name)
-        if bodies is None:  # Without a note, the user would take a check that was forbidden for one that has passed.
-            yield Finding(Level.NOTE, program, f"not checked, because you may not list {path.rpartition('/')[2]} in all namespaces")
+        if (
+            bodies is None
+        ):  # Without a note, the user would take a check that was forbidden for one that has passed.
+            yield Finding(
+                Level.NOTE,
+                program,
+                f"not checked, because you may not list {path.rpartition('/')[2]} in all namespaces",
+            )
         for body in bodies or ():
             yield from check(body)
     endpoints = cluster.foreign_objects(paths.host_endpoints())
     if endpoints is None:
-        yield Finding(Level.NOTE, "Calico", "its host policies were not checked, because you may not list hostendpoints")
+        yield Finding(
+            Level.NOTE,
+            "Calico",
+            "its host policies were not checked, because you may not list hostendpoints",
+        )
     yield from combinations.of_host_endpoints(endpoints or (), groups)
 
 
@@ -117,7 +153,9 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
         return
     unprotected = []
     # An ingress controller connects to pods directly, and the detour redirects only connections to Services.
-    if cluster.foreign_objects(paths.ingress_classes()) or cluster.foreign_objects(paths.gateway_classes()):
+    if cluster.foreign_objects(paths.ingress_classes()) or cluster.foreign_objects(
+        paths.gateway_classes()
+    ):
         unprotected.append("your ingress controller")
     # ``reason`` says why a detour is off, as with IPVS or without kube-proxy. If it is ``probing`` all the same, it still finds
     # dead hosts, so marks would work where its own rules do not.
@@ -126,8 +164,14 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
     if unprotected:
         sentence = f"after a node has died, its pods get requests from {listed(unprotected)} for about a minute"
         has_detour = any(detour.reported for detour in detours)
-        values = "detour.markPods=true" if has_detour else "detour.markPods=true and detour.enabled=true"
-        yield Finding(Level.NOTE, "markPods", f"{sentence}; set {values} in the chart, as docs/ingress.md describes")
+        values = (
+            "detour.markPods=true" if has_detour else "detour.markPods=true and detour.enabled=true"
+        )
+        yield Finding(
+            Level.NOTE,
+            "markPods",
+            f"{sentence}; set {values} in the chart, as docs/ingress.md describes",
+        )
 
 
 def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int:
@@ -135,24 +179,44 @@ def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int
     screen = Screen()
     pods = session.cluster.agent_pods()
     if unknown := sorted(set(nodes) - pods.keys()):
-        raise OperatorError(f"no kubecarp pod runs on {listed(unknown)}; the nodes are {listed(sorted(pods))}")
+        raise OperatorError(
+            f"no kubecarp pod runs on {listed(unknown)}; the nodes are {listed(sorted(pods))}"
+        )
     # A pod on a dead node is still listed, but it cannot run the test. For a user who may not list nodes, all count as alive.
     dead = {name for name, node in (session.cluster.nodes() or {}).items() if not node.ready}
-    chosen = {node: pod for node, pod in pods.items() if node not in dead and (not nodes or node in nodes)}
+    chosen = {
+        node: pod for node, pod in pods.items() if node not in dead and (not nodes or node in nodes)
+    }
     if len(chosen) < 2:
         raise OperatorError("the test needs kubecarp pods on two nodes that are ready")
     asked_for = set(nodes) or pods.keys()
     if left_out := sorted(dead & asked_for):
-        screen.say(f"without {listed(left_out)}, because Kubernetes says that the node is not ready")
+        screen.say(
+            f"without {listed(left_out)}, because Kubernetes says that the node is not ready"
+        )
     # The nodes test the network with each other, so all have to run at the same time.
     with screen.progress() as progress, ThreadPoolExecutor(len(chosen)) as threads:
         progress(f"testing {len(chosen)} nodes")
-        results = dict(zip(chosen, threads.map(lambda pod: _run(session, pod, address), chosen.values()), strict=True))
+        results = dict(
+            zip(
+                chosen,
+                threads.map(lambda pod: _run(session, pod, address), chosen.values()),
+                strict=True,
+            )
+        )
     found = _nodes_by_problem(results)
     # Several nodes receive the adverts of the same router or group, so each VHID is shown once.
-    in_use = {user["vhid"]: user for result in results.values() for user in result.get("vhids_in_use", ())}
+    in_use = {
+        user["vhid"]: user for result in results.values() for user in result.get("vhids_in_use", ())
+    }
     if in_use:
-        screen.say("VHIDs in use: " + ", ".join(f"{vhid} ({user['protocol']}, {user['source']})" for vhid, user in sorted(in_use.items())))
+        screen.say(
+            "VHIDs in use: "
+            + ", ".join(
+                f"{vhid} ({user['protocol']}, {user['source']})"
+                for vhid, user in sorted(in_use.items())
+            )
+        )
     if not found:
         screen.say(f"{listed(sorted(results))}: no problem was found")
         return DONE
@@ -169,7 +233,9 @@ def _nodes_by_problem(results: dict[str, dict[str, Any]]) -> dict[str, list[str]
         # A node does not know how many take part, so it cannot notice that it has found only some of the others.
         found_only_some = 1 < len(result["members"]) < len(results)
         if found_only_some:
-            found.setdefault(f"Only {listed(result['members'])} can reach each other.", []).append(node)
+            found.setdefault(f"Only {listed(result['members'])} can reach each other.", []).append(
+                node
+            )
     return found
 
 
@@ -179,14 +245,30 @@ def _run(session: Session, pod: str, address: str) -> dict[str, Any]:
     place = [f"--namespace={session.cluster.namespace}", pod, "--container=sidecar"]
     argv = ["kubectl", *session.options, "exec", *place, "--", *inside]
     try:
-        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_LIMIT_S, check=False)
+        done = subprocess.run(
+            argv,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=_LIMIT_S,
+            check=False,
+        )
     except FileNotFoundError:
-        raise OperatorError("kubectl is not installed here, and the test needs it to reach the nodes") from None
+        raise OperatorError(
+            "kubectl is not installed here, and the test needs it to reach the nodes"
+        ) from None
     except subprocess.TimeoutExpired:
         return {"members": [], "problems": [f"the test did not end within {_LIMIT_S} s"]}
     try:
         result: dict[str, Any] = json.loads(done.stdout)
     except ValueError:
-        said = [line for line in done.stderr.splitlines() if not line.startswith("command terminated with exit code")]
-        return {"members": [], "problems": [" ".join(" ".join(said).split()) or "the test gave no result"]}
+        said = [
+            line
+            for line in done.stderr.splitlines()
+            if not line.startswith("command terminated with exit code")
+        ]
+        return {
+            "members": [],
+            "problems": [" ".join(" ".join(said).split()) or "the test gave no result"],
+        }
     return result

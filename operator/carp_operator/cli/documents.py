@@ -36,16 +36,33 @@ def status_document(verdict: Verdict, snapshot: Snapshot) -> Json:
     document: Json = {
         "healthy": verdict.healthy,
         "headline": verdict.headline,
-        "groups": [group_document(group, verdict.group_findings[group.name], snapshot.services_of(group)) for group in verdict.groups],
-        "nodes": [_node(node, verdict.node_findings.get(name, ())) for name, node in sorted((snapshot.nodes or {}).items())],
-        "services": [{"name": name, "findings": _findings(findings)} for name, findings in verdict.service_findings.items()],
-        "pools": [{"name": name, "findings": _findings(findings)} for name, findings in verdict.pool_findings.items()],
-        "pods": [{"name": name, "findings": _findings(findings)} for name, findings in verdict.pod_findings.items()],
+        "groups": [
+            group_document(group, verdict.group_findings[group.name], snapshot.services_of(group))
+            for group in verdict.groups
+        ],
+        "nodes": [
+            _node(node, verdict.node_findings.get(name, ()))
+            for name, node in sorted((snapshot.nodes or {}).items())
+        ],
+        "services": [
+            {"name": name, "findings": _findings(findings)}
+            for name, findings in verdict.service_findings.items()
+        ],
+        "pools": [
+            {"name": name, "findings": _findings(findings)}
+            for name, findings in verdict.pool_findings.items()
+        ],
+        "pods": [
+            {"name": name, "findings": _findings(findings)}
+            for name, findings in verdict.pod_findings.items()
+        ],
         "operator": {"findings": _findings(verdict.operator_findings)},
         "protections": _protections(find_protections(snapshot)),
     }
     if control_plane := snapshot.control_plane:
-        document["controlPlane"] = control_plane.endpoint._asdict() | {"staticPods": dict(control_plane.static_pods)}
+        document["controlPlane"] = control_plane.endpoint._asdict() | {
+            "staticPods": dict(control_plane.static_pods)
+        }
     return document
 
 
@@ -64,13 +81,19 @@ def _protection(protection: Protection) -> Json:
     return document
 
 
-def group_document(group: GroupSeen, findings: Iterable[Finding], services: Mapping[str, list[str]]) -> Json:
+def group_document(
+    group: GroupSeen, findings: Iterable[Finding], services: Mapping[str, list[str]]
+) -> Json:
     """One group; what is not known is left out. ``services``: those that have its addresses, by address."""
     found = tuple(findings)
     document: Json = {"name": group.name, "healthy": worst(found) is Level.NOTE}
     if group.vhid is not None:
         document["vhid"] = group.vhid
-    document |= {"addresses": list(group.addresses), "mode": group.mode.value, "advertisementInterval": group.interval}
+    document |= {
+        "addresses": list(group.addresses),
+        "mode": group.mode.value,
+        "advertisementInterval": group.interval,
+    }
     if services:
         document["services"] = dict(services)
     if group.master:
@@ -100,7 +123,12 @@ def _add_old_fields(group: Json) -> None:
 
 def event_documents(events: Iterable[EventSeen]) -> list[Json]:
     return [
-        {"time": event.time, "type": "Warning" if event.warning else "Normal", "reason": event.reason, "note": event.note}
+        {
+            "time": event.time,
+            "type": "Warning" if event.warning else "Normal",
+            "reason": event.reason,
+            "note": event.note,
+        }
         for event in events
     ]
 
@@ -112,7 +140,10 @@ def spread_documents(spread: Mapping[str, Sharing]) -> list[Json]:
             "address": address,
             "reason": str(sharing.reason),
             "message": sharing.message,
-            "nodes": [{key: value for key, value in asdict(share).items() if value != ""} for share in sharing.shares],
+            "nodes": [
+                {key: value for key, value in asdict(share).items() if value != ""}
+                for share in sharing.shares
+            ],
         }
         for address, sharing in spread.items()
     ]
@@ -126,7 +157,12 @@ def _member(member: MemberSeen) -> Json:
         "priority": member.priority,
         "demotion": member.demotion,
     }
-    known = {"interface": member.interface, "since": member.since, "reason": member.reason, "message": member.message}
+    known = {
+        "interface": member.interface,
+        "since": member.since,
+        "reason": member.reason,
+        "message": member.message,
+    }
     return document | {key: value for key, value in known.items() if value}
 
 
@@ -141,4 +177,7 @@ def _node(node: Node, findings: Iterable[Finding]) -> Json:
 
 
 def _findings(findings: Iterable[Finding]) -> list[Json]:
-    return [{"level": _LEVELS[finding.level], "word": finding.word, "sentence": finding.sentence} for finding in findings]
+    return [
+        {"level": _LEVELS[finding.level], "word": finding.word, "sentence": finding.sentence}
+        for finding in findings
+    ]

@@ -53,13 +53,28 @@ examples:
 @click.command("drain", help=_HELP, short_help="show what would move where if a node were drained")
 @click.argument("node", metavar="NODE", shell_complete=complete_nodes)
 @click.option("--simulate", "simulated", is_flag=True, help="show what would move where")
-@click.option("--wait", is_flag=True, help="first wait until no open connection to a Service needs the node")
-@click.option("--move", is_flag=True, help="first hand over the address of the control plane, if the node has it")
+@click.option(
+    "--wait", is_flag=True, help="first wait until no open connection to a Service needs the node"
+)
+@click.option(
+    "--move",
+    is_flag=True,
+    help="first hand over the address of the control plane, if the node has it",
+)
 @timeout_option(_TIMEOUT_S)
 @output_option("table", "json", "yaml")
 @for_cluster()
 @click.pass_obj
-def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout: float, output: str, move: bool = False) -> int:
+def command(
+    session: Session,
+    node: str,
+    simulated: bool,
+    *,
+    wait: bool,
+    timeout: float,
+    output: str,
+    move: bool = False,
+) -> int:
     """The command."""
     if not (simulated or wait or move):
         raise click.UsageError(
@@ -69,7 +84,11 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
     screen = Screen()
     verdict = judge(snapshot, session.cluster_time())
     # A user may not be allowed to list Nodes, so the names in CarpNodes and groups count too.
-    known = {*(snapshot.nodes or ()), *snapshot.carp_nodes, *(member.node for group in verdict.groups for member in group.members)}
+    known = {
+        *(snapshot.nodes or ()),
+        *snapshot.carp_nodes,
+        *(member.node for group in verdict.groups for member in group.members),
+    }
     if node not in known:
         raise OperatorError(unknown("node", node, sorted(known)))
     if move:
@@ -90,7 +109,10 @@ def command(session: Session, node: str, simulated: bool, *, wait: bool, timeout
     if output == "table":
         screen.show(*_picture(drain, control_plane))
         if left:
-            screen.say(f"{_carried(node, left)}; `kubectl carp drain --wait {shell_word(node)}` waits for the last one", "yellow")
+            screen.say(
+                f"{_carried(node, left)}; `kubectl carp drain --wait {shell_word(node)}` waits for the last one",
+                "yellow",
+            )
         elif wait:
             screen.say(f"no open connection needs {node}")
     else:
@@ -104,7 +126,9 @@ def _move(session: Session, snapshot: Snapshot, node: str, timeout_s: float) -> 
     """Raises OperatorError."""
     pod = snapshot.control_plane.static_pods.get(node) if snapshot.control_plane else None
     if pod is None:
-        raise OperatorError(f"you see no static pod of kubecarp on {node}; with systemd, run `carp-sidecar handover GROUP` there")
+        raise OperatorError(
+            f"you see no static pod of kubecarp on {node}; with systemd, run `carp-sidecar handover GROUP` there"
+        )
     StaticSidecar(session, pod).hand_over(timeout_s)
     click.echo(f"note: {node} does not have the address of the control plane now", err=True)
 
@@ -120,8 +144,12 @@ def _carried(node: str, left: int) -> str:
 def _refuse_futile_wait(snapshot: Snapshot, node: str) -> None:
     """Raises OperatorError if no new count will come."""
     nodes = snapshot.nodes or {}
-    if node in find_avoided(nodes, snapshot.carp_nodes) or (node in nodes and not nodes[node].ready):
-        raise OperatorError(f"{node} has stopped answering, so its count of connections is old; if it is down, none is left")
+    if node in find_avoided(nodes, snapshot.carp_nodes) or (
+        node in nodes and not nodes[node].ready
+    ):
+        raise OperatorError(
+            f"{node} has stopped answering, so its count of connections is old; if it is down, none is left"
+        )
     if not any(carp_node.detour.reported for carp_node in snapshot.carp_nodes.values()):
         raise OperatorError(f"{node} does not count its connections: {_IS_IT_ON}")
 
@@ -136,9 +164,7 @@ def _wait(session: Session, screen: Screen, node: str, timeout_s: float) -> None
                 reason = detour.reason or listed(detour.problems) or _IS_IT_ON
                 obstacle = f"{node} does not count its connections: {reason}"
             elif detour.has_addresses:
-                obstacle = (
-                    f"{node} still serves addresses of Services, as master or with a share; `kubectl cordon {shell_word(node)}` ends that"
-                )
+                obstacle = f"{node} still serves addresses of Services, as master or with a share; `kubectl cordon {shell_word(node)}` ends that"
             elif detour.older_connections:
                 obstacle = _carried(node, detour.older_connections)
             else:
@@ -154,14 +180,23 @@ def _picture(drain: Drain, control_plane: str) -> Iterator[RenderableType]:
         yield Text(clean(control_plane), style="yellow")
     if drain.moves:
         yield Text()
-        yield prose(("ADDRESS", "GROUP", "CURRENT", "", "SUCCESSOR", "NOTE"), (_row(drain.node, move) for move in drain.moves))
+        yield prose(
+            ("ADDRESS", "GROUP", "CURRENT", "", "SUCCESSOR", "NOTE"),
+            (_row(drain.node, move) for move in drain.moves),
+        )
     if drain.shares:
         yield Text()
-        cells = ((share.address, share.group, f"{share.percent:.1f}%", share.note) for share in drain.shares)
+        cells = (
+            (share.address, share.group, f"{share.percent:.1f}%", share.note)
+            for share in drain.shares
+        )
         yield prose(("SPREAD ADDRESS", "GROUP", "SHARE", "NOTE"), cells)
     if drain.stays:
         yield Text()
-        yield prose(("GROUP", "STAYS ON", "NOTE"), ((stay.group, stay.master, stay.note) for stay in drain.stays))
+        yield prose(
+            ("GROUP", "STAYS ON", "NOTE"),
+            ((stay.group, stay.master, stay.note) for stay in drain.stays),
+        )
     if drain.outages:
         yield Text()
         yield sentences([(group, sentence, "yellow") for group, sentence in drain.outages])
@@ -178,11 +213,17 @@ def _headline(drain: Drain) -> str:
         return f"draining {drain.node} would take offline: {listed(drain.lost)}"
     if drain.moves:
         unserved = listed(group for group, _ in drain.outages)
-        outcome = f"but some clients of {unserved} get no answer even now" if drain.outages else "none would be lost"
+        outcome = (
+            f"but some clients of {unserved} get no answer even now"
+            if drain.outages
+            else "none would be lost"
+        )
         return f"{count(len(drain.moves), 'address', 'addresses')} would move, {outcome}"
     if drain.shares:
         spread = count(len(drain.shares), "spread address", "spread addresses")
-        return f"{drain.node} is not a master, but its share of {spread} would go to the other nodes"
+        return (
+            f"{drain.node} is not a master, but its share of {spread} would go to the other nodes"
+        )
     return f"{drain.node} has no addresses: nothing would move"
 
 
@@ -196,10 +237,19 @@ def _document(drain: Drain) -> dict[str, Any]:
         "node": drain.node,
         "safe": not drain.lost,
         "moves": [
-            {"address": move.address, "group": move.group, "from": drain.node, "to": move.next or None, "note": move.note}
+            {
+                "address": move.address,
+                "group": move.group,
+                "from": drain.node,
+                "to": move.next or None,
+                "note": move.note,
+            }
             for move in drain.moves
         ],
-        "stays": [{"group": stay.group, "master": stay.master or None, "note": stay.note} for stay in drain.stays],
+        "stays": [
+            {"group": stay.group, "master": stay.master or None, "note": stay.note}
+            for stay in drain.stays
+        ],
         "shares": [asdict(share) for share in drain.shares],
         "unserved": [{"group": group, "message": sentence} for group, sentence in drain.outages],
     }

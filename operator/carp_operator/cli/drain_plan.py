@@ -76,15 +76,25 @@ def simulate(node: str, groups: Iterable[GroupSeen], snapshot: Snapshot) -> Drai
         if group.master == node:
             moves += _moves(node, group, snapshot)
         elif group.member(node) is not None:
-            stays.append(Stay(group=group.name, master=group.master, note=_stay_note(node, group, snapshot)))
-    return Drain(node=node, moves=tuple(moves), stays=tuple(stays), shares=tuple(shares), outages=tuple(outages))
+            stays.append(
+                Stay(group=group.name, master=group.master, note=_stay_note(node, group, snapshot))
+            )
+    return Drain(
+        node=node,
+        moves=tuple(moves),
+        stays=tuple(stays),
+        shares=tuple(shares),
+        outages=tuple(outages),
+    )
 
 
 def _shares(node: str, group: GroupSeen, snapshot: Snapshot) -> Iterable[LostShare]:
     note = _KEEPS if group.keeps_on_cordon else ""
     for address, sharing in snapshot.sharing_of(group).items():
         for share in sharing.shares:
-            if share.node == node and 0 < share.percent < 100:  # A master that serves alone has a move instead.
+            if (
+                share.node == node and 0 < share.percent < 100
+            ):  # A master that serves alone has a move instead.
                 yield LostShare(address=address, group=group.name, percent=share.percent, note=note)
 
 
@@ -92,7 +102,9 @@ def _can_serve(node: str, group: GroupSeen, snapshot: Snapshot) -> bool:
     """A status lists only 64 members, so for the others we read their own report."""
     if member := group.member(node):
         return not member.fitness.is_unable
-    report = snapshot.carp_nodes[node].groups.get(group.name) if node in snapshot.carp_nodes else None
+    report = (
+        snapshot.carp_nodes[node].groups.get(group.name) if node in snapshot.carp_nodes else None
+    )
     return report is None or not report.fitness.is_unable
 
 
@@ -106,13 +118,18 @@ def _successor(without: set[str], group: GroupSeen, snapshot: Snapshot) -> str:
 def _moves(node: str, group: GroupSeen, snapshot: Snapshot) -> Iterable[Move]:
     successor = _successor({node}, group, snapshot)
     note = _why_late(successor, group) if successor else _why_lost(node, group)
-    return [Move(address=address, group=group.name, next=successor, note=note) for address in group.addresses]
+    return [
+        Move(address=address, group=group.name, next=successor, note=note)
+        for address in group.addresses
+    ]
 
 
 def _why_lost(node: str, group: GroupSeen) -> str:
     if group.has_pods_only_on(node):
         return ONLY_POD
-    obstacles = [f"{one.node}: {group.why_unable(one)}" for one in group.members if one.node != node]
+    obstacles = [
+        f"{one.node}: {group.why_unable(one)}" for one in group.members if one.node != node
+    ]
     return listed(obstacles) or "it has no other member"
 
 
@@ -130,4 +147,8 @@ def _why_late(successor: str, group: GroupSeen) -> str:
 def _stay_note(node: str, group: GroupSeen, snapshot: Snapshot) -> str:
     if not group.master:
         return "no node has it now"
-    return "" if _successor({node, group.master}, group, snapshot) else f"without a backup for {group.master} then"
+    return (
+        ""
+        if _successor({node, group.master}, group, snapshot)
+        else f"without a backup for {group.master} then"
+    )

@@ -8,7 +8,12 @@ import click
 
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import HANDOVER_LIFE_S, format_time
-from carp_operator.api.names import ENDPOINT_CHECK, HANDOVER_ANNOTATION, HANDOVER_FORCE_ANNOTATION, HANDOVER_TO_ANNOTATION
+from carp_operator.api.names import (
+    ENDPOINT_CHECK,
+    HANDOVER_ANNOTATION,
+    HANDOVER_FORCE_ANNOTATION,
+    HANDOVER_TO_ANNOTATION,
+)
 from carp_protocol.config import Mode
 
 from .arguments import complete_groups, complete_nodes
@@ -46,13 +51,19 @@ examples:
 @click.command("handover", help=_HELP, short_help="move the addresses of a group now, without loss")
 @click.argument("group", metavar="GROUP", shell_complete=complete_groups)
 @click.option(
-    "--to", default="", metavar="NODE", help="the member that should take over (default: the best one)", shell_complete=complete_nodes
+    "--to",
+    default="",
+    metavar="NODE",
+    help="the member that should take over (default: the best one)",
+    shell_complete=complete_nodes,
 )
 @click.option("--force", is_flag=True, help="also to a member that cannot serve")
 @wait_options(TIMEOUT_S)
 @for_cluster()
 @click.pass_obj
-def command(session: Session, group: str, to: str, timeout: float, no_wait: bool, force: bool = False) -> int:
+def command(
+    session: Session, group: str, to: str, timeout: float, no_wait: bool, force: bool = False
+) -> int:
     """The command."""
     before = look_up_group(session.cluster, group)
     for warning in session.cluster.handover_warnings():
@@ -60,7 +71,15 @@ def command(session: Session, group: str, to: str, timeout: float, no_wait: bool
     return hand_over(session, before, to, timeout, no_wait=no_wait, force=force)
 
 
-def hand_over(session: Session, before: GroupSeen, to: str, timeout_s: float, *, no_wait: bool, force: bool = False) -> int:
+def hand_over(
+    session: Session,
+    before: GroupSeen,
+    to: str,
+    timeout_s: float,
+    *,
+    no_wait: bool,
+    force: bool = False,
+) -> int:
     """Ask the master of a group to hand over, and report the result. Returns the exit code. Raises OperatorError."""
     cluster, screen, group = session.cluster, Screen(), before.name
     if to and to == before.master:
@@ -69,7 +88,9 @@ def hand_over(session: Session, before: GroupSeen, to: str, timeout_s: float, *,
     _check(before, to, force=force)
     identity = _request(cluster, group, to, session.clock, force=force)
     if no_wait:
-        screen.say(f"{group}: {before.master} was asked to hand over to {to or 'the best of the others'}")
+        screen.say(
+            f"{group}: {before.master} was asked to hand over to {to or 'the best of the others'}"
+        )
         return DONE
     patience = Patience(timeout_s, session.clock)
     with screen.progress() as progress:
@@ -78,8 +99,12 @@ def hand_over(session: Session, before: GroupSeen, to: str, timeout_s: float, *,
                 break
             progress(stage)
         else:
-            cluster.annotate_group(group, dict.fromkeys((HANDOVER_ANNOTATION, HANDOVER_TO_ANNOTATION)))
-            raise OperatorError(f"{group}: no other node took over within {timeout_s:g} s, the request is withdrawn: {stage}")
+            cluster.annotate_group(
+                group, dict.fromkeys((HANDOVER_ANNOTATION, HANDOVER_TO_ANNOTATION))
+            )
+            raise OperatorError(
+                f"{group}: no other node took over within {timeout_s:g} s, the request is withdrawn: {stage}"
+            )
     now = f"{stage.master} has {addresses(stage)} (was {before.master}), after {patience.elapsed_s:.1f} s"
     wrong = f"; {to} was asked for" if to and stage.master != to else ""
     screen.say(f"{group}: {now}{wrong}")
@@ -90,9 +115,13 @@ def _check(group: GroupSeen, to: str, *, force: bool) -> None:
     """Refuses what cannot succeed, before anything is ordered."""
     name = group.name
     if not group.master:
-        raise OperatorError(f"{name}: no node has its addresses, so there is nothing to hand over; `kubectl carp describe {name}` says why")
+        raise OperatorError(
+            f"{name}: no node has its addresses, so there is nothing to hand over; `kubectl carp describe {name}` says why"
+        )
     if to and group.mode is Mode.COMPATIBLE:
-        raise OperatorError(f"{name}: in Compatible mode no member can be named: leave --to out, and the best of the others takes over")
+        raise OperatorError(
+            f"{name}: in Compatible mode no member can be named: leave --to out, and the best of the others takes over"
+        )
     others = [member for member in group.members if member.node != group.master]
     obstacles = {member.node: _obstacle(group, member, force=force) for member in others}
     ready = [node for node, obstacle in obstacles.items() if not obstacle]
@@ -108,7 +137,11 @@ def _check(group: GroupSeen, to: str, *, force: bool) -> None:
     if target is None and knows_all_members:
         raise OperatorError(f"{name}: {unknown('member', to, [member.node for member in others])}")
     if target is not None and (obstacle := obstacles[target.node]):
-        instead = f"; choose {' or '.join(ready)}" if ready else ", and no other member could take over either"
+        instead = (
+            f"; choose {' or '.join(ready)}"
+            if ready
+            else ", and no other member could take over either"
+        )
         raise OperatorError(f"{name}: {to} could not take over: {obstacle}{instead}")
 
 
@@ -117,7 +150,11 @@ def _obstacle(group: GroupSeen, member: MemberSeen, *, force: bool) -> str:
     if not member.ready:
         return member.message or member.reason or "not ready"
     master = group.member(group.master)
-    has_no_pod = ENDPOINT_CHECK in group.health_checks and master is not None and member.demotion > master.demotion
+    has_no_pod = (
+        ENDPOINT_CHECK in group.health_checks
+        and master is not None
+        and member.demotion > master.demotion
+    )
     return "it has no ready pod of the Service" if has_no_pod and not force else ""
 
 
@@ -137,7 +174,9 @@ def _annotations(at: float, to: str, *, force: bool) -> dict[str, str | None]:
     return annotations | {HANDOVER_FORCE_ANNOTATION: time} if force else annotations
 
 
-def _follow(cluster: Cluster, before: GroupSeen, identity: str, patience: Patience) -> Iterator[str | GroupSeen]:
+def _follow(
+    cluster: Cluster, before: GroupSeen, identity: str, patience: Patience
+) -> Iterator[str | GroupSeen]:
     """What is waited for, again and again; at last the group with its new master. Raises OperatorError for a refusal."""
     old = before.master
     for _ in patience:
@@ -152,5 +191,12 @@ def _follow(cluster: Cluster, before: GroupSeen, identity: str, patience: Patien
                 raise OperatorError(f"{before.name}: {old} refuses: {report.handover_refusal}")
             yield f"{old} has bowed out, and no other member reports that it has the addresses"
             continue
-        ordered = node is not None and (node.spec_groups.get(before.name, {}).get("handover") or {}).get("id") == identity
-        yield f"the agent on {old} has not answered; does its pod run?" if ordered else "the operator has not passed it on; does it run?"
+        ordered = (
+            node is not None
+            and (node.spec_groups.get(before.name, {}).get("handover") or {}).get("id") == identity
+        )
+        yield (
+            f"the agent on {old} has not answered; does its pod run?"
+            if ordered
+            else "the operator has not passed it on; does it run?"
+        )

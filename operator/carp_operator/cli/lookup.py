@@ -32,13 +32,17 @@ def look_up_group(cluster: Cluster, word: str) -> GroupSeen:
     if group := cluster.group_if_there(word):
         return group
     groups = cluster.groups()
-    names = groups_for(word, groups, cluster.services(), has_pools=bool(cluster.pools(optional=True)))
+    names = groups_for(
+        word, groups, cluster.services(), has_pools=bool(cluster.pools(optional=True))
+    )
     if len(names) > 1:
         raise OperatorError(f"several CarpGroups match {clean(word)}; name one of {listed(names)}")
     return groups[names[0]]
 
 
-def groups_for(word: str, groups: Mapping[str, GroupSeen], services: Collection[Service], *, has_pools: bool) -> list[str]:
+def groups_for(
+    word: str, groups: Mapping[str, GroupSeen], services: Collection[Service], *, has_pools: bool
+) -> list[str]:
     """The names of the groups that the word stands for, at least one. The name of a group comes first. Raises OperatorError."""
     if word in groups:
         return [word]
@@ -49,13 +53,19 @@ def groups_for(word: str, groups: Mapping[str, GroupSeen], services: Collection[
     if service := service_named(word, services):
         if names := _holders(groups, service.addresses):
             return names
-        raise OperatorError(f"Service {service.key} has no address of a CarpGroup; {_why_not(service, has_pools=has_pools)}")
+        raise OperatorError(
+            f"Service {service.key} has no address of a CarpGroup; {_why_not(service, has_pools=has_pools)}"
+        )
     if (name := _without_kind(word, _GROUP_KINDS)) in groups:
         return [name]
     if "/" in word:
-        raise OperatorError(f"there is no CarpGroup {clean(word)}; no Service of type LoadBalancer that you may list has that name either")
+        raise OperatorError(
+            f"there is no CarpGroup {clean(word)}; no Service of type LoadBalancer that you may list has that name either"
+        )
     kind = "CarpGroup or LoadBalancer Service" if services else "CarpGroup"
-    raise OperatorError(unknown(kind, word, sorted({*groups, *(service.name for service in services)})))
+    raise OperatorError(
+        unknown(kind, word, sorted({*groups, *(service.name for service in services)}))
+    )
 
 
 def service_named(word: str, services: Iterable[Service]) -> Service | None:
@@ -87,13 +97,17 @@ def _why_not(service: Service, *, has_pools: bool) -> str:
     unanswered = "the operator has not answered, and `kubectl carp status` shows whether it runs"
     if service.load_balancer_class:
         return unanswered
-    return (
-        f"{unanswered}. If you installed it with loadBalancer.classless=false, a Service needs the loadBalancerClass {LOAD_BALANCER_CLASS}"
-    )
+    return f"{unanswered}. If you installed it with loadBalancer.classless=false, a Service needs the loadBalancerClass {LOAD_BALANCER_CLASS}"
 
 
-def _holders(groups: Mapping[str, GroupSeen], addresses: Iterable[IPv4Address | IPv6Address]) -> list[str]:
+def _holders(
+    groups: Mapping[str, GroupSeen], addresses: Iterable[IPv4Address | IPv6Address]
+) -> list[str]:
     """A group without members only asks for its addresses, so it counts only if no other group runs with them."""
     wanted = set(addresses)
-    found = sorted(name for name, group in groups.items() if wanted.intersection(read_addresses(group.addresses)))
+    found = sorted(
+        name
+        for name, group in groups.items()
+        if wanted.intersection(read_addresses(group.addresses))
+    )
     return [name for name in found if groups[name].members] or found

@@ -113,7 +113,13 @@ def main(argv: Sequence[str] | None = None, session: Session | None = None) -> i
         return complete(carp, words[1:])
     session = session or Session()
     try:
-        code = carp.main(argv, prog_name=PROGRAM, complete_var=COMPLETE_VARIABLE, standalone_mode=False, obj=session)
+        code = carp.main(
+            argv,
+            prog_name=PROGRAM,
+            complete_var=COMPLETE_VARIABLE,
+            standalone_mode=False,
+            obj=session,
+        )
         sys.stdout.flush()  # A closed pipe has to fail here, where we catch it, and not at exit.
         return code if isinstance(code, int) else 0
     except click.ClickException as error:
@@ -132,7 +138,10 @@ def main(argv: Sequence[str] | None = None, session: Session | None = None) -> i
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return _PIPE_CLOSED
     except Exception as error:  # noqa: BLE001  a person gets a sentence, whatever happened
-        return _fail(error, f"this is a bug, please report it: {type(error).__name__}: {error} (set {_TRACEBACK_VARIABLE}=1 to see where)")
+        return _fail(
+            error,
+            f"this is a bug, please report it: {type(error).__name__}: {error} (set {_TRACEBACK_VARIABLE}=1 to see where)",
+        )
 
 
 def _fail(error: Exception, sentence: str, code: int = FAILED) -> int:
@@ -153,6 +162,4 @@ def _sentence(error: OperatorError) -> str:
             why = cause.strerror
         cause = cause.__cause__ or cause.__context__
     head = str(error).partition(" cannot be reached")[0]
-    return (
-        f"{head} cannot be reached{f': {why}' if why else ''}. The addresses do not depend on it; on a node, carp-sidecar shows its groups"
-    )
+    return f"{head} cannot be reached{f': {why}' if why else ''}. The addresses do not depend on it; on a node, carp-sidecar shows its groups"

@@ -46,7 +46,9 @@ examples:
 @wait_options(_TIMEOUT_S)
 @for_cluster()
 @click.pass_obj
-def command(session: Session, node: str | None, switch: str | None, timeout: float, no_wait: bool) -> int:
+def command(
+    session: Session, node: str | None, switch: str | None, timeout: float, no_wait: bool
+) -> int:
     """The command."""
     cluster, screen = session.cluster, Screen()
     if node is None:
@@ -57,13 +59,19 @@ def command(session: Session, node: str | None, switch: str | None, timeout: flo
         return DONE
     if switch == "off":
         cluster.annotate_node(node, MAINTENANCE_ANNOTATION, None)
-        screen.say(f"{node} may have addresses again" if known.maintenance else f"{node} is not in maintenance")
+        screen.say(
+            f"{node} may have addresses again"
+            if known.maintenance
+            else f"{node} is not in maintenance"
+        )
         return DONE
     before = cluster.groups()
     cluster.annotate_node(node, MAINTENANCE_ANNOTATION, "true")
     again = "already " if known.maintenance else ""
     screen.say(f"{node} is {again}in maintenance, until `kubectl carp maintenance {node} off`")
-    return DONE if no_wait else _wait(cluster, screen, node, before, Patience(timeout, session.clock))
+    return (
+        DONE if no_wait else _wait(cluster, screen, node, before, Patience(timeout, session.clock))
+    )
 
 
 def _list(cluster: Cluster, screen: Screen) -> int:
@@ -117,7 +125,10 @@ def _no_candidate(node: str, group: GroupSeen) -> str:
     """Why no other member takes the group over from the node; empty if one does."""
     others = [member for member in group.members if member.node != node]
     master = group.member(node)
-    obstacles = {member.node: _obstacle(group, member, master.fitness if master else Fitness.ABLE) for member in others}
+    obstacles = {
+        member.node: _obstacle(group, member, master.fitness if master else Fitness.ABLE)
+        for member in others
+    }
     if not all(obstacles.values()):
         return ""
     if group.has_pods_only_on(node):
@@ -138,7 +149,9 @@ def _obstacle(group: GroupSeen, member: MemberSeen, master: Fitness) -> str:
     return f"demoted by at least {MAINTENANCE_DEMOTION}, such as by maintenance"
 
 
-def _wait(cluster: Cluster, screen: Screen, node: str, before: Mapping[str, GroupSeen], patience: Patience) -> int:
+def _wait(
+    cluster: Cluster, screen: Screen, node: str, before: Mapping[str, GroupSeen], patience: Patience
+) -> int:
     """Wait until all groups that can leave the node have left, and report the result. Returns the exit code. Raises OperatorError."""
     groups = dict(before)
     standing = _Standing((), {}, ())
@@ -146,7 +159,9 @@ def _wait(cluster: Cluster, screen: Screen, node: str, before: Mapping[str, Grou
         for _ in patience:
             groups = patience.ask(cluster.groups)
             standing = _stand(node, groups.values())
-            if standing.settled:  # Groups that are stuck do not count, because they have nowhere to go.
+            if (
+                standing.settled
+            ):  # Groups that are stuck do not count, because they have nowhere to go.
                 break
             progress(f"waiting for {listed(standing.moving or standing.unaware)}")
     for name in sorted(before.keys() & groups.keys()):
@@ -165,7 +180,9 @@ def _wait(cluster: Cluster, screen: Screen, node: str, before: Mapping[str, Grou
             f"{node} was not free within {patience.elapsed_s:.0f} s: waiting for {waited}; does the operator run, and {node}'s pod?"
         )
     if standing.stuck:
-        screen.say(f"taking {node} down now takes {listed(standing.stuck)} off the network", "yellow")
+        screen.say(
+            f"taking {node} down now takes {listed(standing.stuck)} off the network", "yellow"
+        )
         return FAILED
     screen.say(f"{node} has no addresses")
     return DONE

@@ -20,7 +20,11 @@ class State(StrEnum):
     UNKNOWN = "Unknown"
 
 
-_HEADINGS = {State.PROTECTED: "protected", State.NOT_PROTECTED: "not protected", State.UNKNOWN: "unknown"}
+_HEADINGS = {
+    State.PROTECTED: "protected",
+    State.NOT_PROTECTED: "not protected",
+    State.UNKNOWN: "unknown",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +53,12 @@ class Protections:
         }
         phrases: dict[State, list[str]] = {state: [] for state in State}
         for name, protection in named.items():
-            phrases[protection.state].append(f"{name} ({protection.reason})" if protection.reason else name)
-        return "; ".join(f"{_HEADINGS[state]}: {', '.join(found)}" for state, found in phrases.items() if found)
+            phrases[protection.state].append(
+                f"{name} ({protection.reason})" if protection.reason else name
+            )
+        return "; ".join(
+            f"{_HEADINGS[state]}: {', '.join(found)}" for state, found in phrases.items() if found
+        )
 
 
 def find_protections(snapshot: Snapshot) -> Protections:
@@ -68,7 +76,9 @@ def find_protections(snapshot: Snapshot) -> Protections:
 
 def _current_detours(snapshot: Snapshot) -> dict[str, DetourReport]:
     """By node. The report of a node that is not ready may be old. A user who may not list Nodes gets all reports."""
-    detours = {name: node.detour for name, node in sorted(snapshot.carp_nodes.items()) if node.reported}
+    detours = {
+        name: node.detour for name, node in sorted(snapshot.carp_nodes.items()) if node.reported
+    }
     if snapshot.nodes is None:
         return detours
     ready = {name for name, node in snapshot.nodes.items() if node.ready}
@@ -87,12 +97,18 @@ def _by_marks(operator: OperatorSeen | None, detours: Mapping[str, DetourReport]
 
 
 def _of_new_connections(detours: Mapping[str, DetourReport], by_marks: Protection) -> Protection:
-    if by_marks.state is State.PROTECTED:  # Every proxy avoids a pod that is not ready, so this needs no rules of the detour.
+    if (
+        by_marks.state is State.PROTECTED
+    ):  # Every proxy avoids a pod that is not ready, so this needs no rules of the detour.
         return by_marks
     if off := _where_off(detours):
         return Protection(State.NOT_PROTECTED, off)
     # A problem of the ring is a warning too, and does not concern new connections.
-    if failing := [name for name, detour in detours.items() if set(detour.problems) - set(detour.handover_warnings)]:
+    if failing := [
+        name
+        for name, detour in detours.items()
+        if set(detour.problems) - set(detour.handover_warnings)
+    ]:
         return Protection(State.UNKNOWN, f"the detour has a problem on {listed(failing)}")
     return Protection(State.PROTECTED)
 

@@ -19,7 +19,12 @@ from .text import unknown
 from .waiting import Patience
 
 _TIMEOUT_S = 15
-_UNSOLVED = (ServiceReason.ADDRESS_IN_USE, ServiceReason.SHARING_CONFLICT, ServiceReason.NOT_SHARED, ServiceReason.CONTROL_PLANE_ADDRESS)
+_UNSOLVED = (
+    ServiceReason.ADDRESS_IN_USE,
+    ServiceReason.SHARING_CONFLICT,
+    ServiceReason.NOT_SHARED,
+    ServiceReason.CONTROL_PLANE_ADDRESS,
+)
 """A Service that has one of these reasons afterwards has not got what the user wanted."""
 
 _HELP = """Gives Services another address: one of a CarpPool that is for them, if their own is not.
@@ -39,18 +44,30 @@ examples:
 
 @click.command("reassign", help=_HELP, short_help="move Services into a changed pool")
 @click.argument("services", nargs=-1, metavar="[[NAMESPACE/]SERVICE...]")
-@click.option("--all", "every", is_flag=True, help="all whose address is in no CarpPool, or belongs to a node")
+@click.option(
+    "--all", "every", is_flag=True, help="all whose address is in no CarpPool, or belongs to a node"
+)
 @wait_options(_TIMEOUT_S)
 @for_cluster()
 @click.pass_obj
-def command(session: Session, services: tuple[str, ...], every: bool, timeout: float, no_wait: bool) -> int:
+def command(
+    session: Session, services: tuple[str, ...], every: bool, timeout: float, no_wait: bool
+) -> int:
     """The command."""
     if bool(services) == every:
         raise click.UsageError("name Services as NAMESPACE/SERVICE, or use --all")
     cluster = session.cluster
     screen = Screen()
-    known = {one.key: one for one in cluster.services(optional=False) if one.load_balancer_class in ("", LOAD_BALANCER_CLASS)}
-    chosen = _choose_all(known.values(), cluster.pools(), screen) if every else [_find(word, known) for word in services]
+    known = {
+        one.key: one
+        for one in cluster.services(optional=False)
+        if one.load_balancer_class in ("", LOAD_BALANCER_CLASS)
+    }
+    chosen = (
+        _choose_all(known.values(), cluster.pools(), screen)
+        if every
+        else [_find(word, known) for word in services]
+    )
     for service in chosen:
         cluster.reassign(service, session.clock.time())
     if no_wait:
@@ -60,7 +77,9 @@ def command(session: Session, services: tuple[str, ...], every: bool, timeout: f
     return max(exit_codes, default=DONE)  # One Service that has failed makes the command fail.
 
 
-def _choose_all(services: Collection[Service], pools: Sequence[CarpPool], screen: Screen) -> list[Service]:
+def _choose_all(
+    services: Collection[Service], pools: Sequence[CarpPool], screen: Screen
+) -> list[Service]:
     """The Services that ``--all`` moves. Prints those that it cannot help, so that the user does not take them for done."""
     chosen = [service for service in services if _has_to_move(service, pools)]
     left_out = [sentence for sentence in map(_why_left_out, services) if sentence]
@@ -90,8 +109,14 @@ def _has_to_move(service: Service, pools: Sequence[CarpPool]) -> bool:
 def _why_left_out(service: Service) -> str:
     """For a Service without an address of kubecarp that ``--all`` does not help. Another load balancer may still serve it."""
     if service.condition:
-        return "" if service.addresses else f"{service.key} has no address: {service.condition.get('message') or 'it waits for one'}"
-    has = ", ".join(map(str, service.addresses)) or ("a host name" if service.is_foreign else "no address")
+        return (
+            ""
+            if service.addresses
+            else f"{service.key} has no address: {service.condition.get('message') or 'it waits for one'}"
+        )
+    has = ", ".join(map(str, service.addresses)) or (
+        "a host name" if service.is_foreign else "no address"
+    )
     return f"{service.key} has {has} and is not served by kubecarp; to change that, run `kubectl carp reassign {service.key}`"
 
 

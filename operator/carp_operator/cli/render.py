@@ -22,7 +22,16 @@ from .session import DONE, UNUSABLE
 from .static.configurations import Rendered, StaticSettings, render_static
 from .static.manifests import Manifest, read_documents, read_groups
 from .static.node_list import StaticNode, parse_node, read_node_documents
-from .static.pod import CONFIG_FOLDER, MANIFEST_FOLDER, METRICS_ADDRESS, POD_FILE, PROBE_PORT, STATE_DIR, PodSettings, static_pod
+from .static.pod import (
+    CONFIG_FOLDER,
+    MANIFEST_FOLDER,
+    METRICS_ADDRESS,
+    POD_FILE,
+    PROBE_PORT,
+    STATE_DIR,
+    PodSettings,
+    static_pod,
+)
 from .terminal import Screen, rows
 from .text import clean, count, listed, unknown
 
@@ -56,7 +65,9 @@ examples:
 """
 
 
-def _parse_nodes(_context: click.Context, _parameter: click.Parameter, values: Sequence[str]) -> list[StaticNode]:
+def _parse_nodes(
+    _context: click.Context, _parameter: click.Parameter, values: Sequence[str]
+) -> list[StaticNode]:
     try:
         return [parse_node(value) for value in values]
     except ValueError as error:
@@ -65,12 +76,29 @@ def _parse_nodes(_context: click.Context, _parameter: click.Parameter, values: S
 
 @click.command("render", help=_HELP, short_help="configurations for sidecars without a cluster")
 @click.option(
-    "-f", "--filename", "files", multiple=True, required=True, metavar="FILE", help="manifests: a file, a folder, or - (repeatable)"
+    "-f",
+    "--filename",
+    "files",
+    multiple=True,
+    required=True,
+    metavar="FILE",
+    help="manifests: a file, a folder, or - (repeatable)",
 )
 @click.option(
-    "--node", "nodes", multiple=True, metavar="NODE", callback=_parse_nodes, help="a node, such as cp-1=10.0.0.11/24@eth0 (repeatable)"
+    "--node",
+    "nodes",
+    multiple=True,
+    metavar="NODE",
+    callback=_parse_nodes,
+    help="a node, such as cp-1=10.0.0.11/24@eth0 (repeatable)",
 )
-@click.option("--node-file", "node_files", multiple=True, metavar="FILE", help="nodes with their labels (repeatable)")
+@click.option(
+    "--node-file",
+    "node_files",
+    multiple=True,
+    metavar="FILE",
+    help="nodes with their labels (repeatable)",
+)
 @click.option(
     "--key-file",
     "key_files",
@@ -79,19 +107,64 @@ def _parse_nodes(_context: click.Context, _parameter: click.Parameter, values: S
     help="where the key will be on every node, for all groups or for one (default: key in --config-dir; repeatable)",
 )
 @click.option(
-    "--format", "language", type=click.Choice(["toml", "json"]), default="toml", metavar="FORMAT", help="toml or json (default: toml)"
+    "--format",
+    "language",
+    type=click.Choice(["toml", "json"]),
+    default="toml",
+    metavar="FORMAT",
+    help="toml or json (default: toml)",
 )
 @click.option(
-    "-o", "--output", "folder", type=click.Path(path_type=Path, file_okay=False), metavar="DIR", help="write a folder for each node"
+    "-o",
+    "--output",
+    "folder",
+    type=click.Path(path_type=Path, file_okay=False),
+    metavar="DIR",
+    help="write a folder for each node",
 )
 @click.option("--for", "only", metavar="NODE", help="print the configuration of this node")
-@click.option("--static-pod", "pods", is_flag=True, help="write the manifest of a static pod for each node too (with -o)")
-@click.option("--image", default=f"kubecarp:{__version__}", metavar="IMAGE", help=f"its image (default: kubecarp:{__version__})")
-@click.option("--selinux", is_flag=True, help="let the static pod open its folders on nodes that enforce SELinux")
-@click.option("--config-dir", default=CONFIG_FOLDER, metavar="DIR", help=f"where the configuration will be (default: {CONFIG_FOLDER})")
-@click.option("--state-dir", default=STATE_DIR, metavar="DIR", help=f"where a sidecar keeps its state (default: {STATE_DIR})")
-@click.option("--metrics-address", default=METRICS_ADDRESS, metavar="HOST:PORT", help=f"of its metrics (default: {METRICS_ADDRESS})")
-@click.option("--probe-port", type=click.IntRange(0, 65535), default=PROBE_PORT, metavar="PORT", help=f"UDP port (default: {PROBE_PORT})")
+@click.option(
+    "--static-pod",
+    "pods",
+    is_flag=True,
+    help="write the manifest of a static pod for each node too (with -o)",
+)
+@click.option(
+    "--image",
+    default=f"kubecarp:{__version__}",
+    metavar="IMAGE",
+    help=f"its image (default: kubecarp:{__version__})",
+)
+@click.option(
+    "--selinux",
+    is_flag=True,
+    help="let the static pod open its folders on nodes that enforce SELinux",
+)
+@click.option(
+    "--config-dir",
+    default=CONFIG_FOLDER,
+    metavar="DIR",
+    help=f"where the configuration will be (default: {CONFIG_FOLDER})",
+)
+@click.option(
+    "--state-dir",
+    default=STATE_DIR,
+    metavar="DIR",
+    help=f"where a sidecar keeps its state (default: {STATE_DIR})",
+)
+@click.option(
+    "--metrics-address",
+    default=METRICS_ADDRESS,
+    metavar="HOST:PORT",
+    help=f"of its metrics (default: {METRICS_ADDRESS})",
+)
+@click.option(
+    "--probe-port",
+    type=click.IntRange(0, 65535),
+    default=PROBE_PORT,
+    metavar="PORT",
+    help=f"UDP port (default: {PROBE_PORT})",
+)
 @click.option(
     "--mac-address",
     type=click.Choice([choice.value for choice in MacAddress]),
@@ -129,7 +202,9 @@ def _run(
 ) -> int:
     """Print the configuration of the node ``only``, or write those of all nodes into ``folder``, or else show an overview."""
     if folder and only:
-        raise click.UsageError("-o writes the folders of all nodes, --for prints one: give one of them")
+        raise click.UsageError(
+            "-o writes the folders of all nodes, --for prints one: give one of them"
+        )
     if pods and not folder:
         raise click.UsageError("--static-pod writes files: add -o DIR")
     if selinux and not pods:
@@ -146,15 +221,28 @@ def _run(
             raise OperatorError(unknown("node", only, list(rendered.documents)))
         write_document(_text(rendered.documents[only], language))
     elif folder is None:
-        screen.show(rows(("NODE", "GROUP", "VHID", "ADDRESSES", "PRIORITY", "INTERFACE", "MODE", "KEY"), _table(rendered, settings)))
+        screen.show(
+            rows(
+                ("NODE", "GROUP", "VHID", "ADDRESSES", "PRIORITY", "INTERFACE", "MODE", "KEY"),
+                _table(rendered, settings),
+            )
+        )
         screen.say("")
         screen.say("add -o DIR to write this, or --for NODE to print the configuration of one node")
     else:
         name = f"sidecar.{language}"
-        pod = _pod(rendered, settings, image, f"{config_dir}/{name}", selinux=selinux) if pods else None
+        pod = (
+            _pod(rendered, settings, image, f"{config_dir}/{name}", selinux=selinux)
+            if pods
+            else None
+        )
         for path in _write(folder, rendered, language, name, pod):
             screen.say(str(path))
-        screen.write("".join(f"{line}\n" for line in _next_steps(folder, rendered, name, config_dir, pods=pods)))
+        screen.write(
+            "".join(
+                f"{line}\n" for line in _next_steps(folder, rendered, name, config_dir, pods=pods)
+            )
+        )
     return DONE
 
 
@@ -182,16 +270,23 @@ def _manifests(files: Sequence[str], mac_address: str | None) -> list[Manifest]:
 def _config_folder(text: str) -> str:
     """The path without a slash at its end."""
     if not text.startswith("/") or not text.strip("/"):
-        raise click.BadParameter(f"{text!r}: give an absolute path below /", param_hint="--config-dir")
+        raise click.BadParameter(
+            f"{text!r}: give an absolute path below /", param_hint="--config-dir"
+        )
     return text.rstrip("/")
 
 
-def _settings(key_files: Iterable[str], config_dir: str, state_dir: str, metrics_address: str, probe_port: int) -> StaticSettings:
+def _settings(
+    key_files: Iterable[str], config_dir: str, state_dir: str, metrics_address: str, probe_port: int
+) -> StaticSettings:
     common, own = f"{config_dir}/key", {}
     for text in key_files:
         group, named, path = text.rpartition("=")
         if not path.startswith("/"):
-            raise click.BadParameter(f"{text!r}: give the absolute path that the file will have on the nodes", param_hint="--key-file")
+            raise click.BadParameter(
+                f"{text!r}: give the absolute path that the file will have on the nodes",
+                param_hint="--key-file",
+            )
         if named:
             own[group] = path
         else:
@@ -199,16 +294,25 @@ def _settings(key_files: Iterable[str], config_dir: str, state_dir: str, metrics
     if not state_dir.startswith("/"):
         raise click.BadParameter(f"{state_dir!r}: give an absolute path", param_hint="--state-dir")
     return StaticSettings(
-        key_file=common, key_files=own, state_dir=state_dir.rstrip("/"), metrics_address=metrics_address, probe_port=probe_port
+        key_file=common,
+        key_files=own,
+        state_dir=state_dir.rstrip("/"),
+        metrics_address=metrics_address,
+        probe_port=probe_port,
     )
 
 
 def _listed_nodes(files: Sequence[str], manifests: Iterable[Manifest]) -> list[StaticNode]:
     """The nodes in these files. Prints a note about virtual addresses that a Node object lists."""
-    found = read_node_documents(read_documents(files, _note), {host for manifest in manifests for host in manifest.group.address_texts})
+    found = read_node_documents(
+        read_documents(files, _note),
+        {host for manifest in manifests for host in manifest.group.address_texts},
+    )
     for node in found:
         if node.virtual:
-            _note(f"{node.name} lists {listed(node.virtual)}, taken for the virtual address and not for its own")
+            _note(
+                f"{node.name} lists {listed(node.virtual)}, taken for the virtual address and not for its own"
+            )
     return found
 
 
@@ -219,9 +323,20 @@ def _merged(nodes: Iterable[StaticNode]) -> list[StaticNode]:
     for node in nodes:
         for one in node.addresses:
             if (other := holders.setdefault(str(one.address.ip), node.name)) != node.name:
-                raise ConfigError([Problem(f"node {node.name}", f"{one.address.ip} is an address of {other} too; every node has its own")])
+                raise ConfigError(
+                    [
+                        Problem(
+                            f"node {node.name}",
+                            f"{one.address.ip} is an address of {other} too; every node has its own",
+                        )
+                    ]
+                )
         before = found.get(node.name)
-        addresses = node.addresses if before is None else tuple(dict.fromkeys(before.addresses + node.addresses))
+        addresses = (
+            node.addresses
+            if before is None
+            else tuple(dict.fromkeys(before.addresses + node.addresses))
+        )
         labels = {**(before.labels if before else {}), **node.labels}
         found[node.name] = StaticNode(name=node.name, addresses=addresses, labels=labels)
     if not found:
@@ -236,7 +351,9 @@ def _text(document: Mapping[str, Any], language: str) -> str:
     if language == "json":
         return json_text(document, indent=2) + "\n"
     # tomli_w leaves the control characters above ASCII as they are, and a terminal obeys them.
-    return re.sub("[\x80-\x9f]", lambda control: f"\\u{ord(control[0]):04x}", tomli_w.dumps(document))
+    return re.sub(
+        "[\x80-\x9f]", lambda control: f"\\u{ord(control[0]):04x}", tomli_w.dumps(document)
+    )
 
 
 def _table(rendered: Rendered, settings: StaticSettings) -> Iterator[list[object]]:
@@ -245,13 +362,26 @@ def _table(rendered: Rendered, settings: StaticSettings) -> Iterator[list[object
             interface = group.interface or group.interface_pattern or "by subnet"
             addresses = ",".join(map(str, group.addresses))
             mode = group.authentication.mode.value
-            yield [node, group.name, group.vhid, addresses, group.priority, interface, mode, settings.key_of(group.name)]
+            yield [
+                node,
+                group.name,
+                group.vhid,
+                addresses,
+                group.priority,
+                interface,
+                mode,
+                settings.key_of(group.name),
+            ]
 
 
-def _pod(rendered: Rendered, settings: StaticSettings, image: str, config_path: str, *, selinux: bool) -> dict[str, Any]:
+def _pod(
+    rendered: Rendered, settings: StaticSettings, image: str, config_path: str, *, selinux: bool
+) -> dict[str, Any]:
     keys = tuple(rendered.key_files)
     if settings.state_dir in {path.rpartition("/")[0] for path in (config_path, *keys)}:
-        raise click.UsageError("the static pod may not write to the folder of its configuration or key: give another --state-dir")
+        raise click.UsageError(
+            "the static pod may not write to the folder of its configuration or key: give another --state-dir"
+        )
     return static_pod(
         PodSettings(
             image=image,
@@ -264,7 +394,9 @@ def _pod(rendered: Rendered, settings: StaticSettings, image: str, config_path: 
     )
 
 
-def _write(folder: Path, rendered: Rendered, language: str, name: str, pod: Mapping[str, Any] | None) -> Iterator[Path]:
+def _write(
+    folder: Path, rendered: Rendered, language: str, name: str, pod: Mapping[str, Any] | None
+) -> Iterator[Path]:
     """Write the files, and yield the path of each. Raises OperatorError."""
     try:
         for node, document in rendered.documents.items():
@@ -273,13 +405,17 @@ def _write(folder: Path, rendered: Rendered, language: str, name: str, pod: Mapp
             (place / name).write_text(_text(document, language), encoding="utf-8")
             yield place / name
             if pod is not None:
-                (place / POD_FILE).write_text(yaml.safe_dump(dict(pod), sort_keys=False, width=120), encoding="utf-8")
+                (place / POD_FILE).write_text(
+                    yaml.safe_dump(dict(pod), sort_keys=False, width=120), encoding="utf-8"
+                )
                 yield place / POD_FILE
     except OSError as error:
         raise OperatorError(f"{error.filename} cannot be written: {error.strerror}") from error
 
 
-def _next_steps(folder: Path, rendered: Rendered, name: str, config_dir: str, *, pods: bool) -> Iterator[str]:
+def _next_steps(
+    folder: Path, rendered: Rendered, name: str, config_dir: str, *, pods: bool
+) -> Iterator[str]:
     """What is left to do by hand."""
     shown = shell_word(folder)
     config_path = shell_word(f"{config_dir}/{name}")

@@ -62,7 +62,9 @@ def command(session: Session, group: str, timeout: float, no_wait: bool) -> int:
         )
     before = read_rotation(group, cluster.carp_nodes())
     if before is None:
-        raise OperatorError(f"{group}: no node runs it, so there is no key to replace; `kubectl carp describe {group}` says why")
+        raise OperatorError(
+            f"{group}: no node runs it, so there is no key to replace; `kubectl carp describe {group}` says why"
+        )
     if before.phase is Phase.SETTLED:
         cluster.annotate_group(group, {ROTATE_KEY_ANNOTATION: secrets.token_hex(6)})
         old = before.signing
@@ -89,20 +91,30 @@ def _follow(cluster: Cluster, screen: Screen, group: str, old: str, patience: Pa
             for name in done:
                 if name not in reported:
                     reported.add(name)
-                    screen.say(f"  {name:<8} {_STEPS[name]} ({count(len(rotation.nodes), 'member')}, {patience.elapsed_s:.1f} s)")
+                    screen.say(
+                        f"  {name:<8} {_STEPS[name]} ({count(len(rotation.nodes), 'member')}, {patience.elapsed_s:.1f} s)"
+                    )
             if "drop" in reported:
                 screen.say(f"{group}: done")
                 return
-            hindrance = _hindrance(rotation.waiting) if step else "the operator has not begun; does it run?"
+            hindrance = (
+                _hindrance(rotation.waiting) if step else "the operator has not begun; does it run?"
+            )
             progress(f"{step or 'waiting'}: {hindrance}")
     unfinished = f"{group}: not done within {patience.elapsed_s:.0f} s: {hindrance}"
-    raise OperatorError(f"{unfinished}. It goes on by itself; `kubectl carp describe {group}` shows how far")
+    raise OperatorError(
+        f"{unfinished}. It goes on by itself; `kubectl carp describe {group}` shows how far"
+    )
 
 
 def _progress(rotation: Rotation, old: str) -> tuple[list[str], str]:
     """The steps that are done, and the one that goes on; empty: none has begun."""
     steps = list(_STEPS)
-    order = {Phase.ACCEPT: 1, Phase.SETTLED: 0} if rotation.signing == old else {Phase.SEND: 2, Phase.SETTLED: 3}
+    order = (
+        {Phase.ACCEPT: 1, Phase.SETTLED: 0}
+        if rotation.signing == old
+        else {Phase.SEND: 2, Phase.SETTLED: 3}
+    )
     begun = order.get(rotation.phase, 0)
     if not begun:
         return [], ""

@@ -40,7 +40,11 @@ class Rotation:
 
 def read_rotation(group: str, carp_nodes: Mapping[str, CarpNode]) -> Rotation | None:
     """None: no node runs the group."""
-    entries = {name: node.spec_groups[group] for name, node in sorted(carp_nodes.items()) if group in node.spec_groups}
+    entries = {
+        name: node.spec_groups[group]
+        for name, node in sorted(carp_nodes.items())
+        if group in node.spec_groups
+    }
     if not entries:
         return None
     orders = {name: _order(entry) for name, entry in entries.items()}
@@ -50,7 +54,9 @@ def read_rotation(group: str, carp_nodes: Mapping[str, CarpNode]) -> Rotation | 
         for name, entry in entries.items()
         if orders[name] != newest or not _runs(carp_nodes[name], group, entry)
     }
-    signing = next(entry["authentication"]["sign"] for name, entry in entries.items() if orders[name] == newest)
+    signing = next(
+        entry["authentication"]["sign"] for name, entry in entries.items() if orders[name] == newest
+    )
     return Rotation(signing=signing, phase=newest[1], nodes=tuple(entries), waiting=waiting)
 
 

@@ -3,7 +3,16 @@
 The cluster is connected to when a command first needs it: help, completion of options and ``render`` need none.
 """
 
-__all__ = ["DONE", "FAILED", "UNUSABLE", "Session", "for_cluster", "output_option", "timeout_option", "wait_options"]
+__all__ = [
+    "DONE",
+    "FAILED",
+    "UNUSABLE",
+    "Session",
+    "for_cluster",
+    "output_option",
+    "timeout_option",
+    "wait_options",
+]
 
 import os
 import shlex
@@ -42,7 +51,10 @@ class Session:
         if self.connected is None:
             from carp_operator.kube.api import Api
 
-            self.connected = Cluster(Api(self.kubeconfig or os.environ.get("KUBECONFIG") or None, self.context), self.namespace)
+            self.connected = Cluster(
+                Api(self.kubeconfig or os.environ.get("KUBECONFIG") or None, self.context),
+                self.namespace,
+            )
         return self.connected
 
     def cluster_time(self) -> float:
@@ -66,9 +78,13 @@ def _keep(context: click.Context, parameter: click.Parameter, value: str | int |
         setattr(context.ensure_object(Session), str(parameter.name), value)
 
 
-def _refuse_namespace(_context: click.Context, _parameter: click.Parameter, value: str | None) -> None:
+def _refuse_namespace(
+    _context: click.Context, _parameter: click.Parameter, value: str | None
+) -> None:
     if value is not None:
-        raise click.UsageError("CarpGroups and Nodes belong to the whole cluster, so leave -n out. Name a Service as NAMESPACE/NAME")
+        raise click.UsageError(
+            "CarpGroups and Nodes belong to the whole cluster, so leave -n out. Name a Service as NAMESPACE/NAME"
+        )
 
 
 def for_cluster(*, hidden: bool = True) -> Callable[[_C], _C]:
@@ -85,13 +101,35 @@ def for_cluster(*, hidden: bool = True) -> Callable[[_C], _C]:
             callback=_keep,
         )(command)
         for names, metavar, text in (
-            (("--operator-namespace", "namespace"), "NAME", f"where kubecarp runs (default: where it is found, or {DEFAULT_NAMESPACE})"),
+            (
+                ("--operator-namespace", "namespace"),
+                "NAME",
+                f"where kubecarp runs (default: where it is found, or {DEFAULT_NAMESPACE})",
+            ),
             (("--context",), "NAME", "the context of the kubeconfig"),
-            (("--kubeconfig",), "FILE", "the kubeconfig (default: $KUBECONFIG, then ~/.kube/config)"),
+            (
+                ("--kubeconfig",),
+                "FILE",
+                "the kubeconfig (default: $KUBECONFIG, then ~/.kube/config)",
+            ),
         ):
-            option = click.option(*names, metavar=metavar, help=text, hidden=hidden, expose_value=False, callback=_keep)
+            option = click.option(
+                *names,
+                metavar=metavar,
+                help=text,
+                hidden=hidden,
+                expose_value=False,
+                callback=_keep,
+            )
             command = option(command)
-        refused = click.option("-n", "--namespace", "refused", hidden=True, expose_value=False, callback=_refuse_namespace)
+        refused = click.option(
+            "-n",
+            "--namespace",
+            "refused",
+            hidden=True,
+            expose_value=False,
+            callback=_refuse_namespace,
+        )
         return refused(command)
 
     return decorate
@@ -100,7 +138,12 @@ def for_cluster(*, hidden: bool = True) -> Callable[[_C], _C]:
 def output_option(*formats: str) -> Callable[[_C], _C]:
     """``-o FORMAT``."""
     return click.option(
-        "-o", "--output", type=click.Choice(formats), default="table", metavar="FORMAT", help=f"{', '.join(formats)} (default: table)"
+        "-o",
+        "--output",
+        type=click.Choice(formats),
+        default="table",
+        metavar="FORMAT",
+        help=f"{', '.join(formats)} (default: table)",
     )
 
 
@@ -117,11 +160,15 @@ def wait_options(timeout_s: int) -> Callable[[_C], _C]:
 def timeout_option(timeout_s: int) -> Callable[[_C], _C]:
     """``--timeout``."""
     text = f"how long to wait, such as 30s or 2m (default: {timeout_s}s)"
-    return click.option("--timeout", callback=_seconds, default=f"{timeout_s}s", metavar="DURATION", help=text)
+    return click.option(
+        "--timeout", callback=_seconds, default=f"{timeout_s}s", metavar="DURATION", help=text
+    )
 
 
 def _seconds(_context: click.Context, _parameter: click.Parameter, value: str) -> float:
     try:
         return parse_duration_s(value)
     except ValueError:
-        raise click.BadParameter(f"{value!r} is not a duration; write a number with its unit, such as 15s or 2m") from None
+        raise click.BadParameter(
+            f"{value!r} is not a duration; write a number with its unit, such as 15s or 2m"
+        ) from None

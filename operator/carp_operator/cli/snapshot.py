@@ -118,7 +118,11 @@ class GroupSeen:
 
     def lacks_pod(self, member: MemberSeen) -> bool:
         """Whether the group follows the pods of a Service, and the member has no ready one."""
-        return bool(self.pool) and ENDPOINT_CHECK in self.health_checks and member.fitness is Fitness.FAILING
+        return (
+            bool(self.pool)
+            and ENDPOINT_CHECK in self.health_checks
+            and member.fitness is Fitness.FAILING
+        )
 
     def why_unable(self, member: MemberSeen) -> str:
         """Why clients would get no answer from this member as master; empty if they would."""
@@ -138,8 +142,14 @@ class GroupSeen:
 
     def best(self, without: set[str]) -> str:
         """The member that would take over if these nodes could not. It is empty if there is none."""
-        waiting = {one.node: (one.demotion, 255 - one.priority) for one in self.members if one.ready and one.node not in without}
-        best = successor(waiting, self.mode, self.dialect, {one.node: one.fitness for one in self.members})
+        waiting = {
+            one.node: (one.demotion, 255 - one.priority)
+            for one in self.members
+            if one.ready and one.node not in without
+        }
+        best = successor(
+            waiting, self.mode, self.dialect, {one.node: one.fitness for one in self.members}
+        )
         is_unlisted = len(self.members) < self.member_count and self.member(self.successor) is None
         if is_unlisted and self.successor and self.successor not in without:
             return self.successor  # The status has no room for this member.
@@ -203,11 +213,15 @@ class Snapshot:
     def silent_hosts(self) -> dict[str, str]:
         """The state of each host that the detours find Silent or Dead. A host that is Dead for one of them is Dead."""
         if self.nodes is None:
-            ready = {member.node for group in self.groups for member in group.members if member.ready}
+            ready = {
+                member.node for group in self.groups for member in group.members if member.ready
+            }
         else:
             ready = {name for name, node in self.nodes.items() if node.ready}
         # The report of a node that is not ready may be old.
-        reports = {name: one.detour.host_states for name, one in self.carp_nodes.items() if name in ready}
+        reports = {
+            name: one.detour.host_states for name, one in self.carp_nodes.items() if name in ready
+        }
         # A node that dies leaves its last report behind, so the report of a silent node does not count.
         suspects = _silent(reports.values())
         return _silent(states for name, states in reports.items() if name not in suspects)
@@ -215,12 +229,22 @@ class Snapshot:
     def mark_of(self, host: str, since: str) -> EventSeen | None:
         """The last Event about the pods of the host in the silence that began then."""
         began = parse_time(since) or 0.0
-        return next((mark for mark in reversed(self.marks) if mark.about == host and (parse_time(mark.time) or 0.0) >= began), None)
+        return next(
+            (
+                mark
+                for mark in reversed(self.marks)
+                if mark.about == host and (parse_time(mark.time) or 0.0) >= began
+            ),
+            None,
+        )
 
     def sharing_of(self, group: GroupSeen) -> dict[str, Sharing]:
         """By spread address of the group: which nodes serve it."""
         spread = (group.status.get("spread") or {}).get("addresses") or ()
-        return {address: sharing_of(address, group.name, group.status, self.carp_nodes) for address in spread}
+        return {
+            address: sharing_of(address, group.name, group.status, self.carp_nodes)
+            for address in spread
+        }
 
     def services_of(self, group: GroupSeen) -> dict[str, list[str]]:
         """By address of the group: the Services that have it, as namespace/name. Addresses of no Service are left out."""
@@ -236,7 +260,9 @@ class Snapshot:
 
 def _silent(reports: Iterable[Mapping[str, str]]) -> dict[str, str]:
     found = {pair for states in reports for pair in states.items()}
-    return {host: state for wanted in ("Silent", "Dead") for host, state in found if state == wanted}
+    return {
+        host: state for wanted in ("Silent", "Dead") for host, state in found if state == wanted
+    }
 
 
 def _text(entry: Mapping[str, Any], name: str, otherwise: str = "") -> str:
@@ -260,9 +286,15 @@ def see_group(body: Mapping[str, Any]) -> GroupSeen:
 def _see_group(body: Mapping[str, Any]) -> GroupSeen:
     metadata = body.get("metadata") or {}
     status = body.get("status") or {}
-    spec, _ = spec_of_today(body.get("spec") or {}, metadata)  # The condition Accepted already names the old spellings.
+    spec, _ = spec_of_today(
+        body.get("spec") or {}, metadata
+    )  # The condition Accepted already names the old spellings.
     # The plugin may be newer than the operator, whose first release wrote only the old names.
-    status = {"advertisementInterval": status.get("interval"), "successor": status.get("next"), **status}
+    status = {
+        "advertisementInterval": status.get("interval"),
+        "successor": status.get("next"),
+        **status,
+    }
     authentication = spec.get("authentication") or {}
     master = status.get("master") or {}
     members = tuple(_see_member(entry) for entry in status.get("members") or ())
@@ -272,7 +304,9 @@ def _see_group(body: Mapping[str, Any]) -> GroupSeen:
     addresses = status.get("addresses") or spec.get("addresses") or ()
     vhid = status.get("vhid", spec.get("vhid"))
     default_interval = format_duration_s(DEFAULT_INTERVAL_S[mode])
-    interval = _text(status, "advertisementInterval") or _text(spec, "advertisementInterval", default_interval)
+    interval = _text(status, "advertisementInterval") or _text(
+        spec, "advertisementInterval", default_interval
+    )
     return GroupSeen(
         name=metadata["name"],
         created=_text(metadata, "creationTimestamp"),
@@ -289,7 +323,9 @@ def _see_group(body: Mapping[str, Any]) -> GroupSeen:
         keeps_on_cordon=spec.get("onCordon") == "Keep",
         secret=_text(authentication.get("secretRef") or {}, "name"),
         health_checks=tuple(str(check["name"]) for check in checks),
-        checked_ports=tuple(check["httpGet"].get("port", 0) for check in checks if check.get("httpGet")),
+        checked_ports=tuple(
+            check["httpGet"].get("port", 0) for check in checks if check.get("httpGet")
+        ),
         closes_host_ports=spec.get("hostPorts") == "Closed",
         pool=_text(metadata.get("labels") or {}, POOL_LABEL),
         master=_text(master, "node"),
@@ -300,7 +336,9 @@ def _see_group(body: Mapping[str, Any]) -> GroupSeen:
         member_count=int(status.get("memberCount") or 0),
         ready_count=int(status.get("readyCount") or 0),
         members=members,
-        conditions={str(entry["type"]): _see_condition(entry) for entry in status.get("conditions") or ()},
+        conditions={
+            str(entry["type"]): _see_condition(entry) for entry in status.get("conditions") or ()
+        },
         status=status,
     )
 
@@ -335,7 +373,9 @@ def read_event(body: Mapping[str, Any]) -> EventSeen:
     """An Event of events.k8s.io/v1."""
     metadata = body.get("metadata") or {}
     return EventSeen(
-        time=_text(body, "eventTime") or _text(body, "deprecatedLastTimestamp") or _text(metadata, "creationTimestamp"),
+        time=_text(body, "eventTime")
+        or _text(body, "deprecatedLastTimestamp")
+        or _text(metadata, "creationTimestamp"),
         reason=_text(body, "reason"),
         note=_text(body, "note"),
         warning=body.get("type") == "Warning",
@@ -351,4 +391,6 @@ def read_operator(lease: Mapping[str, Any]) -> OperatorSeen | None:
         return None
     holder = spec.get("holderIdentity") or ""
     annotations = (lease.get("metadata") or {}).get("annotations") or {}
-    return OperatorSeen(holder=holder, renewed=renewed, marks_pods=annotations.get(MARKS_PODS_ANNOTATION) == holder)
+    return OperatorSeen(
+        holder=holder, renewed=renewed, marks_pods=annotations.get(MARKS_PODS_ANNOTATION) == holder
+    )

@@ -20,7 +20,16 @@ from carp_protocol.errors import ConfigError
 from carp_protocol.user_text import secret_bytes
 
 from .session import DONE, UNUSABLE
-from .static.pod import CONFIG_FOLDER, MANIFEST_FOLDER, METRICS_ADDRESS, POD_FILE, PROBE_PORT, STATE_DIR, PodSettings, static_pod
+from .static.pod import (
+    CONFIG_FOLDER,
+    MANIFEST_FOLDER,
+    METRICS_ADDRESS,
+    POD_FILE,
+    PROBE_PORT,
+    STATE_DIR,
+    PodSettings,
+    static_pod,
+)
 from .text import clean
 
 _CONFIG = f"{CONFIG_FOLDER}/sidecar.toml"
@@ -49,15 +58,42 @@ examples:
 """
 
 
-@click.command("static-pod", help=_HELP, short_help="give a control plane an address, on each of its nodes")
+@click.command(
+    "static-pod", help=_HELP, short_help="give a control plane an address, on each of its nodes"
+)
 @click.argument("addresses", nargs=-1, required=True, metavar="ADDRESS...")
-@click.option("--root", default="/", type=click.Path(path_type=Path), metavar="DIR", help="the folder that has the node's etc (default: /)")
-@click.option("--interface", default="", metavar="NAME", help="the interface for the address (default: the one in its subnet)")
-@click.option("--vhid", type=click.IntRange(1, 255), default=250, metavar="VHID", help="unique on the network (default: 250)")
-@click.option("--port", type=click.IntRange(1, 65535), default=6443, metavar="PORT", help="of the API server (default: 6443)")
+@click.option(
+    "--root",
+    default="/",
+    type=click.Path(path_type=Path),
+    metavar="DIR",
+    help="the folder that has the node's etc (default: /)",
+)
+@click.option(
+    "--interface",
+    default="",
+    metavar="NAME",
+    help="the interface for the address (default: the one in its subnet)",
+)
+@click.option(
+    "--vhid",
+    type=click.IntRange(1, 255),
+    default=250,
+    metavar="VHID",
+    help="unique on the network (default: 250)",
+)
+@click.option(
+    "--port",
+    type=click.IntRange(1, 65535),
+    default=6443,
+    metavar="PORT",
+    help="of the API server (default: 6443)",
+)
 @click.option("--no-etcd-check", is_flag=True, help="for nodes without an etcd of their own")
 @click.option("--image", default=_IMAGE, metavar="IMAGE", help=f"of the pod (default: {_IMAGE})")
-@click.option("--selinux", is_flag=True, help="let the pod open its folders on nodes that enforce SELinux")
+@click.option(
+    "--selinux", is_flag=True, help="let the pod open its folders on nodes that enforce SELinux"
+)
 @click.option("--force", is_flag=True, help="replace a different configuration")
 def command(
     *,
@@ -72,7 +108,9 @@ def command(
     force: bool,
 ) -> int:
     """The command."""
-    document = _document(addresses, interface, vhid, _health_checks(port, has_etcd=not no_etcd_check))
+    document = _document(
+        addresses, interface, vhid, _health_checks(port, has_etcd=not no_etcd_check)
+    )
     try:
         read_document(document, load_key=lambda _: _read_key(root))
     except ConfigError as error:
@@ -81,7 +119,12 @@ def command(
         click.echo("nothing was written", err=True)
         return UNUSABLE
     settings = PodSettings(
-        image=image, config_path=_CONFIG, key_paths=(_KEY,), state_dir=STATE_DIR, metrics_address=METRICS_ADDRESS, selinux=selinux
+        image=image,
+        config_path=_CONFIG,
+        key_paths=(_KEY,),
+        state_dir=STATE_DIR,
+        metrics_address=METRICS_ADDRESS,
+        selinux=selinux,
     )
     # The manifest comes last, because the kubelet starts the pod as soon as it sees it.
     _write(root, _CONFIG, tomli_w.dumps(document), may_replace=force)
@@ -93,19 +136,31 @@ def _health_checks(port: int, *, has_etcd: bool) -> list[dict[str, Any]]:
     """A 401 shows that the API server answers, but it comes before any check. So we ask etcd too."""
     # The API server gives etcd only two seconds, which a busy node can miss.
     path = "/livez?exclude=etcd" if has_etcd else "/livez"
-    requests: dict[str, dict[str, Any]] = {"api-server": {"port": port, "scheme": "HTTPS", "path": path, "statuses": [200, 401]}}
+    requests: dict[str, dict[str, Any]] = {
+        "api-server": {"port": port, "scheme": "HTTPS", "path": path, "statuses": [200, 401]}
+    }
     if has_etcd:
-        requests["etcd"] = {"port": _ETCD_PORT, "path": "/health?exclude=NOSPACE"}  # A full etcd is full everywhere.
+        requests["etcd"] = {
+            "port": _ETCD_PORT,
+            "path": "/health?exclude=NOSPACE",
+        }  # A full etcd is full everywhere.
     return [{"name": name, "http_get": request} | _PATIENCE for name, request in requests.items()]
 
 
-def _document(addresses: Sequence[str], interface: str, vhid: int, checks: list[dict[str, Any]]) -> dict[str, Any]:
+def _document(
+    addresses: Sequence[str], interface: str, vhid: int, checks: list[dict[str, Any]]
+) -> dict[str, Any]:
     group: dict[str, Any] = {"name": "control-plane", "vhid": vhid, "addresses": list(addresses)}
     if interface:
         group["interface"] = interface
     group["authentication"] = {"mode": "Strict", "key_file": _KEY}
     group["health_checks"] = checks
-    return {"state_dir": STATE_DIR, "metrics_address": METRICS_ADDRESS, "probe_port": PROBE_PORT, "group": [group]}
+    return {
+        "state_dir": STATE_DIR,
+        "metrics_address": METRICS_ADDRESS,
+        "probe_port": PROBE_PORT,
+        "group": [group],
+    }
 
 
 def _read_key(root: Path) -> bytes:
@@ -128,7 +183,9 @@ def _write(root: Path, path: str, text: str, *, may_replace: bool) -> None:
     target = _below(root, path)
     try:
         if not may_replace and target.exists() and target.read_bytes() != text.encode():
-            raise OperatorError(f"{path} has another configuration, so nothing was written; add --force to replace it")
+            raise OperatorError(
+                f"{path} has another configuration, so nothing was written; add --force to replace it"
+            )
         target.parent.mkdir(parents=True, exist_ok=True)
         replace_file(target, text.encode())
     except OSError as error:

@@ -55,19 +55,29 @@ examples:
 """
 
 
-@click.command("status", help=_HELP, short_help="show which node has which addresses, and what is wrong")
+@click.command(
+    "status", help=_HELP, short_help="show which node has which addresses, and what is wrong"
+)
 @click.argument("groups", nargs=-1, metavar="[GROUP...]", shell_complete=complete_groups)
 @output_option("table", "wide", "json", "yaml")
 @click.option("-w", "--watch", is_flag=True, help="show changes until you press Ctrl-C")
-@click.option("--check", is_flag=True, help="exit with code 1 if a group, one of its nodes or the operator needs attention")
+@click.option(
+    "--check",
+    is_flag=True,
+    help="exit with code 1 if a group, one of its nodes or the operator needs attention",
+)
 @for_cluster()
 @click.pass_obj
-def command(session: Session, groups: tuple[str, ...], output: str, watch: bool, check: bool) -> int:
+def command(
+    session: Session, groups: tuple[str, ...], output: str, watch: bool, check: bool
+) -> int:
     """The command."""
     if watch and check:
         raise click.UsageError("--check looks once; leave out --watch")
     if watch and output == "yaml":
-        raise click.UsageError("--watch has no YAML; use -o json: one document per change on a line")
+        raise click.UsageError(
+            "--watch has no YAML; use -o json: one document per change on a line"
+        )
     looker = _Looker(session, groups)
     screen = Screen()
     if watch:
@@ -109,7 +119,11 @@ class _Looker:
         snapshot = self._session.cluster.snapshot()
         # Each look finds the groups again, because a Service can move to another one.
         known = {group.name: group for group in snapshot.groups}
-        names = [name for word in self._groups for name in groups_for(word, known, snapshot.services, has_pools=bool(snapshot.pools))]
+        names = [
+            name
+            for word in self._groups
+            for name in groups_for(word, known, snapshot.services, has_pools=bool(snapshot.pools))
+        ]
         now = self.time()
         return _Look(snapshot, judge(snapshot, now, names), now)
 
@@ -139,7 +153,9 @@ def _watch(looker: _Looker, screen: Screen, output: str) -> int:
 def _watch_lines(looker: _Looker, screen: Screen, look: _Look) -> None:
     """One line for each group, then one for each change."""
     for group in sorted(look.verdict.groups, key=lambda one: one.name):
-        screen.say(f"{local_time(look.now)} {group_line(group, look.verdict.group_findings[group.name])}")
+        screen.say(
+            f"{local_time(look.now)} {group_line(group, look.verdict.group_findings[group.name])}"
+        )
     for lines, _ in _changes(looker, look):
         for line in lines:
             screen.say(line)
@@ -165,7 +181,9 @@ def _watch_live(looker: _Looker, screen: Screen, look: _Look, *, wide: bool) -> 
         draw(look.picture(wide=wide))
         for lines, now in _changes(looker, look):
             last.extend(lines)
-            below: list[RenderableType] = [Text(), *(Text(clean(line), style="dim") for line in last)] if last else []
+            below: list[RenderableType] = (
+                [Text(), *(Text(clean(line), style="dim") for line in last)] if last else []
+            )
             draw([*now.picture(wide=wide), *below])
 
 
@@ -175,10 +193,15 @@ def _changes(looker: _Looker, look: _Look) -> Iterator[tuple[list[str], _Look]]:
     while True:
         seen = looker.look_again()
         if isinstance(seen, str):
-            lines = [f"{seen}; what is shown is of {local_time(look.now)}"] if seen != trouble else []
+            lines = (
+                [f"{seen}; what is shown is of {local_time(look.now)}"] if seen != trouble else []
+            )
             trouble = seen
         else:
-            lines = [*(["the API server answers again"] if trouble else []), *differences(look.verdict, seen.verdict)]
+            lines = [
+                *(["the API server answers again"] if trouble else []),
+                *differences(look.verdict, seen.verdict),
+            ]
             look, trouble = seen, ""
         now = local_time(looker.time())
         yield [f"{now} {line}" for line in lines], look

@@ -54,7 +54,9 @@ def read_workload(body: Json) -> Workload:
     )
 
 
-def find_obstacles(workload: Workload, pods: Iterable[Json], refusals: Sequence[tuple[str, str]]) -> Iterator[Obstacle]:
+def find_obstacles(
+    workload: Workload, pods: Iterable[Json], refusals: Sequence[tuple[str, str]]
+) -> Iterator[Obstacle]:
     """``refusals``: the name of the object and the note of each Event FailedCreate, the oldest first."""
     # The pods of a Deployment are created by a ReplicaSet, whose name begins with that of the Deployment.
     notes = [note for name, note in refusals if name.startswith(workload.name)]
@@ -82,7 +84,9 @@ def _why_refused(workload: Workload, note: str) -> str:
 
 def _why_unscheduled(pod: Json) -> str:
     conditions = pod["status"].get("conditions") or ()
-    return next((one.get("message", "") for one in conditions if one.get("reason") == "Unschedulable"), "")
+    return next(
+        (one.get("message", "") for one in conditions if one.get("reason") == "Unschedulable"), ""
+    )
 
 
 def _of_containers(workload: Workload, pods: Iterable[Json]) -> Iterator[Obstacle]:

@@ -21,7 +21,12 @@ from .text import clean
 
 _UNBOUND = 1_000_000
 """Characters: wider than any table."""
-_FRAME: Mapping[str, Any] = {"box": None, "pad_edge": False, "padding": (0, 3, 0, 0), "header_style": ""}
+_FRAME: Mapping[str, Any] = {
+    "box": None,
+    "pad_edge": False,
+    "padding": (0, 3, 0, 0),
+    "header_style": "",
+}
 
 
 class Rows(Table):
@@ -54,7 +59,9 @@ def sentences(pairs: Iterable[tuple[str, str, str]]) -> Sentences:
     """Label, sentence and the style of the label; a label that repeats is left out."""
     before, cells = "", []
     for label, sentence, style in pairs:
-        cells.append((Text(clean(label if label != before else ""), style=style), Text(clean(sentence))))
+        cells.append(
+            (Text(clean(label if label != before else ""), style=style), Text(clean(sentence)))
+        )
         before = label
     return _filled(Sentences(**_FRAME, show_header=False), ("", ""), cells)
 
@@ -81,8 +88,12 @@ class Screen:
         self._file = file or sys.stdout
         self._console = Console(file=self._file, highlight=False, markup=False, emoji=False)
         wide = None if self.is_terminal else _UNBOUND
-        self._wide = Console(file=self._file, highlight=False, markup=False, emoji=False, width=_UNBOUND)
-        self._sentences = Console(file=self._file, highlight=False, markup=False, emoji=False, width=wide)
+        self._wide = Console(
+            file=self._file, highlight=False, markup=False, emoji=False, width=_UNBOUND
+        )
+        self._sentences = Console(
+            file=self._file, highlight=False, markup=False, emoji=False, width=wide
+        )
 
     @property
     def is_terminal(self) -> bool:
@@ -110,7 +121,9 @@ class Screen:
     @contextlib.contextmanager
     def live(self) -> Iterator[Callable[[Sequence[RenderableType]], None]]:
         """Inside, a function that replaces the picture."""
-        with Live(console=self._console, auto_refresh=False, vertical_overflow="ellipsis") as picture:
+        with Live(
+            console=self._console, auto_refresh=False, vertical_overflow="ellipsis"
+        ) as picture:
             yield lambda things: picture.update(Group(*things), refresh=True)
 
     @contextlib.contextmanager

@@ -35,7 +35,9 @@ _MARKED_WITHIN_S = (-2.0, 60.0)
 """Marks from this long before and after the takeover belong to the failover. The operator waits up to a minute for an API server."""
 
 
-@click.command("timeline", help=_HELP, short_help="show what happened in the last failover of a group")
+@click.command(
+    "timeline", help=_HELP, short_help="show what happened in the last failover of a group"
+)
 @click.argument("group", metavar="GROUP", shell_complete=complete_groups)
 @output_option("table", "html")
 @for_cluster()
@@ -48,7 +50,9 @@ def command(session: Session, group: str, output: str) -> int:
     logs, missing = _logs(cluster, {member.node for member in seen.members})
     failover = last_failover(group, logs)
     if failover is None:
-        raise OperatorError(f"{group}: the logs of {listed(logs) or 'its members'} show no failover{_without(missing)}")
+        raise OperatorError(
+            f"{group}: the logs of {listed(logs) or 'its members'} show no failover{_without(missing)}"
+        )
     failover = _with_marks(failover, cluster.marks())
     if output == "html":
         write_document(timeline_page(failover))
@@ -75,10 +79,15 @@ def _with_marks(failover: Failover, marks: list[EventSeen]) -> Failover:
 
 
 def _show(screen: Screen, failover: Failover) -> None:
-    began = f"{failover.began.astimezone():%Y-%m-%d %H:%M:%S}.{failover.began.microsecond // 1000:03}"
+    began = (
+        f"{failover.began.astimezone():%Y-%m-%d %H:%M:%S}.{failover.began.microsecond // 1000:03}"
+    )
     screen.say(f"{failover.master} took over {failover.group} at {began}")
     screen.write("\n")
-    moments = ((f"{moment.after_s * 1000:+.0f} ms".rjust(9), moment.member, moment.text) for moment in failover.moments)
+    moments = (
+        (f"{moment.after_s * 1000:+.0f} ms".rjust(9), moment.member, moment.text)
+        for moment in failover.moments
+    )
     screen.show(prose(("     TIME", "MEMBER", "EVENT"), moments))
 
 
@@ -94,7 +103,9 @@ def _logs(cluster: Cluster, nodes: set[str]) -> tuple[dict[str, list[str]], dict
         except OperatorError as error:
             if node not in logs:
                 missing[node] = str(error)
-            elif getattr(error, "reason", "") == "Unreachable":  # A refusal is normal, because the detour may be switched off.
+            elif (
+                getattr(error, "reason", "") == "Unreachable"
+            ):  # A refusal is normal, because the detour may be switched off.
                 missing[f"the detour on {node}"] = str(error)
 
     with ThreadPoolExecutor(max_workers=16) as threads:

@@ -24,9 +24,13 @@ _HOW_TO_BEGIN = "Services get their groups from a CarpPool. For any other addres
 _NODE_HEADERS = ("NODE", "STATE", "HAS", "NOTE")
 
 
-def status_picture(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bool = False) -> list[RenderableType]:
+def status_picture(
+    verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bool = False
+) -> list[RenderableType]:
     """Verdict, groups, what is wrong in sentences, nodes about which there is something to say."""
-    picture: list[RenderableType] = [Text(clean(verdict.headline), style=LEVEL_STYLES[verdict.level] or "green")]
+    picture: list[RenderableType] = [
+        Text(clean(verdict.headline), style=LEVEL_STYLES[verdict.level] or "green")
+    ]
     if verdict.groups:
         picture += [Text(), _groups(verdict, snapshot, now, wide=wide)]
     elif not snapshot.groups and not snapshot.pools:
@@ -51,11 +55,19 @@ def _shorten(words: Sequence[str], *, wide: bool) -> str:
 def _groups(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bool) -> Rows:
     """The table of groups, with columns for Services and spread addresses if there are any."""
     headers = _WIDE_HEADERS if wide else _HEADERS
-    cells = [_row(group, verdict.group_findings[group.name], now, wide=wide) for group in verdict.groups]
-    services = [list(dict.fromkeys(chain(*snapshot.services_of(group).values()))) for group in verdict.groups]
+    cells = [
+        _row(group, verdict.group_findings[group.name], now, wide=wide) for group in verdict.groups
+    ]
+    services = [
+        list(dict.fromkeys(chain(*snapshot.services_of(group).values())))
+        for group in verdict.groups
+    ]
     if any(services):
         headers = (*headers, "SERVICES")
-        cells = [[*row[:-1], _shorten(names, wide=wide), row[-1]] for row, names in zip(cells, services, strict=True)]
+        cells = [
+            [*row[:-1], _shorten(names, wide=wide), row[-1]]
+            for row, names in zip(cells, services, strict=True)
+        ]
     spread = [_spread(group, snapshot) for group in verdict.groups]
     if any(spread):
         headers = (*headers, "SPREAD")
@@ -65,21 +77,31 @@ def _groups(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bool) -> 
 
 def _spread(group: GroupSeen, snapshot: Snapshot) -> str:
     """How many nodes serve its spread addresses. It is empty if the master serves all addresses alone."""
-    spread = [one for one in snapshot.sharing_of(group).values() if one.reason is SpreadReason.SPREAD]
+    spread = [
+        one for one in snapshot.sharing_of(group).values() if one.reason is SpreadReason.SPREAD
+    ]
     counts = sorted({sum(share.percent > 0 for share in one.shares) for one in spread})
     if not counts:
         return ""
     nodes = f"{counts[0]}-{counts[-1]} nodes" if counts[1:] else f"{counts[0]} nodes"
-    return nodes if len(spread) == len(group.addresses) else f"{nodes} ({len(spread)} of {len(group.addresses)} addresses)"
+    return (
+        nodes
+        if len(spread) == len(group.addresses)
+        else f"{nodes} ({len(spread)} of {len(group.addresses)} addresses)"
+    )
 
 
-def _row(group: GroupSeen, findings: tuple[Finding, ...], now: float, *, wide: bool) -> list[object]:
+def _row(
+    group: GroupSeen, findings: tuple[Finding, ...], now: float, *, wide: bool
+) -> list[object]:
     level = worst(findings)
     row: list[object] = [
         styled(group.name, LEVEL_STYLES[level]),
         group.vhid,
         addresses(group, wide=wide),
-        styled(group.master, "green" if group.master and level < Level.DOWN else LEVEL_STYLES[level]),
+        styled(
+            group.master, "green" if group.master and level < Level.DOWN else LEVEL_STYLES[level]
+        ),
         age(group.since if group.master else _down_since(group), now),
         group.successor,
         f"{group.ready_count}/{group.member_count}",
@@ -115,9 +137,17 @@ def _nodes(verdict: Verdict, snapshot: Snapshot) -> list[RenderableType]:
     for name, findings in verdict.node_findings.items():
         node, style = (snapshot.nodes or {})[name], LEVEL_STYLES[worst(findings)]
         has = [group.name for group in verdict.groups if group.master == name]
-        state = _state(node, snapshot.carp_nodes.get(name)) + (f",{silent[name]}" if name in silent else "")
-        cells.append((styled(name, style), state, ",".join(has), ",".join(one.word for one in findings)))
-        said += [(name, one.sentence, LEVEL_STYLES[one.level]) for one in findings if one.word not in ("Maintenance", "Cordoned")]
+        state = _state(node, snapshot.carp_nodes.get(name)) + (
+            f",{silent[name]}" if name in silent else ""
+        )
+        cells.append(
+            (styled(name, style), state, ",".join(has), ",".join(one.word for one in findings))
+        )
+        said += [
+            (name, one.sentence, LEVEL_STYLES[one.level])
+            for one in findings
+            if one.word not in ("Maintenance", "Cordoned")
+        ]
     table: list[RenderableType] = [rows(_NODE_HEADERS, cells)]
     return [*table, Text(), sentences(said)] if said else table
 
@@ -126,7 +156,11 @@ def _state(node: Node, carp_node: CarpNode | None) -> str:
     """As ``kubectl get nodes`` says it, and what of kubecarp is missing there."""
     state = "Ready" if node.ready else "NotReady"
     cordoned = ",SchedulingDisabled" if node.cordoned else ""
-    silent = "" if carp_node is None or not carp_node.reported or carp_node.sidecar_running else ",NoSidecar"
+    silent = (
+        ""
+        if carp_node is None or not carp_node.reported or carp_node.sidecar_running
+        else ",NoSidecar"
+    )
     return f"{state}{cordoned}{silent}"
 
 
@@ -136,12 +170,18 @@ def _asides(verdict: Verdict, snapshot: Snapshot) -> list[RenderableType]:
     if verdict.wrong_groups:
         lines.append(f"`kubectl carp describe {verdict.wrong_groups[0]}` says more")
     if verdict.unreported:
-        lines.append(f"no agent has ever reported from {listed(verdict.unreported)}: no group runs there")
+        lines.append(
+            f"no agent has ever reported from {listed(verdict.unreported)}: no group runs there"
+        )
     if "nodes" in verdict.hidden:
         lines.append("you may not list Nodes: their state is not shown")
     if control_plane := snapshot.control_plane:
         nodes = listed(sorted(control_plane.static_pods))
-        server = f"static pods of kubecarp run on {nodes}" if nodes else "no static pod of kubecarp serves it"
+        server = (
+            f"static pods of kubecarp run on {nodes}"
+            if nodes
+            else "no static pod of kubecarp serves it"
+        )
         lines.append(f"the control plane has the address {control_plane.endpoint}; {server}")
     protections = find_protections(snapshot)
     if protections.is_relevant:
@@ -154,7 +194,11 @@ def _asides(verdict: Verdict, snapshot: Snapshot) -> list[RenderableType]:
 
 def group_line(group: GroupSeen, findings: Iterable[Finding]) -> str:
     """A group on one line, for a log."""
-    has = f"{group.master} has {addresses(group)}" if group.master else f"no node has {addresses(group)}"
+    has = (
+        f"{group.master} has {addresses(group)}"
+        if group.master
+        else f"no node has {addresses(group)}"
+    )
     notes = "; ".join(finding.sentence for finding in findings if finding.level > Level.NOTE)
     return f"{group.name}: {has}{f' ({notes})' if notes else ''}"
 
@@ -171,7 +215,9 @@ def differences(before: Verdict, now: Verdict) -> list[str]:
             continue
         if group.master != was.master:
             after = f", after {was.master}" if was.master else ""
-            lines.append(f"{group.name}: {f'{group.master} has' if group.master else 'nobody has'} {addresses(group)}{after}")
+            lines.append(
+                f"{group.name}: {f'{group.master} has' if group.master else 'nobody has'} {addresses(group)}{after}"
+            )
         lines += _changed(group.name, before.group_findings[group.name], findings)
     lines += [f"{name}: gone" for name in sorted(old)]
     for kind, earlier, later in (
@@ -188,6 +234,10 @@ def differences(before: Verdict, now: Verdict) -> list[str]:
 def _changed(name: str, before: Iterable[Finding], now: Iterable[Finding]) -> list[str]:
     """Findings that came, by word, and whether all is well again."""
     words, found = {finding.word for finding in before}, list(now)
-    lines = [f"{name}: {finding.word}: {finding.sentence}" for finding in found if finding.word not in words]
+    lines = [
+        f"{name}: {finding.word}: {finding.sentence}"
+        for finding in found
+        if finding.word not in words
+    ]
     over = sorted(words - {finding.word for finding in found})
     return lines + ([f"{name}: no more {', '.join(over)}"] if over else [])

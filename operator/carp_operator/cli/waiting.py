@@ -67,4 +67,8 @@ class Patience:
 def _passes(error: OperatorError) -> bool:
     """Whether it says something of the moment and not of what was asked."""
     status = getattr(error, "status", 0)
-    return getattr(error, "reason", "") == "Unreachable" or status == _TOO_MANY or status >= _SERVER_ERROR
+    return (
+        getattr(error, "reason", "") == "Unreachable"
+        or status == _TOO_MANY
+        or status >= _SERVER_ERROR
+    )

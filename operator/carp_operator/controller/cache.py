@@ -65,7 +65,9 @@ class Seen:
         for body in bodies:
             metadata = body["metadata"]
             is_back = metadata.get("uid") in self.gone and not metadata.get("deletionTimestamp")
-            if is_back or _number(metadata.get("resourceVersion")) < self.versions.get(_name_of(self.kind, metadata), 0):
+            if is_back or _number(metadata.get("resourceVersion")) < self.versions.get(
+                _name_of(self.kind, metadata), 0
+            ):
                 return True
         return False
 
@@ -113,7 +115,9 @@ class Cache:
     def only_reports(self) -> bool:
         """Whether nothing changed but what nodes see."""
         changes = self._changes
-        return bool(changes.reports or changes.statuses) and not (changes.groups or changes.nodes or changes.written or changes.services)
+        return bool(changes.reports or changes.statuses) and not (
+            changes.groups or changes.nodes or changes.written or changes.services
+        )
 
     def users_changed(self) -> bool:
         """Whether groups, Services or pools changed."""
@@ -128,8 +132,17 @@ class Cache:
         self._newest[kind] = max(self._newest.get(kind, 0), _number(version))
 
     def seen(self, kind: Kind) -> Seen:
-        versions = {name: number for (known_kind, name), number in self._versions.items() if known_kind is kind}
-        return Seen(kind, max([self._newest.get(kind, 0), *versions.values()]), versions, frozenset(self._gone))
+        versions = {
+            name: number
+            for (known_kind, name), number in self._versions.items()
+            if known_kind is kind
+        }
+        return Seen(
+            kind,
+            max([self._newest.get(kind, 0), *versions.values()]),
+            versions,
+            frozenset(self._gone),
+        )
 
     def put(self, kind: Kind, body: Body) -> None:
         """An object as it is now. An older version than the one known is a watch that lags behind what we have written ourselves."""
@@ -182,7 +195,8 @@ class Cache:
         fields = {f"{field} of {kind}" for one in altered if one.stored for field in one.fields}
         for field in sorted(fields - self._logged):
             _log.error(
-                "the API server does not store the field %s as it was sent; apply the CustomResourceDefinitions of this release", field
+                "the API server does not store the field %s as it was sent; apply the CustomResourceDefinitions of this release",
+                field,
             )
         self._logged |= fields
 
@@ -209,7 +223,11 @@ class Cache:
         for body in bodies:
             names.add(_name_of(kind, body["metadata"]))
             self.put(kind, body)
-        known = [(name, number) for (known_kind, name), number in self._versions.items() if known_kind is kind]
+        known = [
+            (name, number)
+            for (known_kind, name), number in self._versions.items()
+            if known_kind is kind
+        ]
         for name, number in known:
             if name not in names and number <= version:
                 self._forget(kind, name)
@@ -218,7 +236,9 @@ class Cache:
         """What was not stored as it was sent: the definitions may have been brought up to date."""
         for node, altered in self.world.altered_entries.items():
             if altered:
-                self.world.altered_entries[node] = {group: replace(one, again=True) for group, one in altered.items()}
+                self.world.altered_entries[node] = {
+                    group: replace(one, again=True) for group, one in altered.items()
+                }
                 self._changes.written.add(node)
         for group, one in self.world.altered_statuses.items():
             self.world.altered_statuses[group] = replace(one, again=True)
@@ -314,7 +334,9 @@ class Cache:
             self._changes.nodes.add(name)
         elif _vhids_in_use(now) != _vhids_in_use(known):
             # A group keeps the VHID that it has, so only those that still wait for one care.
-            self._changes.groups |= {group.name for group in self.world.groups.values() if group.status.vhid is None}
+            self._changes.groups |= {
+                group.name for group in self.world.groups.values() if group.status.vhid is None
+            }
 
         has_services = bool(self.world.services or self.world.pools)
         if has_services and _seen_by_services(now) != _seen_by_services(known):
@@ -327,8 +349,12 @@ class Cache:
             self._changes.written.add(name)
 
         # The answer to a roll call changes no report, but it proves that all reports of the node are current.
-        answers_roll_call = now.roll_call > 0 and now.observed_generation != known.observed_generation
-        health_differs = now.sidecar_running != known.sidecar_running or now.problems != known.problems
+        answers_roll_call = (
+            now.roll_call > 0 and now.observed_generation != known.observed_generation
+        )
+        health_differs = (
+            now.sidecar_running != known.sidecar_running or now.problems != known.problems
+        )
         if answers_roll_call or health_differs:
             self._report_all(name)
         for group in now.groups.keys() | known.groups.keys():
@@ -346,7 +372,10 @@ class Cache:
         if name in self.world.nodes and self.world.nodes[name].uid == known.owner_uid:
             # The node still runs these groups, so the CarpNode is made again with them. It is written because it has no owner.
             self.world.carp_nodes[name] = CarpNode(
-                name=name, spec_groups=known.spec_groups, public_key=known.public_key, has_first_agent=known.has_first_agent
+                name=name,
+                spec_groups=known.spec_groups,
+                public_key=known.public_key,
+                has_first_agent=known.has_first_agent,
             )
 
     def _report_all(self, node: str) -> None:
@@ -363,7 +392,11 @@ class Cache:
             self._put_ring(*found, str(body["metadata"].get("resourceVersion", "")))
             return
         ours = body.get("type") == KEY_RING_TYPE
-        entries = {} if ours else {field: value for field, value in read_secret(body).items() if field in KEY_FIELDS}
+        entries = (
+            {}
+            if ours
+            else {field: value for field, value in read_secret(body).items() if field in KEY_FIELDS}
+        )
         if self.world.secrets.get(name) != entries:
             self.world.secrets[name] = entries
             self._touch_users(name)
@@ -390,7 +423,11 @@ class Cache:
         (self._changes.reports if usable else self._changes.groups).add(group)
 
     def _touch_users(self, secret: str) -> None:
-        self._changes.groups |= {name for name, group in self.world.groups.items() if secret in (group.secret, key_ring_name(name))}
+        self._changes.groups |= {
+            name
+            for name, group in self.world.groups.items()
+            if secret in (group.secret, key_ring_name(name))
+        }
 
 
 def _number(version: object) -> int:
@@ -405,7 +442,16 @@ def _name_of(kind: Kind, metadata: Mapping[str, Any]) -> str:
 
 def _user_input(group: CarpGroup) -> tuple[object, ...]:
     """What a user can change about a group. A new definition can reveal stored fields without a new generation."""
-    return group.uid, group.generation, group.rotate_key, group.handover, group.unreadable, group.notices, group.is_ours, group.spread
+    return (
+        group.uid,
+        group.generation,
+        group.rotate_key,
+        group.handover,
+        group.unreadable,
+        group.notices,
+        group.is_ours,
+        group.spread,
+    )
 
 
 def _networks(node: CarpNode) -> tuple[object, ...]:
@@ -420,12 +466,25 @@ def _vhids_in_use(node: CarpNode) -> list[object]:
 
 def _seen_by_services(node: CarpNode) -> tuple[object, ...]:
     """The addresses and conditions of Services depend on these fields, although no group's status shows them."""
-    return node.links_down, node.detour.reported, node.detour.reason, node.detour.problems, node.detour.spread
+    return (
+        node.links_down,
+        node.detour.reported,
+        node.detour.reason,
+        node.detour.problems,
+        node.detour.spread,
+    )
 
 
 def _written(node: CarpNode) -> tuple[object, ...]:
     """What decides whether the operator has to write the CarpNode."""
-    return node.spec_groups, node.owner_uid, node.roll_call, node.keys, node.public_key, node.has_first_agent
+    return (
+        node.spec_groups,
+        node.owner_uid,
+        node.roll_call,
+        node.keys,
+        node.public_key,
+        node.has_first_agent,
+    )
 
 
 def _eligibility(node: Node) -> tuple[object, ...]:

@@ -4,7 +4,15 @@ There are no handlers for create, update or delete, because the VHID and the ran
 So kopf writes no finalizer and no annotation. ``watch.py`` starts kopf.
 """
 
-__all__ = ["CONNECT_TIMEOUT_S", "GROUPS", "RECONNECT_S", "SECRET_FIELDS", "SERVER_TIMEOUT_S", "SERVICES", "Memo"]
+__all__ = [
+    "CONNECT_TIMEOUT_S",
+    "GROUPS",
+    "RECONNECT_S",
+    "SECRET_FIELDS",
+    "SERVER_TIMEOUT_S",
+    "SERVICES",
+    "Memo",
+]
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -54,7 +62,9 @@ class _NoDifferences(kopf.AnnotationsDiffBaseStorage):
 async def configure(settings: kopf.OperatorSettings, **_: Any) -> None:
     settings.posting.enabled = False
     settings.scanning.disabled = True  # Scanning needs the right to list all CRDs and namespaces.
-    settings.process.ultimate_exiting_timeout = None  # It would kill the whole process when only the watches end.
+    settings.process.ultimate_exiting_timeout = (
+        None  # It would kill the whole process when only the watches end.
+    )
     settings.watching.field_selectors["v1", "secrets"] = SECRET_FIELDS
     settings.watching.chunk_size = PAGE
     settings.watching.server_timeout = SERVER_TIMEOUT_S

@@ -28,7 +28,13 @@ _T = TypeVar("_T")
 class _Followed(Generic[_T]):
     """What ``read`` makes of each object of one kind, by name. Objects of which it makes None are left out."""
 
-    def __init__(self, api: QuickApi, path: str, read: Callable[[Json], _T | None], changed: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        api: QuickApi,
+        path: str,
+        read: Callable[[Json], _T | None],
+        changed: Callable[[], None],
+    ) -> None:
         self._api = api
         self._path = path
         self._read = read
@@ -47,7 +53,11 @@ class _Followed(Generic[_T]):
                     version = await self._watch(version)
             except ApiError as error:
                 if self.is_current or str(error) != logged:
-                    _log.warning("this replica marks no pods until it can watch %s: %s", self._path.rpartition("/")[2], error)
+                    _log.warning(
+                        "this replica marks no pods until it can watch %s: %s",
+                        self._path.rpartition("/")[2],
+                        error,
+                    )
                 logged = str(error)
                 asked_s = error.retry_after_s
             self.is_current = False

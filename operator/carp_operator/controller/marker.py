@@ -18,7 +18,15 @@ from collections.abc import AsyncIterator
 from typing import NamedTuple
 
 from carp_operator.api.group import format_time
-from carp_operator.api.pod import MARK_REASON, Endpoint, Pod, read_endpoints, read_local_services, read_pod, read_unready_services
+from carp_operator.api.pod import (
+    MARK_REASON,
+    Endpoint,
+    Pod,
+    read_endpoints,
+    read_local_services,
+    read_pod,
+    read_unready_services,
+)
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.bodies import event_body
@@ -69,7 +77,9 @@ async def _mark_for_ever(api: Api, metrics: Metrics) -> None:
             async with open_quick_api(api) as quick_api:
                 await _Marker(quick_api, metrics).run()
         except Exception:  # noqa: BLE001  the addresses do not depend on marks, so the operator goes on
-            _log.exception("no pods are marked for %.0f s because of a bug; please report it", _AFTER_A_BUG_S)
+            _log.exception(
+                "no pods are marked for %.0f s because of a bug; please report it", _AFTER_A_BUG_S
+            )
         metrics.marking.set(0)
         await asyncio.sleep(_AFTER_A_BUG_S)
 
@@ -111,27 +121,42 @@ class _Marker:
             await self._attempt(verdict)
         except ApiError as error:
             pause_s = max(_RETRY_S, error.retry_after_s) if error.status else _UNREACHABLE_S
-            _log.warning("not all pods of %s are marked, trying again in %g s: %s", verdict.host, pause_s, error)
+            _log.warning(
+                "not all pods of %s are marked, trying again in %g s: %s",
+                verdict.host,
+                pause_s,
+                error,
+            )
             await asyncio.sleep(pause_s)
         self._hosts_in_work.remove(verdict.host)
         self._changed.set()
 
     async def _attempt(self, verdict: Verdict) -> None:
         began_s = time.monotonic()
-        pods, endpoints, services = await asyncio.gather(self._pods_on(verdict.host), self._endpoints(), self._services())
+        pods, endpoints, services = await asyncio.gather(
+            self._pods_on(verdict.host), self._endpoints(), self._services()
+        )
         if time.monotonic() - began_s > _HUNG_S:
             await asyncio.sleep(_CATCH_UP_S)
         jury = self._watch.jury()
         # While we were reading, the host may have come back, or the reports of the nodes may have stopped arriving.
         if jury is None or not self._still_holds(verdict.host):
             return
-        choice = choose_pods(pods, endpoints, self._silences.living_hosts(jury, time.monotonic()), services.local, services.unready)
+        choice = choose_pods(
+            pods,
+            endpoints,
+            self._silences.living_hosts(jury, time.monotonic()),
+            services.local,
+            services.unready,
+        )
         settled = self._silences.settled_pods(verdict)
         # A pod is marked once in a silence, whichever replica did it. If it is ready again later, its kubelet is alive.
         settled.update(pod.uid for pod in pods if pod.is_marked)
         due = [pod for pod in choice.to_mark if pod.uid not in settled]
         random.shuffle(due)  # Replicas share the work if they begin with different pods.
-        outcomes = await asyncio.gather(*(self._mark(verdict.host, pod, settled) for pod in due), return_exceptions=True)
+        outcomes = await asyncio.gather(
+            *(self._mark(verdict.host, pod, settled) for pod in due), return_exceptions=True
+        )
         if all(pod.uid in settled for pod in due):
             self._silences.close(verdict)
         # Only a replica that has marked a pod writes the Event. Errors are raised afterwards, so that one pod cannot hide the others.
@@ -142,7 +167,11 @@ class _Marker:
                 raise outcome
 
     async def _pods_on(self, host: str) -> list[Pod]:
-        return [read_pod(body) async for page in self._api.pages(paths.all_pods(), f"spec.nodeName={host}") for body in page["items"]]
+        return [
+            read_pod(body)
+            async for page in self._api.pages(paths.all_pods(), f"spec.nodeName={host}")
+            for body in page["items"]
+        ]
 
     async def _endpoints(self) -> list[Endpoint]:
         endpoints: list[Endpoint] = []
@@ -164,7 +193,9 @@ class _Marker:
             if not self._still_holds(host):
                 return False
             try:
-                await self._api.merge_strategic(f"{paths.pods(pod.namespace)}/{pod.name}/status", _mark_body(host, pod))
+                await self._api.merge_strategic(
+                    f"{paths.pods(pod.namespace)}/{pod.name}/status", _mark_body(host, pod)
+                )
             except ApiError as error:
                 if error.is_conflict or error.is_missing:
                     settled.add(pod.uid)
@@ -181,10 +212,15 @@ class _Marker:
             marked = sum(pod.is_marked for pod in await self._pods_on(verdict.host))
             event = tell_marks(verdict, self._watch.uid_of(verdict.host), marked, needed)
             _log.warning("%s: %s: %s", verdict.host, event.reason, event.note)
-            await self._api.create(paths.events("default"), event_body(event, "default", socket.gethostname(), time.time()))
+            await self._api.create(
+                paths.events("default"),
+                event_body(event, "default", socket.gethostname(), time.time()),
+            )
         except ApiError as error:
             if not error.is_conflict:  # Another replica has written the same Event.
-                _log.warning("the Event about the marked pods of %s was not written: %s", verdict.host, error)
+                _log.warning(
+                    "the Event about the marked pods of %s was not written: %s", verdict.host, error
+                )
 
 
 def _mark_body(host: str, pod: Pod) -> Json:
@@ -195,4 +231,7 @@ def _mark_body(host: str, pod: Pod) -> Json:
         "message": f"{host} does not answer the pings of most other nodes",
         "lastTransitionTime": format_time(time.time()),
     }
-    return {"metadata": {"uid": pod.uid, "resourceVersion": pod.version}, "status": {"conditions": [condition]}}
+    return {
+        "metadata": {"uid": pod.uid, "resourceVersion": pod.version},
+        "status": {"conditions": [condition]},
+    }

@@ -48,7 +48,11 @@ class NodeLabels:
             self._woken.clear()
             if errors := await self._round():
                 retry_s = backoff.next_s()
-                _log.warning("the labels of the addresses on Nodes are out of date, trying again in %.0f s: %s", retry_s, errors[0])
+                _log.warning(
+                    "the labels of the addresses on Nodes are out of date, trying again in %.0f s: %s",
+                    retry_s,
+                    errors[0],
+                )
                 await asyncio.sleep(max(retry_s, *(error.retry_after_s for error in errors)))
             else:
                 backoff.reset()
@@ -67,7 +71,9 @@ class NodeLabels:
                 self._waits_s.append(wait_s)
                 continue
             try:
-                node = await asyncio.to_thread(self._api.merge, f"{paths.nodes()}/{name}", {"metadata": {"labels": labels}})
+                node = await asyncio.to_thread(
+                    self._api.merge, f"{paths.nodes()}/{name}", {"metadata": {"labels": labels}}
+                )
             except ApiError as error:
                 if not error.is_missing:
                     errors.append(error)
@@ -81,7 +87,11 @@ class NodeLabels:
         note = undone_note("the labels of the virtual addresses")
         reason = EventReason.WRITE_UNDONE
         _log.warning("%s: %s: %s", node, reason, note)
-        event = Event(kind="Node", group=node, uid=uid, reason=reason, action="Write", note=note, warning=True)
+        event = Event(
+            kind="Node", group=node, uid=uid, reason=reason, action="Write", note=note, warning=True
+        )
         body = event_body(event, "default", socket.gethostname(), time.time())
-        with contextlib.suppress(ApiError):  # The log has it, and an earlier leader may have written it.
+        with contextlib.suppress(
+            ApiError
+        ):  # The log has it, and an earlier leader may have written it.
             await asyncio.to_thread(self._api.create, paths.events("default"), body)

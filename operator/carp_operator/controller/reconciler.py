@@ -62,7 +62,9 @@ _MANY_NEWS = 20
 _EVENTS_NAMESPACE = "default"
 """Where Events about cluster-scoped objects belong; the API server refuses them elsewhere."""
 _REFUSED_ENTRY = re.compile(r"is invalid: \[?spec\.groups\[(\d+)\]")
-_FULL = re.compile(r"spec\.groups: Too many|request is too large|Request entity too large|message larger than max")
+_FULL = re.compile(
+    r"spec\.groups: Too many|request is too large|Request entity too large|message larger than max"
+)
 """What the schema, etcd, the API server and its client for etcd say about a CarpNode that holds too much."""
 
 _log = logging.getLogger(__name__)
@@ -158,10 +160,14 @@ class Reconciler:
         changes.add(newer)
         if newer.concern_services:  # Some of these changes are the writes above. They end, because the next plan has nothing to write.
             self._plan_services_again()
-        if self._services_timer is not None:  # Each plan knows all deadlines, so one timer is enough.
+        if (
+            self._services_timer is not None
+        ):  # Each plan knows all deadlines, so one timer is enough.
             self._services_timer.cancel()
         if plan.again_in_s is not None:
-            self._services_timer = asyncio.get_running_loop().call_later(plan.again_in_s, self._plan_services_again)
+            self._services_timer = asyncio.get_running_loop().call_later(
+                plan.again_in_s, self._plan_services_again
+            )
 
         again_in_s = await self._run_groups(changes)
         errors += await self._report_on_services(plan)
@@ -177,11 +183,19 @@ class Reconciler:
 
         # An Event comes before the condition that records it, or an operator that dies between the two would lose it.
         errors = await _each(warnings, self._write_event)
-        errors += await _each(plan.services, lambda write: self._write_service(write, service_status_patch(write)))
-        errors += await _each(plan.spread, lambda write: self._write_service(write, spread_status_patch(write)))
+        errors += await _each(
+            plan.services, lambda write: self._write_service(write, service_status_patch(write))
+        )
+        errors += await _each(
+            plan.spread, lambda write: self._write_service(write, spread_status_patch(write))
+        )
         errors += await _each(outage_events, self._write_event)
-        errors += await _each(plan.unserved, lambda write: self._write_service(write, unserved_status_patch(write)))
-        for event in news:  # There can be one for each Service, so the next round does not wait for them.
+        errors += await _each(
+            plan.unserved, lambda write: self._write_service(write, unserved_status_patch(write))
+        )
+        for (
+            event
+        ) in news:  # There can be one for each Service, so the next round does not wait for them.
             self._news.put_nowait(event)
         errors += await _each(plan.pools, self._write_pool_status)
         return errors
@@ -225,7 +239,11 @@ class Reconciler:
                 raise
 
         errors = await _each(plan.rings, write_ring)
-        writes = [self._without_changes_of(keyless, write) for write in plan.carp_nodes] if keyless else plan.carp_nodes
+        writes = (
+            [self._without_changes_of(keyless, write) for write in plan.carp_nodes]
+            if keyless
+            else plan.carp_nodes
+        )
         errors += await _each(filter(None, writes), self._write_carp_node)
         errors += await _each(plan.events, self._write_event)
         errors += await _each(plan.statuses, self._write_status)
@@ -248,10 +266,15 @@ class Reconciler:
         assert self._services is not None
         if write.version:
             stored = await self._write(
-                Kind.GROUP, partial(self._api.replace_group, version=write.version), paths.carp_group(write.name), group_body(write)
+                Kind.GROUP,
+                partial(self._api.replace_group, version=write.version),
+                paths.carp_group(write.name),
+                group_body(write),
             )
         else:
-            stored = await self._write(Kind.GROUP, self._api.create, paths.carp_groups(), group_body(write))
+            stored = await self._write(
+                Kind.GROUP, self._api.create, paths.carp_groups(), group_body(write)
+            )
         self._services.note(write, stored["spec"])
         self._cache.put(Kind.GROUP, stored)
 
@@ -259,7 +282,11 @@ class Reconciler:
         assert group.made is not None
         body = {"metadata": {"name": group.name, "uid": group.uid}}
         try:
-            await self._request(partial(self._api.delete, paths.carp_group(group.name), group.uid, group.made.version))
+            await self._request(
+                partial(
+                    self._api.delete, paths.carp_group(group.name), group.uid, group.made.version
+                )
+            )
         except ApiError as error:
             if not error.is_missing:
                 raise
@@ -270,7 +297,10 @@ class Reconciler:
         service = write.service
         path = f"{paths.service(service.namespace, service.name)}/status"
         try:
-            self._cache.put(Kind.SERVICE, await self._write(Kind.SERVICE, self._api.merge_strategic, path, patch))
+            self._cache.put(
+                Kind.SERVICE,
+                await self._write(Kind.SERVICE, self._api.merge_strategic, path, patch),
+            )
         except ApiError as error:
             if error.is_missing:
                 return
@@ -281,7 +311,12 @@ class Reconciler:
     async def _write_pool_status(self, item: tuple[str, Json]) -> None:
         name, status = item
         try:
-            stored = await self._write(Kind.POOL, self._api.store_status, paths.carp_pool(name), pool_status_body(name, status))
+            stored = await self._write(
+                Kind.POOL,
+                self._api.store_status,
+                paths.carp_pool(name),
+                pool_status_body(name, status),
+            )
         except ApiError as error:
             if error.is_missing:
                 return
@@ -293,29 +328,47 @@ class Reconciler:
         body = ring_body(group, ring, self._namespace)
         version = self._cache.ring_versions.get(group.name)
         if version is None:
-            made = await self._write(Kind.SECRET, self._api.create, paths.secrets(self._namespace), body)
+            made = await self._write(
+                Kind.SECRET, self._api.create, paths.secrets(self._namespace), body
+            )
         else:
             body["metadata"]["resourceVersion"] = version
-            made = await self._write(Kind.SECRET, self._api.replace, paths.secret(self._namespace, body["metadata"]["name"]), body)
+            made = await self._write(
+                Kind.SECRET,
+                self._api.replace,
+                paths.secret(self._namespace, body["metadata"]["name"]),
+                body,
+            )
         self._cache.put(Kind.SECRET, made)
         step = "has a new key ring" if version is None else "takes a step of its key rotation"
-        _log.info("group %s %s", group.name, step, extra={"fields": {"group": group.name, "sign": ring.sign}})
+        _log.info(
+            "group %s %s",
+            group.name,
+            step,
+            extra={"fields": {"group": group.name, "sign": ring.sign}},
+        )
 
     async def _write_carp_node(self, write: CarpNodeWrite) -> None:
         known = self._cache.world.carp_nodes.get(write.name)
         keys = keys_for(self._cache.world, write.name, write.groups)
-        body = carp_node_body(write, await asyncio.to_thread(seal, write.name, keys, known.keys if known else NO_KEYS))
+        body = carp_node_body(
+            write, await asyncio.to_thread(seal, write.name, keys, known.keys if known else NO_KEYS)
+        )
         applied = await self._store_entries(write.name, body, known.spec_groups if known else {})
         self._cache.put_answer(Kind.CARP_NODE, body, applied)
 
-    async def _store_entries(self, node: str, body: Json, held: Mapping[str, Mapping[str, Any]]) -> Json:
+    async def _store_entries(
+        self, node: str, body: Json, held: Mapping[str, Mapping[str, Any]]
+    ) -> Json:
         """The API server refuses a whole CarpNode for one entry. That one stays as it is ``held``, or goes if that is refused too."""
         entries = list(body["spec"]["groups"])
         fallbacks = dict(held)
         while True:
             attempt = body | {"spec": body["spec"] | {"groups": entries}}
             try:
-                return await self._write(Kind.CARP_NODE, self._api.store_spec, paths.carp_node(node), attempt)
+                return await self._write(
+                    Kind.CARP_NODE, self._api.store_spec, paths.carp_node(node), attempt
+                )
             except ApiError as error:
                 # Only the first place counts, because the message goes on with values that a user wrote.
                 refused = _REFUSED_ENTRY.search(str(error))
@@ -323,14 +376,21 @@ class Reconciler:
                 if refused and int(refused[1]) < len(entries):
                     index = int(refused[1])
                     name = entries.pop(index)["name"]
-                    _log.error("the entry of group %s cannot be written for node %s: %s", name, node, error)
+                    _log.error(
+                        "the entry of group %s cannot be written for node %s: %s", name, node, error
+                    )
                     if name in fallbacks:  # Each is tried once, so the loop ends.
                         entries.insert(index, fallbacks.pop(name))
                 elif not refused and new_names and _FULL.search(str(error)):
                     # We do not know how much fits, so each attempt leaves out half of the new groups. Those that run stay.
                     waiting = set(new_names[len(new_names) // 2 :])
                     entries = [entry for entry in entries if entry["name"] not in waiting]
-                    _log.error("the CarpNode %s is full, so %d new groups wait: %s", node, len(waiting), error)
+                    _log.error(
+                        "the CarpNode %s is full, so %d new groups wait: %s",
+                        node,
+                        len(waiting),
+                        error,
+                    )
                 else:
                     raise
 
@@ -338,7 +398,9 @@ class Reconciler:
         name, status = item
         body = status_body(name, status)
         try:
-            applied = await self._write(Kind.GROUP, self._api.store_status, paths.carp_group(name), body)
+            applied = await self._write(
+                Kind.GROUP, self._api.store_status, paths.carp_group(name), body
+            )
         except ApiError as error:
             if error.is_missing:
                 return  # the group went meanwhile
@@ -349,14 +411,22 @@ class Reconciler:
         namespace = event.namespace or _EVENTS_NAMESPACE
         body = event_body(event, namespace, self._identity, time.time())
         log = _log.warning if event.warning else _log.info
-        log("%s: %s: %s", event.group, event.reason, event.note, extra={"fields": {"group": event.group, "reason": str(event.reason)}})
+        log(
+            "%s: %s: %s",
+            event.group,
+            event.reason,
+            event.note,
+            extra={"fields": {"group": event.group, "reason": str(event.reason)}},
+        )
         try:
             await self._write("Event", self._api.create, paths.events(namespace), body)
         except ApiError as error:
             if not error.is_conflict:  # another operator has written it already
                 _log.warning("an Event was not written: %s", error)
 
-    async def _write(self, kind: str, method: Callable[[str, Json], Json], path: str, body: Json) -> Json:
+    async def _write(
+        self, kind: str, method: Callable[[str, Json], Json], path: str, body: Json
+    ) -> Json:
         try:
             answer = await self._request(partial(method, path, body))
         except ApiError:
@@ -369,7 +439,9 @@ class Reconciler:
         try:
             return await asyncio.to_thread(send)
         except ApiError as error:
-            await asyncio.sleep(error.retry_after_s)  # The next object would go to the same overloaded server.
+            await asyncio.sleep(
+                error.retry_after_s
+            )  # The next object would go to the same overloaded server.
             raise
         finally:
             self.last_step_s = time.monotonic()

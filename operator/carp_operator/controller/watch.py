@@ -4,7 +4,16 @@ kopf does not report that a list is complete, that a watch has broken, or what w
 that its HTTP session gets.
 """
 
-__all__ = ["GROUPS", "SERVICES", "WatchError", "Watches", "check_definitions", "learn", "learn_api_servers", "relist"]
+__all__ = [
+    "GROUPS",
+    "SERVICES",
+    "WatchError",
+    "Watches",
+    "check_definitions",
+    "learn",
+    "learn_api_servers",
+    "relist",
+]
 
 import asyncio
 import logging
@@ -30,7 +39,12 @@ from .cache import Cache, Kind
 from .control_plane import find_api_servers, find_control_plane
 from .handlers import CONNECT_TIMEOUT_S, RECONNECT_S, SECRET_FIELDS, SERVER_TIMEOUT_S
 
-GROUPS = {"carpgroups": Kind.GROUP, "carpnodes": Kind.CARP_NODE, "nodes": Kind.NODE, "secrets": Kind.SECRET}
+GROUPS = {
+    "carpgroups": Kind.GROUP,
+    "carpnodes": Kind.CARP_NODE,
+    "nodes": Kind.NODE,
+    "secrets": Kind.SECRET,
+}
 SERVICES = {"services": Kind.SERVICE, "namespaces": Kind.NAMESPACE, "carppools": Kind.POOL}
 """The kinds that the two registries of ``handlers.py`` watch, by the plural of their names."""
 _FIRST_S = 20.0
@@ -121,7 +135,9 @@ class Watches:
         def run() -> None:
             with runner:
                 loop.run_forever()
-                while tasks := asyncio.all_tasks(loop):  # a watcher of kopf that is cancelled between two requests goes on
+                while tasks := asyncio.all_tasks(
+                    loop
+                ):  # a watcher of kopf that is cancelled between two requests goes on
                     for task in tasks:
                         task.cancel()
                     loop.run_until_complete(asyncio.wait(tasks, timeout=_CANCEL_S))
@@ -132,7 +148,11 @@ class Watches:
         try:
             await asyncio.wrap_future(operator)
         except Exception as error:
-            why = "the API server does not accept the credentials" if self._credentials_refused else _reason(error)
+            why = (
+                "the API server does not accept the credentials"
+                if self._credentials_refused
+                else _reason(error)
+            )
             raise WatchError(f"the watches ended: {why}") from error
         finally:
             loop.call_soon_threadsafe(loop.stop)
@@ -140,14 +160,18 @@ class Watches:
 
     async def _operate(self, main: asyncio.AbstractEventLoop) -> None:
         """Until the first of kopf's tasks ends. ``kopf.operator`` would wait for all of them, and some do not end."""
-        async with open_session(self._api, partial(self._note_answer, main), partial(self._note_page, main)) as session:
+        async with open_session(
+            self._api, partial(self._note_answer, main), partial(self._note_page, main)
+        ) as session:
 
             def deliver(kind: Kind, event: kopf.RawEvent) -> None:
                 main.call_soon_threadsafe(self._take_event, kind, event)
 
             tasks = await kopf.spawn_tasks(
                 registry=self._registry,
-                memo=handlers.Memo(kopf.AiohttpSession(server=self._api.server, aiohttp_session=session), deliver),
+                memo=handlers.Memo(
+                    kopf.AiohttpSession(server=self._api.server, aiohttp_session=session), deliver
+                ),
                 standalone=True,
                 namespaces=[self._namespace] if self._namespace else (),
                 clusterwide=self._namespace is None,
@@ -165,31 +189,41 @@ class Watches:
         if name not in self._first_lists:
             self._listed_again.add(name)
             return
-        if "continue" not in url.query:  # kopf begins again if the connection breaks between two pages.
+        if (
+            "continue" not in url.query
+        ):  # kopf begins again if the connection breaks between two pages.
             self._first_lists[name] = []
         self._first_lists[name] += page.get("items") or ()
         self._due[name] = max(self._due[name], time.monotonic() + _FIRST_S)
         metadata = page.get("metadata") or {}
         if not metadata.get("continue"):
             version = int(metadata.get("resourceVersion") or 0)
-            main.call_soon_threadsafe(self._take_first_list, self._watched[name], self._first_lists.pop(name), version)
+            main.call_soon_threadsafe(
+                self._take_first_list, self._watched[name], self._first_lists.pop(name), version
+            )
 
     async def _note_answer(self, main: asyncio.AbstractEventLoop, url: URL, status: int) -> None:
         """The API server has begun to answer a request of kopf."""
         if status == HTTPStatus.UNAUTHORIZED:
-            self._credentials_refused = True  # kopf closes the other watches, and may report only those.
+            self._credentials_refused = (
+                True  # kopf closes the other watches, and may report only those.
+            )
         if status == HTTPStatus.TOO_MANY_REQUESTS:  # A new run of kopf would begin all lists again.
             for waiting in self._watched.keys() - self._accepted:
                 self._due[waiting] = time.monotonic() + _REFUSED_S + _FIRST_S
         name = url.name
         if status != HTTPStatus.OK or name not in self._watched or "watch" not in url.query:
             return
-        main.call_soon_threadsafe(self._cache.note_version, self._watched[name], url.query.get("resourceVersion"))
+        main.call_soon_threadsafe(
+            self._cache.note_version, self._watched[name], url.query.get("resourceVersion")
+        )
 
         now = time.monotonic()
         previous_began_at = self._due[name] - _AGAIN_S
         previous_lasted_s = now - previous_began_at
-        previous_has_broken = name in self._accepted and previous_lasted_s < SERVER_TIMEOUT_S - CONNECT_TIMEOUT_S
+        previous_has_broken = (
+            name in self._accepted and previous_lasted_s < SERVER_TIMEOUT_S - CONNECT_TIMEOUT_S
+        )
         self._accepted.add(name)
         if name in self._listed_again:
             self._listed_again.remove(name)
@@ -236,7 +270,9 @@ async def check_definitions(api: Api, *, services: bool = False) -> None:
     wanted = {"carpgroups", "carpnodes"} | ({"carppools"} if services else set())
     if not wanted <= {resource["name"] for resource in resources.get("resources") or ()}:
         raise ApiError(
-            404, "NotFound", "the API server does not know all kinds of kubecarp; install the CustomResourceDefinitions of this release"
+            404,
+            "NotFound",
+            "the API server does not know all kinds of kubecarp; install the CustomResourceDefinitions of this release",
         )
 
 
@@ -258,14 +294,20 @@ async def relist(api: Api, cache: Cache, namespace: str, *, services: bool = Fal
         Kind.SECRET: paths.secrets(namespace),
     }
     if services:
-        where |= {Kind.POOL: paths.carp_pools(), Kind.NAMESPACE: paths.namespaces(), Kind.SERVICE: paths.services()}
+        where |= {
+            Kind.POOL: paths.carp_pools(),
+            Kind.NAMESPACE: paths.namespaces(),
+            Kind.SERVICE: paths.services(),
+        }
         await learn_api_servers(api, cache)
     for kind, path in where.items():
         seen = cache.seen(kind)
         fields = SECRET_FIELDS if kind is Kind.SECRET else ""
         bodies, version = await _list(api, Listing(path, fields))
         if seen.is_undone_by(bodies, version):
-            raise WatchError(f"the API server has an older state of {kind}s than before, as after a restore of etcd")
+            raise WatchError(
+                f"the API server has an older state of {kind}s than before, as after a restore of etcd"
+            )
         cache.replace_all(kind, bodies, version)
 
 

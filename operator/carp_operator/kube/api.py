@@ -3,7 +3,16 @@
 The requests block, so call them in a worker thread.
 """
 
-__all__ = ["PAGE", "SOCKET_OPTIONS", "Api", "ApiError", "Json", "Listing", "pause_s_untrusted", "trusting"]
+__all__ = [
+    "PAGE",
+    "SOCKET_OPTIONS",
+    "Api",
+    "ApiError",
+    "Json",
+    "Listing",
+    "pause_s_untrusted",
+    "trusting",
+]
 
 import contextlib
 import json
@@ -110,23 +119,38 @@ class Api:
     ``quick`` gives up a silent connection within seconds, which suits the operator but not a laptop.
     """
 
-    def __init__(self, kubeconfig: str | None = None, context: str | None = None, *, quick: bool = False) -> None:
+    def __init__(
+        self, kubeconfig: str | None = None, context: str | None = None, *, quick: bool = False
+    ) -> None:
         configuration = Configuration()
         try:
             _load(configuration, kubeconfig, context)
         except (ConfigError, OSError) as error:
-            raise ApiError(0, "NoConfiguration", f"no cluster to talk to: {error}; set KUBECONFIG, or run inside a pod") from error
+            raise ApiError(
+                0,
+                "NoConfiguration",
+                f"no cluster to talk to: {error}; set KUBECONFIG, or run inside a pod",
+            ) from error
         configuration.retries = False
         configuration.socket_options = _QUICK_OPTIONS if quick else SOCKET_OPTIONS
         self.configuration = configuration
         try:
             client = ApiClient(configuration)
-        except (ImportError, ValueError, urllib3.exceptions.HTTPError) as error:  # a SOCKS proxy needs another package
-            raise ApiError(0, "NoConfiguration", f"the proxy {configuration.proxy} cannot be used: {error}") from error
+        except (
+            ImportError,
+            ValueError,
+            urllib3.exceptions.HTTPError,
+        ) as error:  # a SOCKS proxy needs another package
+            raise ApiError(
+                0, "NoConfiguration", f"the proxy {configuration.proxy} cannot be used: {error}"
+            ) from error
         self._client = DynamicClient(client, discoverer=_no_discovery)  # type: ignore[no-untyped-call]
         pools = client.rest_client.pool_manager
         https_pool = _with_own_contexts(
-            pools.pool_classes_by_scheme["https"], configuration, self._note_certificate, _QUICK_CONNECTS_S if quick else ()
+            pools.pool_classes_by_scheme["https"],
+            configuration,
+            self._note_certificate,
+            _QUICK_CONNECTS_S if quick else (),
         )
         pools.pool_classes_by_scheme = pools.pool_classes_by_scheme | {"https": https_pool}
         self.proxy = str(pools.proxy) if pools.proxy else None
@@ -156,7 +180,9 @@ class Api:
         while True:
             query = selectors | {"limit": listing.limit, "continue": listing.following}
             try:
-                page = self.request("GET", listing.path, query={name: text for name, text in query.items() if text})
+                page = self.request(
+                    "GET", listing.path, query={name: text for name, text in query.items() if text}
+                )
             except ApiError as error:
                 has_expired = error.status == HTTPStatus.GONE and listing.following
                 if not has_expired:
@@ -175,7 +201,13 @@ class Api:
 
     def apply(self, path: str, body: Mapping[str, Any]) -> Json:
         """Server-side apply as the operator. It overrules other writers of its fields."""
-        applied: Json = self.request("PATCH", path, body, kind="apply", query={"fieldManager": FIELD_MANAGER, "force": "true"})
+        applied: Json = self.request(
+            "PATCH",
+            path,
+            body,
+            kind="apply",
+            query={"fieldManager": FIELD_MANAGER, "force": "true"},
+        )
         return applied
 
     def store_spec(self, path: str, body: Mapping[str, Any]) -> Json:
@@ -211,7 +243,9 @@ class Api:
 
     def _put_part(self, path: str, part: str, value: Mapping[str, Any]) -> Json:
         patch = [{"op": "add", "path": f"/{part}", "value": value}]
-        stored: Json = self.request("PATCH", path, patch, kind="json patch", query={"fieldManager": FIELD_MANAGER})
+        stored: Json = self.request(
+            "PATCH", path, patch, kind="json patch", query={"fieldManager": FIELD_MANAGER}
+        )
         return stored
 
     def merge(self, path: str, body: Mapping[str, Any]) -> Json:
@@ -221,7 +255,9 @@ class Api:
 
     def merge_strategic(self, path: str, body: Mapping[str, Any]) -> Json:
         """A patch that merges lists by their keys, which Kubernetes has for its own kinds alone."""
-        merged: Json = self.request("PATCH", path, body, kind="strategic merge", query={"fieldManager": FIELD_MANAGER})
+        merged: Json = self.request(
+            "PATCH", path, body, kind="strategic merge", query={"fieldManager": FIELD_MANAGER}
+        )
         return merged
 
     def replace_group(self, path: str, body: Mapping[str, Any], version: str) -> Json:
@@ -229,10 +265,16 @@ class Api:
         patch: list[Json] = [
             {"op": "replace", "path": "/metadata/resourceVersion", "value": version},
             {"op": "replace", "path": "/metadata/labels", "value": body["metadata"]["labels"]},
-            {"op": "add", "path": "/metadata/annotations", "value": body["metadata"]["annotations"]},
+            {
+                "op": "add",
+                "path": "/metadata/annotations",
+                "value": body["metadata"]["annotations"],
+            },
             {"op": "replace", "path": "/spec", "value": body["spec"]},
         ]
-        stored: Json = self.request("PATCH", path, patch, kind="json patch", query={"fieldManager": FIELD_MANAGER})
+        stored: Json = self.request(
+            "PATCH", path, patch, kind="json patch", query={"fieldManager": FIELD_MANAGER}
+        )
         return stored
 
     def delete(self, path: str, uid: str, version: str) -> None:
@@ -265,18 +307,30 @@ class Api:
         except (ValueError, RecursionError):
             answer = None
         if not isinstance(answer, dict):
-            raise ApiError(0, "NotJson", f"{self.server} is not an API server: its answer is not a JSON object")
+            raise ApiError(
+                0, "NotJson", f"{self.server} is not an API server: its answer is not a JSON object"
+            )
         return answer
 
     def text(self, path: str, query: Mapping[str, str]) -> str:
         """Get an answer that is text, such as a log. Raises ApiError."""
         try:
-            answer = self._ask("GET", path, query, header_params={"Accept": "*/*"}, _request_timeout=_TEXT_TIMEOUT_S)
+            answer = self._ask(
+                "GET",
+                path,
+                query,
+                header_params={"Accept": "*/*"},
+                _request_timeout=_TEXT_TIMEOUT_S,
+            )
         except ApiError as error:
             if not isinstance(error.__cause__, urllib3.exceptions.ReadTimeoutError):
                 raise
             # The API server has accepted the connection. We cannot know whether it, the node or the way between them is slow.
-            raise ApiError(0, error.reason, f"the API server did not deliver it within {_TEXT_TIMEOUT_S[1]:g} s") from error
+            raise ApiError(
+                0,
+                error.reason,
+                f"the API server did not deliver it within {_TEXT_TIMEOUT_S[1]:g} s",
+            ) from error
         return answer.decode(errors="replace")
 
     def _ask(self, method: str, path: str, query: Mapping[str, str], **options: Any) -> bytes:
@@ -292,36 +346,54 @@ class Api:
 
     def _ask_once(self, method: str, path: str, query: Mapping[str, str], options: Json) -> bytes:
         try:
-            options = {"query_params": list(query.items()), "serialize": False, "_request_timeout": _TIMEOUT_S} | options
+            options = {
+                "query_params": list(query.items()),
+                "serialize": False,
+                "_request_timeout": _TIMEOUT_S,
+            } | options
             response = self._client.request(method, path, **options)
             self.ahead_s = _ahead_s_untrusted(response.headers.get("Date", ""))
             return bytes(response.data)
         except DynamicApiError as error:
             refusal = self._refusal_untrusted(path, error)
-            refusal.retry_after_s = pause_s_untrusted(refusal.status, (error.headers or {}).get("Retry-After", ""))
+            refusal.retry_after_s = pause_s_untrusted(
+                refusal.status, (error.headers or {}).get("Retry-After", "")
+            )
             raise refusal from error
         except (urllib3.exceptions.HTTPError, OSError, ConfigException) as error:
-            raise ApiError(0, "Unreachable", f"the API server {self.server} cannot be reached: {error}") from error
+            raise ApiError(
+                0, "Unreachable", f"the API server {self.server} cannot be reached: {error}"
+            ) from error
         except (ValueError, RecursionError):
             return b""
 
     def _refusal_untrusted(self, path: str, error: DynamicApiError) -> ApiError:
         """The answer is a Status, plain text (for an unknown kind, and with 429), or the web page of a load balancer."""
         if not error.status:
-            return ApiError(0, "Unreachable", f"the API server {self.server} cannot be reached: {error.reason}")
+            return ApiError(
+                0, "Unreachable", f"the API server {self.server} cannot be reached: {error.reason}"
+            )
         text = (error.body or "").strip()
         with contextlib.suppress(ValueError, RecursionError):
             if isinstance(answer := json.loads(text), dict) and "message" in answer:
                 return ApiError(error.status, str(answer.get("reason", "")), str(answer["message"]))
-        is_sentence = 0 < len(text) <= _LONGEST_TEXT and text.isprintable() and not text.startswith("<")
+        is_sentence = (
+            0 < len(text) <= _LONGEST_TEXT and text.isprintable() and not text.startswith("<")
+        )
         if is_sentence:
             return ApiError(error.status, error.reason, f"{path}: {text}")
-        return ApiError(error.status, error.reason, f"the API server {self.server} answers {error.status} {error.reason}")
+        return ApiError(
+            error.status,
+            error.reason,
+            f"the API server {self.server} answers {error.status} {error.reason}",
+        )
 
 
 def pause_s_untrusted(status: int, retry_after: str) -> float:
     """0 if the API server does not ask for another attempt. These are the statuses after which client-go makes one."""
-    is_passing = status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    is_passing = (
+        status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    )
     if not is_passing or not re.fullmatch("[0-9]{1,9}", retry_after):
         return 0.0
     return min(max(1, int(retry_after)), _LONGEST_PAUSE_S)
@@ -337,7 +409,9 @@ def _ahead_s_untrusted(date: str) -> float:
 
 def _as_yaml(body: object) -> str:
     """The API server reads an apply as YAML, which refuses the two halves in which JSON escapes a character such as an emoji."""
-    return re.sub("[^ -~]", lambda found: f"\\U{ord(found[0]):08x}", json.dumps(body, ensure_ascii=False))
+    return re.sub(
+        "[^ -~]", lambda found: f"\\U{ord(found[0]):08x}", json.dumps(body, ensure_ascii=False)
+    )
 
 
 def _load(configuration: Configuration, kubeconfig: str | None, context: str | None) -> None:
@@ -400,7 +474,9 @@ def _with_own_contexts(
             super().connect()
             connected(self.sock.getpeercert() or {})
 
-    return type(pool.__name__, (pool,), {"ConnectionCls": HTTPSConnection})  # Both names are in the messages of urllib3.
+    return type(
+        pool.__name__, (pool,), {"ConnectionCls": HTTPSConnection}
+    )  # Both names are in the messages of urllib3.
 
 
 def _no_discovery(_client: DynamicClient, _cache: str | None) -> None:

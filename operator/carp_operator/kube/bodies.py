@@ -46,7 +46,9 @@ Json = dict[str, Any]
 
 def carp_node_body(write: CarpNodeWrite, keys: SealedKeys = NO_KEYS) -> Json:
     owner = {"apiVersion": "v1", "kind": "Node", "name": write.name, "uid": write.owner_uid}
-    spec: Json = {"groups": list(write.groups)} | ({"rollCall": write.roll_call} if write.roll_call else {})
+    spec: Json = {"groups": list(write.groups)} | (
+        {"rollCall": write.roll_call} if write.roll_call else {}
+    )
     if keys.version:
         spec["keys"] = keys._asdict()
     metadata = {"name": write.name, "labels": MANAGED_BY, "ownerReferences": [owner]}
@@ -54,22 +56,39 @@ def carp_node_body(write: CarpNodeWrite, keys: SealedKeys = NO_KEYS) -> Json:
 
 
 def status_body(name: str, status: Mapping[str, Any]) -> Json:
-    return {"apiVersion": _API_VERSION, "kind": "CarpGroup", "metadata": {"name": name}, "status": dict(status)}
+    return {
+        "apiVersion": _API_VERSION,
+        "kind": "CarpGroup",
+        "metadata": {"name": name},
+        "status": dict(status),
+    }
 
 
 def group_body(write: GroupWrite) -> Json:
     """A CarpGroup that is made for Services."""
     labels = {**MANAGED_BY, POOL_LABEL: write.pool, GROUP_LABEL: write.name}
-    annotations = {key: value for key, value in write.annotations.items() if key != SPREAD_ADDRESSES_ANNOTATION}
+    annotations = {
+        key: value for key, value in write.annotations.items() if key != SPREAD_ADDRESSES_ANNOTATION
+    }
     if write.spread:
         labels[SPREAD_LABEL] = SPREAD_ON
         annotations[SPREAD_ADDRESSES_ANNOTATION] = ",".join(sorted(map(str, write.spread)))
     metadata = {"name": write.name, "labels": labels, "annotations": annotations}
-    return {"apiVersion": _API_VERSION, "kind": "CarpGroup", "metadata": metadata, "spec": write.spec}
+    return {
+        "apiVersion": _API_VERSION,
+        "kind": "CarpGroup",
+        "metadata": metadata,
+        "spec": write.spec,
+    }
 
 
 def pool_status_body(name: str, status: Mapping[str, Any]) -> Json:
-    return {"apiVersion": _API_VERSION, "kind": "CarpPool", "metadata": {"name": name}, "status": dict(status)}
+    return {
+        "apiVersion": _API_VERSION,
+        "kind": "CarpPool",
+        "metadata": {"name": name},
+        "status": dict(status),
+    }
 
 
 def service_status_patch(write: ServiceWrite) -> Json:
@@ -78,7 +97,9 @@ def service_status_patch(write: ServiceWrite) -> Json:
     condition = write.condition or {"type": ASSIGNED_CONDITION, "$patch": "delete"}
     status: Json = {"conditions": [condition]}
     if write.condition:
-        status["loadBalancer"] = {"ingress": [{"ip": str(address), "ipMode": "VIP"} for address in write.addresses]}
+        status["loadBalancer"] = {
+            "ingress": [{"ip": str(address), "ipMode": "VIP"} for address in write.addresses]
+        }
     else:  # The operator will not look at the Service again.
         status["conditions"].append({"type": UNSERVED_CONDITION, "$patch": "delete"})
     metadata: Json = {"uid": service.uid, "resourceVersion": service.version}
@@ -99,7 +120,10 @@ def unserved_status_patch(write: UnservedWrite) -> Json:
 
 def _condition_patch(write: SpreadWrite | UnservedWrite, kind: str) -> Json:
     condition = write.condition or {"type": kind, "$patch": "delete"}
-    return {"metadata": {"uid": write.service.uid, "resourceVersion": write.service.version}, "status": {"conditions": [condition]}}
+    return {
+        "metadata": {"uid": write.service.uid, "resourceVersion": write.service.version},
+        "status": {"conditions": [condition]},
+    }
 
 
 def ring_body(group: CarpGroup, ring: KeyRing, namespace: str) -> Json:
@@ -110,10 +134,18 @@ def ring_body(group: CarpGroup, ring: KeyRing, namespace: str) -> Json:
         "namespace": namespace,
         "labels": {**MANAGED_BY, GROUP_LABEL: group.name},
         "annotations": {ROTATE_KEY_ANNOTATION: ring.rotated_for} if ring.rotated_for else {},
-        "ownerReferences": [{"apiVersion": _API_VERSION, "kind": "CarpGroup", "name": group.name, "uid": group.uid}],
+        "ownerReferences": [
+            {"apiVersion": _API_VERSION, "kind": "CarpGroup", "name": group.name, "uid": group.uid}
+        ],
     }
     data = {name: base64.b64encode(value).decode() for name, value in sorted(entries.items())}
-    return {"apiVersion": "v1", "kind": "Secret", "type": KEY_RING_TYPE, "metadata": metadata, "data": data}
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "type": KEY_RING_TYPE,
+        "metadata": metadata,
+        "data": data,
+    }
 
 
 def read_secret(body: Mapping[str, Any]) -> dict[str, bytes]:
@@ -137,7 +169,13 @@ def read_ring(body: Mapping[str, Any]) -> tuple[str, KeyRing] | None:
     sign = entries.pop("sign", b"").decode(errors="replace")
     owner = (metadata.get("ownerReferences") or [{}])[0].get("uid", "")
     rotated_for = (metadata.get("annotations") or {}).get(ROTATE_KEY_ANNOTATION, "")
-    return group, KeyRing(sign=sign, keys=entries, rotated_for=rotated_for, owner=owner, version=str(metadata.get("resourceVersion", "")))
+    return group, KeyRing(
+        sign=sign,
+        keys=entries,
+        rotated_for=rotated_for,
+        owner=owner,
+        version=str(metadata.get("resourceVersion", "")),
+    )
 
 
 def event_body(event: Event, namespace: str, instance: str, now: float) -> Json:

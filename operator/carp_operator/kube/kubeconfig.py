@@ -23,13 +23,26 @@ def load_kubeconfig(paths: str | None, context: str | None, configuration: Confi
         if files.config is None:
             raise ConfigException("there is no kubeconfig")
         loader = kube_config.KubeConfigLoader(
-            files.config, active_context=context, config_base_path=None, config_persister=files.save_changes
+            files.config,
+            active_context=context,
+            config_base_path=None,
+            config_persister=files.save_changes,
         )
         loader.load_and_set(configuration)
     except ConfigException as error:
         raise ConfigError([*oddities, Problem(paths, str(error))]) from error
-    except (AttributeError, LookupError, TypeError, ValueError) as error:  # The package does not check the types of fields.
-        raise ConfigError([*oddities, Problem(paths, "is not a valid kubeconfig; check it with `kubectl config view`")]) from error
+    except (
+        AttributeError,
+        LookupError,
+        TypeError,
+        ValueError,
+    ) as error:  # The package does not check the types of fields.
+        raise ConfigError(
+            [
+                *oddities,
+                Problem(paths, "is not a valid kubeconfig; check it with `kubectl config view`"),
+            ]
+        ) from error
 
 
 class _Files(kube_config.KubeConfigMerger):
@@ -44,7 +57,9 @@ class _Files(kube_config.KubeConfigMerger):
         self._oddities += oddities
         [document] = documents or [{}]
         self.config_files[path] = document
-        self.config_merged = self.config or kube_config.ConfigNode(path, {name: [] for name in _LISTS}, path)
+        self.config_merged = self.config or kube_config.ConfigNode(
+            path, {name: [] for name in _LISTS}, path
+        )
         # As in kubectl, the first file that has an entry of some name wins.
         for name in _LISTS:
             merged = self.config.value[name]

@@ -33,7 +33,9 @@ _T = TypeVar("_T")
 class Lease:
     """``acquire`` it, then ``hold`` it until it is lost, then ``release`` it."""
 
-    def __init__(self, api: Api, namespace: str, identity: str, *, marks_pods: bool = False) -> None:
+    def __init__(
+        self, api: Api, namespace: str, identity: str, *, marks_pods: bool = False
+    ) -> None:
         self._api = api
         self._namespace = namespace
         self._path = paths.lease(namespace, LEASE_NAME)
@@ -75,7 +77,9 @@ class Lease:
         try:
             await self._run(self._give_back)
         except (ApiError, KeyError) as error:
-            _log.warning("the lease was not released, the next operator waits %s s: %s", DURATION_S, error)
+            _log.warning(
+                "the lease was not released, the next operator waits %s s: %s", DURATION_S, error
+            )
 
     def _give_back(self) -> None:
         current = self._api.get(self._path)
@@ -110,8 +114,17 @@ class Lease:
         except ApiError as error:
             if not error.is_missing:
                 raise
-            metadata = {"name": LEASE_NAME, "namespace": self._namespace, "annotations": self._annotations}
-            body = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": self._spec({})}
+            metadata = {
+                "name": LEASE_NAME,
+                "namespace": self._namespace,
+                "annotations": self._annotations,
+            }
+            body = {
+                "apiVersion": "coordination.k8s.io/v1",
+                "kind": "Lease",
+                "metadata": metadata,
+                "spec": self._spec({}),
+            }
             self._api.create(paths.leases(self._namespace), body)
             return True
         spec = current.get("spec") or {}
@@ -126,7 +139,9 @@ class Lease:
             return True
         if self._seen[0] != version:
             self._seen = (version, time.monotonic())
-        return time.monotonic() - self._seen[1] > float(spec.get("leaseDurationSeconds", DURATION_S))
+        return time.monotonic() - self._seen[1] > float(
+            spec.get("leaseDurationSeconds", DURATION_S)
+        )
 
     def _spec(self, before: Mapping[str, Any]) -> Json:
         now = write_time(time.time(), "microseconds")

@@ -58,25 +58,43 @@ class QuickApi:
     async def changes(self, path: str, version: str) -> AsyncIterator[tuple[str, Json]]:
         """The type and the object of each change after ``version``, for some minutes. An earlier end is an error."""
         lasts_s = random.randint(*_WATCH_S)  # noqa: S311  jitter
-        query = {"watch": "true", "resourceVersion": version, "timeoutSeconds": str(lasts_s), "allowWatchBookmarks": "true"}
+        query = {
+            "watch": "true",
+            "resourceVersion": version,
+            "timeoutSeconds": str(lasts_s),
+            "allowWatchBookmarks": "true",
+        }
         began_s = time.monotonic()
         async with self._open("GET", path, query, lasts_s + _REQUEST_S) as response:
             async for line in response.content:
                 change = json.loads(line)
                 if change["type"] == "ERROR":
-                    raise _refusal_untrusted(change["object"].get("code", 0), json.dumps(change["object"]))
+                    raise _refusal_untrusted(
+                        change["object"].get("code", 0), json.dumps(change["object"])
+                    )
                 yield change["type"], change["object"]
         if time.monotonic() - began_s < lasts_s - _REQUEST_S:
             raise ApiError(0, "Unreachable", f"the API server {self._server} has ended the watch")
 
     async def merge_strategic(self, path: str, body: Json) -> None:
-        await self._ask("PATCH", path, {"fieldManager": FIELD_MANAGER}, body, "application/strategic-merge-patch+json")
+        await self._ask(
+            "PATCH",
+            path,
+            {"fieldManager": FIELD_MANAGER},
+            body,
+            "application/strategic-merge-patch+json",
+        )
 
     async def create(self, path: str, body: Json) -> None:
         await self._ask("POST", path, {}, body)
 
     async def _ask(
-        self, method: str, path: str, query: Mapping[str, str], body: Json | None = None, kind: str = "application/json"
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str],
+        body: Json | None = None,
+        kind: str = "application/json",
     ) -> Json:
         async with self._open(method, path, query, _REQUEST_S, body, kind) as response:
             answer: Json = json.loads(await response.read())
@@ -84,23 +102,43 @@ class QuickApi:
 
     @contextlib.asynccontextmanager
     async def _open(
-        self, method: str, path: str, query: Mapping[str, str], limit_s: float, body: Json | None = None, kind: str = "application/json"
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str],
+        limit_s: float,
+        body: Json | None = None,
+        kind: str = "application/json",
     ) -> AsyncIterator[ClientResponse]:
         timeout = ClientTimeout(total=limit_s, sock_connect=_CONNECT_S)
         url = self._server.rstrip("/") + path
         try:
             async with self._session.request(
-                method, url, params=query, json=body, headers={"Content-Type": kind}, timeout=timeout, read_bufsize=_BUFFER
+                method,
+                url,
+                params=query,
+                json=body,
+                headers={"Content-Type": kind},
+                timeout=timeout,
+                read_bufsize=_BUFFER,
             ) as response:
                 if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-                    refusal = _refusal_untrusted(response.status, await response.text(errors="replace"))
-                    refusal.retry_after_s = pause_s_untrusted(response.status, response.headers.get("Retry-After", ""))
+                    refusal = _refusal_untrusted(
+                        response.status, await response.text(errors="replace")
+                    )
+                    refusal.retry_after_s = pause_s_untrusted(
+                        response.status, response.headers.get("Retry-After", "")
+                    )
                     raise refusal
                 yield response
         except TimeoutError as error:
-            raise ApiError(0, "Unreachable", f"the API server {self._server} did not answer in time") from error
+            raise ApiError(
+                0, "Unreachable", f"the API server {self._server} did not answer in time"
+            ) from error
         except (ClientError, OSError) as error:
-            raise ApiError(0, "Unreachable", f"the API server {self._server} cannot be reached: {error}") from error
+            raise ApiError(
+                0, "Unreachable", f"the API server {self._server} cannot be reached: {error}"
+            ) from error
         except json.JSONDecodeError as error:
             raise ApiError(0, "NotJson", f"the answer of {self._server} is not JSON") from error
 

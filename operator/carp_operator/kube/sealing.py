@@ -21,16 +21,28 @@ _log = logging.getLogger(__name__)
 
 def seal(node: str, keys: NodeKeys, known: SealedKeys) -> SealedKeys:
     """The keys, encrypted for the node. They stay as ``known`` if they have not changed, because every encryption gives another text."""
-    return known if keys.version == known.version else SealedKeys(keys.version, _seal_untrusted(node, keys))
+    return (
+        known
+        if keys.version == known.version
+        else SealedKeys(keys.version, _seal_untrusted(node, keys))
+    )
 
 
 def _seal_untrusted(node: str, keys: NodeKeys) -> str:
     by_owner: dict[str, dict[str, str]] = {}
     for (owner, name), key in keys.keys.items():
-        by_owner.setdefault(owner, {})[name] = key.decode(errors="replace")  # the sidecar refuses a key that is no text
+        by_owner.setdefault(owner, {})[name] = key.decode(
+            errors="replace"
+        )  # the sidecar refuses a key that is no text
     try:
-        recipient = X25519PublicKey.from_public_bytes(base64.b64decode(keys.public_key, validate=True))
-        return base64.b64encode(_SUITE.encrypt(json.dumps(by_owner).encode(), recipient, sealing_context(node))).decode()
+        recipient = X25519PublicKey.from_public_bytes(
+            base64.b64decode(keys.public_key, validate=True)
+        )
+        return base64.b64encode(
+            _SUITE.encrypt(json.dumps(by_owner).encode(), recipient, sealing_context(node))
+        ).decode()
     except (ValueError, binascii.Error):
-        _log.error("the agent of node %s reports a public key that is none, so it gets no keys", node)
+        _log.error(
+            "the agent of node %s reports a public key that is none, so it gets no keys", node
+        )
         return ""

@@ -22,7 +22,9 @@ from .racing_connector import RacingConnector
 
 
 def open_session(
-    api: Api, answered: Callable[[URL, int], Awaitable[None]], received: Callable[[URL, Json], None] | None = None
+    api: Api,
+    answered: Callable[[URL, int], Awaitable[None]],
+    received: Callable[[URL, Json], None] | None = None,
 ) -> ClientSession:
     """Call it in the event loop that uses the session. ``answered`` gets the URL and the status of each answer, and may delay it.
 
@@ -44,7 +46,9 @@ def open_session(
 
     async def send(request: ClientRequest, handler: ClientHandlerType) -> ClientResponse:
         """Tokens expire, so each request asks for the current one."""
-        if credentials := configuration.get_api_key_with_prefix("BearerToken", alias="authorization"):
+        if credentials := configuration.get_api_key_with_prefix(
+            "BearerToken", alias="authorization"
+        ):
             request.headers["Authorization"] = credentials
         request.server_hostname = configuration.tls_server_name or None
         try:
@@ -54,10 +58,14 @@ def open_session(
             raise
         await answered(request.url, response.status)
         if received and response.status == HTTPStatus.OK and "watch" not in request.url.query:
-            received(request.url, await response.json())  # aiohttp keeps the body, so the caller can still read it.
+            received(
+                request.url, await response.json()
+            )  # aiohttp keeps the body, so the caller can still read it.
         return response
 
-    connector = RacingConnector(limit=0, ssl=tls, socket_factory=partial(_make_socket, configuration.socket_options or ()))
+    connector = RacingConnector(
+        limit=0, ssl=tls, socket_factory=partial(_make_socket, configuration.socket_options or ())
+    )
     return ClientSession(connector=connector, proxy=api.proxy, middlewares=[send])
 
 

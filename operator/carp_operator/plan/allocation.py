@@ -59,7 +59,9 @@ def supply_of(world: World) -> Supply:
                 in_use[network] |= interface.vhids_in_use
     upwards = range(world.first_vhid, world.last_vhid + 1)
     uid = min((node.uid for node in world.nodes.values()), default="")
-    if not uid:  # `kubectl carp render` has no cluster, and has to give the same numbers in every release.
+    if (
+        not uid
+    ):  # `kubectl carp render` has no cluster, and has to give the same numbers in every release.
         return Supply(upwards, in_use)
     downwards = upwards[::-1]
     start = zlib.crc32(uid.encode()) % ((len(downwards) + 1) // 2)
@@ -67,14 +69,19 @@ def supply_of(world: World) -> Supply:
 
 
 def allocate(
-    claims: Iterable[Claim], node_addresses: Mapping[str, str], supply: Supply, refused: Mapping[str, Refusal]
+    claims: Iterable[Claim],
+    node_addresses: Mapping[str, str],
+    supply: Supply,
+    refused: Mapping[str, Refusal],
 ) -> dict[str, int | Refusal]:
     """The VHID of each group, or why it gets none.
 
     ``node_addresses``: nodes by their own addresses. ``refused``: groups that get nothing for another reason; what they run with
     stays theirs.
     """
-    ordered = sorted(claims, key=lambda claim: (claim.group.created, claim.group.uid, claim.group.name))
+    ordered = sorted(
+        claims, key=lambda claim: (claim.group.created, claim.group.uid, claim.group.name)
+    )
     addresses = _running_addresses(ordered)
     vhids = _Vhids(ordered)
     result: dict[str, int | Refusal] = {}
@@ -102,24 +109,35 @@ def _running_addresses(ordered: Sequence[Claim]) -> dict[str, str]:
         for address in claim.running.addresses:
             running.setdefault(address, claim.group.name)
     for claim in ordered:
-        if claim.group.is_ours:  # No user's group takes the address of a Service while it is between two groups.
+        if (
+            claim.group.is_ours
+        ):  # No user's group takes the address of a Service while it is between two groups.
             for address in claim.group.address_texts:
                 running.setdefault(address, claim.group.name)
     return running
 
 
-def _address_refusal(claim: Claim, addresses: Mapping[str, str], node_addresses: Mapping[str, str]) -> Refusal | None:
+def _address_refusal(
+    claim: Claim, addresses: Mapping[str, str], node_addresses: Mapping[str, str]
+) -> Refusal | None:
     group = claim.group
     for address in sorted(group.address_texts):
         holder = addresses.get(address)
         if holder not in (None, group.name):
-            remedy = "it moves here when that group has released it" if group.is_ours else "remove it from one of the two"
-            return Refusal(Reason.ADDRESS_CONFLICT, f"{address} belongs to CarpGroup {holder}; {remedy}")
+            remedy = (
+                "it moves here when that group has released it"
+                if group.is_ours
+                else "remove it from one of the two"
+            )
+            return Refusal(
+                Reason.ADDRESS_CONFLICT, f"{address} belongs to CarpGroup {holder}; {remedy}"
+            )
         # Cloud controllers list the virtual addresses of a master among those of its Node. Services never get a node's own.
         is_new = address not in claim.running.addresses and not group.is_ours
         if is_new and (node := node_addresses.get(address)) is not None:
             return Refusal(
-                Reason.NODE_ADDRESS, f"{address} is the own address of node {node}; a virtual address must be one that no host has"
+                Reason.NODE_ADDRESS,
+                f"{address} is the own address of node {node}; a virtual address must be one that no host has",
             )
     return None
 
@@ -155,9 +173,22 @@ class _Vhids:
             )
             return Refusal(Reason.VHIDS_EXHAUSTED, message)
         if holder:
-            shared = ", ".join(sorted(network for network in claim.networks if self._taken[network].get(wanted) == holder))
-            cure = "delete one of the two groups and create it again" if had else "create it again without vhid to get a free one"
-            return Refusal(Reason.VHID_CONFLICT, f"VHID {wanted} belongs to CarpGroup {holder} on {shared}; {cure}")
+            shared = ", ".join(
+                sorted(
+                    network
+                    for network in claim.networks
+                    if self._taken[network].get(wanted) == holder
+                )
+            )
+            cure = (
+                "delete one of the two groups and create it again"
+                if had
+                else "create it again without vhid to get a free one"
+            )
+            return Refusal(
+                Reason.VHID_CONFLICT,
+                f"VHID {wanted} belongs to CarpGroup {holder} on {shared}; {cure}",
+            )
         for network in claim.networks:
             self._taken[network][wanted] = claim.group.name
         return wanted
@@ -165,9 +196,19 @@ class _Vhids:
     def _first_free(self, claim: Claim, supply: Supply) -> int | None:
         """One that no other group has on the networks of the claim, and that no router or other cluster advertises there."""
         in_use = {vhid for network in claim.networks for vhid in supply.in_use.get(network, ())}
-        return next((vhid for vhid in supply.order if vhid not in in_use and not self._other_holder(claim, vhid)), None)
+        return next(
+            (
+                vhid
+                for vhid in supply.order
+                if vhid not in in_use and not self._other_holder(claim, vhid)
+            ),
+            None,
+        )
 
     def _other_holder(self, claim: Claim, vhid: int) -> str | None:
         """Another group that has it on a network of the claim."""
-        holders = {self._taken[network].get(vhid) for network in claim.networks} - {None, claim.group.name}
+        holders = {self._taken[network].get(vhid) for network in claim.networks} - {
+            None,
+            claim.group.name,
+        }
         return min(filter(None, holders), default=None)

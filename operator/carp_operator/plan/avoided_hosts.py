@@ -20,7 +20,9 @@ class Avoidance(NamedTuple):
     """False if the first node only reports, as it does without kube-proxy."""
 
 
-def find_avoided(nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]) -> dict[str, Avoidance]:
+def find_avoided(
+    nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]
+) -> dict[str, Avoidance]:
     """By host. The report of a node that is not ready may be old, so it does not count."""
     found: dict[str, Avoidance] = {}
     for name, carp_node in carp_nodes.items():
@@ -31,7 +33,9 @@ def find_avoided(nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]) 
     return found
 
 
-def tell_avoided(nodes: Mapping[str, Node], before: Mapping[str, Avoidance], now: Mapping[str, Avoidance]) -> Iterator[Event]:
+def tell_avoided(
+    nodes: Mapping[str, Node], before: Mapping[str, Avoidance], now: Mapping[str, Avoidance]
+) -> Iterator[Event]:
     for host in sorted((before.keys() ^ now.keys()) & nodes.keys()):
         since, first, has_rules = now.get(host) or before[host]
         if host in now:
@@ -40,5 +44,18 @@ def tell_avoided(nodes: Mapping[str, Node], before: Mapping[str, Avoidance], now
             note = f"{host} has not answered {first} since {since}{consequence}"
         else:
             reason = EventReason.HOST_USED_AGAIN
-            note = f"no node avoids the pods of {host} any more" if has_rules else f"no node reports {host} as silent any more"
-        yield Event(kind="Node", group=host, uid=nodes[host].uid, reason=reason, action="Probe", note=note, when=since, warning=host in now)
+            note = (
+                f"no node avoids the pods of {host} any more"
+                if has_rules
+                else f"no node reports {host} as silent any more"
+            )
+        yield Event(
+            kind="Node",
+            group=host,
+            uid=nodes[host].uid,
+            reason=reason,
+            action="Probe",
+            note=note,
+            when=since,
+            warning=host in now,
+        )

@@ -4,7 +4,14 @@ This module says what "can serve" means. The planner asks it before a group leav
 other settings or an address leaves its group.
 """
 
-__all__ = ["choose_members", "objection_to", "stand_ins", "wanted_members", "why_nobody_serves", "working_nodes"]
+__all__ = [
+    "choose_members",
+    "objection_to",
+    "stand_ins",
+    "wanted_members",
+    "why_nobody_serves",
+    "working_nodes",
+]
 
 from collections.abc import Collection, Iterable, Mapping
 from enum import IntEnum
@@ -44,7 +51,12 @@ def working_nodes(world: World) -> set[str]:
 
 def _works(world: World, node: str) -> bool:
     carp_node = world.carp_nodes.get(node)
-    return carp_node is not None and carp_node.sidecar_running and world.nodes[node].ready and node not in world.unreadable_nodes
+    return (
+        carp_node is not None
+        and carp_node.sidecar_running
+        and world.nodes[node].ready
+        and node not in world.unreadable_nodes
+    )
 
 
 def _health(world: World, group: CarpGroup, node: str) -> _Health:
@@ -68,7 +80,11 @@ def _has_link(world: World, group: CarpGroup, node: str, interface: Interface | 
 def why_nobody_serves(world: World, group: CarpGroup, membership: Membership) -> Refusal | None:
     """None if a node that the group selects can have its addresses now."""
     for node, interface in membership.nodes.items():
-        if _works(world, node) and group.priorities.get(node) != 0 and _has_link(world, group, node, interface):
+        if (
+            _works(world, node)
+            and group.priorities.get(node) != 0
+            and _has_link(world, group, node, interface)
+        ):
             return None
     sentence = (
         "every node that could be a member is not ready, runs no sidecar, has no link on the interface or has priority 0; "
@@ -86,7 +102,9 @@ def objection_to(world: World, group: CarpGroup, membership: Membership) -> Refu
         if not _works(world, node):
             continue
         former = carrier(place_of_entry(entry), world.carp_nodes[node].interfaces)
-        if node not in membership.nodes or (former != membership.nodes[node] and _has_link(world, group, node, former)):
+        if node not in membership.nodes or (
+            former != membership.nodes[node] and _has_link(world, group, node, former)
+        ):
             return refusal
     return None
 
@@ -100,7 +118,13 @@ def wanted_members(group: CarpGroup) -> int:
     return _SHARED_MEMBERS if group.made and not wants_all else MAX_MEMBERS
 
 
-def choose_members(world: World, group: CarpGroup, candidates: Collection[str], present: Iterable[str], balance: Balance) -> set[str]:
+def choose_members(
+    world: World,
+    group: CarpGroup,
+    candidates: Collection[str],
+    present: Iterable[str],
+    balance: Balance,
+) -> set[str]:
     """The members among ``candidates``. Only healthy nodes count towards the limit, and none of those that are ``present`` leaves."""
     wanted = wanted_members(group)
     if len(candidates) <= wanted:
@@ -110,12 +134,22 @@ def choose_members(world: World, group: CarpGroup, candidates: Collection[str], 
     # A node that restarts keeps its rank. It loses it only when so many are away that the group has doubled.
     surplus = max(0, len(members) - min(2 * wanted, MAX_MEMBERS))
     master = group.status.master.node if group.status.master else ""
-    idle = [node for node in members if health[node] in (_Health.DEMOTED, _Health.DEAD) and node != master]
+    idle = [
+        node
+        for node in members
+        if health[node] in (_Health.DEMOTED, _Health.DEAD) and node != master
+    ]
     idle.sort(key=lambda node: (-health[node], node))
     return members.difference(idle[:surplus])
 
 
-def _fill(group: CarpGroup, health: Mapping[str, _Health], present: Iterable[str], wanted: int, balance: Balance) -> set[str]:
+def _fill(
+    group: CarpGroup,
+    health: Mapping[str, _Health],
+    present: Iterable[str],
+    wanted: int,
+    balance: Balance,
+) -> set[str]:
     """Add nodes until ``wanted`` members are healthy. If there are too few of those, the next best fill the places."""
     members = set(present)
     for worst in _Health:
@@ -134,7 +168,9 @@ def stand_ins(world: World, group: CarpGroup, held: Mapping[str, Mapping[str, An
 
     The former selector is unknown, so they have to match the present one, and be on the network where the group runs.
     """
-    if not held or group.unreadable:  # Nothing runs that a node could join, or no selector says which nodes may.
+    if (
+        not held or group.unreadable
+    ):  # Nothing runs that a node could join, or no selector says which nodes may.
         return set()
     if group.follows_pods:  # It has all nodes already, each with a check of its own.
         return set()
@@ -144,11 +180,16 @@ def stand_ins(world: World, group: CarpGroup, held: Mapping[str, Mapping[str, An
         return set()
     # One entry stands for all. We take that of the first node by name, so that every plan takes the same.
     place = place_of_entry(held[min(held)])
-    networks = networks_of(place, [carrier(place, world.carp_nodes[node].interfaces) for node in held])
+    networks = networks_of(
+        place, [carrier(place, world.carp_nodes[node].interfaces) for node in held]
+    )
     for node in working_nodes(world) - held.keys():
         interface = carrier(place, world.carp_nodes[node].interfaces)
         # A node with priority 0 never becomes master, so it could not stand in.
-        is_allowed = group.node_selector.matches(world.nodes[node].labels) and group.priorities.get(node) != 0
+        is_allowed = (
+            group.node_selector.matches(world.nodes[node].labels)
+            and group.priorities.get(node) != 0
+        )
         if interface and is_allowed and networks & networks_of(place, [interface]):
             health[node] = _health(world, group, node)
     members = _fill(group, health, held, _MASTER_AND_BACKUP, Balance())

@@ -11,7 +11,15 @@ from carp_operator.api.reasons import Reason
 from carp_protocol.config import Mode
 
 from .continuity import choose_members, stand_ins
-from .entries import Entry, demotion_of, entries_for, is_stamped, refresh_entry, with_addresses, with_members
+from .entries import (
+    Entry,
+    demotion_of,
+    entries_for,
+    is_stamped,
+    refresh_entry,
+    with_addresses,
+    with_members,
+)
 from .keys import next_ring, source_key
 from .membership import Membership
 from .networks import carrier, place_of_entry
@@ -62,9 +70,16 @@ def decide(
     # A node with a priority gets a place even if the group limits its members. Not so with priority 0, which never becomes master.
     named = [node for node, priority in priorities.items() if priority]
     chosen = choose_members(world, group, membership.nodes, [*known, *named], balance or Balance())
-    ranks = rank_members(group.name, chosen, priorities, before=known, waiting=membership.waiting, balance=balance)
+    ranks = rank_members(
+        group.name, chosen, priorities, before=known, waiting=membership.waiting, balance=balance
+    )
     members = {
-        node: Member(node=node, advskew=advskew, demotion=demotion_of(group, world.nodes.get(node)), interface=membership.nodes[node])
+        node: Member(
+            node=node,
+            advskew=advskew,
+            demotion=demotion_of(group, world.nodes.get(node)),
+            interface=membership.nodes[node],
+        )
         for node, advskew in ranks.items()
     }
     last_ring = before.ring if before else None
@@ -87,29 +102,51 @@ def decide(
     return Decision(None, members, entries, ring, stored)
 
 
-def _known_ranks(stored: Mapping[str, int], held: Mapping[str, Mapping[str, Any]], before: Decision | None) -> dict[str, int]:
+def _known_ranks(
+    stored: Mapping[str, int], held: Mapping[str, Mapping[str, Any]], before: Decision | None
+) -> dict[str, int]:
     """The ranks that the group has. Those that another operator has written count, and those that a person has are undone."""
     if before is None:
         return dict(stored)
     known = {node: member.advskew for node, member in before.members.items()}
-    news = {node: rank for node, rank in stored.items() if rank not in (known.get(node), before.stored.get(node))}
-    return {**stored, **known, **{node: rank for node, rank in news.items() if is_stamped(held[node])}}
+    news = {
+        node: rank
+        for node, rank in stored.items()
+        if rank not in (known.get(node), before.stored.get(node))
+    }
+    return {
+        **stored,
+        **known,
+        **{node: rank for node, rank in news.items() if is_stamped(held[node])},
+    }
 
 
 def carry_on(
-    world: World, group: CarpGroup, refusal: Refusal, membership: Membership, before: Decision | None, balance: Balance | None
+    world: World,
+    group: CarpGroup,
+    refusal: Refusal,
+    membership: Membership,
+    before: Decision | None,
+    balance: Balance | None,
 ) -> Decision:
     """For a group whose newest version is refused: what runs goes on as it is."""
     entries, members = {}, {}
     for node, entry in _running_entries(world, group).items():
         demotion = demotion_of(group, world.nodes[node])
         entries[node] = refresh_entry(entry, demotion, group.uid, world.rings.get(group.name))
-        members[node] = Member(node=node, advskew=entry.get("advskew", 0), demotion=demotion, interface=membership.nodes.get(node))
+        members[node] = Member(
+            node=node,
+            advskew=entry.get("advskew", 0),
+            demotion=demotion,
+            interface=membership.nodes.get(node),
+        )
     ranked = dict(sorted(members.items(), key=lambda item: (item[1].advskew, item[0])))
     if balance is not None:
         balance.note(group.name, *[*ranked, "", ""][:2])
     lost = before.ring if before and entries and refusal.reason is not Reason.SECRET_TAKEN else None
-    return Decision(refusal, ranked, entries, world.rings.get(group.name, lost) if entries else None)
+    return Decision(
+        refusal, ranked, entries, world.rings.get(group.name, lost) if entries else None
+    )
 
 
 def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str, Any]]:
@@ -117,14 +154,20 @@ def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str
     held = world.entries(group)
     if group.is_ours:
         # An address is missing here only if its Service is gone or its next group waits for it.
-        held = {node: rest for node, entry in held.items() if (rest := with_addresses(entry, group.addresses))}
+        held = {
+            node: rest
+            for node, entry in held.items()
+            if (rest := with_addresses(entry, group.addresses))
+        }
     joining = stand_ins(world, group, held) if group.name in world.rings else set()
     if not joining:
         return held
     place = place_of_entry(held[min(held)])
     priorities = {node: 255 - entry.get("advskew", 0) for node, entry in held.items()}
     members = {
-        node: Member(node=node, advskew=advskew, interface=carrier(place, world.carp_nodes[node].interfaces))
+        node: Member(
+            node=node, advskew=advskew, interface=carrier(place, world.carp_nodes[node].interfaces)
+        )
         for node, advskew in rank_members(group.name, [*held, *joining], priorities).items()
     }
     return with_members(replace(group, addresses=place.addresses), held, members, world.nodes)
@@ -132,7 +175,9 @@ def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str
 
 def _known_keys(world: World, group: str) -> frozenset[str]:
     """Names of keys that some node may still have."""
-    entries: list[Mapping[str, Any]] = [one.spec_groups[group] for one in world.carp_nodes.values() if group in one.spec_groups]
+    entries: list[Mapping[str, Any]] = [
+        one.spec_groups[group] for one in world.carp_nodes.values() if group in one.spec_groups
+    ]
     found: set[str] = set()
     for entry in entries:
         authentication = entry.get("authentication") or {}
@@ -142,5 +187,11 @@ def _known_keys(world: World, group: str) -> frozenset[str]:
 
 def _settled(world: World, group: str, entries: Mapping[str, Entry]) -> bool:
     """Whether every member runs exactly its entry, and no other node runs the group."""
-    reports = {name: one.groups[group] for name, one in world.carp_nodes.items() if name in world.nodes and group in one.groups}
-    return reports.keys() == entries.keys() and all(report.version == entries[name]["version"] for name, report in reports.items())
+    reports = {
+        name: one.groups[group]
+        for name, one in world.carp_nodes.items()
+        if name in world.nodes and group in one.groups
+    }
+    return reports.keys() == entries.keys() and all(
+        report.version == entries[name]["version"] for name, report in reports.items()
+    )

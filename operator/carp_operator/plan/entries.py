@@ -22,7 +22,13 @@ from types import MappingProxyType
 from typing import Any
 
 from carp_operator.api.group import CarpGroup, HandoverRequest, format_time, read_addresses
-from carp_operator.api.names import CORDON_DEMOTION, EXCLUDE_LABEL, EXCLUDED_DEMOTION, MAINTENANCE_DEMOTION, key_ring_name
+from carp_operator.api.names import (
+    CORDON_DEMOTION,
+    EXCLUDE_LABEL,
+    EXCLUDED_DEMOTION,
+    MAINTENANCE_DEMOTION,
+    key_ring_name,
+)
 from carp_operator.api.node import CarpNode, Interface, Node
 from carp_operator.api.old_spellings import entry_for_first_agent, entry_of_today
 from carp_operator.api.reasons import Reason
@@ -42,7 +48,9 @@ Entry = dict[str, Any]
 def refuse_invalid(group: CarpGroup) -> Refusal | None:
     """What a sidecar would say against the group; None if it would run it. The schema has said most of it before."""
     if group.unreadable:
-        return Refusal(Reason.UNREADABLE, f"{group.unreadable}; upgrade the operator, or change the group")
+        return Refusal(
+            Reason.UNREADABLE, f"{group.unreadable}; upgrade the operator, or change the group"
+        )
     if group.problems:
         return Refusal(Reason.INVALID, "; ".join(group.problems))
     return None
@@ -68,7 +76,12 @@ def entries_for(
     before: Mapping[str, Mapping[str, Any]] = MappingProxyType({}),
 ) -> dict[str, Entry]:
     """The entry of each member's CarpNode; ``before``: what stands there now."""
-    authentication: Entry = {"mode": group.mode.value, "secretName": key_ring_name(group.name), "owner": group.uid, "sign": ring.sign}
+    authentication: Entry = {
+        "mode": group.mode.value,
+        "secretName": key_ring_name(group.name),
+        "owner": group.uid,
+        "sign": ring.sign,
+    }
     if group.mode is Mode.COMPATIBLE:
         authentication["dialect"] = group.config.authentication.dialect.value
     if ring.accept:
@@ -86,7 +99,9 @@ def entries_for(
             entry["peers"] = {"mode": PeerMode.UNICAST.value, "addresses": peers[name]}
         digest = common
         if host := _endpoint_host(group, member.interface, nodes.get(name)):
-            entry["healthChecks"] = json.loads(json.dumps(entry["healthChecks"]).replace("$(NODE_IP)", host))
+            entry["healthChecks"] = json.loads(
+                json.dumps(entry["healthChecks"]).replace("$(NODE_IP)", host)
+            )
             digest = _common_digest(entry)
         entries[name] = _stamp(entry, digest)
     return entries
@@ -101,31 +116,55 @@ def _endpoint_host(group: CarpGroup, interface: Interface | None, node: Node | N
     if not group.follows_pods or node is None:
         return ""
     versions = {address.version for address in group.addresses}
-    fitting = [str(own) for own in read_addresses(node.addresses) if own.version in versions and own not in group.addresses]
+    fitting = [
+        str(own)
+        for own in read_addresses(node.addresses)
+        if own.version in versions and own not in group.addresses
+    ]
     return fitting[0] if fitting else source_address(group, interface, node)
 
 
 def _peers_of(
-    group: CarpGroup, members: Mapping[str, Member], nodes: Mapping[str, Node], before: Mapping[str, Mapping[str, Any]]
+    group: CarpGroup,
+    members: Mapping[str, Member],
+    nodes: Mapping[str, Node],
+    before: Mapping[str, Mapping[str, Any]],
 ) -> dict[str, list[str]]:
     """The addresses of the other members, by member. A peer stays on the list while its node reports no address."""
-    sources = {name: source_address(group, member.interface, nodes.get(name)) for name, member in members.items()}
-    known = {address for entry in before.values() for address in (entry.get("peers") or {}).get("addresses") or ()}
-    everybody = {source for source in sources.values() if source} | (set() if all(sources.values()) else known)
+    sources = {
+        name: source_address(group, member.interface, nodes.get(name))
+        for name, member in members.items()
+    }
+    known = {
+        address
+        for entry in before.values()
+        for address in (entry.get("peers") or {}).get("addresses") or ()
+    }
+    everybody = {source for source in sources.values() if source} | (
+        set() if all(sources.values()) else known
+    )
     return {name: sorted(everybody - {source}) for name, source in sources.items()}
 
 
 def source_address(group: CarpGroup, interface: Interface | None, node: Node | None) -> str:
     """The address from which a member's adverts come: its interface's own, of the family of the group's first address; empty if unknown."""
     version = group.addresses[0].version
-    own = [str(address.ip) for address in (interface.addresses if interface else ()) if address.version == version]
+    own = [
+        str(address.ip)
+        for address in (interface.addresses if interface else ())
+        if address.version == version
+    ]
     family = [
-        address for address in (node.addresses if node else ()) if (":" in address) == (version == 6) and address not in group.address_texts
+        address
+        for address in (node.addresses if node else ())
+        if (":" in address) == (version == 6) and address not in group.address_texts
     ]
     return next(iter([*own, *family]), "")
 
 
-def refresh_entry(entry: Mapping[str, Any], demotion: int, owner: str, ring: KeyRing | None) -> Entry:
+def refresh_entry(
+    entry: Mapping[str, Any], demotion: int, owner: str, ring: KeyRing | None
+) -> Entry:
     """An entry that runs on although its group's change was refused: only maintenance still reaches it.
 
     ``owner``: UID of the group, which the previous version did not write. ``ring``: the keys that there are.
@@ -135,25 +174,41 @@ def refresh_entry(entry: Mapping[str, Any], demotion: int, owner: str, ring: Key
         authentication["accept"] = [name for name in authentication["accept"] if name in ring.keys]
     entry = entry_of_today(entry) | {"authentication": authentication}
     if entry.get("demotion", 0) == demotion:
-        return {key: value for key, value in entry.items() if key != "handover"}  # another version may count versions otherwise
+        return {
+            key: value for key, value in entry.items() if key != "handover"
+        }  # another version may count versions otherwise
     return _stamp_again(entry, demotion)
 
 
-def with_addresses(entry: Mapping[str, Any], addresses: Container[object]) -> Mapping[str, Any] | None:
+def with_addresses(
+    entry: Mapping[str, Any], addresses: Container[object]
+) -> Mapping[str, Any] | None:
     """An entry that runs on with no other addresses than these; None if it has none of them."""
-    left = [text for text in entry["addresses"] if any(address in addresses for address in read_addresses([text]))]
+    left = [
+        text
+        for text in entry["addresses"]
+        if any(address in addresses for address in read_addresses([text]))
+    ]
     if left == entry["addresses"]:
         return entry
     return _stamp_again(entry_of_today(entry) | {"addresses": left}) if left else None
 
 
 def with_members(
-    group: CarpGroup, held: Mapping[str, Mapping[str, Any]], members: Mapping[str, Member], nodes: Mapping[str, Node]
+    group: CarpGroup,
+    held: Mapping[str, Mapping[str, Any]],
+    members: Mapping[str, Member],
+    nodes: Mapping[str, Node],
 ) -> dict[str, Mapping[str, Any]]:
     """The entries that run on, and copies of them for further members."""
     model = entry_of_today(held[min(held)])
-    entries = {name: held.get(name) or _stamp_again(model | {"advskew": member.advskew}) for name, member in members.items()}
-    if (model.get("peers") or {}).get("addresses") or (len(held) == 1 and group.peer_mode is PeerMode.UNICAST):
+    entries = {
+        name: held.get(name) or _stamp_again(model | {"advskew": member.advskew})
+        for name, member in members.items()
+    }
+    if (model.get("peers") or {}).get("addresses") or (
+        len(held) == 1 and group.peer_mode is PeerMode.UNICAST
+    ):
         for name, addresses in _peers_of(group, members, nodes, held).items():
             if addresses:
                 peers = {"mode": PeerMode.UNICAST.value, "addresses": addresses}
@@ -162,26 +217,36 @@ def with_members(
 
 
 def _stamp_again(entry: Mapping[str, Any], demotion: int = 0) -> Entry:
-    kept = {key: value for key, value in entry.items() if key not in {"version", "demotion", "handover"}}
+    kept = {
+        key: value for key, value in entry.items() if key not in {"version", "demotion", "handover"}
+    }
     return _stamp(kept | ({"demotion": demotion} if demotion else {}), _common_digest(kept))
 
 
 def _common_digest(entry: Mapping[str, Any]) -> str:
     """A digest of what is the same for every member."""
-    text = json.dumps({key: value for key, value in entry.items() if key not in _OWN}, sort_keys=True, separators=(",", ":"))
+    text = json.dumps(
+        {key: value for key, value in entry.items() if key not in _OWN},
+        sort_keys=True,
+        separators=(",", ":"),
+    )
     return hashlib.sha256(text.encode()).hexdigest()
 
 
 def _stamp(entry: Entry, common: str) -> Entry:
     """The entry with its version, which differs from that of every other entry."""
     own = f"{entry.get('advskew')} {entry.get('demotion', 0)} {(entry.get('peers') or {}).get('addresses')}"
-    return entry | {"version": hashlib.sha256(f"{common} {own}".encode()).hexdigest()[:_VERSION_LENGTH]}
+    return entry | {
+        "version": hashlib.sha256(f"{common} {own}".encode()).hexdigest()[:_VERSION_LENGTH]
+    }
 
 
 def is_stamped(entry: Mapping[str, Any]) -> bool:
     """Whether an operator of this version has written the entry as it stands."""
     entry = entry_of_today(entry)
-    kept = {key: value for key, value in entry.items() if key not in {"version", "demotion", "handover"}}
+    kept = {
+        key: value for key, value in entry.items() if key not in {"version", "demotion", "handover"}
+    }
     demotion = {"demotion": entry["demotion"]} if "demotion" in entry else {}
     return bool(_stamp(kept | demotion, _common_digest(kept))["version"] == entry.get("version"))
 
@@ -189,12 +254,17 @@ def is_stamped(entry: Mapping[str, Any]) -> bool:
 def with_handover(entry: Entry, request: HandoverRequest, to: str) -> Entry:
     """The entry with a one-shot; its version stays, because what should run is the same."""
     options = {name: value for name, value in (("to", to), ("force", request.force)) if value}
-    return entry | {"handover": {"id": request.id, "requestedAt": format_time(request.at), **options}}
+    return entry | {
+        "handover": {"id": request.id, "requestedAt": format_time(request.at), **options}
+    }
 
 
 def spelled_for(node: CarpNode | None, entries: Mapping[str, Entry]) -> Mapping[str, Entry]:
     """The entries as the node's agent reads them. A group that needs a later agent stays as it is there until the node has one."""
     if node is None or not node.has_first_agent:
         return entries
-    spelled = {name: entry_for_first_agent(entry) or node.spec_groups.get(name) for name, entry in entries.items()}
+    spelled = {
+        name: entry_for_first_agent(entry) or node.spec_groups.get(name)
+        for name, entry in entries.items()
+    }
     return {name: dict(entry) for name, entry in spelled.items() if entry}

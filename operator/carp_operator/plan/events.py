@@ -59,24 +59,36 @@ class Event:
 
     @property
     def name(self) -> str:
-        digest = hashlib.sha256(f"{self.uid}\0{self.reason}\0{self.note}\0{self.when}".encode()).hexdigest()
+        digest = hashlib.sha256(
+            f"{self.uid}\0{self.reason}\0{self.note}\0{self.when}".encode()
+        ).hexdigest()
         return f"{self.group}.{digest[:16]}"
 
 
-def tell_transitions(group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str = "") -> list[Event]:
+def tell_transitions(
+    group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str = ""
+) -> list[Event]:
     """What the new status says that the one before did not. ``outside``: the address of a master that is no node."""
     found = [_master_event(group, now, reports, outside)]
     before = _conditions(group.status.raw)
     after = _conditions(now)
-    found.append(_accepted_event(group, before.get(ConditionType.ACCEPTED), after[ConditionType.ACCEPTED]))
-    found.append(_split_event(group, before.get(ConditionType.SPLIT_BRAIN), after[ConditionType.SPLIT_BRAIN]))
+    found.append(
+        _accepted_event(group, before.get(ConditionType.ACCEPTED), after[ConditionType.ACCEPTED])
+    )
+    found.append(
+        _split_event(group, before.get(ConditionType.SPLIT_BRAIN), after[ConditionType.SPLIT_BRAIN])
+    )
     return [event for event in found if event]
 
 
-def tell_complaints(group: CarpGroup, before: Mapping[Complaint, str], now: Mapping[Complaint, str], time: str) -> list[Event]:
+def tell_complaints(
+    group: CarpGroup, before: Mapping[Complaint, str], now: Mapping[Complaint, str], time: str
+) -> list[Event]:
     """An Event for every complaint that was not there before."""
     return [
-        _event(group, _COMPLAINTS[key[0]], "Watch", note, key[1], when=time, warning=True) for key, note in now.items() if key not in before
+        _event(group, _COMPLAINTS[key[0]], "Watch", note, key[1], when=time, warning=True)
+        for key, note in now.items()
+        if key not in before
     ]
 
 
@@ -85,18 +97,35 @@ def tell_keys(group: CarpGroup, before: KeyRing | None, now: KeyRing) -> list[Ev
     place = f"Secret {key_ring_name(group.name)} in the operator's namespace"
     if before is None or before.owner != now.owner:
         source = f"is a copy of the one in Secret {group.secret}" if group.secret else "was made"
-        return [_event(group, EventReason.KEY_CREATED, "MakeKey", f"the key {source}; it is {now.sign} of {place}", "", when=now.owner)]
+        return [
+            _event(
+                group,
+                EventReason.KEY_CREATED,
+                "MakeKey",
+                f"the key {source}; it is {now.sign} of {place}",
+                "",
+                when=now.owner,
+            )
+        ]
     if gone := sorted(before.keys.keys() - now.keys.keys(), key=key_number):
         note = f"every member signs with {now.sign} of {place}; {', '.join(gone)} is not accepted any more"
         return [_event(group, EventReason.KEY_ROTATED, "RotateKey", note, "", when=now.owner)]
     return []
 
 
-def tell_handover(group: CarpGroup, before: Mapping[str, str], now: Mapping[str, str]) -> list[Event]:
+def tell_handover(
+    group: CarpGroup, before: Mapping[str, str], now: Mapping[str, str]
+) -> list[Event]:
     """An Event for every refusal of the handover that was asked for; refusals by node."""
     return [
         _event(
-            group, EventReason.HANDOVER_REFUSED, "HandOver", f"{node} did not hand over: {why}", node, when=group.handover.id, warning=True
+            group,
+            EventReason.HANDOVER_REFUSED,
+            "HandOver",
+            f"{node} did not hand over: {why}",
+            node,
+            when=group.handover.id,
+            warning=True,
         )
         for node, why in now.items()
         if group.handover and before.get(node) != why
@@ -107,7 +136,9 @@ def _conditions(status: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
     return {condition["type"]: condition for condition in status.get("conditions") or ()}
 
 
-def _master_event(group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str) -> Event | None:
+def _master_event(
+    group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str
+) -> Event | None:
     """The Event for a change of the master; None if it is the same as before."""
     before = group.status.master
     master = now.get("master") or {}
@@ -117,7 +148,9 @@ def _master_event(group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str
             return None
         if outside:  # This is the address of a master that is not a node, so the group has not lost its master.
             note = f"{outside}, a member that is no node of the cluster, has {now['summary']['addresses']}, after {before.node}"
-            return _event(group, EventReason.MASTER_ELECTED, "Elect", note, before.node, when=before.since)
+            return _event(
+                group, EventReason.MASTER_ELECTED, "Elect", note, before.node, when=before.since
+            )
         # The kernel of a parked master still serves the addresses while its sidecar is replaced, so clients have lost nothing.
         if before.node in reports and reports[before.node].parked:
             return None
@@ -126,34 +159,71 @@ def _master_event(group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str
         still_claims_it = before.node in reports and reports[before.node].state == "Master"
         if still_claims_it:
             note = f"it is unknown whether {before.node} is still master: its node is not ready or gone, and no other member is"
-        return _event(group, EventReason.MASTER_LOST, "Elect", note, before.node, when=before.since, warning=True)
+        return _event(
+            group,
+            EventReason.MASTER_LOST,
+            "Elect",
+            note,
+            before.node,
+            when=before.since,
+            warning=True,
+        )
     if before is not None and before.node == node:
         return None
     since = master.get("since", "")
     why = reports[node].reason if node in reports else ""
-    planned = why in _PLANNED and before is not None  # The Event of a handover needs a former master.
+    planned = (
+        why in _PLANNED and before is not None
+    )  # The Event of a handover needs a former master.
     reason = EventReason.HANDOVER if planned else EventReason.MASTER_ELECTED
-    because = {**_UNPLANNED, **_PLANNED}.get(why, why)  # A reason that this version does not know is shown as it is.
+    because = {**_UNPLANNED, **_PLANNED}.get(
+        why, why
+    )  # A reason that this version does not know is shown as it is.
     after = f", after {before.node}" if before else ""
     detail = f": {because}" if because else ""
-    return _event(group, reason, "Elect", f"{node} has {now['summary']['addresses']}{after}{detail}", node, when=since)
+    return _event(
+        group,
+        reason,
+        "Elect",
+        f"{node} has {now['summary']['addresses']}{after}{detail}",
+        node,
+        when=since,
+    )
 
 
-def _accepted_event(group: CarpGroup, before: Mapping[str, Any] | None, now: Mapping[str, Any]) -> Event | None:
+def _accepted_event(
+    group: CarpGroup, before: Mapping[str, Any] | None, now: Mapping[str, Any]
+) -> Event | None:
     if before and (before["status"], before["reason"]) == (now["status"], now["reason"]):
         return None
     when = _turn(group, before)
     if now["status"] == "False":
-        return _event(group, EventReason.NOT_ACCEPTED, "Accept", f"{now['reason']}: {now['message']}", "", when=when, warning=True)
-    return _event(group, EventReason.ACCEPTED, "Accept", now["message"], "", when=when) if before else None
+        return _event(
+            group,
+            EventReason.NOT_ACCEPTED,
+            "Accept",
+            f"{now['reason']}: {now['message']}",
+            "",
+            when=when,
+            warning=True,
+        )
+    return (
+        _event(group, EventReason.ACCEPTED, "Accept", now["message"], "", when=when)
+        if before
+        else None
+    )
 
 
-def _split_event(group: CarpGroup, before: Mapping[str, Any] | None, now: Mapping[str, Any]) -> Event | None:
+def _split_event(
+    group: CarpGroup, before: Mapping[str, Any] | None, now: Mapping[str, Any]
+) -> Event | None:
     was, is_now = before is not None and before["status"] == "True", now["status"] == "True"
     if was == is_now:
         return None
     reason = EventReason.SPLIT_BRAIN if is_now else EventReason.SPLIT_BRAIN_HEALED
-    return _event(group, reason, "Elect", now["message"], "", when=_turn(group, before), warning=is_now)
+    return _event(
+        group, reason, "Elect", now["message"], "", when=_turn(group, before), warning=is_now
+    )
 
 
 def _turn(group: CarpGroup, before: Mapping[str, Any] | None) -> str:
@@ -161,5 +231,23 @@ def _turn(group: CarpGroup, before: Mapping[str, Any] | None) -> str:
     return f"{group.generation} {before['lastTransitionTime'] if before else ''}"
 
 
-def _event(group: CarpGroup, reason: EventReason, action: str, note: str, node: str, *, when: str, warning: bool = False) -> Event:
-    return Event(group=group.name, uid=group.uid, reason=reason, action=action, note=note, node=node, when=when, warning=warning)
+def _event(
+    group: CarpGroup,
+    reason: EventReason,
+    action: str,
+    note: str,
+    node: str,
+    *,
+    when: str,
+    warning: bool = False,
+) -> Event:
+    return Event(
+        group=group.name,
+        uid=group.uid,
+        reason=reason,
+        action=action,
+        note=note,
+        node=node,
+        when=when,
+        warning=warning,
+    )

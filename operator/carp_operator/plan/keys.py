@@ -33,7 +33,9 @@ KEY_FIELDS = frozenset({"key", "password"})
 """Entries of a user's Secret that are ever looked at."""
 
 
-def source_key(group: CarpGroup, secrets: Mapping[str, Mapping[str, bytes]], ring: KeyRing | None = None) -> bytes | Refusal | None:
+def source_key(
+    group: CarpGroup, secrets: Mapping[str, Mapping[str, bytes]], ring: KeyRing | None = None
+) -> bytes | Refusal | None:
     """The key in the Secret that the user named, as a ring holds it; None if none is named, or why there can be no ring.
 
     ``ring``: the one that the group has.
@@ -61,7 +63,9 @@ def _key_in(secret: Mapping[str, bytes], group: CarpGroup) -> bytes | Refusal:
     fields = _FIELDS[group.mode]
     data = next((secret_bytes(secret[name]) for name in fields if name in secret), None)
     if data is None:
-        return Refusal(Reason.KEY_MISSING, f"Secret {group.secret} has no entry {' or '.join(fields)}; add it")
+        return Refusal(
+            Reason.KEY_MISSING, f"Secret {group.secret} has no entry {' or '.join(fields)}; add it"
+        )
     try:
         key = read_key(data, group.mode)
         if group.mode is Mode.COMPATIBLE:
@@ -70,7 +74,10 @@ def _key_in(secret: Mapping[str, bytes], group: CarpGroup) -> bytes | Refusal:
         # ``read_key`` has one error for all faults, but a password that is too long has a reason of its own.
         password = data.split(b"\n", 1)[0].strip(b"\r")
         too_long = group.mode is Mode.COMPATIBLE and len(password) > PASSWORD_LENGTH
-        return Refusal(Reason.KEY_TOO_LONG if too_long else Reason.KEY_INVALID, f"Secret {group.secret}: {error}")
+        return Refusal(
+            Reason.KEY_TOO_LONG if too_long else Reason.KEY_INVALID,
+            f"Secret {group.secret}: {error}",
+        )
     return key.hex().encode() if group.mode is Mode.STRICT else key
 
 
@@ -81,11 +88,19 @@ def _check_text(password: bytes) -> None:
     except UnicodeDecodeError:
         printable = False
     if not printable:
-        raise ValueError("the password is not UTF-8 text without NUL; choose another one, or use Strict mode")
+        raise ValueError(
+            "the password is not UTF-8 text without NUL; choose another one, or use Strict mode"
+        )
 
 
 def next_ring(
-    group: CarpGroup, ring: KeyRing | None, source: bytes | None, *, known: frozenset[str], settled: bool, make: Callable[[], bytes]
+    group: CarpGroup,
+    ring: KeyRing | None,
+    source: bytes | None,
+    *,
+    known: frozenset[str],
+    settled: bool,
+    make: Callable[[], bytes],
 ) -> KeyRing | None:
     """The ring after one step; None when there is nothing to do.
 
@@ -94,7 +109,9 @@ def next_ring(
     """
     if ring is None or not ring.is_usable or ring.owner != group.uid:
         name = _new_name(known | (ring.keys.keys() if ring else frozenset()))
-        return KeyRing(sign=name, keys={name: source or make()}, rotated_for=group.rotate_key, owner=group.uid)
+        return KeyRing(
+            sign=name, keys={name: source or make()}, rotated_for=group.rotate_key, owner=group.uid
+        )
     if len(ring.keys) == 1:
         return _begin(group, ring, source, known, make)
     if not settled:
@@ -104,7 +121,13 @@ def next_ring(
     return replace(ring, keys={ring.sign: ring.keys[ring.sign]})
 
 
-def _begin(group: CarpGroup, ring: KeyRing, source: bytes | None, known: frozenset[str], make: Callable[[], bytes]) -> KeyRing | None:
+def _begin(
+    group: CarpGroup,
+    ring: KeyRing,
+    source: bytes | None,
+    known: frozenset[str],
+    make: Callable[[], bytes],
+) -> KeyRing | None:
     asked = group.rotate_key != ring.rotated_for and bool(group.rotate_key)
     changed = source is not None and source != ring.keys[ring.sign]
     if not changed and (source is not None or not asked):
@@ -127,7 +150,11 @@ class NodeKeys:
     @property
     def version(self) -> str:
         """Says nothing about the keys themselves. Empty if there are none."""
-        parts = [self.public_key, *sorted(self.rings), *(f"{owner}/{name}" for owner, name in sorted(self.keys))]
+        parts = [
+            self.public_key,
+            *sorted(self.rings),
+            *(f"{owner}/{name}" for owner, name in sorted(self.keys)),
+        ]
         return hashlib.sha256(" ".join(parts).encode()).hexdigest()[:16] if self.keys else ""
 
 
@@ -140,7 +167,10 @@ def keys_for(world: World, node: str, entries: Iterable[Mapping[str, Any]]) -> N
     for entry in entries:
         ring, authentication = world.rings.get(entry["name"]), entry["authentication"]
         if ring is not None and ring.owner == authentication.get("owner"):
-            for name in {authentication["sign"], *authentication.get("accept", ())} & ring.keys.keys():
+            for name in {
+                authentication["sign"],
+                *authentication.get("accept", ()),
+            } & ring.keys.keys():
                 found[ring.owner, name] = ring.keys[name]
                 rings.add(f"{ring.owner}@{ring.version}")
     return NodeKeys(carp_node.public_key, found, frozenset(rings))

@@ -33,13 +33,23 @@ def choose_pods(
     ``unready_services`` have ``publishNotReadyAddresses``, so a mark leaves the names of their pods in DNS.
     """
     # kubecarp's own pods stay ready, because a DaemonSet that is being upgraded would replace one that is not, out of turn.
-    candidates = {pod.uid: pod for pod in pods if pod.is_ready and not pod.opts_out and not pod.is_ours}
+    candidates = {
+        pod.uid: pod for pod in pods if pod.is_ready and not pod.opts_out and not pod.is_ours
+    }
     here = [endpoint for endpoint in endpoints if endpoint.pod_uid in candidates]
-    served_elsewhere = {endpoint.port for endpoint in endpoints if _is_elsewhere(endpoint, candidates, living_hosts)}
+    served_elsewhere = {
+        endpoint.port for endpoint in endpoints if _is_elsewhere(endpoint, candidates, living_hosts)
+    }
     in_services = {endpoint.pod_uid for endpoint in here}
-    at_risk = [endpoint for endpoint in here if not _is_lasting_name(endpoint.port, unready_services)]
+    at_risk = [
+        endpoint for endpoint in here if not _is_lasting_name(endpoint.port, unready_services)
+    ]
     needed = {endpoint.pod_uid for endpoint in at_risk if endpoint.port not in served_elsewhere}
-    needed |= {endpoint.pod_uid for endpoint in here if (endpoint.port.namespace, endpoint.port.service) in local_services}
+    needed |= {
+        endpoint.pod_uid
+        for endpoint in here
+        if (endpoint.port.namespace, endpoint.port.service) in local_services
+    }
     return Choice(
         to_mark=[candidates[uid] for uid in sorted(in_services - needed)],
         needed=[candidates[uid] for uid in sorted(needed)],
@@ -50,7 +60,9 @@ def _is_lasting_name(port: ServicePort, unready_services: Collection[tuple[str, 
     return bool(port.hostname) and (port.namespace, port.service) in unready_services
 
 
-def _is_elsewhere(endpoint: Endpoint, pods_here: Collection[str], living_hosts: Collection[str]) -> bool:
+def _is_elsewhere(
+    endpoint: Endpoint, pods_here: Collection[str], living_hosts: Collection[str]
+) -> bool:
     if endpoint.host:
         return endpoint.host in living_hosts
     return endpoint.pod_uid not in pods_here
@@ -62,4 +74,13 @@ def tell_marks(verdict: Verdict, node_uid: str, marked: int, needed: int) -> Eve
     if needed:
         note += f"; {needed} {'stays' if needed == 1 else 'stay'} ready, because some clients have no other pod"
     reason = EventReason.PODS_MARKED
-    return Event(kind="Node", group=verdict.host, uid=node_uid, reason=reason, action="Mark", note=note, when=verdict.since, warning=True)
+    return Event(
+        kind="Node",
+        group=verdict.host,
+        uid=node_uid,
+        reason=reason,
+        action="Mark",
+        note=note,
+        when=verdict.since,
+        warning=True,
+    )

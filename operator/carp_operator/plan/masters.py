@@ -71,7 +71,11 @@ class Masters:
 
 def recall_claims(status: GroupStatus) -> Claims:
     """What an operator before this one knew, as far as it is in the status."""
-    masters = {member["node"] for member in status.raw.get("members") or () if member.get("state") == "Master"}
+    masters = {
+        member["node"]
+        for member in status.raw.get("members") or ()
+        if member.get("state") == "Master"
+    }
     masters |= {status.master.node} if status.master else set()
     split = find_condition(status.raw, ConditionType.SPLIT_BRAIN).get("status") == "True"
     return Claims(masters=tuple(masters), answered=frozenset(masters if split else ()))
@@ -105,24 +109,45 @@ def find_masters(
     return _decide_by_roll_call(claims, nodes, carp_nodes, now)
 
 
-def _decide_by_roll_call(claims: Claims, nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], now: float) -> Masters:
+def _decide_by_roll_call(
+    claims: Claims, nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], now: float
+) -> Masters:
     """Several nodes have claimed to be master for too long. Ask them, and judge by the answers so far."""
     newest = claims.masters[0]
     # A roll call is written into the CarpNode, and the operator writes none whose Node is gone.
     reachable = [name for name in claims.masters if name in carp_nodes and name in nodes]
     claims = _call(claims, {name: carp_nodes[name] for name in reachable}, now)
     # A call is raised again in every plan until the CarpNode shows it, because writing may fail.
-    roll_calls = {name: call for name, (call, _) in claims.calls.items() if carp_nodes[name].roll_call < call}
-    waits_s = {name: called_at + ANSWER_S - now for name, (_, called_at) in claims.calls.items() if name not in claims.answered}
+    roll_calls = {
+        name: call for name, (call, _) in claims.calls.items() if carp_nodes[name].roll_call < call
+    }
+    waits_s = {
+        name: called_at + ANSWER_S - now
+        for name, (_, called_at) in claims.calls.items()
+        if name not in claims.answered
+    }
     newest_may_still_answer = waits_s.get(newest, 0.0) > 0
     if newest_may_still_answer:
-        return Masters(node=newest, roll_calls=roll_calls, again_in_s=waits_s[newest], claims=claims)
+        return Masters(
+            node=newest, roll_calls=roll_calls, again_in_s=waits_s[newest], claims=claims
+        )
     proven = [name for name in claims.masters if name in claims.answered]
-    master = proven[0] if proven else newest  # If no node answers, the newest claim is still the best guess.
+    master = (
+        proven[0] if proven else newest
+    )  # If no node answers, the newest claim is still the best guess.
     rivals = tuple(sorted(name for name in proven if name != master))
-    unresponsive = tuple(sorted(name for name, wait_s in waits_s.items() if wait_s <= 0 and name != master))
+    unresponsive = tuple(
+        sorted(name for name, wait_s in waits_s.items() if wait_s <= 0 and name != master)
+    )
     again_in_s = min((wait_s for wait_s in waits_s.values() if wait_s > 0), default=None)
-    return Masters(node=master, rivals=rivals, unresponsive=unresponsive, roll_calls=roll_calls, again_in_s=again_in_s, claims=claims)
+    return Masters(
+        node=master,
+        rivals=rivals,
+        unresponsive=unresponsive,
+        roll_calls=roll_calls,
+        again_in_s=again_in_s,
+        claims=claims,
+    )
 
 
 def _update(
@@ -134,7 +159,9 @@ def _update(
     now: float,
 ) -> Claims:
     """The claims as the reports are now. One that is new makes it a new question, which everybody has to answer."""
-    master_since = {name: report.since for name, report in reports.items() if report.state == "Master"}
+    master_since = {
+        name: report.since for name, report in reports.items() if report.state == "Master"
+    }
     # Known claims keep their order, and new ones go before them. So the clocks of the nodes order only the new ones.
     known = [(name, since) for name, since in before.said if master_since.get(name) == since]
     new = sorted(master_since.items() - set(known), key=_latest_first)
@@ -146,12 +173,25 @@ def _update(
         return Claims(said=said, masters=masters, changed_at=now)
     # No remembered time may lie in the future. Otherwise a clock that is set back would prolong the waits.
     changed_at = min(before.changed_at, now)
-    calls = {name: (call, min(called_at, now)) for name, (call, called_at) in before.calls.items() if name in masters}
+    calls = {
+        name: (call, min(called_at, now))
+        for name, (call, called_at) in before.calls.items()
+        if name in masters
+    }
     if before.masters and not masters:
         # After a master that has stepped down, the report of its successor is on its way. We do not wait after one that is gone.
-        stepped_down = any(name in reports and reports[name].state in _STEPPED_DOWN and _alive(name, nodes) for name in before.masters)
+        stepped_down = any(
+            name in reports and reports[name].state in _STEPPED_DOWN and _alive(name, nodes)
+            for name in before.masters
+        )
         changed_at = now if stepped_down else _LONG_AGO
-    return Claims(said=said, masters=masters, changed_at=changed_at, calls=calls, answered=before.answered.intersection(masters))
+    return Claims(
+        said=said,
+        masters=masters,
+        changed_at=changed_at,
+        calls=calls,
+        answered=before.answered.intersection(masters),
+    )
 
 
 def _latest_first(claim: tuple[str, str]) -> tuple[float, str]:
@@ -159,9 +199,18 @@ def _latest_first(claim: tuple[str, str]) -> tuple[float, str]:
     return -(parse_time(since) or 0.0), name
 
 
-def _credible(claimants: list[str], nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], heard: set[str]) -> tuple[str, ...]:
+def _credible(
+    claimants: list[str],
+    nodes: Mapping[str, Node],
+    carp_nodes: Mapping[str, CarpNode],
+    heard: set[str],
+) -> tuple[str, ...]:
     """Those whose node is ready, or whose adverts a live member receives."""
-    credible = tuple(name for name in claimants if _alive(name, nodes) or heard & _sources(name, nodes, carp_nodes))
+    credible = tuple(
+        name
+        for name in claimants
+        if _alive(name, nodes) or heard & _sources(name, nodes, carp_nodes)
+    )
     # IPv6 adverts come from link-local addresses, which no report lists: so the node that claims it counts.
     if not credible and any(source.startswith(_LINK_LOCAL) for source in heard):
         return tuple(claimants)
@@ -177,13 +226,17 @@ def _call(claims: Claims, carp_nodes: Mapping[str, CarpNode], now: float) -> Cla
     answered = {
         name
         for name, (call, _) in calls.items()
-        if name in carp_nodes and carp_nodes[name].roll_call >= call and carp_nodes[name].observed_generation == carp_nodes[name].generation
+        if name in carp_nodes
+        and carp_nodes[name].roll_call >= call
+        and carp_nodes[name].observed_generation == carp_nodes[name].generation
     }
     # Every change of a CarpNode is another question, so who has answered once need not do it again.
     return replace(claims, calls=calls, answered=claims.answered | answered)
 
 
-def _stranger(heard: set[str], nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]) -> str:
+def _stranger(
+    heard: set[str], nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]
+) -> str:
     """An address that is heard and belongs to no node."""
     unknown = {source for source in heard if not source.startswith(_LINK_LOCAL)}
     for name in nodes.keys() | carp_nodes.keys() if unknown else ():

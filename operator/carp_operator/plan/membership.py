@@ -19,7 +19,10 @@ from carp_operator.api.reasons import Reason
 from .networks import carrier, need_of_node_address, place_of, place_of_entry
 from .world import Refusal, World
 
-_NOT_SELECTED, _NOT_REPORTING = "not selected by nodeSelector", "without an agent that reports (does the DaemonSet run there?)"
+_NOT_SELECTED, _NOT_REPORTING = (
+    "not selected by nodeSelector",
+    "without an agent that reports (does the DaemonSet run there?)",
+)
 _UNREADABLE = "where the group did not run when it became unreadable"
 
 
@@ -40,7 +43,9 @@ class Membership:
         if self.nodes:
             return None
         reasons = sorted(self.refused.values())
-        counted = "; ".join(f"{_count(reasons.count(reason))} {reason}" for reason in sorted(set(reasons)))
+        counted = "; ".join(
+            f"{_count(reasons.count(reason))} {reason}" for reason in sorted(set(reasons))
+        )
         without_interface = reasons and not {_NOT_SELECTED, _NOT_REPORTING}.issuperset(reasons)
         reason = Reason.INTERFACE_NOT_FOUND if without_interface else Reason.NO_ELIGIBLE_NODE
         return Refusal(reason, f"no node can be a member: {counted or 'the cluster has no nodes'}")
@@ -76,7 +81,11 @@ def _judge(group: CarpGroup, world: World, name: str) -> Interface | str | None:
     carp_node = world.carp_nodes.get(name)
     entry = world.entry(group, name)
     if group.unreadable:  # Its selector and its interface are unknown, so it stays where it runs.
-        return carrier(place_of_entry(entry), carp_node.interfaces) if carp_node and entry else _UNREADABLE
+        return (
+            carrier(place_of_entry(entry), carp_node.interfaces)
+            if carp_node and entry
+            else _UNREADABLE
+        )
     if not group.node_selector.matches(world.nodes[name].labels):
         return _NOT_SELECTED
     if carp_node:
@@ -87,7 +96,11 @@ def _judge(group: CarpGroup, world: World, name: str) -> Interface | str | None:
         if bare := carrier(replace(place, has_routes=True), carp_node.interfaces):
             # A member that has lost its address may get it back. But a change must not take the routes from one that depends on them.
             has_lost_address = runs_here(group, entry) and "network" not in (entry or ())
-            return None if has_lost_address else f"without an address on {bare.name}, so {need_of_node_address(group)}"
+            return (
+                None
+                if has_lost_address
+                else f"without an address on {bare.name}, so {need_of_node_address(group)}"
+            )
     if runs_here(group, entry):
         return None  # It stays a member, because its interface or its report may be missing only for a while.
     return _wanted(group) if carp_node and carp_node.reported else _NOT_REPORTING

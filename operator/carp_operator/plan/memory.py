@@ -100,7 +100,13 @@ class Memory:
 
         def place(name: str) -> tuple[object, ...]:
             claim = self.groups[name].claim
-            return self._leader(claim.group) != name, claim.running.vhid is None, claim.group.created, claim.group.uid, name
+            return (
+                self._leader(claim.group) != name,
+                claim.running.vhid is None,
+                claim.group.created,
+                claim.group.uid,
+                name,
+            )
 
         return sorted(names, key=place)
 
@@ -108,7 +114,11 @@ class Memory:
         """The oldest accepted group of a sync group, which may be the group itself."""
         if not group.config.sync_group:
             return group.name
-        claims = [known.claim.group for known in self.groups.values() if not isinstance(known.outcome, Refusal)]
+        claims = [
+            known.claim.group
+            for known in self.groups.values()
+            if not isinstance(known.outcome, Refusal)
+        ]
         tied = [one for one in claims if one.config.sync_group == group.config.sync_group]
         return min(tied, key=lambda one: (one.created, one.uid), default=group).name
 
@@ -120,7 +130,15 @@ class Memory:
     def in_sync_with(self, names: Iterable[str]) -> set[str]:
         """All groups of the sync groups that these are in."""
         synced = {self.groups[name].claim.group.config.sync_group for name in names} - {""}
-        return {name for name, known in self.groups.items() if known.claim.group.config.sync_group in synced} if synced else set()
+        return (
+            {
+                name
+                for name, known in self.groups.items()
+                if known.claim.group.config.sync_group in synced
+            }
+            if synced
+            else set()
+        )
 
     # ---- which groups a change concerns -----------------------------------------------------------------------
 
@@ -130,7 +148,8 @@ class Memory:
         return {
             name
             for name, claim in claims.items()
-            if claim.running.addresses - claim.group.address_texts or claim.running.networks - claim.networks
+            if claim.running.addresses - claim.group.address_texts
+            or claim.running.networks - claim.networks
         }
 
     def need_status(self, world: World, changes: Changes) -> set[str]:
@@ -139,7 +158,10 @@ class Memory:
         for name, known in self.groups.items():
             if known.unconfirmed or name in changes.statuses:
                 ring = known.decision.ring if known.decision else None
-                known.unconfirmed = lacks_status(world, name, known.status) or ring not in (None, world.rings.get(name))
+                known.unconfirmed = lacks_status(world, name, known.status) or ring not in (
+                    None,
+                    world.rings.get(name),
+                )
             if known.unconfirmed or known.has_deadline:
                 found.add(name)
         return found
@@ -147,8 +169,15 @@ class Memory:
     def may_take_next_step(self, world: World, group: CarpGroup) -> bool:
         """Whether a report may let a handover or a key rotation go on."""
         known, held = self.groups[group.name], world.rings.get(group.name)
-        ring, rotating = (known.decision.ring, known.decision.rotating) if known.decision else (None, False)
-        return group.handover is not None or known.has_next_key_step or rotating or ring not in (None, held)
+        ring, rotating = (
+            (known.decision.ring, known.decision.rotating) if known.decision else (None, False)
+        )
+        return (
+            group.handover is not None
+            or known.has_next_key_step
+            or rotating
+            or ring not in (None, held)
+        )
 
     def ranked_by_others(self, world: World, written: Iterable[str]) -> set[str]:
         """Groups with other ranks in these CarpNodes than were decided: another operator acts too, or a person edited a CarpNode."""

@@ -30,13 +30,21 @@ class Place:
 
 def place_of(group: CarpGroup) -> Place:
     subnets = tuple(map(str, group.config.network.subnets))
-    return Place(group.interface, group.interface_pattern, group.addresses, not need_of_node_address(group), subnets)
+    return Place(
+        group.interface,
+        group.interface_pattern,
+        group.addresses,
+        not need_of_node_address(group),
+        subnets,
+    )
 
 
 def need_of_node_address(group: CarpGroup) -> str:
     """Why the group cannot use an interface without an address, as a phrase with the remedy; empty if it can."""
     network = group.config.network
-    if not network or not all(network.serves(address) or address.is_link_local for address in group.addresses):
+    if not network or not all(
+        network.serves(address) or address.is_link_local for address in group.addresses
+    ):
         return "clients would get no answer (write the subnet of each address into network.subnets, and its router into network.routes)"
     if group.peer_mode is PeerMode.UNICAST:
         return "unicast adverts would not arrive (set peers.mode to Multicast)"
@@ -46,17 +54,34 @@ def need_of_node_address(group: CarpGroup) -> str:
 def place_of_entry(entry: Mapping[str, Any]) -> Place:
     """Where an entry of a CarpNode runs."""
     subnets = tuple((entry.get("network") or {}).get("subnets") or ())
-    return Place(entry.get("interface"), entry.get("interfacePattern"), read_addresses(entry["addresses"]), "network" in entry, subnets)
+    return Place(
+        entry.get("interface"),
+        entry.get("interfacePattern"),
+        read_addresses(entry["addresses"]),
+        "network" in entry,
+        subnets,
+    )
 
 
 def carrier(place: Place, interfaces: Sequence[Interface]) -> Interface | None:
     """The interface that a sidecar takes, by the same rule as its own; ``interfaces`` by name."""
     if place.interface:
-        return next((one for one in interfaces if one.name == place.interface and (one.addresses or place.has_routes)), None)
+        return next(
+            (
+                one
+                for one in interfaces
+                if one.name == place.interface and (one.addresses or place.has_routes)
+            ),
+            None,
+        )
     if place.pattern:
         if pattern_problem(place.pattern):
             return None  # it would be refused, and searching it could take minutes
-        interfaces = [one for one in interfaces if re.search(place.pattern, one.name) and (one.addresses or place.has_routes)]
+        interfaces = [
+            one
+            for one in interfaces
+            if re.search(place.pattern, one.name) and (one.addresses or place.has_routes)
+        ]
     if not place.addresses:
         return None
     # The narrowest subnet that holds the first address wins. A pattern needs no such subnet, and then its first match is taken.
@@ -73,7 +98,9 @@ def carrier(place: Place, interfaces: Sequence[Interface]) -> Interface | None:
 
 def networks_of(place: Place, interfaces: Iterable[Interface | None]) -> frozenset[str]:
     """Names of its broadcast domains: the subnets of its members' interfaces; or the place itself while no member has reported any."""
-    reported = frozenset[str]().union(*(one.networks or {f"interface {one.name}", *place.subnets} for one in interfaces if one))
+    reported = frozenset[str]().union(
+        *(one.networks or {f"interface {one.name}", *place.subnets} for one in interfaces if one)
+    )
     if reported:
         return reported
     first = "".join(map(str, place.addresses[:1]))

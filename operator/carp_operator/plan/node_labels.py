@@ -10,7 +10,9 @@ from carp_operator.api.names import address_label
 from carp_operator.api.node import Node
 
 
-def label_changes(groups: Iterable[CarpGroup], nodes: Iterable[Node]) -> list[tuple[str, dict[str, str | None]]]:
+def label_changes(
+    groups: Iterable[CarpGroup], nodes: Iterable[Node]
+) -> list[tuple[str, dict[str, str | None]]]:
     """A merge patch for the labels of each Node that needs one. Removals come first, so that no label is on two nodes."""
     wanted: defaultdict[str, set[str]] = defaultdict(set)
     for group in groups:
@@ -21,6 +23,8 @@ def label_changes(groups: Iterable[CarpGroup], nodes: Iterable[Node]) -> list[tu
     for node in nodes:
         if stale := node.address_labels.keys() - wanted[node.name]:
             removals.append((node.name, dict.fromkeys(stale)))
-        if missing := [label for label in wanted[node.name] if node.address_labels.get(label) != "true"]:
+        if missing := [
+            label for label in wanted[node.name] if node.address_labels.get(label) != "true"
+        ]:
             additions.append((node.name, dict.fromkeys(missing, "true")))
     return removals + additions

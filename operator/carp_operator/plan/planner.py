@@ -10,7 +10,13 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from carp_operator.api.group import HANDOVER_LIFE_S, CarpGroup, HandoverRequest, format_time, read_addresses
+from carp_operator.api.group import (
+    HANDOVER_LIFE_S,
+    CarpGroup,
+    HandoverRequest,
+    format_time,
+    read_addresses,
+)
 from carp_operator.api.node import GroupReport
 from carp_protocol.config import Mode
 
@@ -108,11 +114,17 @@ class Planner:
 
         # 3. What should each member run: with which rank, and which keys?
         reported = memory.need_status(world, changes)
-        may_go_on = {name for name in reported if memory.may_take_next_step(world, world.groups[name])}
-        undecided = claiming | allocated | may_go_on | memory.ranked_by_others(world, changes.written)
+        may_go_on = {
+            name for name in reported if memory.may_take_next_step(world, world.groups[name])
+        }
+        undecided = (
+            claiming | allocated | may_go_on | memory.ranked_by_others(world, changes.written)
+        )
         # Some groups take further nodes when members fail, so a report can change who is a member.
         undecided |= {name for name in reported if memory.groups[name].depends_on_health}
-        undecided |= memory.in_sync_with(undecided)  # The groups of a sync group have the same ranks.
+        undecided |= memory.in_sync_with(
+            undecided
+        )  # The groups of a sync group have the same ranks.
         for name in memory.in_order(undecided):
             self._decide(world, name, draft)
 
@@ -142,17 +154,27 @@ class Planner:
 
     def _update_claims(self, world: World, changes: Changes) -> set[str]:
         """Look at each group whose spec or whose nodes changed. Returns their names."""
-        claiming = (changes.groups & world.groups.keys()) | (world.groups.keys() - self._memory.groups.keys())
+        claiming = (changes.groups & world.groups.keys()) | (
+            world.groups.keys() - self._memory.groups.keys()
+        )
         for name in claiming:
             self._update_group(world, world.groups[name], select_members(world.groups[name], world))
         working = working_nodes(world)
         links_down = {name: carp_node.links_down for name, carp_node in world.carp_nodes.items()}
-        nodes_changed = bool(changes.nodes) or (working, links_down) != (self._memory.working, self._memory.links_down)
+        nodes_changed = bool(changes.nodes) or (working, links_down) != (
+            self._memory.working,
+            self._memory.links_down,
+        )
         self._memory.working, self._memory.links_down = working, links_down
         for name in self._memory.groups.keys() - claiming if nodes_changed else ():
             known = self._memory.groups[name]
             touched = known.membership.judge(world.groups[name], world, changes.nodes)
-            if touched or known.depends_on_health or not known.membership.nodes or not known.entries.keys().isdisjoint(changes.nodes):
+            if (
+                touched
+                or known.depends_on_health
+                or not known.membership.nodes
+                or not known.entries.keys().isdisjoint(changes.nodes)
+            ):
                 claiming.add(name)
                 self._update_group(world, world.groups[name], known.membership)
         return claiming
@@ -173,7 +195,9 @@ class Planner:
         invalid = known.invalid if known and known.claim.group is group else refuse_invalid(group)
         place = place_of(group)
         # Without a member: where it would be, so that its VHID is there when a member comes back.
-        interfaces = membership.nodes.values() or [carrier(place, one.interfaces) for one in world.carp_nodes.values()]
+        interfaces = membership.nodes.values() or [
+            carrier(place, one.interfaces) for one in world.carp_nodes.values()
+        ]
         networks = networks_of(place, interfaces)
         claim = Claim(group, networks, _running(world, group, membership, networks))
         if known is None:
@@ -182,14 +206,24 @@ class Planner:
             known.membership, known.claim, known.invalid = membership, claim, invalid
         source = source_key(group, world.secrets, world.rings.get(group.name))
         objection = invalid or objection_to(world, group, membership)
-        self._memory.groups[group.name].objection = objection or (source if isinstance(source, Refusal) else None)
+        self._memory.groups[group.name].objection = objection or (
+            source if isinstance(source, Refusal) else None
+        )
 
     def _allocate(self, world: World) -> set[str]:
         """Returns the groups that get another VHID than before, or another refusal."""
-        refused = {name: known.objection for name, known in self._memory.groups.items() if known.objection}
+        refused = {
+            name: known.objection for name, known in self._memory.groups.items() if known.objection
+        }
         own = {address: node.name for node in world.nodes.values() for address in node.addresses}
-        outcomes = allocate((known.claim for known in self._memory.groups.values()), own, supply_of(world), refused)
-        changed = {name for name, outcome in outcomes.items() if self._memory.groups[name].outcome != outcome}
+        outcomes = allocate(
+            (known.claim for known in self._memory.groups.values()), own, supply_of(world), refused
+        )
+        changed = {
+            name
+            for name, outcome in outcomes.items()
+            if self._memory.groups[name].outcome != outcome
+        }
         for name in changed:
             self._memory.groups[name].outcome = outcomes[name]
         return changed
@@ -200,11 +234,20 @@ class Planner:
         group, known = world.groups[name], self._memory.groups[name]
         if isinstance(known.outcome, int):
             decision = decide(
-                world, group, known.outcome, known.membership, known.decision, self._make_key, self._balance, self._memory.leader_of(group)
+                world,
+                group,
+                known.outcome,
+                known.membership,
+                known.decision,
+                self._make_key,
+                self._balance,
+                self._memory.leader_of(group),
             )
         else:
             assert known.outcome is not None
-            decision = carry_on(world, group, known.outcome, known.membership, known.decision, self._balance)
+            decision = carry_on(
+                world, group, known.outcome, known.membership, known.decision, self._balance
+            )
         held = world.rings.get(name)
         known.has_next_key_step = held is not None and decision.ring not in (None, held)
         if decision.ring is not None and decision.ring != held:
@@ -230,8 +273,12 @@ class Planner:
         known = self._memory.groups[name]
         assert known.decision is not None
         time = format_time(draft.now)
-        reports = {node: one.groups[name] for node, one in world.carp_nodes.items() if name in one.groups}
-        claims_before = known.masters or recall_claims(group.status)  # An operator that has just started has only the status.
+        reports = {
+            node: one.groups[name] for node, one in world.carp_nodes.items() if name in one.groups
+        }
+        claims_before = known.masters or recall_claims(
+            group.status
+        )  # An operator that has just started has only the status.
         masters = find_masters(reports, world.nodes, world.carp_nodes, draft.now, claims_before)
         known.masters = masters.claims
         given = StatusInput(
@@ -241,14 +288,22 @@ class Planner:
             masters=masters,
             nodes=world.nodes,
             carp_nodes=world.carp_nodes,
-            altered={node: altered[name] for node, altered in world.altered_entries.items() if name in altered},
+            altered={
+                node: altered[name]
+                for node, altered in world.altered_entries.items()
+                if name in altered
+            },
         )
         lasting_outages = known.patience.lasting(outages_of(given), group, draft.now)
         status = build_status(given, time, lasting_outages)
         known.status = status
-        known.unconfirmed = True  # The next plan checks whether the API server has it, because writing may fail.
+        known.unconfirmed = (
+            True  # The next plan checks whether the API server has it, because writing may fail.
+        )
         # The old master may report before the new one. A status written in between would show an ordinary handover as a lost master.
-        awaits_successor = masters.changing and group.status.master is not None and bool(known.decision.members)
+        awaits_successor = (
+            masters.changing and group.status.master is not None and bool(known.decision.members)
+        )
         if lacks_status(world, name, status) and not awaits_successor:
             draft.statuses.append((name, status))
             draft.events += tell_transitions(group, status, reports, masters.external)
@@ -265,7 +320,14 @@ class Planner:
         for in_s in deadlines:
             draft.look_again(in_s)
 
-    def _hand_over(self, world: World, group: CarpGroup, reports: Mapping[str, GroupReport], master: str, draft: _Draft) -> float | None:
+    def _hand_over(
+        self,
+        world: World,
+        group: CarpGroup,
+        reports: Mapping[str, GroupReport],
+        master: str,
+        draft: _Draft,
+    ) -> float | None:
         """Put a handover that a user asked for into the master's entry. Returns the seconds until it is too late."""
         request = group.handover
         known = self._memory.groups[group.name]
@@ -281,13 +343,21 @@ class Planner:
             asked_at = draft.now if saw_it_arrive else request.at
             known.asked = request.id, asked_at
             known.asked_master = ""
-        left_s = HANDOVER_LIFE_S - abs(draft.now - asked_at)  # A request from the future is as void as an old one.
-        receipts = {node: report for node, report in reports.items() if report.handover_id == request.id}
+        left_s = HANDOVER_LIFE_S - abs(
+            draft.now - asked_at
+        )  # A request from the future is as void as an old one.
+        receipts = {
+            node: report for node, report in reports.items() if report.handover_id == request.id
+        }
         # The successor may report before the old master does. If it got the request too, it would hand the addresses back.
         master_has_changed = known.asked_master not in ("", master)
         is_open = left_s > 0 and not receipts and not master_has_changed
 
-        refusals = {node: report.handover_refusal for node, report in receipts.items() if report.handover_refusal}
+        refusals = {
+            node: report.handover_refusal
+            for node, report in receipts.items()
+            if report.handover_refusal
+        }
         wrong_target = _wrong_target(request, master, known.decision, group.mode) if is_open else ""
         if wrong_target:
             refusals[master] = wrong_target
@@ -324,23 +394,51 @@ class Planner:
             differing = [name for name in names if held.get(name) != wanted.get(name)]
             # An old CustomResourceDefinition drops new fields. Such an entry differs however often it is written.
             altered = world.altered_entries.get(node, {})
-            differing = [name for name in differing if name not in altered or not altered[name].explains(wanted.get(name), held.get(name))]
+            differing = [
+                name
+                for name in differing
+                if name not in altered
+                or not altered[name].explains(wanted.get(name), held.get(name))
+            ]
             # The number of a roll call never goes down, or the node would seem not to have been asked.
             call = max(draft.calls.get(node, 0), current.roll_call if current else 0)
-            is_same = current and not differing and current.owner_uid == owner and current.roll_call == call
+            is_same = (
+                current
+                and not differing
+                and current.owner_uid == owner
+                and current.roll_call == call
+            )
             # The keys come last, because comparing them takes a look at every entry of the node.
-            if current and is_same and current.keys.version == keys_for(world, node, wanted.values()).version:
+            if (
+                current
+                and is_same
+                and current.keys.version == keys_for(world, node, wanted.values()).version
+            ):
                 continue
-            best_advskew = min((wanted[name]["advskew"] for name in differing if name in wanted), default=_AFTER_EVERY_ADVSKEW)
-            write = CarpNodeWrite(name=node, owner_uid=owner, groups=tuple(wanted[name] for name in sorted(wanted)), roll_call=call)
+            best_advskew = min(
+                (wanted[name]["advskew"] for name in differing if name in wanted),
+                default=_AFTER_EVERY_ADVSKEW,
+            )
+            write = CarpNodeWrite(
+                name=node,
+                owner_uid=owner,
+                groups=tuple(wanted[name] for name in sorted(wanted)),
+                roll_call=call,
+            )
             writes.append((best_advskew, node, write))
         return tuple(write for _, _, write in sorted(writes, key=lambda item: item[:2]))
 
 
-def _running(world: World, group: CarpGroup, membership: Membership, networks: frozenset[str]) -> Running:
+def _running(
+    world: World, group: CarpGroup, membership: Membership, networks: frozenset[str]
+) -> Running:
     """What the group has, by its status and by what stands in CarpNodes: either may be written without the other."""
     entries = world.entries(group)
-    outdated = {node: entry for node, entry in entries.items() if node not in membership.nodes or not runs_here(group, entry)}
+    outdated = {
+        node: entry
+        for node, entry in entries.items()
+        if node not in membership.nodes or not runs_here(group, entry)
+    }
     runs_as_wanted_somewhere = len(outdated) < len(entries)
     occupied: frozenset[str] = networks if runs_as_wanted_somewhere else frozenset()
     # A group that moves uses its VHID on the former network until the last entry there is gone.
@@ -354,7 +452,13 @@ def _running(world: World, group: CarpGroup, membership: Membership, networks: f
     return Running(vhid, group.status.addresses | in_entries, occupied)
 
 
-def _advert_source(world: World, group: CarpGroup, decision: Decision, reports: Mapping[str, GroupReport], node: str) -> str:
+def _advert_source(
+    world: World,
+    group: CarpGroup,
+    decision: Decision,
+    reports: Mapping[str, GroupReport],
+    node: str,
+) -> str:
     """The address from which the adverts of a member come, by which the master knows it; empty if it is unknown."""
     # The member's own report comes first, because with IPv6 the source is a link-local address, which no list of interfaces has.
     report = reports.get(node)

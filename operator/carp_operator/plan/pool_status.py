@@ -44,11 +44,15 @@ def pool_statuses(
     statuses = {}
     for pool in pools.pools:
         names = {name for name, group in layout.groups.items() if group.place.pool == pool.name}
-        objection = objections.get(pool.name, "") if names else _objection_in_advance(pool, pools, trial)
+        objection = (
+            objections.get(pool.name, "") if names else _objection_in_advance(pool, pools, trial)
+        )
         ready = _ready(pool, pools, objection)
         groups = [stored[name] for name in names & stored.keys()]
         obstacle = pool_obstacle(pool, ready, groups, names.intersection(unwritten), trial)
-        statuses[pool.name] = _status(pool, ready, obstacle, len(assigned[pool.name]), sorted(outside[pool.name]), time)
+        statuses[pool.name] = _status(
+            pool, ready, obstacle, len(assigned[pool.name]), sorted(outside[pool.name]), time
+        )
     return statuses
 
 
@@ -59,8 +63,12 @@ def _objections(layout: Layout, pools: Pools) -> dict[str, str]:
         if not group.objection:
             continue
         if group.is_behind:
-            objections[group.place.pool] = f"{group.objection}; its groups go on with their former settings"
-        elif any(map(pools.owner, group.addresses)):  # An address that has left the pools says nothing about them.
+            objections[group.place.pool] = (
+                f"{group.objection}; its groups go on with their former settings"
+            )
+        elif any(
+            map(pools.owner, group.addresses)
+        ):  # An address that has left the pools says nothing about them.
             objections[group.place.pool] = group.objection
     return objections
 
@@ -72,13 +80,27 @@ def _objection_in_advance(pool: CarpPool, pools: Pools, trial: Trial) -> str:
         for span in pools.usable(pool, version):
             numbers = range(span.first, span.last + 1)
             for direction in (numbers, numbers[::-1]):
-                free = next((address_at(number) for number in direction if address_at(number) not in pools.reserved), None)
+                free = next(
+                    (
+                        address_at(number)
+                        for number in direction
+                        if address_at(number) not in pools.reserved
+                    ),
+                    None,
+                )
                 if free and not (objection := trial.objection(pool.group, [free])):
                     return ""
     return objection
 
 
-def _status(pool: CarpPool, ready: Condition, obstacle: Condition | None, assigned: int, outside: list[str], time: str) -> dict[str, Any]:
+def _status(
+    pool: CarpPool,
+    ready: Condition,
+    obstacle: Condition | None,
+    assigned: int,
+    outside: list[str],
+    time: str,
+) -> dict[str, Any]:
     total = min(_LARGEST, sum(one.size for one in pool.ranges))
     return {
         "observedGeneration": pool.generation,
@@ -87,7 +109,9 @@ def _status(pool: CarpPool, ready: Condition, obstacle: Condition | None, assign
         "summary": f"{assigned}/{total}",
         "outside": outside[:_SHOWN],
         "outsideCount": len(outside),
-        "conditions": with_obstacle(pool.status, [ready], obstacle, generation=pool.generation, time=time),
+        "conditions": with_obstacle(
+            pool.status, [ready], obstacle, generation=pool.generation, time=time
+        ),
     }
 
 
@@ -97,13 +121,13 @@ def _ready(pool: CarpPool, pools: Pools, objection: str) -> Condition:
     older = pools.pools[: pools.pools.index(pool)]
     for other in older:
         if any(one.overlap(another) for one in pool.ranges for another in other.ranges):
-            sentence = (
-                f"CarpPool {other.name}, which is older, has some of its addresses too, and keeps them; remove them from one of the two"
-            )
+            sentence = f"CarpPool {other.name}, which is older, has some of its addresses too, and keeps them; remove them from one of the two"
             return Condition(ConditionType.READY, True, PoolReason.OVERLAPS, sentence)
     if not any(pools.usable(pool, version) for version in (4, 6)):
         sentence = pools.why_no_network("its addresses", "correct them")
         return Condition(ConditionType.READY, False, PoolReason.NO_NETWORK, sentence)
     if sentence := pools.why_all_reserved(pool, 4, 6):
         return Condition(ConditionType.READY, False, PoolReason.RESERVED, sentence)
-    return Condition(ConditionType.READY, True, PoolReason.SERVING, "Services can have its addresses")
+    return Condition(
+        ConditionType.READY, True, PoolReason.SERVING, "Services can have its addresses"
+    )

@@ -49,7 +49,9 @@ class Balance:
         return min(nodes, key=lambda node: self._first[node], default="")
 
     def second_of(self, nodes: Iterable[str], first: str) -> str:
-        return min(nodes, key=lambda node: (self._pairs[first, node], self._second[node]), default="")
+        return min(
+            nodes, key=lambda node: (self._pairs[first, node], self._second[node]), default=""
+        )
 
 
 def rank_members(
@@ -77,7 +79,11 @@ def rank_members(
     taken = {advskew for advskew in named.values() if advskew <= _LOWEST}
     # Nodes that are named and not there may come later. Then no other rank has to change, unless there are too many nodes.
     has_room_for_absent = len(nodes) + len(priorities) <= MAX_MEMBERS
-    reserved = {255 - priority for priority in priorities.values() if priority} if has_room_for_absent else taken
+    reserved = (
+        {255 - priority for priority in priorities.values() if priority}
+        if has_room_for_absent
+        else taken
+    )
 
     # 2. The other members keep their ranks, so that no address moves.
     unnamed = nodes - named.keys()
@@ -85,7 +91,9 @@ def rank_members(
     newcomers = shuffled(group, unnamed - ranks.keys())
 
     # 3. If a full step is free above the best member, the node that is the best of the fewest groups gets it.
-    best_rank, first = min(((rank, node) for node, rank in (named | ranks).items()), default=(_LOWEST + 1, ""))
+    best_rank, first = min(
+        ((rank, node) for node, rank in (named | ranks).items()), default=(_LOWEST + 1, "")
+    )
     top_rank = max(reserved, default=-WIDEST_STEP) + WIDEST_STEP
     # If a priority has taken a rank, the user has chosen the best node, so nothing is balanced or kept free.
     is_top_free = not taken and best_rank >= top_rank + WIDEST_STEP
@@ -129,7 +137,11 @@ def _kept(before: Mapping[str, int], taken: set[int], count: int) -> dict[str, i
     before = {node: rank for node, rank in before.items() if rank <= _LOWEST}
     ranks, highest = set(before.values()), max(taken, default=-WIDEST_STEP)
     has_room = count <= _LOWEST - max(highest, -1)
-    if len(ranks) == len(before) and not ranks & taken and (not has_room or min(ranks, default=_LOWEST) > highest):
+    if (
+        len(ranks) == len(before)
+        and not ranks & taken
+        and (not has_room or min(ranks, default=_LOWEST) > highest)
+    ):
         return before
     order = sorted(before, key=lambda node: (before[node], node))
     return dict(zip(order, _free(len(order), taken), strict=False))
@@ -140,7 +152,11 @@ def _places(count: int, taken: set[int], kept: set[int], *, spare: bool) -> list
     if not count:
         return []
     start = max(taken, default=-WIDEST_STEP) + WIDEST_STEP
-    gaps = [rank for rank in range(start, max(kept, default=0), WIDEST_STEP) if all(abs(rank - one) >= WIDEST_STEP for one in kept)]
+    gaps = [
+        rank
+        for rank in range(start, max(kept, default=0), WIDEST_STEP)
+        if all(abs(rank - one) >= WIDEST_STEP for one in kept)
+    ]
     gaps = gaps[: count + spare]
     below = _free(count + spare - len(gaps), taken | kept | set(gaps))
     return sorted(gaps + below)[spare:]
@@ -153,7 +169,9 @@ def _free(count: int, taken: set[int]) -> list[int]:
         # Who takes over is nearly always one of the best: they are a full step apart, and the others share what is left.
         wide = min(count, (_LOWEST - above - count) // (WIDEST_STEP - 1))
         last = above + WIDEST_STEP * wide
-        return [above + WIDEST_STEP * place for place in range(1, wide + 1)] + [last + place for place in range(1, count - wide + 1)]
+        return [above + WIDEST_STEP * place for place in range(1, wide + 1)] + [
+            last + place for place in range(1, count - wide + 1)
+        ]
     found: list[int] = []
     for step in range(WIDEST_STEP, 0, -1):
         found = _from_below(count, taken, step)

@@ -31,11 +31,18 @@ def reconciling(reason: Reason | PoolReason, message: str) -> Condition:
 
 def has_rolled_out(status: Mapping[str, Any], generation: int) -> bool:
     """Whether this generation has run already. A node that joins or a Service that is added later begins no new rollout."""
-    return status.get("observedGeneration") == generation and not any(find_condition(status, kind) for kind in _OBSTACLES)
+    return status.get("observedGeneration") == generation and not any(
+        find_condition(status, kind) for kind in _OBSTACLES
+    )
 
 
 def with_obstacle(
-    before: Mapping[str, Any], conditions: Sequence[Condition], obstacle: Condition | None, *, generation: int, time: str
+    before: Mapping[str, Any],
+    conditions: Sequence[Condition],
+    obstacle: Condition | None,
+    *,
+    generation: int,
+    time: str,
 ) -> list[dict[str, Any]]:
     """The conditions of the status that follows ``before``. ``obstacle``: why this generation does not run; None if it does."""
     known = before.get("conditions") or ()
@@ -50,7 +57,11 @@ def with_obstacle(
 
 
 def pool_obstacle(
-    pool: CarpPool, ready: Condition, groups: Iterable[CarpGroup], unwritten: Iterable[str], trial: Trial
+    pool: CarpPool,
+    ready: Condition,
+    groups: Iterable[CarpGroup],
+    unwritten: Iterable[str],
+    trial: Trial,
 ) -> Condition | None:
     """A pool runs when the ``groups`` that are made from it do. ``unwritten``: those of them that still have to be created or changed."""
     # A refusal ends without a user if nodes have only not reported yet or do not work. Then a deployment tool should wait, not fail.
@@ -61,13 +72,22 @@ def pool_obstacle(
     waiting = set(unwritten)
     for group in sorted(groups, key=lambda group: group.name):
         status = group.status.raw
-        is_status_outdated = group.name in waiting or status.get("observedGeneration") != group.generation
+        is_status_outdated = (
+            group.name in waiting or status.get("observedGeneration") != group.generation
+        )
         if is_status_outdated:
             waiting.add(group.name)  # A refusal in its status is that of an earlier version.
         elif refusal := find_condition(status, ConditionType.STALLED):
-            return stalled(PoolReason.GROUP_REFUSED, f"CarpGroup {group.name}: {refusal.get('message')}")
-        elif find_condition(status, ConditionType.RECONCILING) or find_condition(status, ConditionType.READY).get("status") != "True":
+            return stalled(
+                PoolReason.GROUP_REFUSED, f"CarpGroup {group.name}: {refusal.get('message')}"
+            )
+        elif (
+            find_condition(status, ConditionType.RECONCILING)
+            or find_condition(status, ConditionType.READY).get("status") != "True"
+        ):
             waiting.add(group.name)
     if not waiting or has_rolled_out(pool.status, pool.generation):
         return None
-    return reconciling(PoolReason.PENDING, f"waiting for CarpGroup {min(waiting)} to run the newest version")
+    return reconciling(
+        PoolReason.PENDING, f"waiting for CarpGroup {min(waiting)} to run the newest version"
+    )

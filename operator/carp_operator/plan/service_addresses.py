@@ -35,7 +35,10 @@ class Assignment:
 
 
 def assign(
-    services: Iterable[Service], pools: Pools, namespaces: Mapping[str, Mapping[str, str]], classes: Container[str] = ("",)
+    services: Iterable[Service],
+    pools: Pools,
+    namespaces: Mapping[str, Mapping[str, str]],
+    classes: Container[str] = ("",),
 ) -> dict[str, Assignment]:
     """By key of the Service. ``namespaces``: their labels. ``classes``: the loadBalancerClass of a Service that gets its first address.
 
@@ -47,7 +50,11 @@ def assign(
     ours: list[Service] = []
     others: dict[Address, str] = {}
     for service in everyone:
-        if _is_ours(service, pools, is_wanted=service.load_balancer_class in classes or service.key in awaited):
+        if _is_ours(
+            service,
+            pools,
+            is_wanted=service.load_balancer_class in classes or service.key in awaited,
+        ):
             ours.append(with_foreign_requests(service, pools))
         elif service.is_load_balancer:
             others |= dict.fromkeys(service.addresses, f"an address of Service {service.key}")
@@ -94,7 +101,13 @@ class _Steps:
     def give_back(self, services: list[Service]) -> None:
         """The sources that users cannot write come first."""
         # Of two that cannot keep one address, it stays with the one that asks for it, or else with the one that still wants to share it.
-        for service in sorted(services, key=lambda one: (set(one.addresses).isdisjoint(read_addresses(one.requests)), not one.share)):
+        for service in sorted(
+            services,
+            key=lambda one: (
+                set(one.addresses).isdisjoint(read_addresses(one.requests)),
+                not one.share,
+            ),
+        ):
             self._recall_from_status(service)
         for service in services:
             self._recall_from_groups(service)
@@ -120,7 +133,9 @@ class _Steps:
         if service.reassigned or service.namespace not in self._register.namespaces:
             return
         for address in self._missed(service):
-            is_outdated = self._register.is_in_another_pool(address, service) and not service.has_waited
+            is_outdated = (
+                self._register.is_in_another_pool(address, service) and not service.has_waited
+            )
             if not is_outdated and not self._register.refuse(address, service):
                 self._give_back(service, address)
 
@@ -130,7 +145,9 @@ class _Steps:
         lacking = set(service.versions) - self._register.given(service).keys()
         missed = []
         for address in service.last_addresses:
-            asks_for_another = any(one.version == address.version and one != address for one in requested)
+            asks_for_another = any(
+                one.version == address.version and one != address for one in requested
+            )
             if address.version in lacking and not asks_for_another:
                 missed.append(address)
         return missed
@@ -138,8 +155,13 @@ class _Steps:
     def _give_back(self, service: Service, address: Address) -> None:
         if address in self._register.pools.withdrawn:
             return
-        is_needed = address.version in service.versions and address.version not in self._register.given(service)
-        if is_needed and all(may_stay_together(service, user) for user in self._register.users.get(address, ())):
+        is_needed = (
+            address.version in service.versions
+            and address.version not in self._register.given(service)
+        )
+        if is_needed and all(
+            may_stay_together(service, user) for user in self._register.users.get(address, ())
+        ):
             self._register.give(service, address)
 
     # ---- what they get ----------------------------------------------------------------------------------------
@@ -166,9 +188,13 @@ class _Steps:
         """Give each the addresses that it lacks, or asks for by now, or say why not. Until then it keeps the one that it has."""
         # Those that want a certain address choose first, or chance could give it to another Service.
         former = self._register.pools.former
-        ordered = sorted(services, key=lambda service: (not service.requests, not former.get(service.key)))
+        ordered = sorted(
+            services, key=lambda service: (not service.requests, not former.get(service.key))
+        )
         for service in ordered:
-            if not (service.reassigned and service.wants_to_share):  # It may be about to leave its address for that of another.
+            if not (
+                service.reassigned and service.wants_to_share
+            ):  # It may be about to leave its address for that of another.
                 self._register.invite(service)
         outcomes = []
         for service in ordered:
@@ -190,10 +216,16 @@ class _Steps:
 
     def _wait_for_backup(self, service: Service) -> Waiting | None:
         """Its pool may not be restored yet. And what it waited for before may belong to a Service that is not restored yet."""
-        unknown = [address for address in self._missed(service) if not self._register.pools.is_usable(address)]
+        unknown = [
+            address
+            for address in self._missed(service)
+            if not self._register.pools.is_usable(address)
+        ]
         if not unknown and not service.has_waited:
             return None
-        awaited = f"a CarpPool with its former address {unknown[0]}" if unknown else "the other Services"
+        awaited = (
+            f"a CarpPool with its former address {unknown[0]}" if unknown else "the other Services"
+        )
         sentence = f"it comes from a backup, and waits up to two minutes for {awaited}; {run_reassign(service)} to end the wait"
         return Waiting(ServiceReason.RESTORING, sentence)
 
@@ -204,7 +236,9 @@ class _Steps:
         its address. After an edit it joins only an older Service, because clients have known the address of that one for longer.
         """
         # ``wants_to_share`` means that the text is in our annotation. Those of other programs only permit sharing.
-        if not service.wants_to_share or not (service.reassigned or self._records.has_new_share(service)):
+        if not service.wants_to_share or not (
+            service.reassigned or self._records.has_new_share(service)
+        ):
             return
         neighbors = self._register.holders(self._register.given(service)[version])
         if any(other is not service and other.share == service.share for other in neighbors):
@@ -259,16 +293,24 @@ class _Steps:
         if isinstance(candidates, Waiting):
             return candidates
         for address in service.external_ips:  # Envoy Gateway writes the address of a Gateway there.
-            if address.version == version and register.suits(address, service) and not register.refuse(address, service):
+            if (
+                address.version == version
+                and register.suits(address, service)
+                and not register.refuse(address, service)
+            ):
                 return address
         return self._search.find(candidates, version, service)
 
-    def _find_shared(self, service: Service, version: int, sharers: Iterable[Service]) -> Address | None:
+    def _find_shared(
+        self, service: Service, version: int, sharers: Iterable[Service]
+    ) -> Address | None:
         """The address of the first of these Services that has room for this one."""
         for other in sharers:
             address = self._register.given(other).get(version)
             if address is None or other is service:
                 continue
-            if self._register.has_room(address, service) and self._register.may_join(address, service):
+            if self._register.has_room(address, service) and self._register.may_join(
+                address, service
+            ):
                 return address
         return None

@@ -15,7 +15,9 @@ from carp_operator.api.service import Service
 from .service_pools import Address
 
 
-def closed_addresses(control_plane: ControlPlane, services: Iterable[Service]) -> frozenset[Address]:
+def closed_addresses(
+    control_plane: ControlPlane, services: Iterable[Service]
+) -> frozenset[Address]:
     """The addresses of the control plane, except those at which a Service leads to the API."""
     closed = set(control_plane.addresses)
     for service in services:

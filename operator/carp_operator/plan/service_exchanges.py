@@ -32,7 +32,11 @@ def find_exchanges(moves: Sequence[Move], users: Mapping[Address, Sequence[Servi
         # can break the circle of others, so we repeat it until all pass.
         left = {(move.service.key, address) for move in circle for address in move.leaves}
         awaited = {key for move in circle for key, _ in obstacles[move.service.key]}
-        rest = [move for move in circle if obstacles[move.service.key] <= left and move.service.key in awaited]
+        rest = [
+            move
+            for move in circle
+            if obstacles[move.service.key] <= left and move.service.key in awaited
+        ]
         if len(rest) == len(circle):
             rest = _without_rivals(circle)
         if len(rest) == len(circle):
@@ -42,13 +46,21 @@ def find_exchanges(moves: Sequence[Move], users: Mapping[Address, Sequence[Servi
 
 def _obstacles(move: Move, users: Mapping[Address, Sequence[Service]]) -> set[tuple[str, Address]]:
     """Each Service that is in its way, with the address that it would have to leave."""
-    return {(user.key, address) for address in move.wants for user in users.get(address, ()) if not can_share(move.service, user)}
+    return {
+        (user.key, address)
+        for address in move.wants
+        for user in users.get(address, ())
+        if not can_share(move.service, user)
+    }
 
 
 def _without_rivals(moves: Sequence[Move]) -> list[Move]:
     """Of two Services that want one address and cannot share it, the older one stays."""
     chosen: list[Move] = []
     for move in moves:
-        if all(move.wants.isdisjoint(other.wants) or can_share(move.service, other.service) for other in chosen):
+        if all(
+            move.wants.isdisjoint(other.wants) or can_share(move.service, other.service)
+            for other in chosen
+        ):
             chosen.append(move)
     return chosen

@@ -60,7 +60,11 @@ class ServiceFights:
 
 def _describe(write: StatusWrite) -> tuple[Hashable, object]:
     """The place and the content of a write. The time is new whenever a condition was removed."""
-    condition = {name: value for name, value in (write.condition or {}).items() if name != "lastTransitionTime"}
+    condition = {
+        name: value
+        for name, value in (write.condition or {}).items()
+        if name != "lastTransitionTime"
+    }
     rest = (write.addresses, write.last_text) if isinstance(write, ServiceWrite) else ()
     return (write.service.key, write.service.uid, type(write)), (condition, rest)
 

@@ -9,7 +9,15 @@ An address moves in two steps. First the next group gets it too. When the planne
 group releases the address. Both steps stand in the objects, so an operator may die between them.
 """
 
-__all__ = ["MAX_ADDRESSES", "Layout", "Place", "PlannedGroup", "endpoint_port_of", "new_name", "place"]
+__all__ = [
+    "MAX_ADDRESSES",
+    "Layout",
+    "Place",
+    "PlannedGroup",
+    "endpoint_port_of",
+    "new_name",
+    "place",
+]
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping
@@ -64,21 +72,34 @@ class Layout:
     """The group to which each address belongs. An address that moves is in its former group too."""
 
 
-def place(wanted: Mapping[Address, Place], made: Mapping[str, CarpGroup], world: World, subnets: Subnets, trial: Trial) -> Layout:
+def place(
+    wanted: Mapping[Address, Place],
+    made: Mapping[str, CarpGroup],
+    world: World,
+    subnets: Subnets,
+    trial: Trial,
+) -> Layout:
     """``made``: the groups that there are, and those that have to be made again."""
     placing = _Placing(wanted, made, world, subnets, trial)
     placing.keep()
     placing.merge()
     placing.add_missing()
     placing.hold()
-    return Layout({name: group for name, group in placing.groups.items() if group.addresses}, placing.targets)
+    return Layout(
+        {name: group for name, group in placing.groups.items() if group.addresses}, placing.targets
+    )
 
 
 class _Placing:
     """A layout while it is being decided."""
 
     def __init__(
-        self, wanted: Mapping[Address, Place], made: Mapping[str, CarpGroup], world: World, subnets: Subnets, trial: Trial
+        self,
+        wanted: Mapping[Address, Place],
+        made: Mapping[str, CarpGroup],
+        world: World,
+        subnets: Subnets,
+        trial: Trial,
     ) -> None:
         self._wanted = wanted
         self._made = dict(sorted(made.items()))
@@ -92,23 +113,34 @@ class _Placing:
                 self._listed.setdefault(address, []).append(group)
         for address, groups in self._listed.items():
             if len(groups) > 1:
-                groups.sort(key=lambda group: (not self._runs(group, address), bool(trial.refusal(group))))
-        self._without_vhid = [group for group in world.groups.values() if _reason(group) == Reason.VHIDS_EXHAUSTED]
+                groups.sort(
+                    key=lambda group: (not self._runs(group, address), bool(trial.refusal(group)))
+                )
+        self._without_vhid = [
+            group for group in world.groups.values() if _reason(group) == Reason.VHIDS_EXHAUSTED
+        ]
         self._open: defaultdict[tuple[Place, str, str], list[str]] = defaultdict(list)
         """Groups that take further addresses, by ``_kind``."""
         self.groups = {name: self._updated(group) for name, group in self._made.items()}
         self.targets: dict[Address, str] = {}
 
     def _runs(self, group: CarpGroup, address: Address) -> bool:
-        return any(address in read_addresses(entry["addresses"]) for entry in self._world.entries(group).values())
+        return any(
+            address in read_addresses(entry["addresses"])
+            for entry in self._world.entries(group).values()
+        )
 
     def _updated(self, group: CarpGroup) -> PlannedGroup:
         """A group gets the settings of its pool, unless they would take its addresses offline."""
         assert group.made is not None
         addresses = [address for address in group.addresses if address in self._wanted]
-        places = {self._wanted[address] for address in addresses if self._listed[address][0] is group}
+        places = {
+            self._wanted[address] for address in addresses if self._listed[address][0] is group
+        }
         # Where all of its addresses go, the group goes, and nothing is away for a moment.
-        where = places.pop() if len(places) == 1 else Place(group.made.pool, endpoint_port_of(group))
+        where = (
+            places.pop() if len(places) == 1 else Place(group.made.pool, endpoint_port_of(group))
+        )
         former = settings_of(group)
         pool = self._world.pools.get(where.pool)
         settings = pool.group if pool else former
@@ -117,7 +149,9 @@ class _Placing:
             former_objection = self._trial.objection(former, addresses)
             if not former_objection or group.status.vhid:
                 # If both fail for the same reason, such as dead nodes, the settings are not to blame.
-                return PlannedGroup(where, former, objection, is_behind=former_objection != objection)
+                return PlannedGroup(
+                    where, former, objection, is_behind=former_objection != objection
+                )
         return PlannedGroup(where, settings, objection)
 
     def _kind(self, group: PlannedGroup, address: Address) -> tuple[Place, str, str]:
@@ -140,8 +174,14 @@ class _Placing:
     def keep(self) -> None:
         """An address stays in a group where it fits. Of two such groups it belongs to the next one, unless that cannot serve."""
         for address, (former, *others) in self._listed.items():
-            choices = sorted([*others, former], key=lambda group: bool(self._trial.refusal(group))) if others else [former]
-            if name := next((group.name for group in choices if self._fits(address, group.name)), ""):
+            choices = (
+                sorted([*others, former], key=lambda group: bool(self._trial.refusal(group)))
+                if others
+                else [former]
+            )
+            if name := next(
+                (group.name for group in choices if self._fits(address, group.name)), ""
+            ):
                 self._put(address, name)
         for name, group in self.groups.items():
             if group.addresses and not group.is_behind:
@@ -153,7 +193,9 @@ class _Placing:
         for names in self._open.values():
             for name in sorted(names, key=self._size):
                 addresses = self.groups[name].addresses
-                if self._should_go(name, scarce) and len(addresses) <= sum(self._room(other) for other in names if other != name):
+                if self._should_go(name, scarce) and len(addresses) <= sum(
+                    self._room(other) for other in names if other != name
+                ):
                     names.remove(name)
                     while addresses:
                         self._put(addresses.pop(), max(names, key=self._room))
@@ -180,7 +222,9 @@ class _Placing:
     def _size(self, name: str) -> int:
         """With the addresses that the group may have to hold until they have moved."""
         listed = self._made[name].addresses if name in self._made else ()
-        leaving = sum(address in self._wanted and self.targets.get(address) != name for address in listed)
+        leaving = sum(
+            address in self._wanted and self.targets.get(address) != name for address in listed
+        )
         return len(self.groups[name].addresses) + leaving
 
     def _room(self, name: str) -> int:
@@ -188,19 +232,28 @@ class _Placing:
 
     def _networks(self, group: CarpGroup) -> frozenset[str]:
         where = place_of(group)
-        return networks_of(where, [carrier(where, node.interfaces) for node in self._world.carp_nodes.values()])
+        return networks_of(
+            where, [carrier(where, node.interfaces) for node in self._world.carp_nodes.values()]
+        )
 
     def add_missing(self) -> None:
         """Each address without a group goes to the smallest one of its kind, or to a new one."""
         taken = {*self._world.groups, *self._world.terminating, *self.groups}
         sizes = {name: self._size(name) for name in self.groups}
-        for address in sorted(self._wanted.keys() - self.targets.keys(), key=lambda address: (address.version, address)):
+        for address in sorted(
+            self._wanted.keys() - self.targets.keys(),
+            key=lambda address: (address.version, address),
+        ):
             new = self._new_group(address)
             kind = self._kind(new, address)
             _, network, _ = kind
             names = self._open[kind]
             # A refused group that runs cannot be merged, so a new address would be stuck in it.
-            roomy = [name for name in names if sizes[name] < MAX_ADDRESSES and (new.objection or not self._runs_refused(name))]
+            roomy = [
+                name
+                for name in names
+                if sizes[name] < MAX_ADDRESSES and (new.objection or not self._runs_refused(name))
+            ]
             if roomy and not self._wants_another_group(new, network, len(names), len(taken)):
                 name = min(roomy, key=lambda name: (self._is_refused(name), sizes[name], name))
             else:
@@ -212,11 +265,15 @@ class _Placing:
             self._put(address, name)
             sizes[name] += 1
 
-    def _wants_another_group(self, new: PlannedGroup, network: str, of_its_kind: int, in_all: int) -> bool:
+    def _wants_another_group(
+        self, new: PlannedGroup, network: str, of_its_kind: int, in_all: int
+    ) -> bool:
         """Although one has room. With one group for each node, every node can be the master of some addresses."""
         if new.place.endpoint_port or new.objection:
             return False
-        has_vhids = not self._without_vhid and in_all <= self._world.last_vhid - self._world.first_vhid
+        has_vhids = (
+            not self._without_vhid and in_all <= self._world.last_vhid - self._world.first_vhid
+        )
         return has_vhids and of_its_kind < min(self._subnets.nodes.get(network, 1), _MOST_SPREAD)
 
     def _runs_refused(self, name: str) -> bool:
@@ -228,7 +285,14 @@ class _Placing:
         if pool := self._world.pools.get(where.pool):
             settings = pool.group
         else:
-            settings = next((group.settings for group in self.groups.values() if group.place.pool == where.pool), {})
+            settings = next(
+                (
+                    group.settings
+                    for group in self.groups.values()
+                    if group.place.pool == where.pool
+                ),
+                {},
+            )
         return PlannedGroup(where, settings, self._trial.objection(settings, [address]))
 
     def hold(self) -> None:
@@ -241,7 +305,10 @@ class _Placing:
             can_move = target is not None and self._trial.can_take(target, address)
             if is_served and not can_move:
                 self.groups[former.name].addresses.append(address)
-        for name, group in self._made.items():  # The first address decides on the interface, so the order stays.
+        for (
+            name,
+            group,
+        ) in self._made.items():  # The first address decides on the interface, so the order stays.
             planned = self.groups[name].addresses
             staying = [address for address in group.addresses if address in planned]
             self.groups[name].addresses = list(dict.fromkeys([*staying, *planned]))
@@ -253,7 +320,12 @@ def _reason(group: CarpGroup) -> str | None:
 
 def endpoint_port_of(group: CarpGroup) -> int:
     return next(
-        (one.action.port for one in group.config.health_checks if one.name == ENDPOINT_CHECK and isinstance(one.action, HttpGet)), 0
+        (
+            one.action.port
+            for one in group.config.health_checks
+            if one.name == ENDPOINT_CHECK and isinstance(one.action, HttpGet)
+        ),
+        0,
     )
 
 

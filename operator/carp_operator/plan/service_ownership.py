@@ -25,7 +25,10 @@ def own_groups(world: World, needed: Iterable[CarpGroup]) -> dict[str, CarpGroup
     # Of two with the same address, the one that runs is the original, or else the older one.
     for group in sorted(doubtful, key=lambda group: (not group.status.addresses, group.created)):
         only_here = set(group.addresses) - listed
-        if any(only_here & {*service.addresses, *read_addresses(service.requests)} for service in world.services.values()):
+        if any(
+            only_here & {*service.addresses, *read_addresses(service.requests)}
+            for service in world.services.values()
+        ):
             own[group.name] = group
             listed |= only_here
 
@@ -42,7 +45,9 @@ def own_groups(world: World, needed: Iterable[CarpGroup]) -> dict[str, CarpGroup
     return own
 
 
-def own_addresses(world: World, groups: Mapping[str, CarpGroup], in_use: Container[Address]) -> dict[Address, str]:
+def own_addresses(
+    world: World, groups: Mapping[str, CarpGroup], in_use: Container[Address]
+) -> dict[Address, str]:
     """The addresses that the operator has given to Services, with the name of their pool. ``in_use``: those of hosts and routers."""
     own = {}
     for group in groups.values():
@@ -54,13 +59,17 @@ def own_addresses(world: World, groups: Mapping[str, CarpGroup], in_use: Contain
 
     # If the group is gone, the Service still shows which addresses the operator gave, and which another program wrote.
     # Under ``outside``, a pool lists the Services that keep an address which it does not have any more.
-    former_pools = {key: pool.name for pool in world.pools.values() for key in pool.status.get("outside") or ()}
+    former_pools = {
+        key: pool.name for pool in world.pools.values() for key in pool.status.get("outside") or ()
+    }
     for service in world.services.values():
         for address in service.addresses:
             if address not in own and address not in in_use and service.was_given(address):
                 own[address] = former_pools.get(service.key, _UNKNOWN_POOL)
 
-    for name in world.groups.keys() - groups.keys():  # A user's group keeps its addresses, whatever a Service shows.
+    for name in (
+        world.groups.keys() - groups.keys()
+    ):  # A user's group keeps its addresses, whatever a Service shows.
         for address in read_addresses(world.groups[name].status.addresses):
             own.pop(address, None)
     return own

@@ -54,11 +54,15 @@ class Pools:
 
     def is_usable(self, address: Address) -> bool:
         pool = self.owner(address)
-        return pool is not None and any(address in span for span in self.usable(pool, address.version))
+        return pool is not None and any(
+            address in span for span in self.usable(pool, address.version)
+        )
 
     def is_ours(self, address: Address) -> bool:
         """Whether the operator may have given it to a Service. ServiceLB of k3s, for one, writes the addresses of nodes."""
-        return address in self.made or (self.owner(address) is not None and address not in self.reserved)
+        return address in self.made or (
+            self.owner(address) is not None and address not in self.reserved
+        )
 
     def why_no_network(self, addresses: str, remedy: str) -> str:
         """The sentence for addresses that lie in no subnet of a node."""
@@ -69,7 +73,9 @@ class Pools:
     def why_all_reserved(self, pool: CarpPool, *versions: int) -> str:
         """The sentence for a pool with usable addresses of which no Service may have any; empty for other pools."""
         ranges = [span for version in versions for span in self.usable(pool, version)]
-        addresses = (address_at(ranges, index) for index in range(sum(span.size for span in ranges)))
+        addresses = (
+            address_at(ranges, index) for index in range(sum(span.size for span in ranges))
+        )
         if not ranges or any(map(self.is_ours, addresses)):
             return ""
         first = address_at(ranges, 0)
@@ -88,9 +94,13 @@ class Pools:
             for taken in older.ranges:
                 own = [left for span in own for left in span.without(taken)]
         if pool.group.get("interface"):
-            return own  # The nodes need no address in the subnet of an interface that the pool names.
+            return (
+                own  # The nodes need no address in the subnet of an interface that the pool names.
+            )
         overlaps = (span.overlap(network) for span in own for network in self.networks)
-        return list(dict.fromkeys(filter(None, overlaps)))  # Subnets that contain each other give the same range twice.
+        return list(
+            dict.fromkeys(filter(None, overlaps))
+        )  # Subnets that contain each other give the same range twice.
 
 
 def address_at(ranges: Sequence[AddressRange], index: int) -> Address:

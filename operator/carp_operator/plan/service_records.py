@@ -39,7 +39,12 @@ class Record:
 class Records:
     """Those of all groups, for one plan."""
 
-    def __init__(self, groups: Iterable[CarpGroup] = (), services: Mapping[str, Service] | None = None, now: float = 0.0) -> None:
+    def __init__(
+        self,
+        groups: Iterable[CarpGroup] = (),
+        services: Mapping[str, Service] | None = None,
+        now: float = 0.0,
+    ) -> None:
         self._now = now
         self._records: dict[str, dict[Address, Record]] = {}
         self.kept: list[Record] = []
@@ -48,7 +53,11 @@ class Records:
         for group in groups:
             for record in _read(group):
                 self._add(record, services.get(record.service))
-        deadlines = {key: (parse_time(one.created) or 0.0) + _PATIENCE_S for key, one in services.items() if one.is_restored}
+        deadlines = {
+            key: (parse_time(one.created) or 0.0) + _PATIENCE_S
+            for key, one in services.items()
+            if one.is_restored
+        }
         self.patient = {key: deadline for key, deadline in deadlines.items() if now < deadline}
         """Restored Services that still wait for the rest of the backup, and until when."""
 
@@ -56,14 +65,18 @@ class Records:
         if record.kept_until and self._is_awaited(record, service):
             self.kept.append(record)
         else:
-            record = replace(record, kept_until=0.0)  # The restore is over for this Service, so it is an ordinary record from now on.
+            record = replace(
+                record, kept_until=0.0
+            )  # The restore is over for this Service, so it is an ordinary record from now on.
         self._records.setdefault(record.service, {})[record.address] = record
 
     def _is_awaited(self, record: Record, service: Service | None) -> bool:
         if service is None:
             return self._now < record.kept_until
         version = record.address.version
-        is_missing = version in service.versions and all(one.version != version for one in service.addresses)
+        is_missing = version in service.versions and all(
+            one.version != version for one in service.addresses
+        )
         return service.is_load_balancer and is_missing
 
     def of(self, service: Service) -> Mapping[Address, Record]:
@@ -72,7 +85,11 @@ class Records:
     def has_new_share(self, service: Service) -> bool:
         """Whether its text for sharing was edited after it got its address."""
         records = self.of(service)
-        return any(records[address].share != service.share for address in service.addresses if address in records)
+        return any(
+            records[address].share != service.share
+            for address in service.addresses
+            if address in records
+        )
 
     def still_kept(self) -> list[Record]:
         """Those whose time has not run out."""
@@ -82,16 +99,24 @@ class Records:
         """When a plan can differ although no object has changed."""
         return [*self.patient.values(), *(record.kept_until for record in self.still_kept())]
 
-    def after(self, given: Iterable[tuple[Service, Iterable[Address]]]) -> dict[Address, list[Record]]:
+    def after(
+        self, given: Iterable[tuple[Service, Iterable[Address]]]
+    ) -> dict[Address, list[Record]]:
         """The records to store when the Services are ``given`` these addresses."""
         records = {(record.address, record.service): record for record in self.still_kept()}
         for service, addresses in given:
             before = self.of(service)
             # The record of an address that the Service leaves stays as it is, because it may be the reason for the move.
-            records |= {(address, service.key): before[address] for address in service.addresses if address in before}
+            records |= {
+                (address, service.key): before[address]
+                for address in service.addresses
+                if address in before
+            }
             for address in addresses:
                 kept_until = before[address].kept_until if address in before else 0.0
-                records[address, service.key] = Record(address, service.key, service.share, kept_until)
+                records[address, service.key] = Record(
+                    address, service.key, service.share, kept_until
+                )
         by_address: dict[Address, list[Record]] = {}
         for record in sorted(records.values(), key=lambda record: record.service):
             by_address.setdefault(record.address, []).append(record)
@@ -119,8 +144,14 @@ def _read(group: CarpGroup) -> Iterator[Record]:
         is_restored = stored["uid"] not in ("", group.uid)
         for entry in stored["services"]:
             (address,) = read_addresses([entry["address"]])
-            kept_until = (parse_time(group.created) or 0.0) + _KEPT_S if is_restored else parse_time(entry.get("keptUntil", ""))
+            kept_until = (
+                (parse_time(group.created) or 0.0) + _KEPT_S
+                if is_restored
+                else parse_time(entry.get("keptUntil", ""))
+            )
             if address in group.addresses:
-                yield Record(address, str(entry["service"]), str(entry.get("share", "")), kept_until or 0.0)
+                yield Record(
+                    address, str(entry["service"]), str(entry.get("share", "")), kept_until or 0.0
+                )
     except (KeyError, TypeError, ValueError, AttributeError, RecursionError):
         return

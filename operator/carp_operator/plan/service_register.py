@@ -19,7 +19,11 @@ class Register:
     """``namespaces``: their labels. ``others``: the addresses of Services that another program serves, and whose they are."""
 
     def __init__(
-        self, pools: Pools, namespaces: Mapping[str, Mapping[str, str]], others: Mapping[Address, str], everyone: Iterable[Service]
+        self,
+        pools: Pools,
+        namespaces: Mapping[str, Mapping[str, str]],
+        others: Mapping[Address, str],
+        everyone: Iterable[Service],
     ) -> None:
         self.pools = pools
         self.namespaces = namespaces
@@ -50,7 +54,11 @@ class Register:
 
     def holders(self, address: Address) -> list[Service]:
         """Without the Services that leave it."""
-        return [user for user in self.users.get(address, ()) if self.given(user)[address.version] == address]
+        return [
+            user
+            for user in self.users.get(address, ())
+            if self.given(user)[address.version] == address
+        ]
 
     def invite(self, service: Service) -> None:
         """Other Services may join it from now on."""
@@ -71,7 +79,9 @@ class Register:
     # ---- who may have what ------------------------------------------------------------------------------------
 
     def has_room(self, address: Address, service: Service) -> bool:
-        return all(can_share(service, user) for user in self.users.get(address, ()) if user is not service)
+        return all(
+            can_share(service, user) for user in self.users.get(address, ()) if user is not service
+        )
 
     def refuse(self, address: Address, service: Service) -> Waiting | None:
         """Why a Service cannot have the address that it asks for."""
@@ -89,19 +99,30 @@ class Register:
     def refuse_address(self, address: Address, service: Service) -> Waiting | None:
         """Why it could not have the address even if the Services that have it left."""
         if what := self.reserved.get(address):
-            return Waiting(ServiceReason.ADDRESS_TAKEN, f"{address} is {what}; ask for another address")
+            return Waiting(
+                ServiceReason.ADDRESS_TAKEN, f"{address} is {what}; ask for another address"
+            )
         pool = self.pools.owner(address)
         if pool is None:
-            return Waiting(ServiceReason.NOT_IN_POOL, f"{address} is in no CarpPool; ask for another address, or add it to a pool")
+            return Waiting(
+                ServiceReason.NOT_IN_POOL,
+                f"{address} is in no CarpPool; ask for another address, or add it to a pool",
+            )
         if refusal := self._refuse_pool(pool, service):
             return refusal
         if not self.pools.is_usable(address):
-            return Waiting(ServiceReason.NO_NETWORK, self.pools.why_no_network(str(address), "ask for another address"))
+            return Waiting(
+                ServiceReason.NO_NETWORK,
+                self.pools.why_no_network(str(address), "ask for another address"),
+            )
         if clash := self.external_clash(address, service):
             return Waiting(ServiceReason.ADDRESS_TAKEN, f"{clash}; ask for another address")
         if (kept := self.kept.get(address)) and address not in self.users:
             sentence = f"{address} is kept for Service {kept.service} of a backup until {format_time(kept.kept_until)}"
-            return Waiting(ServiceReason.ADDRESS_TAKEN, f"{sentence}; ask for another address, or delete the CarpGroup that has it")
+            return Waiting(
+                ServiceReason.ADDRESS_TAKEN,
+                f"{sentence}; ask for another address, or delete the CarpGroup that has it",
+            )
         return None
 
     def external_clash(self, address: Address, service: Service) -> str:
@@ -117,7 +138,10 @@ class Register:
             sentence = f"CarpPool {pool.name} is not for the namespace {service.namespace} (namespaceSelector)"
             return Waiting(ServiceReason.NOT_ALLOWED, sentence)
         if not pool.services.matches(service.labels):
-            return Waiting(ServiceReason.NOT_ALLOWED, f"CarpPool {pool.name} is not for Services with these labels (serviceSelector)")
+            return Waiting(
+                ServiceReason.NOT_ALLOWED,
+                f"CarpPool {pool.name} is not for Services with these labels (serviceSelector)",
+            )
         return None
 
     def candidates(self, service: Service) -> list[CarpPool] | Waiting:
@@ -125,9 +149,16 @@ class Register:
         if service.pool:
             named = self.pools.named(service.pool)
             if named is None:
-                return Waiting(ServiceReason.NO_POOL, f"there is no CarpPool {service.pool}; correct the annotation kubecarp.io/pool")
+                return Waiting(
+                    ServiceReason.NO_POOL,
+                    f"there is no CarpPool {service.pool}; correct the annotation kubecarp.io/pool",
+                )
             return self._refuse_pool(named, service) or [named]
-        open_to_it = [pool for pool in self.pools.pools if pool.auto_assign and not self._refuse_pool(pool, service)]
+        open_to_it = [
+            pool
+            for pool in self.pools.pools
+            if pool.auto_assign and not self._refuse_pool(pool, service)
+        ]
         if not open_to_it:
             sentence = "no CarpPool is for this Service; make one, or name one in the annotation kubecarp.io/pool"
             return Waiting(ServiceReason.NO_POOL, sentence)
@@ -148,7 +179,9 @@ class Register:
         """For a Service that asks for no address. Only its user can make it leave, with an annotation or with a command."""
         if self.is_in_another_pool(address, service):
             return True
-        return service.reassigned and (not self.suits(address, service) or self.find_fault(address, service) is not None)
+        return service.reassigned and (
+            not self.suits(address, service) or self.find_fault(address, service) is not None
+        )
 
     def may_join(self, address: Address, service: Service) -> bool:
         """Whether a Service may share the address: not where its pool is for others."""
@@ -160,7 +193,11 @@ class Register:
     def find_fault(self, address: Address, service: Service) -> Waiting | None:
         """Why clients may not reach the Service at this address."""
         is_requested = address in read_addresses(service.requests)
-        way_out = "ask for another address" if is_requested else f"{run_reassign(service)} for another address"
+        way_out = (
+            "ask for another address"
+            if is_requested
+            else f"{run_reassign(service)} for another address"
+        )
         if what := self.pools.of_hosts.get(address):
             sentence = f"{address} is also {what}; change the address of that host and keep DHCP out of the pool, or {way_out}"
             return Waiting(ServiceReason.ADDRESS_IN_USE, sentence)
@@ -169,7 +206,9 @@ class Register:
                 sentence = f"Service {other.key} has {address} too, but {why}; edit one of them, or {way_out}"
                 return Waiting(ServiceReason.SHARING_CONFLICT, sentence)
         if clash := self.external_clash(address, service):
-            return Waiting(ServiceReason.SHARING_CONFLICT, f"{clash}; remove it there, or {way_out}")
+            return Waiting(
+                ServiceReason.SHARING_CONFLICT, f"{clash}; remove it there, or {way_out}"
+            )
         if address in self.pools.control_plane:
             fault = "the certificate or a DNS name of the API server has this address too"
             sentence = f"{fault}; if it is the address of the control plane, {way_out}"

@@ -15,10 +15,14 @@ from .service_requests import Waiting, run_reassign
 from .service_sharing import why_not_shared
 
 
-def find_remark(register: Register, service: Service, addresses: Sequence[Address]) -> Waiting | None:
+def find_remark(
+    register: Register, service: Service, addresses: Sequence[Address]
+) -> Waiting | None:
     """The most serious one. Call it when all Services have their addresses."""
     for address in addresses:
-        if fault := register.find_fault(address, service) or _find_host_port(register, service, address):
+        if fault := register.find_fault(address, service) or _find_host_port(
+            register, service, address
+        ):
             return fault
     for address in addresses:
         if apart := _find_apart(register, service, address):
@@ -36,7 +40,10 @@ def _find_host_port(register: Register, service: Service, address: Address) -> W
         return None
     protocol, port = min(common)
     fault = f"a pod on node {nodes[protocol, port]} has the hostPort {port}/{protocol}, and can answer in place of this Service"
-    return Waiting(ServiceReason.HOST_PORT_CONFLICT, f"{fault}; set group.hostPorts of the CarpPool to Closed, or change one of the ports")
+    return Waiting(
+        ServiceReason.HOST_PORT_CONFLICT,
+        f"{fault}; set group.hostPorts of the CarpPool to Closed, or change one of the ports",
+    )
 
 
 def _find_apart(register: Register, service: Service, address: Address) -> str:
@@ -57,15 +64,21 @@ def _find_apart(register: Register, service: Service, address: Address) -> str:
 
 
 def _how_to_join(register: Register, service: Service, address: Address) -> str:
-    obstacles = [why for holder in register.holders(address) if (why := why_not_shared(service, holder))]
+    obstacles = [
+        why for holder in register.holders(address) if (why := why_not_shared(service, holder))
+    ]
     if not register.may_join(address, service):
         obstacles.append("that address is not for this Service")
     if obstacles:
-        return f"{obstacles[0]}, so change that and {run_reassign(service)}, or remove the annotation"
+        return (
+            f"{obstacles[0]}, so change that and {run_reassign(service)}, or remove the annotation"
+        )
     return f"{run_reassign(service)} to move there"
 
 
-def _ignored_requests(register: Register, service: Service, addresses: Sequence[Address]) -> Iterator[str]:
+def _ignored_requests(
+    register: Register, service: Service, addresses: Sequence[Address]
+) -> Iterator[str]:
     """The addresses and pools that the Service names, and at which it gets no traffic."""
     move_or_remove = f"{run_reassign(service)} to move there, or remove the annotation"
     # Releases up to 0.2.0 ignored these annotations of Cilium and MetalLB, so they move no Service that has an address already.

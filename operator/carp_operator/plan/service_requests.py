@@ -5,7 +5,12 @@ __all__ = ["Waiting", "read_requests", "run_reassign", "with_foreign_requests"]
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 
-from carp_operator.api.names import ADDRESSES_ANNOTATION, POOL_ANNOTATION, SHARE_ANNOTATION, SPREAD_ANNOTATION
+from carp_operator.api.names import (
+    ADDRESSES_ANNOTATION,
+    POOL_ANNOTATION,
+    SHARE_ANNOTATION,
+    SPREAD_ANNOTATION,
+)
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 
@@ -43,22 +48,30 @@ def with_foreign_requests(service: Service, pools: Pools) -> Service:
 def read_requests(service: Service) -> dict[int, Address] | Waiting:
     """The addresses that a Service asks for, by IP version."""
     if service.unknown_annotation:
-        known = f"{ADDRESSES_ANNOTATION}, {POOL_ANNOTATION}, {SHARE_ANNOTATION} or {SPREAD_ANNOTATION}"
+        known = (
+            f"{ADDRESSES_ANNOTATION}, {POOL_ANNOTATION}, {SHARE_ANNOTATION} or {SPREAD_ANNOTATION}"
+        )
         return _invalid(f"there is no annotation {service.unknown_annotation}; write {known}")
     found: dict[int, Address] = {}
     for text in service.requests:
         try:
             address = ip_address(text if "%" not in text else "")  # A zone belongs to a host.
         except ValueError:
-            return _invalid(f"it asks for {text!r}, which is no IP address; write 192.0.2.200, or two with a comma")
+            return _invalid(
+                f"it asks for {text!r}, which is no IP address; write 192.0.2.200, or two with a comma"
+            )
         if address.is_unspecified:
             sentence = f"it asks for {address}, which means DHCP to kube-vip, but kubecarp has no DHCP client"
             return _invalid(f"{sentence}; remove the request to get an address of a CarpPool")
         if address.version not in service.versions:
-            return _invalid(f"it asks for {address}, but its ipFamilies do not have IPv{address.version}")
+            return _invalid(
+                f"it asks for {address}, but its ipFamilies do not have IPv{address.version}"
+            )
         first = found.setdefault(address.version, address)
         if first != address:
-            return _invalid(f"it asks for {first} and for {address}, but it can have one IPv{address.version} address")
+            return _invalid(
+                f"it asks for {first} and for {address}, but it can have one IPv{address.version} address"
+            )
     return found
 
 

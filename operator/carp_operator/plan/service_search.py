@@ -53,7 +53,9 @@ class Search:
         if size <= _LARGEST_DRAW:
             if key not in self._free:
                 addresses = (address_at(ranges, index) for index in range(size))
-                self._free[key] = [address.packed for address in addresses if self._register.is_free(address)]
+                self._free[key] = [
+                    address.packed for address in addresses if self._register.is_free(address)
+                ]
             return self._draw(self._free[key], service)
         found = self._walk(ranges, size, service)
         if found is None:
@@ -62,7 +64,9 @@ class Search:
 
     def _former(self, ranges: Sequence[AddressRange], service: Service) -> Address | None:
         for address in self._pools.former.get(service.key, ()):
-            is_available = not self._register.is_taken(address) and not self._register.external_clash(address, service)
+            is_available = not self._register.is_taken(
+                address
+            ) and not self._register.external_clash(address, service)
             if is_available and any(address in span for span in ranges):
                 return address
         return None
@@ -89,7 +93,10 @@ class Search:
         """Why none of these pools has an address."""
         fitting = [pool for pool in pools if any(one.version == version for one in pool.ranges)]
         if not fitting:
-            return Waiting(ServiceReason.NO_POOL, f"{_named(pools)} has no IPv{version} addresses; add some to it")
+            return Waiting(
+                ServiceReason.NO_POOL,
+                f"{_named(pools)} has no IPv{version} addresses; add some to it",
+            )
         size = sum(one.size for pool in fitting for one in self._pools.usable(pool, version))
         if not size:
             return self._explain_unusable(fitting)
@@ -103,8 +110,14 @@ class Search:
         """An address in the subnet of a node is unusable only if an older pool has it."""
         ranges = [span for pool in pools for span in pool.ranges]
         if any(span.overlap(network) for span in ranges for network in self._pools.networks):
-            return Waiting(ServiceReason.POOL_EXHAUSTED, f"every address of {_named(pools)} belongs to an older pool; add others to it")
-        return Waiting(ServiceReason.NO_NETWORK, self._pools.why_no_network(_named(pools), "correct its addresses"))
+            return Waiting(
+                ServiceReason.POOL_EXHAUSTED,
+                f"every address of {_named(pools)} belongs to an older pool; add others to it",
+            )
+        return Waiting(
+            ServiceReason.NO_NETWORK,
+            self._pools.why_no_network(_named(pools), "correct its addresses"),
+        )
 
     def _first_kept(self, pools: Sequence[CarpPool]) -> str:
         """No Service shows such an address, so the pool does not look full to a user."""

@@ -38,11 +38,15 @@ def _difference(one: Service, other: Service) -> str:
         return f"both have port {port}"
     if bool(one.endpoint_port) != bool(other.endpoint_port):
         return "their externalTrafficPolicy differs"
-    if one.endpoint_port and one.selector != other.selector:  # The node that has the address must have pods of both.
+    if (
+        one.endpoint_port and one.selector != other.selector
+    ):  # The node that has the address must have pods of both.
         return "they have the externalTrafficPolicy Local and different selectors"
     return ""
 
 
 def common_port(one: Service, other: Service) -> str:
     """Such as ``53/UDP``; empty if they have none."""
-    return next((f"{number}/{protocol}" for protocol, number in sorted(one.ports & other.ports)), "")
+    return next(
+        (f"{number}/{protocol}" for protocol, number in sorted(one.ports & other.ports)), ""
+    )

@@ -15,7 +15,11 @@ from .service_addresses import Address, Assignment, Waiting
 
 Json = dict[str, Any]
 
-_HARMLESS = (ServiceReason.NOT_SHARED, ServiceReason.REQUEST_IGNORED, ServiceReason.CONTROL_PLANE_ADDRESS)
+_HARMLESS = (
+    ServiceReason.NOT_SHARED,
+    ServiceReason.REQUEST_IGNORED,
+    ServiceReason.CONTROL_PLANE_ADDRESS,
+)
 """With these remarks the Service works, so its condition is true."""
 
 
@@ -38,7 +42,11 @@ class _Verdict(NamedTuple):
 
 
 def status_write(
-    service: Service, assignment: Assignment, running: Container[Address], refused: Mapping[Address, Waiting], time: str
+    service: Service,
+    assignment: Assignment,
+    running: Container[Address],
+    refused: Mapping[Address, Waiting],
+    time: str,
 ) -> ServiceWrite | None:
     """What the status should say, if it does not say so yet. ``refused``: the addresses whose group cannot take them."""
     shown = _shown(service, assignment, running, refused)
@@ -46,18 +54,43 @@ def status_write(
     waiting = assignment.waiting or next(iter(refusals), None)
     if waiting is None and (shown != assignment.addresses or not shown):
         return None  # The group does not run with it yet.
-    verdict = _of_waiting(service, shown, waiting) if waiting else _of_served(service, shown, assignment.remark)
-    condition = {"type": ASSIGNED_CONDITION, "status": str(verdict.is_true), "reason": str(verdict.reason), "message": verdict.message}
+    verdict = (
+        _of_waiting(service, shown, waiting)
+        if waiting
+        else _of_served(service, shown, assignment.remark)
+    )
+    condition = {
+        "type": ASSIGNED_CONDITION,
+        "status": str(verdict.is_true),
+        "reason": str(verdict.reason),
+        "message": verdict.message,
+    }
     last_text = _last_text(service, assignment, shown, waiting)
     before = service.condition
-    if condition.items() <= before.items() and shown == service.addresses and last_text == service.last_text:
+    if (
+        condition.items() <= before.items()
+        and shown == service.addresses
+        and last_text == service.last_text
+    ):
         return None
     # In Kubernetes, this time changes only with the status of a condition, and not with its reason or message.
-    since = before.get("lastTransitionTime") if before.get("status") == condition["status"] else None
-    return ServiceWrite(service=service, addresses=shown, condition=condition | {"lastTransitionTime": since or time}, last_text=last_text)
+    since = (
+        before.get("lastTransitionTime") if before.get("status") == condition["status"] else None
+    )
+    return ServiceWrite(
+        service=service,
+        addresses=shown,
+        condition=condition | {"lastTransitionTime": since or time},
+        last_text=last_text,
+    )
 
 
-def _shown(service: Service, assignment: Assignment, running: Container[Address], refused: Container[Address]) -> tuple[Address, ...]:
+def _shown(
+    service: Service,
+    assignment: Assignment,
+    running: Container[Address],
+    refused: Container[Address],
+) -> tuple[Address, ...]:
     """A new address enters the status when a group runs with it. Until then, the former one of its IP version stays there."""
     former = {address.version: address for address in service.addresses if address in running}
     shown = []
@@ -85,7 +118,9 @@ def _of_waiting(service: Service, shown: tuple[Address, ...], waiting: Waiting) 
     if not shown:
         return _Verdict(False, waiting.reason, writable(waiting.message))
     if service.reassigned and len(shown) == len(service.addresses):
-        return _Verdict(True, ServiceReason.KEPT, _keeps(shown, waiting))  # The request ends here, and the Service works as before.
+        return _Verdict(
+            True, ServiceReason.KEPT, _keeps(shown, waiting)
+        )  # The request ends here, and the Service works as before.
     return _Verdict(False, waiting.reason, _keeps(shown, waiting))
 
 
@@ -98,7 +133,9 @@ def _names(addresses: Sequence[Address]) -> str:
     return " and ".join(map(str, addresses))
 
 
-def _last_text(service: Service, assignment: Assignment, shown: Sequence[Address], waiting: Waiting | None) -> str:
+def _last_text(
+    service: Service, assignment: Assignment, shown: Sequence[Address], waiting: Waiting | None
+) -> str:
     """The annotation for a restore. A former address stays in it while the Service may still get it again."""
     if waiting is None:
         return last_addresses_text(shown, waits=False)
@@ -115,5 +152,13 @@ def _last_text(service: Service, assignment: Assignment, shown: Sequence[Address
 def release(service: Service) -> ServiceWrite:
     """For a Service that is not ours any more. One that only lacks a pool may get its former address when the pool is restored."""
     may_return = service.is_load_balancer and not service.addresses
-    last_text = last_addresses_text(service.last_addresses, waits=service.has_waited and service.is_restored) if may_return else ""
-    return ServiceWrite(service=service, addresses=service.addresses, condition=None, last_text=last_text)
+    last_text = (
+        last_addresses_text(
+            service.last_addresses, waits=service.has_waited and service.is_restored
+        )
+        if may_return
+        else ""
+    )
+    return ServiceWrite(
+        service=service, addresses=service.addresses, condition=None, last_text=last_text
+    )

@@ -45,17 +45,25 @@ class Trial:
         # An address that makes a group invalid must not speak for others, nor they for it.
         # A route in the settings names its router after "via", so this search finds every address that might be one.
         may_be_router = "via" in text and str(address) in text
-        is_odd = address.is_multicast or address.is_loopback or address.is_unspecified or may_be_router
+        is_odd = (
+            address.is_multicast or address.is_loopback or address.is_unspecified or may_be_router
+        )
         kind = text, address if is_odd else address.version
         if kind not in self._models:
             self._models[kind] = _model(settings, address)
         model = self._models[kind]
-        need = need_of_node_address(replace(model, addresses=(address,))) if model.config.network else ""
+        need = (
+            need_of_node_address(replace(model, addresses=(address,)))
+            if model.config.network
+            else ""
+        )
         # Addresses that agree in these three have the same members, so we look at the nodes once for all of them.
         case = kind, self._subnets.holding(address), need
         if case not in self._objections:
             group = replace(model, addresses=(address,))
-            refusal = refuse_invalid(group) or why_nobody_serves(self._world, group, select_members(group, self._world))
+            refusal = refuse_invalid(group) or why_nobody_serves(
+                self._world, group, select_members(group, self._world)
+            )
             self._objections[case] = refusal.message if refusal else ""
         return self._objections[case]
 
@@ -65,13 +73,18 @@ class Trial:
         selector = _model(settings, IPv4Address("192.0.2.1")).node_selector  # Any address will do.
         selected = {name for name, node in world.nodes.items() if selector.matches(node.labels)}
         reported = {name for name, carp_node in world.carp_nodes.items() if carp_node.interfaces}
-        return bool(selected) and (not selected <= reported or selected.isdisjoint(working_nodes(world)))
+        return bool(selected) and (
+            not selected <= reported or selected.isdisjoint(working_nodes(world))
+        )
 
     def refusal(self, group: CarpGroup) -> str:
         """Why a stored group cannot take an address. That the former group still has the address is no reason."""
         if group.name not in self._refusals:
             accepted = accepted_condition(group)
-            if accepted.get("status") == "False" and accepted.get("reason") != Reason.ADDRESS_CONFLICT:
+            if (
+                accepted.get("status") == "False"
+                and accepted.get("reason") != Reason.ADDRESS_CONFLICT
+            ):
                 self._refusals[group.name] = accepted["message"]
             else:
                 self._refusals[group.name] = self.objection(settings_of(group), group.addresses)
@@ -79,7 +92,11 @@ class Trial:
 
     def can_take(self, group: CarpGroup, address: Address) -> bool:
         """Whether the group will run with the address as soon as no other group has it."""
-        return address in group.addresses and bool(accepted_condition(group)) and not self.refusal(group)
+        return (
+            address in group.addresses
+            and bool(accepted_condition(group))
+            and not self.refusal(group)
+        )
 
 
 def accepted_condition(group: CarpGroup) -> Mapping[str, Any]:
@@ -93,11 +110,18 @@ def accepted_condition(group: CarpGroup) -> Mapping[str, Any]:
 def settings_of(group: CarpGroup) -> dict[str, Any]:
     """What a group that was made for Services has got from its pool."""
     assert group.made is not None
-    return {field: value for field, value in group.made.spec.items() if field not in ("addresses", "healthChecks")}
+    return {
+        field: value
+        for field, value in group.made.spec.items()
+        if field not in ("addresses", "healthChecks")
+    }
 
 
 def _model(settings: Mapping[str, Any], address: Address) -> CarpGroup:
-    body = {"metadata": {"name": "of-the-pool", "uid": "none"}, "spec": {**settings, "addresses": [str(address)]}}
+    body = {
+        "metadata": {"name": "of-the-pool", "uid": "none"},
+        "spec": {**settings, "addresses": [str(address)]},
+    }
     try:
         return read_group(body)
     except BadObject as error:

@@ -100,7 +100,9 @@ class ServicePlanner:
         """What to write; ``now`` in seconds since 1970."""
         time = format_time(now)
         made = own_groups(world, self._needed)
-        stored = {name: group for name, group in made.items() if name in world.groups}  # without those that a user has deleted
+        stored = {
+            name: group for name, group in made.items() if name in world.groups
+        }  # without those that a user has deleted
         services = [one for one in world.services.values() if one.is_load_balancer]
         subnets = Subnets(world.carp_nodes.values())
         records = Records(stored.values(), world.services, now)
@@ -123,41 +125,70 @@ class ServicePlanner:
         wishes = Wishes(ours, places, world.pools, made)
         recorded = records.after((service, assignment.addresses) for service, assignment in ours)
         groups = self._group_writes(layout, stored, wishes.spread, recorded)
-        statuses = pool_statuses(pools, assignments, layout, stored, [write.name for write in groups], trial, time)
+        statuses = pool_statuses(
+            pools, assignments, layout, stored, [write.name for write in groups], trial, time
+        )
 
         # A Service is written once in a round, because the second write would name an old resourceVersion.
         running = _running(made.values())
         refused = _refused(layout, stored, trial, services)
-        writes = [write for one, assignment in ours if (write := status_write(one, assignment, running, refused, time))]
-        releases = [release(one) for one in world.services.values() if one.condition and one.key not in assignments]
+        writes = [
+            write
+            for one, assignment in ours
+            if (write := status_write(one, assignment, running, refused, time))
+        ]
+        releases = [
+            release(one)
+            for one in world.services.values()
+            if one.condition and one.key not in assignments
+        ]
         self._fights.begin()
         writes = self._fights.allowed(writes, now)
         releases = self._fights.allowed(releases, now)
         written = {write.service.key for write in (*writes, *releases)}
         unwritten = [one for one in world.services.values() if one.key not in written]
-        spread = self._fights.allowed(self._spread.plan(world, unwritten, wishes, running, now), now)
+        spread = self._fights.allowed(
+            self._spread.plan(world, unwritten, wishes, running, now), now
+        )
         written |= {write.service.key for write in spread}
         unserved = self._fights.allowed(plan_unserved(world, written, running, time), now)
 
         # Without a pool, no user can expect an address from us, so no Service gets a reminder.
         left_alone = [one for one in services if one.key not in assignments] if world.pools else []
-        events = (*_warnings(writes, pools), *self._remind(left_alone, now), *self._tell_masters(running, services, writes))
+        events = (
+            *_warnings(writes, pools),
+            *self._remind(left_alone, now),
+            *self._tell_masters(running, services, writes),
+        )
         return ServicePlan(
             groups=tuple(groups),
-            empty_groups=tuple(group for name, group in stored.items() if name not in layout.groups),
+            empty_groups=tuple(
+                group for name, group in stored.items() if name not in layout.groups
+            ),
             services=(*writes, *releases),
             spread=tuple(spread),
             unserved=tuple(unserved),
-            pools=tuple((name, status) for name, status in statuses.items() if status != world.pools[name].status),
+            pools=tuple(
+                (name, status)
+                for name, status in statuses.items()
+                if status != world.pools[name].status
+            ),
             events=events,
             again_in_s=self._again_in_s(records, now),
         )
 
     def _group_writes(
-        self, layout: Layout, stored: Mapping[str, CarpGroup], spread: frozenset[Address], recorded: Mapping[Address, Sequence[Record]]
+        self,
+        layout: Layout,
+        stored: Mapping[str, CarpGroup],
+        spread: frozenset[Address],
+        recorded: Mapping[Address, Sequence[Record]],
     ) -> list[GroupWrite]:
         """Only those that change something."""
-        wanted = (_group_write(name, planned, stored.get(name), spread, recorded) for name, planned in layout.groups.items())
+        wanted = (
+            _group_write(name, planned, stored.get(name), spread, recorded)
+            for name, planned in layout.groups.items()
+        )
         return [write for write in wanted if self._differs(write, stored.get(write.name))]
 
     def _again_in_s(self, records: Records, now: float) -> float | None:
@@ -183,7 +214,10 @@ class ServicePlanner:
         return [event for event in events if event not in before]
 
     def _tell_masters(
-        self, running: Mapping[Address, CarpGroup], services: Iterable[Service], writes: Iterable[ServiceWrite]
+        self,
+        running: Mapping[Address, CarpGroup],
+        services: Iterable[Service],
+        writes: Iterable[ServiceWrite],
     ) -> list[Event]:
         """An Event on each Service whose address is new, or has another master than at the last look."""
         written = {write.service.key: write.addresses for write in writes}
@@ -196,13 +230,23 @@ class ServicePlanner:
                     continue
                 self._served[service.key, address] = master
                 # After a start we do not know what the former operator has reported, so only a Service that we write gets an Event.
-                is_known = service.key not in written if before is None else before.get((service.key, address)) == master
+                is_known = (
+                    service.key not in written
+                    if before is None
+                    else before.get((service.key, address)) == master
+                )
                 if not is_known:
                     note = f"node {master.node} serves {address}"
-                    events.append(_service_event(service, EventReason.ADDRESS_SERVED, "Elect", note, master.since))
+                    events.append(
+                        _service_event(
+                            service, EventReason.ADDRESS_SERVED, "Elect", note, master.since
+                        )
+                    )
         return events
 
-    def _pools(self, world: World, made: Mapping[str, CarpGroup], subnets: Subnets, records: Records) -> Pools:
+    def _pools(
+        self, world: World, made: Mapping[str, CarpGroup], subnets: Subnets, records: Records
+    ) -> Pools:
         in_use = _in_use(world, subnets)
         closed = closed_addresses(world.control_plane, world.services.values())
         withdrawn = closed - world.control_plane.likely
@@ -223,17 +267,27 @@ class ServicePlanner:
         )
 
     def _remember(self, assignments: Mapping[str, Assignment]) -> None:
-        deleted = [(key, addresses) for key, addresses in self._former.items() if key not in assignments]
-        present = {key: given.addresses or self._former.get(key, ()) for key, given in assignments.items()}
+        deleted = [
+            (key, addresses) for key, addresses in self._former.items() if key not in assignments
+        ]
+        present = {
+            key: given.addresses or self._former.get(key, ()) for key, given in assignments.items()
+        }
         self._former = dict(deleted[-_REMEMBERED:]) | present
 
     def _differs(self, write: GroupWrite, group: CarpGroup | None) -> bool:
         """Whether the group is not there, or is not as it was stored when this was sent."""
         if group is None or group.made is None or not group.is_ours or group.spread != write.spread:
             return True
-        if group.made.annotations.get(SERVICES_ANNOTATION) != write.annotations[SERVICES_ANNOTATION]:
+        if (
+            group.made.annotations.get(SERVICES_ANNOTATION)
+            != write.annotations[SERVICES_ANNOTATION]
+        ):
             return True
-        return group.made.pool != write.pool or self._written.get(write.name) != (write.spec, group.made.spec)
+        return group.made.pool != write.pool or self._written.get(write.name) != (
+            write.spec,
+            group.made.spec,
+        )
 
 
 def _kept(records: Records, stored: Mapping[str, CarpGroup]) -> dict[Address, Place]:
@@ -253,7 +307,12 @@ def _wanted(given: Sequence[tuple[Service, Assignment]], pools: Pools) -> dict[A
     A Service that gets another address keeps the former one until its status names the new one. Of Services that share an address, any
     with the policy Local can be asked for the pod, because they have the same pods. One with the policy Cluster works on every node.
     """
-    former = {address: service.endpoint_port for service, _ in given for address in service.addresses if pools.is_ours(address)}
+    former = {
+        address: service.endpoint_port
+        for service, _ in given
+        for address in service.addresses
+        if pools.is_ours(address)
+    }
     ports: defaultdict[Address, list[int]] = defaultdict(list)
     for service, assignment in given:
         for address in assignment.addresses:
@@ -267,9 +326,17 @@ def _wanted(given: Sequence[tuple[Service, Assignment]], pools: Pools) -> dict[A
 
 
 def _group_write(
-    name: str, planned: PlannedGroup, stored: CarpGroup | None, spread: frozenset[Address], recorded: Mapping[Address, Sequence[Record]]
+    name: str,
+    planned: PlannedGroup,
+    stored: CarpGroup | None,
+    spread: frozenset[Address],
+    recorded: Mapping[Address, Sequence[Record]],
 ) -> GroupWrite:
-    spec = {"hostPorts": "Closed", **planned.settings, "addresses": list(map(str, planned.addresses))}
+    spec = {
+        "hostPorts": "Closed",
+        **planned.settings,
+        "addresses": list(map(str, planned.addresses)),
+    }
     if planned.place.endpoint_port:
         spec["healthChecks"] = [_endpoint_check(planned.place.endpoint_port)]
     before = stored.made if stored else None
@@ -279,7 +346,10 @@ def _group_write(
         pool=planned.place.pool,
         spec=spec,
         spread=spread.intersection(planned.addresses),
-        annotations={**(before.annotations if before else {}), SERVICES_ANNOTATION: record_text(records, stored.uid if stored else "")},
+        annotations={
+            **(before.annotations if before else {}),
+            SERVICES_ANNOTATION: record_text(records, stored.uid if stored else ""),
+        },
         version=before.version if before else "",
     )
 
@@ -287,28 +357,51 @@ def _group_write(
 def _endpoint_check(port: int) -> Json:
     """Asks kube-proxy whether a ready pod of the Service is on the node. It weighs more than everything else that demotes a node."""
     asked = {"port": port, "host": "$(NODE_IP)"}
-    return {"name": ENDPOINT_CHECK, "httpGet": asked, "period": "500ms", "failureThreshold": 1, "demotion": 254}
+    return {
+        "name": ENDPOINT_CHECK,
+        "httpGet": asked,
+        "period": "500ms",
+        "failureThreshold": 1,
+        "demotion": 254,
+    }
 
 
 def _of_other_groups(world: World, made: Container[str]) -> dict[Address, str]:
     """What the groups of users want, and what they run with, which differs after a refused change. Of two, the one that runs is named."""
     others = [group for name, group in world.groups.items() if name not in made]
     wanted = {address: group.name for group in others for address in group.addresses}
-    running = {address: group.name for group in others for address in read_addresses(group.status.addresses)}
-    return {address: f"an address of CarpGroup {name}" for address, name in (wanted | running).items()}
+    running = {
+        address: group.name
+        for group in others
+        for address in read_addresses(group.status.addresses)
+    }
+    return {
+        address: f"an address of CarpGroup {name}" for address, name in (wanted | running).items()
+    }
 
 
 def _running(groups: Iterable[CarpGroup]) -> dict[Address, CarpGroup]:
     """The group that runs with each address."""
-    return {address: group for group in groups for address in group.addresses if str(address) in group.status.addresses}
+    return {
+        address: group
+        for group in groups
+        for address in group.addresses
+        if str(address) in group.status.addresses
+    }
 
 
-def _open_host_ports(world: World, groups: Iterable[CarpGroup]) -> dict[Address, dict[tuple[str, int], str]]:
+def _open_host_ports(
+    world: World, groups: Iterable[CarpGroup]
+) -> dict[Address, dict[tuple[str, int], str]]:
     """Every member counts, because it may become the master. The status of a group reports hostPorts that should be closed."""
     found: dict[Address, dict[tuple[str, int], str]] = {}
     for group in groups:
         if group.config.host_ports is HostPorts.OPEN:
-            members = [node for _, node in sorted(world.carp_nodes.items()) if group.name in node.spec_groups]
+            members = [
+                node
+                for _, node in sorted(world.carp_nodes.items())
+                if group.name in node.spec_groups
+            ]
             ports = {port: node.name for node in members for port in node.host_ports}
             found |= dict.fromkeys(group.addresses, ports)
     return found
@@ -316,9 +409,15 @@ def _open_host_ports(world: World, groups: Iterable[CarpGroup]) -> dict[Address,
 
 def _in_use(world: World, subnets: Subnets) -> dict[Address, str]:
     """Addresses that belong to hosts and networks, and what they are."""
-    nodes = {address: f"an address of node {one.name}" for one in world.nodes.values() for address in read_addresses(one.addresses)}
+    nodes = {
+        address: f"an address of node {one.name}"
+        for one in world.nodes.values()
+        for address in read_addresses(one.addresses)
+    }
     api_servers = dict.fromkeys(read_addresses(world.api_servers), "the address of an API server")
-    of_pools = {address: what for pool in world.pools.values() for address, what in pool.reserved.items()}
+    of_pools = {
+        address: what for pool in world.pools.values() for address, what in pool.reserved.items()
+    }
     return of_pools | nodes | subnets.reserved | api_servers
 
 
@@ -344,7 +443,9 @@ def _names(things: Iterable[object]) -> str:
     return " and ".join(map(str, things))
 
 
-def _refused(layout: Layout, stored: Mapping[str, CarpGroup], trial: Trial, services: Iterable[Service]) -> dict[Address, Waiting]:
+def _refused(
+    layout: Layout, stored: Mapping[str, CarpGroup], trial: Trial, services: Iterable[Service]
+) -> dict[Address, Waiting]:
     """The addresses that wait for a group which cannot take them, and why."""
     shown = {address for service in services for address in service.addresses}
     found: dict[Address, Waiting] = {}
@@ -353,12 +454,18 @@ def _refused(layout: Layout, stored: Mapping[str, CarpGroup], trial: Trial, serv
             continue
         # A refused group goes on with its former version, so an address that it already serves is not affected.
         if address not in shown or str(address) not in stored[name].status.addresses:
-            found[address] = Waiting(ServiceReason.GROUP_REFUSED, f"CarpGroup {name}, which should serve it, cannot run: {why}")
+            found[address] = Waiting(
+                ServiceReason.GROUP_REFUSED,
+                f"CarpGroup {name}, which should serve it, cannot run: {why}",
+            )
     return found
 
 
 def _warnings(writes: Iterable[ServiceWrite], pools: Pools) -> list[Event]:
-    found = (_withdrawal(write, pools.withdrawn) or _refusal(write) or _lost_address(write) for write in writes)
+    found = (
+        _withdrawal(write, pools.withdrawn) or _refusal(write) or _lost_address(write)
+        for write in writes
+    )
     return [event for event in found if event]
 
 
@@ -381,9 +488,19 @@ def _refusal(write: ServiceWrite) -> Event | None:
     """An Event for a Service that does not get what it asks for, if its condition did not say so before."""
     service = write.service
     condition = write.condition
-    if condition is None or condition["reason"] == ServiceReason.ASSIGNED or condition["message"] == service.condition.get("message"):
+    if (
+        condition is None
+        or condition["reason"] == ServiceReason.ASSIGNED
+        or condition["message"] == service.condition.get("message")
+    ):
         return None
-    return _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, "AssignAddress", condition["message"], condition["lastTransitionTime"])
+    return _service_event(
+        service,
+        EventReason.ADDRESS_NOT_ASSIGNED,
+        "AssignAddress",
+        condition["message"],
+        condition["lastTransitionTime"],
+    )
 
 
 def _lost_address(write: ServiceWrite) -> Event | None:
@@ -393,10 +510,18 @@ def _lost_address(write: ServiceWrite) -> Event | None:
     if write.condition is None or service.addresses or not write.addresses or not lost:
         return None
     note = f"it gets {_names(write.addresses)} in place of its former address {_names(lost)}; update its clients and DNS records"
-    return _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, "AssignAddress", note, write.condition["lastTransitionTime"])
+    return _service_event(
+        service,
+        EventReason.ADDRESS_NOT_ASSIGNED,
+        "AssignAddress",
+        note,
+        write.condition["lastTransitionTime"],
+    )
 
 
-def _service_event(service: Service, reason: EventReason, action: str, note: str, when: str) -> Event:
+def _service_event(
+    service: Service, reason: EventReason, action: str, note: str, when: str
+) -> Event:
     return Event(
         kind="Service",
         namespace=service.namespace,

@@ -56,15 +56,27 @@ class Sharing:
     """Empty while the master has not reported any."""
 
 
-def sharing_of(address: str, group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]) -> Sharing:
+def sharing_of(
+    address: str, group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]
+) -> Sharing:
     """``status``: that of the group. Only the report of its master counts, because a former one may have died with its last report."""
     spread = status.get("spread") or {}
     master = (status.get("master") or {}).get("node", "")
-    if address not in spread.get("addresses", ()) or master not in carp_nodes or not status.get("readyCount"):
-        return Sharing(SpreadReason.PENDING, f"waiting for CarpGroup {group} to have a master and ready members")
+    if (
+        address not in spread.get("addresses", ())
+        or master not in carp_nodes
+        or not status.get("readyCount")
+    ):
+        return Sharing(
+            SpreadReason.PENDING,
+            f"waiting for CarpGroup {group} to have a master and ready members",
+        )
     detour = carp_nodes[master].detour
     if not detour.reported or detour.reason:
-        return Sharing(SpreadReason.DETOUR_OFF, f"the detour of the master is off: {detour.reason}" if detour.reason else _NO_DETOUR)
+        return Sharing(
+            SpreadReason.DETOUR_OFF,
+            f"the detour of the master is off: {detour.reason}" if detour.reason else _NO_DETOUR,
+        )
     report = detour.spread.get(address)
     if problem := _problem(detour, report):
         return Sharing(SpreadReason.DETOUR_PROBLEM, problem)
@@ -94,30 +106,55 @@ def _listed(report: SpreadReport) -> Iterator[Share]:
     total = sum(report.slots.values())
     for node, slots in report.slots.items():
         reason = report.reasons[node]
-        yield Share(node, round(100 * slots / total, 1)) if slots else Share(node, 0.0, reason, _REMEDIES.get(reason, ""))
+        yield (
+            Share(node, round(100 * slots / total, 1))
+            if slots
+            else Share(node, 0.0, reason, _REMEDIES.get(reason, ""))
+        )
 
 
-def _unlisted(group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]) -> Iterator[Share]:
+def _unlisted(
+    group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]
+) -> Iterator[Share]:
     """For each member, why it has no share if the master does not list it."""
     members = status.get("members") or ()
-    lowest_demotion = min((member.get("demotion", 0) for member in members if member.get("ready")), default=0)
+    lowest_demotion = min(
+        (member.get("demotion", 0) for member in members if member.get("ready")), default=0
+    )
     for member in members:
         node = member["node"]
         if not member.get("ready"):
             yield Share(node, 0.0, _NOT_READY, member.get("message", ""))
         elif node in carp_nodes and _lacks_pod(carp_nodes[node], group):
             yield Share(node, 0.0, _NO_POD, _WITHOUT_POD)
-        elif node in status["spread"]["nodes"]:  # The operator allows it a share, so the rest is up to the master.
+        elif (
+            node in status["spread"]["nodes"]
+        ):  # The operator allows it a share, so the rest is up to the master.
             yield Share(node, 0.0, SpreadReason.PENDING.value, _CAUSES[SpreadReason.PENDING])
-        elif member.get("fitness"):  # The status has this field only for a member that is not fully fit.
+        elif member.get(
+            "fitness"
+        ):  # The status has this field only for a member that is not fully fit.
             yield Share(node, 0.0, _DEMOTED, Fitness.named(member["fitness"]).describe("it"))
         elif member.get("demotion", 0) > lowest_demotion:
-            yield Share(node, 0.0, _DEMOTED, "it is cordoned, in maintenance or excluded from load balancers")
+            yield Share(
+                node,
+                0.0,
+                _DEMOTED,
+                "it is cordoned, in maintenance or excluded from load balancers",
+            )
         else:  # The status does not say why the operator has left it out, but no other reason remains.
-            yield Share(node, 0.0, SpreadReason.OTHER_NETWORK.value, _REMEDIES[SpreadReason.OTHER_NETWORK])
-    if len(members) < status.get("memberCount", 0):  # A status lists only 64 members, and in a large cluster most others have no pod.
+            yield Share(
+                node, 0.0, SpreadReason.OTHER_NETWORK.value, _REMEDIES[SpreadReason.OTHER_NETWORK]
+            )
+    if len(members) < status.get(
+        "memberCount", 0
+    ):  # A status lists only 64 members, and in a large cluster most others have no pod.
         others = carp_nodes.keys() - {member["node"] for member in members}
-        yield from (Share(node, 0.0, _NO_POD, _WITHOUT_POD) for node in others if _lacks_pod(carp_nodes[node], group))
+        yield from (
+            Share(node, 0.0, _NO_POD, _WITHOUT_POD)
+            for node in others
+            if _lacks_pod(carp_nodes[node], group)
+        )
 
 
 def _lacks_pod(carp_node: CarpNode, group: str) -> bool:
@@ -126,12 +163,20 @@ def _lacks_pod(carp_node: CarpNode, group: str) -> bool:
 
 def _judge(shares: tuple[Share, ...]) -> Sharing:
     """The sentence does not name the master, so that a handover changes no condition."""
-    nodes_by_fault = {fault: [share.node for share in shares if share.reason == fault] for fault in _REMEDIES}
+    nodes_by_fault = {
+        fault: [share.node for share in shares if share.reason == fault] for fault in _REMEDIES
+    }
     left_out = {fault: nodes for fault, nodes in nodes_by_fault.items() if nodes}
-    faults = [f"no share for {_some(nodes)}: {_REMEDIES[reason]}" for reason, nodes in left_out.items()]
+    faults = [
+        f"no share for {_some(nodes)}: {_REMEDIES[reason]}" for reason, nodes in left_out.items()
+    ]
     serving = sum(share.percent > 0 for share in shares)
     if serving > 1:
-        return Sharing(SpreadReason.SPREAD, "; ".join([f"{serving} nodes serve the address", *faults, *_other_causes(shares)]), shares)
+        return Sharing(
+            SpreadReason.SPREAD,
+            "; ".join([f"{serving} nodes serve the address", *faults, *_other_causes(shares)]),
+            shares,
+        )
     if left_out:
         most_lasting = next(iter(left_out))  # They are in the order of _REMEDIES.
         return Sharing(SpreadReason(most_lasting), "; ".join(faults), shares)

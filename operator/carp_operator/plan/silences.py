@@ -77,7 +77,10 @@ def votes_of(node: CarpNode) -> dict[Vote, bool] | None:
     detour = node.detour
     if not detour.reported:
         return None
-    return {Vote(node.name, host, since): detour.host_states[host] in ("Silent", "Dead") for host, since in detour.avoided.items()}
+    return {
+        Vote(node.name, host, since): detour.host_states[host] in ("Silent", "Dead")
+        for host, since in detour.avoided.items()
+    }
 
 
 class Silences:
@@ -106,7 +109,11 @@ class Silences:
             self._follow_recoveries(jury, now_s)
             accused = self._accused(jury, unix_s)
         self._due_s = {host: self._due_s.get(host, now_s + _WAIT_S) for host in accused}
-        verdicts = {host: Verdict(host, votes) for host, votes in accused.items() if self._due_s[host] <= now_s}
+        verdicts = {
+            host: Verdict(host, votes)
+            for host, votes in accused.items()
+            if self._due_s[host] <= now_s
+        }
         self._recovered_s |= dict.fromkeys(verdicts, math.inf)
         return verdicts
 
@@ -116,7 +123,9 @@ class Silences:
         EndpointSlices follow a mark late, and not at all while no controller manager leads. So they may still list the pods of a host
         that we have just marked, and a second false alarm would take the last pods of a Service.
         """
-        recovering = {host for host, recovered_s in self._recovered_s.items() if recovered_s > now_s}
+        recovering = {
+            host for host, recovered_s in self._recovered_s.items() if recovered_s > now_s
+        }
         return jury.living_hosts() - recovering
 
     def wait_s(self, now_s: float) -> float | None:
@@ -141,7 +150,11 @@ class Silences:
             return vote in present or _is_recent(vote, unix_s)
 
         self._spent = set(filter(matters, self._spent))
-        self._settled = {verdict: pods for verdict, pods in self._settled.items() if any(map(matters, verdict.votes))}
+        self._settled = {
+            verdict: pods
+            for verdict, pods in self._settled.items()
+            if any(map(matters, verdict.votes))
+        }
 
     def _follow_recoveries(self, jury: Jury, now_s: float) -> None:
         """The time of a recovery begins when the silence ends."""
@@ -154,9 +167,14 @@ class Silences:
 
     def _accused(self, jury: Jury, unix_s: float) -> dict[str, frozenset[Vote]]:
         silent = jury.silent_hosts()
-        if 2 * len(silent) > len(jury.ready):  # The network has failed, as when the two nodes of a cluster accuse each other.
+        if 2 * len(silent) > len(
+            jury.ready
+        ):  # The network has failed, as when the two nodes of a cluster accuse each other.
             return {}
-        usable = {host: frozenset(vote for vote in votes - self._spent if _is_recent(vote, unix_s)) for host, votes in silent.items()}
+        usable = {
+            host: frozenset(vote for vote in votes - self._spent if _is_recent(vote, unix_s))
+            for host, votes in silent.items()
+        }
         return {host: votes for host, votes in usable.items() if jury.is_majority(host, votes)}
 
 

@@ -8,7 +8,13 @@ from typing import Any
 
 from carp_operator.api.conditions import writable
 from carp_operator.api.group import CarpGroup, format_time
-from carp_operator.api.names import ASSIGNED_CONDITION, SPREAD_ANNOTATION, SPREAD_CONDITION, SPREAD_OFF, SPREAD_ON
+from carp_operator.api.names import (
+    ASSIGNED_CONDITION,
+    SPREAD_ANNOTATION,
+    SPREAD_CONDITION,
+    SPREAD_OFF,
+    SPREAD_ON,
+)
 from carp_operator.api.reasons import SpreadReason
 from carp_operator.api.service import Service
 
@@ -38,7 +44,12 @@ class SpreadConditions:
         self._held_until: dict[str, float] = {}
 
     def plan(
-        self, world: World, services: Iterable[Service], wishes: Wishes, running: Mapping[Address, CarpGroup], now: float
+        self,
+        world: World,
+        services: Iterable[Service],
+        wishes: Wishes,
+        running: Mapping[Address, CarpGroup],
+        now: float,
     ) -> list[SpreadWrite]:
         """The conditions of these Services that have to change. ``running``: the group of each address."""
         held_until, self._held_until = self._held_until, {}
@@ -63,7 +74,9 @@ class SpreadConditions:
         return min(self._held_until.values()) - now if self._held_until else None
 
 
-def _judge(service: Service, wishes: Wishes, running: Mapping[Address, CarpGroup], world: World) -> Sharing | None:
+def _judge(
+    service: Service, wishes: Wishes, running: Mapping[Address, CarpGroup], world: World
+) -> Sharing | None:
     """None if the Service should have no condition. Of two addresses, one that is not spread decides."""
     if not service.condition:  # It is not ours, or the answer about its address comes first.
         return None
@@ -72,20 +85,30 @@ def _judge(service: Service, wishes: Wishes, running: Mapping[Address, CarpGroup
         sentence = f"the annotation {SPREAD_ANNOTATION} is {service.spread[:64]!r}; write {SPREAD_ON} or {SPREAD_OFF}"
         return Sharing(SpreadReason.INVALID_REQUEST, sentence)
     if service.spread == SPREAD_ON and not service.addresses:
-        return Sharing(SpreadReason.PENDING, f"it has no address; the condition {ASSIGNED_CONDITION} says why")
+        return Sharing(
+            SpreadReason.PENDING, f"it has no address; the condition {ASSIGNED_CONDITION} says why"
+        )
     wanted = [address for address in service.addresses if wishes.wants(service, address)]
     if not wanted:
         return None
-    sharings = {address: _judge_address(address, wishes, running.get(address), world) for address in wanted}
-    not_spread = [address for address in wanted if sharings[address].reason is not SpreadReason.SPREAD]
+    sharings = {
+        address: _judge_address(address, wishes, running.get(address), world) for address in wanted
+    }
+    not_spread = [
+        address for address in wanted if sharings[address].reason is not SpreadReason.SPREAD
+    ]
     deciding = (not_spread or wanted)[0]
     worst = sharings[deciding]
     # The message names its address only if it is not true of all addresses of the Service.
-    is_of_all = len(sharings) == len(service.addresses) and all(one.message == worst.message for one in sharings.values())
+    is_of_all = len(sharings) == len(service.addresses) and all(
+        one.message == worst.message for one in sharings.values()
+    )
     return worst if is_of_all else Sharing(worst.reason, f"{deciding}: {worst.message}")
 
 
-def _judge_address(address: Address, wishes: Wishes, group: CarpGroup | None, world: World) -> Sharing:
+def _judge_address(
+    address: Address, wishes: Wishes, group: CarpGroup | None, world: World
+) -> Sharing:
     if other := wishes.objectors.get(address):
         sentence = f"Service {other} has the same address and does not want it spread; annotate it with {SPREAD_ANNOTATION}={SPREAD_ON}"
         return Sharing(SpreadReason.SHARED_ADDRESS, sentence)
@@ -96,7 +119,12 @@ def _judge_address(address: Address, wishes: Wishes, group: CarpGroup | None, wo
 
 def _may_pass(sharing: Sharing, before: Mapping[str, Any]) -> bool:
     """Whether this is what a handover looks like from the middle."""
-    if not before or sharing.reason is SpreadReason.SPREAD or sharing.reason in _OF_USERS or before.get("reason") in _OF_USERS:
+    if (
+        not before
+        or sharing.reason is SpreadReason.SPREAD
+        or sharing.reason in _OF_USERS
+        or before.get("reason") in _OF_USERS
+    ):
         return False
     return before.get("status") == "True" or sharing.reason is SpreadReason.PENDING
 

@@ -12,7 +12,11 @@ from .decision import Decision
 
 
 def spread_status(
-    group: CarpGroup, decision: Decision, demotions: Mapping[str, int], master: str, nodes: Mapping[str, Node]
+    group: CarpGroup,
+    decision: Decision,
+    demotions: Mapping[str, int],
+    master: str,
+    nodes: Mapping[str, Node],
 ) -> dict[str, Any]:
     """The field ``spread`` of the status, if the group runs with a spread address. ``demotions``: those of the fittest ready members.
 
@@ -23,7 +27,11 @@ def spread_status(
     if not addresses:
         return {}
     versions = {address.version for address in addresses}
-    reachable = {name for name, member in decision.members.items() if _has_internal_ips(member.interface, nodes[name], versions)}
+    reachable = {
+        name
+        for name, member in decision.members.items()
+        if _has_internal_ips(member.interface, nodes[name], versions)
+    }
     if entry.get("network") or (master in decision.members and master not in reachable):
         reachable = set()
     lowest = min(demotions.values(), default=0)
@@ -34,5 +42,8 @@ def spread_status(
 def _has_internal_ips(interface: Interface | None, node: Node, versions: Iterable[int]) -> bool:
     """The master passes packets on to the first InternalIP of their IP version. They have to arrive where those of clients do."""
     internal = read_addresses(node.addresses)
-    firsts = {next((address for address in internal if address.version == version), None) for version in versions} - {None}
+    firsts = {
+        next((address for address in internal if address.version == version), None)
+        for version in versions
+    } - {None}
     return bool(interface and firsts and firsts <= {address.ip for address in interface.addresses})

@@ -25,13 +25,19 @@ class Wishes:
     ) -> None:
         # An address outlives its pool with the settings that it had.
         before = {address for group in made.values() for address in group.spread}
-        self._by_pool = {one for one, place in places.items() if (pools[place.pool].spreads if place.pool in pools else one in before)}
+        self._by_pool = {
+            one
+            for one, place in places.items()
+            if (pools[place.pool].spreads if place.pool in pools else one in before)
+        }
         self.objectors: dict[Address, str] = {}
         """For each address, a Service that has it and does not want it spread."""
         for service, assignment in ours:
             for address in (*assignment.addresses, *service.addresses):
                 if not self.wants(service, address):
-                    self.objectors[address] = min(service.key, self.objectors.get(address, service.key))
+                    self.objectors[address] = min(
+                        service.key, self.objectors.get(address, service.key)
+                    )
         self.spread = frozenset(places.keys() - self.objectors.keys())
 
     def wants(self, service: Service, address: Address) -> bool:

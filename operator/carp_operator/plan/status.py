@@ -86,19 +86,29 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
     if best := _successor(given, ready):
         status["successor"] = status["next"] = best  # The second one is its former name.
     if group.spread and given.running:
-        status |= spread_status(group, given.decision, _demotions_of_the_fittest(given, ready), master, given.nodes)
+        status |= spread_status(
+            group, given.decision, _demotions_of_the_fittest(given, ready), master, given.nodes
+        )
     status["summary"] = {
         "addresses": _short(status.get("addresses", list(map(str, group.addresses)))),
         "members": f"{len(ready)}/{len(given.members)}",
     }
     accepted = _accepted(given)
     programmed = _programmed(given)
-    conditions = [accepted, programmed, _parked(given, outages) or _ready(given), _degraded(given, ready), _split_brain(given)]
+    conditions = [
+        accepted,
+        programmed,
+        _parked(given, outages) or _ready(given),
+        _degraded(given, ready),
+        _split_brain(given),
+    ]
     if outages:
         status["unserved"] = [outage.entry() for outage in outages]
         conditions.append(unserved_condition(outages))
     obstacle = _obstacle(given, accepted, programmed)
-    status["conditions"] = with_obstacle(before.raw, conditions, obstacle, generation=group.generation, time=time)
+    status["conditions"] = with_obstacle(
+        before.raw, conditions, obstacle, generation=group.generation, time=time
+    )
     return status
 
 
@@ -110,7 +120,9 @@ def _settings(given: StatusInput) -> dict[str, Any]:
         return {} if vhid is None else {"vhid": vhid}
     settings = {"vhid": running["vhid"], "addresses": list(running["addresses"])}
     if "advertisementInterval" in running:
-        settings["advertisementInterval"] = settings["interval"] = running["advertisementInterval"]  # The second one is its former name.
+        settings["advertisementInterval"] = settings["interval"] = running[
+            "advertisementInterval"
+        ]  # The second one is its former name.
     return settings
 
 
@@ -118,12 +130,20 @@ def _demotions_of_the_fittest(given: StatusInput, ready: list[str]) -> dict[str,
     """Only these members may serve a spread address."""
     reports = {name: given.reports[name] for name in ready}
     best_level = min((report.fitness.level for report in reports.values()), default=0)
-    return {name: report.demotion for name, report in reports.items() if report.fitness.level == best_level}
+    return {
+        name: report.demotion
+        for name, report in reports.items()
+        if report.fitness.level == best_level
+    }
 
 
 def outages_of(given: StatusInput) -> list[Outage]:
     """Why clients get no answer at this moment."""
-    reports = {name: report for name, report in given.reports.items() if name in given.members or name == given.masters.node}
+    reports = {
+        name: report
+        for name, report in given.reports.items()
+        if name in given.members or name == given.masters.node
+    }
     return find_outages(given.group, _ready(given), given.masters.node, reports, given.unready)
 
 
@@ -142,7 +162,11 @@ def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 def _successor(given: StatusInput, ready: list[str]) -> str:
     """The best of those who wait: fittest, then least demoted, then best rank."""
-    waiting = {name: (given.reports[name].demotion, given.members[name].advskew) for name in ready if name != given.masters.node}
+    waiting = {
+        name: (given.reports[name].demotion, given.members[name].advskew)
+        for name in ready
+        if name != given.masters.node
+    }
     fitness = {name: given.reports[name].fitness for name in waiting}
     return successor(waiting, given.group.mode, given.group.config.authentication.dialect, fitness)
 
@@ -160,7 +184,9 @@ def _member(given: StatusInput, name: str) -> dict[str, Any]:
     reason = message = ""
     if report := given.reports.get(name):
         shown["demotion"] = report.demotion
-        shown |= _without_empty({"interface": report.interface, "interfaceMac": report.interface_mac})
+        shown |= _without_empty(
+            {"interface": report.interface, "interfaceMac": report.interface_mac}
+        )
         if (fitness := fitness_of(given.group, report)).level:
             shown["fitness"] = fitness.name.capitalize()
         if _alive(given, name):  # The last report of a dead node may still call it the master.
@@ -174,9 +200,15 @@ def _member(given: StatusInput, name: str) -> dict[str, Any]:
 
 
 def _notes(given: StatusInput, report: GroupReport) -> list[str]:
-    notes = [f"demoted by {report.demotion} ({', '.join(report.demoted_by)})"] if report.demotion else []
+    notes = (
+        [f"demoted by {report.demotion} ({', '.join(report.demoted_by)})"]
+        if report.demotion
+        else []
+    )
     if report.unfenced and given.group.config.fence is not Fence.LIFETIME:
-        notes.append(f"if it hangs as master, only the lifetime of its addresses silences it: {report.unfenced}")
+        notes.append(
+            f"if it hangs as master, only the lifetime of its addresses silences it: {report.unfenced}"
+        )
     return notes + list(report.warnings)
 
 
@@ -204,7 +236,9 @@ def _not_ready(given: StatusInput, name: str) -> tuple[str, str] | None:
         sentence = f"it was master until {given.masters.node} took over, and has stopped responding"
         return "Silent", f"{sentence}; check the host, its kubelet, and the log of the kubecarp pod"
     if report is None:
-        return "NotProgrammed", carp_node.problem_of(given.group.name) or "the sidecar does not run the group yet"
+        return "NotProgrammed", carp_node.problem_of(
+            given.group.name
+        ) or "the sidecar does not run the group yet"
     if report.interface_state != "Up":
         where = f"interface {report.interface}" if report.interface else "the interface"
         return f"Interface{report.interface_state}", f"{where} is {report.interface_state.lower()}"
@@ -224,29 +258,48 @@ def _accepted(given: StatusInput) -> Condition:
     if given.refusal is None:
         sentence = f"runs with VHID {given.running['vhid']} on {_nodes(list(given.members))}"
         weak = _COMPATIBLE_IS_WEAK if given.group.mode is Mode.COMPATIBLE else ""
-        return Condition(ConditionType.ACCEPTED, True, Reason.ACCEPTED, "; ".join([sentence + weak, *given.group.notices]))
+        return Condition(
+            ConditionType.ACCEPTED,
+            True,
+            Reason.ACCEPTED,
+            "; ".join([sentence + weak, *given.group.notices]),
+        )
     kept = "; the version before goes on running" if given.running else ""
-    return Condition(ConditionType.ACCEPTED, False, given.refusal.reason, given.refusal.message + kept)
+    return Condition(
+        ConditionType.ACCEPTED, False, given.refusal.reason, given.refusal.message + kept
+    )
 
 
 def _programmed(given: StatusInput) -> Condition:
     """The first place where the newest version is stuck on its way: in the API server, in a node, or in the operator."""
     kind = ConditionType.PROGRAMMED
     if not given.running:
-        return Condition(kind, False, Reason.NOT_ACCEPTED, "nothing runs, because the group is not accepted")
+        return Condition(
+            kind, False, Reason.NOT_ACCEPTED, "nothing runs, because the group is not accepted"
+        )
     if given.altered:
         return Condition(kind, False, Reason.NOT_STORED, _why_not_stored(given.altered))
     waiting = _behind(given)
     if refusal := _why_refused(given, waiting):
         return Condition(kind, False, Reason.REFUSED, refusal)
     if waiting:
-        return Condition(kind, False, Reason.PENDING, f"waiting for {_nodes(waiting)} to run the newest version")
+        return Condition(
+            kind, False, Reason.PENDING, f"waiting for {_nodes(waiting)} to run the newest version"
+        )
     if given.refusal:
-        return Condition(kind, False, Reason.NOT_ACCEPTED, "the newest version is not accepted; the one before runs on every member")
+        return Condition(
+            kind,
+            False,
+            Reason.NOT_ACCEPTED,
+            "the newest version is not accepted; the one before runs on every member",
+        )
     sentence = f"runs on {_nodes(list(given.decision.entries))}"
     if given.decision.rotating:
         return Condition(
-            kind, True, Reason.KEY_ROTATION, f"{sentence}; its key is being replaced, which goes on when every member has followed"
+            kind,
+            True,
+            Reason.KEY_ROTATION,
+            f"{sentence}; its key is being replaced, which goes on when every member has followed",
         )
     return Condition(kind, True, Reason.PROGRAMMED, sentence)
 
@@ -267,7 +320,11 @@ def _why_not_stored(altered: Mapping[str, Altered]) -> str:
 def _why_refused(given: StatusInput, waiting: list[str]) -> str:
     """Empty if none of these nodes reports a problem with the group."""
     reporting = [given.carp_nodes[name] for name in waiting if name in given.carp_nodes]
-    problems = [f"{node.name}: {problem}" for node in reporting if (problem := node.problem_of(given.group.name))]
+    problems = [
+        f"{node.name}: {problem}"
+        for node in reporting
+        if (problem := node.problem_of(given.group.name))
+    ]
     if not problems:
         return ""
     first, *others = problems
@@ -294,10 +351,14 @@ def _obstacle(given: StatusInput, accepted: Condition, programmed: Condition) ->
         return None
     entries = given.decision.entries
     behind = _behind(given)
-    runs_nowhere = len(behind) == len(entries)  # Then we do wait for dead nodes, or a group without a living one would be rolled out.
+    runs_nowhere = len(behind) == len(
+        entries
+    )  # Then we do wait for dead nodes, or a group without a living one would be rolled out.
     if runs_nowhere or any(_alive(given, name) for name in behind):
         return reconciling(programmed.reason, programmed.message)
-    if leaving := sorted(name for name in given.reports if name not in entries and _alive(given, name)):
+    if leaving := sorted(
+        name for name in given.reports if name not in entries and _alive(given, name)
+    ):
         return reconciling(Reason.PENDING, f"waiting for {_nodes(leaving)} to leave the group")
     return None
 
@@ -308,8 +369,12 @@ def _may_pass(given: StatusInput, refusal: Refusal) -> bool:
         return given.group.is_ours  # The address of a Service is on its way from another group.
     if refusal.reason not in (Reason.NO_ELIGIBLE_NODE, Reason.INTERFACE_NOT_FOUND):
         return refusal.reason is Reason.SECRET_NOT_FOUND
-    selected = (name for name, node in given.nodes.items() if given.group.node_selector.matches(node.labels))
-    return any(name not in given.carp_nodes or not given.carp_nodes[name].interfaces for name in selected)
+    selected = (
+        name for name, node in given.nodes.items() if given.group.node_selector.matches(node.labels)
+    )
+    return any(
+        name not in given.carp_nodes or not given.carp_nodes[name].interfaces for name in selected
+    )
 
 
 def _runs(given: StatusInput, name: str, entry: Mapping[str, Any]) -> bool:
@@ -325,24 +390,43 @@ def _parked(given: StatusInput, outages: Sequence[Outage]) -> Condition | None:
     for name in given.members:
         has_parked = name in given.reports and given.reports[name].parked
         if has_parked and name in given.nodes and given.nodes[name].ready:
-            return Condition(ConditionType.READY, True, Reason.PARKED, f"{name} serves the addresses while its sidecar is replaced")
+            return Condition(
+                ConditionType.READY,
+                True,
+                Reason.PARKED,
+                f"{name} serves the addresses while its sidecar is replaced",
+            )
     return None
 
 
 def _without_master(given: StatusInput) -> Condition:
     kind = ConditionType.READY
     if external := given.masters.external:
-        return Condition(kind, True, Reason.MASTER_OUTSIDE, f"{external} has the addresses: a member that is no node of the cluster")
+        return Condition(
+            kind,
+            True,
+            Reason.MASTER_OUTSIDE,
+            f"{external} has the addresses: a member that is no node of the cluster",
+        )
     if not given.members:
-        return Condition(kind, False, Reason.NO_MEMBER, "no node runs the group; the condition Accepted says why")
+        return Condition(
+            kind, False, Reason.NO_MEMBER, "no node runs the group; the condition Accepted says why"
+        )
     if claimant := _unconfirmed(given):
         message = (
             f"{claimant} was the last master, but Kubernetes calls no node of the group ready. Either the kubelets do not reach the "
             "API server, or the hosts are dead; `carp-sidecar status` on a node says which"
         )
         return Condition(kind, None, Reason.NO_READY_NODE, message)
-    detail = "; ".join(f"{name}: {why}" for name, (_, why) in list(given.unready.items())[:_SHOWN_NODES])
-    return Condition(kind, False, Reason.NO_MASTER, f"no member has the addresses{': ' + detail if detail else ''}")
+    detail = "; ".join(
+        f"{name}: {why}" for name, (_, why) in list(given.unready.items())[:_SHOWN_NODES]
+    )
+    return Condition(
+        kind,
+        False,
+        Reason.NO_MASTER,
+        f"no member has the addresses{': ' + detail if detail else ''}",
+    )
 
 
 def _ready(given: StatusInput) -> Condition:
@@ -352,7 +436,10 @@ def _ready(given: StatusInput) -> Condition:
         return _without_master(given)
     if given.masters.rivals:
         return Condition(
-            kind, False, Reason.SEVERAL_MASTERS, f"{_nodes([master, *given.masters.rivals])} have the addresses at the same time"
+            kind,
+            False,
+            Reason.SEVERAL_MASTERS,
+            f"{_nodes([master, *given.masters.rivals])} have the addresses at the same time",
         )
     if missing := sorted(given.reports[master].missing_addresses):
         return Condition(
@@ -368,14 +455,23 @@ def _unconfirmed(given: StatusInput) -> str:
     """The last master by its own report, when no member's node is ready. Empty if there is none, or if a living member knows better."""
     if any(name in given.nodes and given.nodes[name].ready for name in given.members):
         return ""
-    return next((name for name in given.members if name in given.reports and given.reports[name].state == "Master"), "")
+    return next(
+        (
+            name
+            for name in given.members
+            if name in given.reports and given.reports[name].state == "Master"
+        ),
+        "",
+    )
 
 
 def _degraded(given: StatusInput, ready: list[str]) -> Condition:
     kind = ConditionType.DEGRADED
     found = _problems(given, ready)
     if not found:
-        healthy = f"{len(ready)} members could have the addresses" if given.running else "nothing runs"
+        healthy = (
+            f"{len(ready)} members could have the addresses" if given.running else "nothing runs"
+        )
         return Condition(kind, False, Reason.HEALTHY, healthy)
     return Condition(kind, True, found[0].reason, "; ".join(problem.message for problem in found))
 
@@ -384,10 +480,21 @@ def _problems(given: StatusInput, ready: list[str]) -> list[Refusal]:
     """What wants a look, the most urgent first."""
     found = [Refusal(reason, message) for (reason, _, _), message in complaints_of(given).items()]
     found.sort(key=lambda problem: _URGENCY.index(problem.reason))
-    found = [*_used_as_node_address(given), *found, *_forbidden_checks(given), *_unclosed_host_ports(given), *_unready_members(given)]
+    found = [
+        *_used_as_node_address(given),
+        *found,
+        *_forbidden_checks(given),
+        *_unclosed_host_ports(given),
+        *_unready_members(given),
+    ]
     has_backup = any(name != given.masters.node for name in ready)
     if given.running and not has_backup:
-        found.append(Refusal(Reason.NO_BACKUP, "no other node could take over; status.members says why, or add a node"))
+        found.append(
+            Refusal(
+                Reason.NO_BACKUP,
+                "no other node could take over; status.members says why, or add a node",
+            )
+        )
     return found
 
 
@@ -407,12 +514,18 @@ def _unclosed_host_ports(given: StatusInput) -> Iterator[Refusal]:
     """Every member counts, because it may become the master."""
     if given.group.config.host_ports is not HostPorts.CLOSED:
         return
-    nodes = [name for name in given.members if name in given.carp_nodes and given.carp_nodes[name].legacy_host_ports]
+    nodes = [
+        name
+        for name in given.members
+        if name in given.carp_nodes and given.carp_nodes[name].legacy_host_ports
+    ]
     if nodes:
         protocol, port = min(given.carp_nodes[nodes[0]].legacy_host_ports)
         fault = f"hostPorts such as {port}/{protocol} stay open on {_nodes(nodes)}, where portmap uses iptables-legacy"
         remedy = "switch to iptables-nft there, or exclude the addresses with conditionsV4 and conditionsV6 of portmap, and boot"
-        yield Refusal(Reason.HOST_PORTS_NOT_CLOSED, f"{fault}, and can answer in place of a Service; {remedy}")
+        yield Refusal(
+            Reason.HOST_PORTS_NOT_CLOSED, f"{fault}, and can answer in place of a Service; {remedy}"
+        )
 
 
 def _used_as_node_address(given: StatusInput) -> Iterator[Refusal]:
@@ -423,17 +536,30 @@ def _used_as_node_address(given: StatusInput) -> Iterator[Refusal]:
         for detected in node.detected:
             if detected.address in virtual:
                 is_own = carp_node is not None and carp_node.has_own(detected.address)
-                yield Refusal(Reason.USED_AS_NODE_ADDRESS, detected.complaint(node.name, is_own=is_own))
+                yield Refusal(
+                    Reason.USED_AS_NODE_ADDRESS, detected.complaint(node.name, is_own=is_own)
+                )
 
 
 def _forbidden_checks(given: StatusInput) -> Iterator[Refusal]:
     """The exec checks that sidecars leave out. Such a sidecar runs an entry that has the check, and reports nothing about it."""
     entries = given.decision.entries
-    reporting = {name: entry for name, entry in entries.items() if name in given.reports and _alive(given, name)}
+    reporting = {
+        name: entry
+        for name, entry in entries.items()
+        if name in given.reports and _alive(given, name)
+    }
     # A node that runs an older entry may not know the check yet, so it proves nothing. But it does not end a complaint either:
     # every change of the group, and each step of a key rotation, would call the group healthy for a moment.
-    was_forbidden = find_condition(given.group.status.raw, ConditionType.DEGRADED).get("reason") == Reason.HEALTH_CHECK_NOT_ALLOWED
-    witnesses = {name: entry for name, entry in reporting.items() if was_forbidden or _runs(given, name, entry)}
+    was_forbidden = (
+        find_condition(given.group.status.raw, ConditionType.DEGRADED).get("reason")
+        == Reason.HEALTH_CHECK_NOT_ALLOWED
+    )
+    witnesses = {
+        name: entry
+        for name, entry in reporting.items()
+        if was_forbidden or _runs(given, name, entry)
+    }
     for check in given.group.config.health_checks:
         if not isinstance(check.action, Exec):
             continue
@@ -441,7 +567,10 @@ def _forbidden_checks(given: StatusInput) -> Iterator[Refusal]:
         nodes = [name for name in ordered if check.name not in given.reports[name].checks]
         if nodes:
             sentence = f"health check {check.name} does not run on {_nodes(sorted(nodes))}, because it runs a program"
-            yield Refusal(Reason.HEALTH_CHECK_NOT_ALLOWED, f"{sentence}; set sidecar.allowExecChecks=true in the values of the chart")
+            yield Refusal(
+                Reason.HEALTH_CHECK_NOT_ALLOWED,
+                f"{sentence}; set sidecar.allowExecChecks=true in the values of the chart",
+            )
 
 
 def _has_check(entry: Mapping[str, Any], name: str) -> bool:
@@ -470,7 +599,9 @@ def complaints_of(given: StatusInput) -> dict[Complaint, str]:
             if check == ENDPOINT_CHECK and given.group.made:
                 continue  # Most nodes have no pod of a Service. ``unserved`` reports it if the master has none.
             detail = f": {message}" if message else ""
-            found[Reason.HEALTH_CHECK_FAILED, name, check] = f"health check {check} fails on {name}{detail}"
+            found[Reason.HEALTH_CHECK_FAILED, name, check] = (
+                f"health check {check} fails on {name}{detail}"
+            )
     return found
 
 

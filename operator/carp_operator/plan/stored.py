@@ -34,6 +34,8 @@ def compare(sent: Mapping[str, Any], stored: Mapping[str, Any] | None) -> Altere
 def _differences(sent: object, stored: object, path: str) -> Iterator[str]:
     if isinstance(sent, Mapping) and isinstance(stored, Mapping):
         for key in sent.keys() | stored.keys():
-            yield from _differences(sent.get(key), stored.get(key), f"{path}.{key}" if path else key)
+            yield from _differences(
+                sent.get(key), stored.get(key), f"{path}.{key}" if path else key
+            )
     elif sent != stored:
         yield path

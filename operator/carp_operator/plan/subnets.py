@@ -24,10 +24,18 @@ class Subnets:
         self._holding: dict[Address, str] = {}
         for node in nodes:
             self.nodes[""] += 1
-            interfaces = [address for interface in node.interfaces for address in interface.addresses]
-            self.reserved |= {address.ip: f"an address of node {node.name}" for address in interfaces}
-            self.reserved |= dict.fromkeys(node.gateways, f"the default gateway of node {node.name}")
-            self.nodes.update({str(address.network) for address in interfaces if self._add(address)})
+            interfaces = [
+                address for interface in node.interfaces for address in interface.addresses
+            ]
+            self.reserved |= {
+                address.ip: f"an address of node {node.name}" for address in interfaces
+            }
+            self.reserved |= dict.fromkeys(
+                node.gateways, f"the default gateway of node {node.name}"
+            )
+            self.nodes.update(
+                {str(address.network) for address in interfaces if self._add(address)}
+            )
 
     def _add(self, interface: IPv4Interface | IPv6Interface) -> bool:
         """Whether the address comes with a subnet in which others can be."""
@@ -47,7 +55,9 @@ class Subnets:
 
     def separates(self, first: Address, second: Address) -> bool:
         """Whether both addresses are in subnets of nodes, but no subnet has both."""
-        if self.holding(first) == self.holding(second) or not (self.holding(first) and self.holding(second)):
+        if self.holding(first) == self.holding(second) or not (
+            self.holding(first) and self.holding(second)
+        ):
             return False
         return not any(first in subnet and second in subnet for subnet in self._ranges.values())
 

@@ -21,12 +21,20 @@ def successor(
     Empty if no backup is ready.
     """
     levels = {node: one.level for node, one in (fitness or {}).items()}
-    return min(waiting, key=lambda node: (levels.get(node, 0), *_said(*waiting[node], mode, dialect), node), default="")
+    return min(
+        waiting,
+        key=lambda node: (levels.get(node, 0), *_said(*waiting[node], mode, dialect), node),
+        default="",
+    )
 
 
 @functools.lru_cache(maxsize=4096)
 def _said(demotion: int, advskew: int, mode: Mode, dialect: Dialect) -> tuple[int, int]:
     """What such a member says of itself."""
     authentication = Authentication(mode=mode, dialect=dialect)
-    rank = own_rank(GroupConfig(name="", vhid=1, addresses=(), advskew=advskew, authentication=authentication), demotion, sender_id=0)
+    rank = own_rank(
+        GroupConfig(name="", vhid=1, addresses=(), advskew=advskew, authentication=authentication),
+        demotion,
+        sender_id=0,
+    )
     return rank.demotion, rank.advskew

@@ -58,7 +58,11 @@ def fitness_of(group: CarpGroup, report: GroupReport) -> Fitness:
 
 
 def find_outages(
-    group: CarpGroup, ready: Condition, master: str, reports: Mapping[str, GroupReport], unready: Mapping[str, tuple[str, str]]
+    group: CarpGroup,
+    ready: Condition,
+    master: str,
+    reports: Mapping[str, GroupReport],
+    unready: Mapping[str, tuple[str, str]],
 ) -> list[Outage]:
     """First the one of the whole group, then those of single Services. ``unready``: why members could not take over."""
     outages = []
@@ -66,7 +70,11 @@ def find_outages(
         # The Services of the group have to learn of this. And Ready has to learn when parked addresses have expired.
         has_services = group.made and group.status.addresses
         if has_services or any(report.parked for report in reports.values()):
-            outages.append(Outage(Reason.NO_MASTER, f"{ready.message}; run `kubectl carp describe {group.name}`"))
+            outages.append(
+                Outage(
+                    Reason.NO_MASTER, f"{ready.message}; run `kubectl carp describe {group.name}`"
+                )
+            )
     elif master and fitness_of(group, reports[master]).is_unable:
         outages.append(_of_master(group, master, reports, unready))
     if master:
@@ -74,24 +82,44 @@ def find_outages(
     return outages
 
 
-def _of_master(group: CarpGroup, master: str, reports: Mapping[str, GroupReport], unready: Mapping[str, tuple[str, str]]) -> Outage:
+def _of_master(
+    group: CarpGroup,
+    master: str,
+    reports: Mapping[str, GroupReport],
+    unready: Mapping[str, tuple[str, str]],
+) -> Outage:
     report = reports[master]
-    cannot_serve = f"{master} has the addresses but cannot serve, and no other member has taken over"
+    cannot_serve = (
+        f"{master} has the addresses but cannot serve, and no other member has taken over"
+    )
     if report.fitness is Fitness.UNREACHABLE:
         cause = "; ".join(report.warnings) or report.fitness.describe(master)
-        return Outage(Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; repair the network of that node")
+        return Outage(
+            Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; repair the network of that node"
+        )
     if group.follows_pods and ENDPOINT_CHECK in report.failing_checks:
         # kube-proxy answers with 503 if the node has no ready pod. An earlier agent reports no status, and this is the usual cause.
         if report.http_statuses.get(ENDPOINT_CHECK) in (HTTPStatus.SERVICE_UNAVAILABLE, None):
             return Outage(Reason.NO_LOCAL_POD, _no_local_pod(group, master, reports, unready))
         cause = f"kube-proxy does not report whether it has a ready pod: {report.failing_checks[ENDPOINT_CHECK]}"
-        return Outage(Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; check that kube-proxy runs there")
-    failures = [f"health check {name} fails: {answer}" for name, answer in report.failing_checks.items()]
+        return Outage(
+            Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; check that kube-proxy runs there"
+        )
+    failures = [
+        f"health check {name} fails: {answer}" for name, answer in report.failing_checks.items()
+    ]
     cause = "; ".join(failures) or "its health checks have not passed yet"
-    return Outage(Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; make the checks pass on one member")
+    return Outage(
+        Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; make the checks pass on one member"
+    )
 
 
-def _no_local_pod(group: CarpGroup, master: str, reports: Mapping[str, GroupReport], unready: Mapping[str, tuple[str, str]]) -> str:
+def _no_local_pod(
+    group: CarpGroup,
+    master: str,
+    reports: Mapping[str, GroupReport],
+    unready: Mapping[str, tuple[str, str]],
+) -> str:
     assert group.made is not None
     needs = "which externalTrafficPolicy: Local needs"
     with_pod = [name for name, report in sorted(reports.items()) if report.passes(ENDPOINT_CHECK)]
@@ -113,5 +141,9 @@ def _without_pods(service: str) -> Outage:
 def unserved_condition(outages: Sequence[Outage]) -> Condition:
     """The condition of a group with at least one outage."""
     first, *others = outages
-    also = f" (also {', '.join(outage.service for outage in others)})" if others and first.service else ""
+    also = (
+        f" (also {', '.join(outage.service for outage in others)})"
+        if others and first.service
+        else ""
+    )
     return Condition(ConditionType.UNSERVED, True, Reason(first.reason), first.message + also)

@@ -43,22 +43,40 @@ class UnservedWrite:
         return [event]
 
 
-def plan_unserved(world: World, written: Container[str], running: Mapping[Address, CarpGroup], time: str) -> list[UnservedWrite]:
+def plan_unserved(
+    world: World, written: Container[str], running: Mapping[Address, CarpGroup], time: str
+) -> list[UnservedWrite]:
     """The conditions that have to change, except of Services that are ``written`` already. ``running``: the group of each address."""
     outages = {group.name: read_outages(group.status.raw) for group in world.groups.values()}
     writes = []
     for service in world.services.values():
-        if service.key in written:  # A second write in this round would name an old resourceVersion.
+        if (
+            service.key in written
+        ):  # A second write in this round would name an old resourceVersion.
             continue
         before = world.unserved.get(service.key, {})
-        ours = service.addresses if service.condition else ()  # Without our condition, another program has written them.
+        ours = (
+            service.addresses if service.condition else ()
+        )  # Without our condition, another program has written them.
         groups = [running[address].name for address in ours if address in running]
-        outage = outage_of(service.key, (outage for name in groups for outage in outages.get(name, ())))
+        outage = outage_of(
+            service.key, (outage for name in groups for outage in outages.get(name, ()))
+        )
         if outage is None:
             if before:
                 writes.append(UnservedWrite(service, None))
             continue
-        condition = {"type": UNSERVED_CONDITION, "status": "True", "reason": outage.reason, "message": outage.message}
+        condition = {
+            "type": UNSERVED_CONDITION,
+            "status": "True",
+            "reason": outage.reason,
+            "message": outage.message,
+        }
         if not condition.items() <= before.items():
-            writes.append(UnservedWrite(service, condition | {"lastTransitionTime": before.get("lastTransitionTime", time)}))
+            writes.append(
+                UnservedWrite(
+                    service,
+                    condition | {"lastTransitionTime": before.get("lastTransitionTime", time)},
+                )
+            )
     return writes

@@ -114,7 +114,11 @@ class World:
         """The same of every node there is."""
         if not self._has_run(group):
             return {}
-        found = ((name, one.spec_groups.get(group.name)) for name, one in self.carp_nodes.items() if name in self.nodes)
+        found = (
+            (name, one.spec_groups.get(group.name))
+            for name, one in self.carp_nodes.items()
+            if name in self.nodes
+        )
         return {name: entry for name, entry in found if entry is not None}
 
     def _has_run(self, group: CarpGroup) -> bool:
@@ -123,7 +127,11 @@ class World:
         A group that the operator has made again goes on with the VHID and the members of the one that a user deleted.
         """
         ring = self.rings.get(group.name)
-        return group.is_ours or group.status.vhid is not None or (ring is not None and ring.owner == group.uid)
+        return (
+            group.is_ours
+            or group.status.vhid is not None
+            or (ring is not None and ring.owner == group.uid)
+        )
 
 
 @dataclass(slots=True)

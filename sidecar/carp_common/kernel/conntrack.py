@@ -17,7 +17,16 @@ from typing import NamedTuple
 
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
-from carp_common.kernel.nft_encoding import ACK, DUMP, IPV4, IPV6, attribute, message, nested, number
+from carp_common.kernel.nft_encoding import (
+    ACK,
+    DUMP,
+    IPV4,
+    IPV6,
+    attribute,
+    message,
+    nested,
+    number,
+)
 
 SEEN_REPLY, ASSURED, TRANSLATED = 0x2, 0x4, 0x20
 """Bits of the status. The last one means that the destination is translated."""
@@ -52,7 +61,9 @@ class Connection(NamedTuple):
     """The attributes that name this connection, and no later one with the same ports."""
 
 
-def connections(netfilter: Netfilter, *, status: int = 0, mask: int = 0, hints: Iterable[bytes] = ()) -> Iterator[Connection]:
+def connections(
+    netfilter: Netfilter, *, status: int = 0, mask: int = 0, hints: Iterable[bytes] = ()
+) -> Iterator[Connection]:
     """Those of both families whose status is ``status`` in the bits of ``mask``. Raises OSError.
 
     Connections that have none of the addresses in ``hints`` may be left out, which is much faster than parsing them.
@@ -60,7 +71,9 @@ def connections(netfilter: Netfilter, *, status: int = 0, mask: int = 0, hints: 
     # netlink aligns everything to 4 bytes, so an answer with one of the addresses has its last 4 bytes as one of its words.
     endings = {int.from_bytes(address[-4:], sys.byteorder) for address in hints}
     wanted = number(_STATUS, status) + number(_STATUS_MASK, mask) if mask else b""
-    for answer in netfilter.dump(message(_GET, DUMP, socket.AF_UNSPEC, wanted, subsystem=_CONNTRACK)):
+    for answer in netfilter.dump(
+        message(_GET, DUMP, socket.AF_UNSPEC, wanted, subsystem=_CONNTRACK)
+    ):
         if endings and endings.isdisjoint(memoryview(answer).cast("I")):
             continue
         fields = dict(attributes(answer))
@@ -71,7 +84,9 @@ def connections(netfilter: Netfilter, *, status: int = 0, mask: int = 0, hints: 
         if original.protocol in (socket.IPPROTO_TCP, socket.IPPROTO_UDP):
             id_and_zone = [attribute(kind, fields[kind]) for kind in (_ID, _ZONE) if kind in fields]
             identity = nested(_ORIGINAL, fields[_ORIGINAL]) + b"".join(id_and_zone)
-            yield Connection(original, _direction(fields[_REPLY]), found_status, _tcp_state(fields), identity)
+            yield Connection(
+                original, _direction(fields[_REPLY]), found_status, _tcp_state(fields), identity
+            )
 
 
 def forget(netfilter: Netfilter, unwanted: Iterable[Connection]) -> int:
@@ -91,7 +106,9 @@ def _deletion(connection: Connection) -> bytes:
 
 def _direction(data: bytes) -> Direction:
     fields = dict(attributes(data))
-    (_, source), (_, destination) = sorted(attributes(fields[_TUPLE_IP]))  # In both families, the source has the lower number.
+    (_, source), (_, destination) = sorted(
+        attributes(fields[_TUPLE_IP])
+    )  # In both families, the source has the lower number.
     transport = dict(attributes(fields[_TUPLE_PROTO]))
     source_port = int.from_bytes(transport.get(_PROTO_SRC_PORT, b""))
     destination_port = int.from_bytes(transport.get(_PROTO_DST_PORT, b""))

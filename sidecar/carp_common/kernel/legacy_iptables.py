@@ -11,9 +11,15 @@ from typing import Any
 
 from carp_common.kernel import nft_encoding as nft
 
-_FAMILIES = {nft.IPV4: ("ip_tables_names", socket.IPPROTO_IP), nft.IPV6: ("ip6_tables_names", socket.IPPROTO_IPV6)}
+_FAMILIES = {
+    nft.IPV4: ("ip_tables_names", socket.IPPROTO_IP),
+    nft.IPV6: ("ip6_tables_names", socket.IPPROTO_IPV6),
+}
 _GET_INFO, _GET_ENTRIES = 64, 65
-_INFO, _ENTRIES = struct.Struct("=32s48xI"), struct.Struct("@32sI0Q")  # the name of a table and its size
+_INFO, _ENTRIES = (
+    struct.Struct("=32s48xI"),
+    struct.Struct("@32sI0Q"),
+)  # the name of a table and its size
 
 
 def legacy_table_names(family: int) -> list[str]:
@@ -35,7 +41,9 @@ def legacy_table(family: int, name: str, largest: int | None = None) -> bytes:
     _, level = _FAMILIES[family]
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as channel:
-            _, size = _INFO.unpack(_ask(channel, level, _GET_INFO, bytearray(_INFO.pack(name.encode(), 0))))
+            _, size = _INFO.unpack(
+                _ask(channel, level, _GET_INFO, bytearray(_INFO.pack(name.encode(), 0)))
+            )
             if largest is not None and size > largest:
                 return b""
             table = bytearray(_ENTRIES.size + size)
@@ -53,7 +61,9 @@ def _ask(channel: socket.socket, level: int, option: int, request: bytearray) ->
     start, size = ctypes.c_char.from_buffer(request), ctypes.c_uint(len(request))
     if _libc().getsockopt(channel.fileno(), level, option, ctypes.byref(start), ctypes.byref(size)):
         number = ctypes.get_errno()
-        raise OSError(number, f"the rules of iptables-legacy cannot be read ({os.strerror(number)})")
+        raise OSError(
+            number, f"the rules of iptables-legacy cannot be read ({os.strerror(number)})"
+        )
     return request
 
 

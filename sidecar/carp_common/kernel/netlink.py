@@ -88,7 +88,9 @@ def acknowledgements(data: bytes) -> Iterator[tuple[int, int]]:
             yield message.sequence, message.errno
 
 
-def attributes(data: bytes, *, header_size: int = _ATTRIBUTE.size, strict: bool = False) -> Iterator[tuple[int, bytes]]:
+def attributes(
+    data: bytes, *, header_size: int = _ATTRIBUTE.size, strict: bool = False
+) -> Iterator[tuple[int, bytes]]:
     """The kind and the content of each. The next hops of a route have the same form, with a larger ``header_size``.
 
     With ``strict``, a length that does not fit raises ValueError.

@@ -13,7 +13,18 @@ import struct
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from carp_common.kernel.netlink import ACK, APPEND, CREATE, DUMP, HEADER, aligned, attribute, nested, request, split
+from carp_common.kernel.netlink import (
+    ACK,
+    APPEND,
+    CREATE,
+    DUMP,
+    HEADER,
+    aligned,
+    attribute,
+    nested,
+    request,
+    split,
+)
 
 INET, IPV4, NETDEV, IPV6 = 1, 2, 5, 10
 PRE_ROUTING, LOCAL_IN, FORWARD, LOCAL_OUT, POST_ROUTING = range(5)
@@ -38,7 +49,11 @@ LIST_ELEM = 1
 DATA_VALUE, DATA_VERDICT = 1, 2
 VERDICT_CODE, VERDICT_CHAIN = 1, 2
 EXPR_NAME, EXPR_DATA = 1, 2
-META_DREG, META_KEY, META_SREG = 1, 2, 3  # DREG is the register that gets a value, and SREG the one that has it.
+META_DREG, META_KEY, META_SREG = (
+    1,
+    2,
+    3,
+)  # DREG is the register that gets a value, and SREG the one that has it.
 PAYLOAD_DREG, PAYLOAD_BASE, PAYLOAD_OFFSET, PAYLOAD_LEN = 1, 2, 3, 4
 CT_DREG, CT_KEY, CT_DIRECTION = 1, 2, 3
 BITWISE_SREG, BITWISE_DREG, BITWISE_LEN, BITWISE_MASK, BITWISE_XOR = 1, 2, 3, 4, 5
@@ -47,7 +62,16 @@ LOOKUP_SET, LOOKUP_SREG, LOOKUP_DREG, LOOKUP_FLAGS = 1, 2, 3, 5
 IMMEDIATE_DREG, IMMEDIATE_DATA = 1, 2
 
 _NFTABLES, _BATCH_BEGIN, _BATCH_END = 10, 16, 17
-_NEWTABLE, _GETTABLE, _DELTABLE, _NEWCHAIN, _GETCHAIN, _DELCHAIN, _NEWRULE, _DELRULE = 0, 1, 2, 3, 4, 5, 6, 8
+_NEWTABLE, _GETTABLE, _DELTABLE, _NEWCHAIN, _GETCHAIN, _DELCHAIN, _NEWRULE, _DELRULE = (
+    0,
+    1,
+    2,
+    3,
+    4,
+    5,
+    6,
+    8,
+)
 _NEWSET, _NEWELEMENT, _GETELEMENT, _DELELEMENT = 9, 12, 13, 14
 _KEYS_IN_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)  # NFTNL_UDATA_SET_KEYBYTEORDER
 _FIRST_SMALL_REGISTER = 8
@@ -77,7 +101,9 @@ def number(kind: int, value: int) -> bytes:
     return attribute(kind, struct.pack("!I", value & 0xFFFFFFFF))
 
 
-def message(kind: int, flags: int, family: int, *attributes: bytes, subsystem: int = _NFTABLES) -> bytes:
+def message(
+    kind: int, flags: int, family: int, *attributes: bytes, subsystem: int = _NFTABLES
+) -> bytes:
     body = struct.pack("=BBH", family, 0, 0) + b"".join(attributes)
     return request(subsystem << 8 | kind, flags, body)
 
@@ -131,17 +157,35 @@ class Table(NamedTuple):
     def flush_chain(self, name: str) -> bytes:
         return self._message(_DELRULE, 0, text(RULE_CHAIN, name))
 
-    def base_chain(self, name: str, hook: int, priority: int, *, kind: str = "filter", device: str = "") -> bytes:
+    def base_chain(
+        self, name: str, hook: int, priority: int, *, kind: str = "filter", device: str = ""
+    ) -> bytes:
         on_device = text(HOOK_DEV, device) if device else b""
-        place = nested(CHAIN_HOOK, number(HOOK_HOOKNUM, hook), number(HOOK_PRIORITY, priority), on_device)
-        return self._message(_NEWCHAIN, CREATE, text(CHAIN_NAME, name), place, text(CHAIN_TYPE, kind))
+        place = nested(
+            CHAIN_HOOK, number(HOOK_HOOKNUM, hook), number(HOOK_PRIORITY, priority), on_device
+        )
+        return self._message(
+            _NEWCHAIN, CREATE, text(CHAIN_NAME, name), place, text(CHAIN_TYPE, kind)
+        )
 
     def rule(self, chain: str, *expressions: bytes) -> bytes:
-        return self._message(_NEWRULE, CREATE | APPEND, text(RULE_CHAIN, chain), nested(RULE_EXPRESSIONS, *expressions))
+        return self._message(
+            _NEWRULE,
+            CREATE | APPEND,
+            text(RULE_CHAIN, chain),
+            nested(RULE_EXPRESSIONS, *expressions),
+        )
 
-    def set(self, name: str, key: Type, value: Type | None = None, *, flags: int = 0, size: int = 0) -> bytes:
+    def set(
+        self, name: str, key: Type, value: Type | None = None, *, flags: int = 0, size: int = 0
+    ) -> bytes:
         """With ``value`` it is a map. A set with a ``size`` takes no more elements than that, and is filled faster."""
-        parts = [text(SET_NAME, name), number(SET_KEY_TYPE, key.code), number(SET_KEY_LEN, key.size), number(SET_ID, 1)]
+        parts = [
+            text(SET_NAME, name),
+            number(SET_KEY_TYPE, key.code),
+            number(SET_KEY_LEN, key.size),
+            number(SET_ID, 1),
+        ]
         if value is not None:
             flags |= MAP
             parts += [number(SET_DATA_TYPE, value.code), number(SET_DATA_LEN, value.size)]
@@ -201,7 +245,12 @@ def payload(base: int, offset: int, size: int, register: int = REGISTER) -> byte
 
 def ct(key: int, register: int = REGISTER, *, original: bool = False) -> bytes:
     """Load what conntrack knows. Addresses and ports need ``original``."""
-    return expression("ct", number(CT_DREG, register), number(CT_KEY, key), attribute(CT_DIRECTION, b"\0") if original else b"")
+    return expression(
+        "ct",
+        number(CT_DREG, register),
+        number(CT_KEY, key),
+        attribute(CT_DIRECTION, b"\0") if original else b"",
+    )
 
 
 def masked(load: bytes, mask: bytes, flip: bytes = b"") -> bytes:
@@ -218,21 +267,38 @@ def masked(load: bytes, mask: bytes, flip: bytes = b"") -> bytes:
 
 def match(load: bytes, data: bytes, comparison: int = EQUAL) -> bytes:
     """Go on with the rule only if what ``load`` brings into the register begins like this."""
-    return load + expression("cmp", number(CMP_SREG, REGISTER), number(CMP_OP, comparison), nested(CMP_DATA, attribute(DATA_VALUE, data)))
+    return load + expression(
+        "cmp",
+        number(CMP_SREG, REGISTER),
+        number(CMP_OP, comparison),
+        nested(CMP_DATA, attribute(DATA_VALUE, data)),
+    )
 
 
 def lookup(name: str, *, into: int | None = None, inverted: bool = False) -> bytes:
     """Go on only if the set has what is in the register. A map puts its value ``into`` a register."""
     destination = b"" if into is None else number(LOOKUP_DREG, into)
-    return expression("lookup", text(LOOKUP_SET, name), number(LOOKUP_SREG, REGISTER), destination, number(LOOKUP_FLAGS, inverted))
+    return expression(
+        "lookup",
+        text(LOOKUP_SET, name),
+        number(LOOKUP_SREG, REGISTER),
+        destination,
+        number(LOOKUP_FLAGS, inverted),
+    )
 
 
 def verdict(code: int, chain: str = "") -> bytes:
-    return expression("immediate", number(IMMEDIATE_DREG, VERDICT_REGISTER), nested(IMMEDIATE_DATA, _verdict_data(code, chain)))
+    return expression(
+        "immediate",
+        number(IMMEDIATE_DREG, VERDICT_REGISTER),
+        nested(IMMEDIATE_DATA, _verdict_data(code, chain)),
+    )
 
 
 def _verdict_data(code: int, chain: str) -> bytes:
-    return nested(DATA_VERDICT, number(VERDICT_CODE, code), text(VERDICT_CHAIN, chain) if chain else b"")
+    return nested(
+        DATA_VERDICT, number(VERDICT_CODE, code), text(VERDICT_CHAIN, chain) if chain else b""
+    )
 
 
 def goto(chain: str) -> bytes:

@@ -12,7 +12,10 @@ _SO_RCVBUFFORCE = 33
 
 def widen(target: socket.socket, *, receive: int = 0, send: int = 0) -> None:
     """Ask for buffers of these sizes, in bytes. In rootless containers, which lack NET_ADMIN on the host, a limit of the host applies."""
-    for size, limited, forced in ((receive, socket.SO_RCVBUF, _SO_RCVBUFFORCE), (send, socket.SO_SNDBUF, _SO_SNDBUFFORCE)):
+    for size, limited, forced in (
+        (receive, socket.SO_RCVBUF, _SO_RCVBUFFORCE),
+        (send, socket.SO_SNDBUF, _SO_SNDBUFFORCE),
+    ):
         if size:
             target.setsockopt(socket.SOL_SOCKET, limited, size)
             with contextlib.suppress(PermissionError):

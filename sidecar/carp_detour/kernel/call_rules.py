@@ -18,7 +18,16 @@ That leaves the firewall of the node itself, which may drop the copies of the ri
 Our first chain notes that segment in the set ``stuck``, and our last chain takes the note back. While a note stays, all trials fail.
 """
 
-__all__ = ["BOTH_WAYS", "HAS_CLAIMS", "ON_LINK_TTL", "answer_calls", "hooks", "is_heard", "make_calls", "rehearsal"]
+__all__ = [
+    "BOTH_WAYS",
+    "HAS_CLAIMS",
+    "ON_LINK_TTL",
+    "answer_calls",
+    "hooks",
+    "is_heard",
+    "make_calls",
+    "rehearsal",
+]
 
 import socket
 import struct
@@ -55,11 +64,15 @@ def hooks(table: nft.Table) -> list[bytes]:
     ]
 
 
-def make_calls(table: nft.Table, own: bytes, sources: Iterable[bytes], heard_s: float) -> Iterator[bytes]:
+def make_calls(
+    table: nft.Table, own: bytes, sources: Iterable[bytes], heard_s: float
+) -> Iterator[bytes]:
     """Replaces the rules that this node needs to ask others. The table needs the ``hooks``, and the sets ``own`` and ``sources``."""
     size = len(own)
     sources = sorted(sources)
-    yield table.set("heard", ip.VERSIONS[size].address, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_HEARD)
+    yield table.set(
+        "heard", ip.VERSIONS[size].address, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_HEARD
+    )
     yield table.set("stuck", ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=16)
     yield from map(table.flush_chain, ("replied", "rehearsing", "calling"))
     yield from _rehearse(table)
@@ -68,7 +81,11 @@ def make_calls(table: nft.Table, own: bytes, sources: Iterable[bytes], heard_s: 
 
 
 def _rehearse(table: nft.Table) -> Iterator[bytes]:
-    is_rehearsal = segments.is_ours() + ip.is_protocol(socket.IPPROTO_TCP) + _has(ip.SOURCE_PORT_AT, _DISCARD_PORT.to_bytes(2))
+    is_rehearsal = (
+        segments.is_ours()
+        + ip.is_protocol(socket.IPPROTO_TCP)
+        + _has(ip.SOURCE_PORT_AT, _DISCARD_PORT.to_bytes(2))
+    )
     # nft: meta priority ca7b:0 notrack
     yield table.rule("rehearsing", segments.untrack())
     # nft: meta priority ca7b:0 tcp sport 9 update @stuck { meta protocol timeout 3s }
@@ -96,7 +113,11 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
     go_first = ip.constant(_CONTROL) + ip.set_meta(ip.META_PRIORITY)
 
     # nft: meta l4proto != icmp accept
-    yield table.rule("calling", nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL), ip.ACCEPT)
+    yield table.rule(
+        "calling",
+        nft.match(nft.meta(nft.META_L4PROTO), bytes([version.icmp]), nft.NOT_EQUAL),
+        ip.ACCEPT,
+    )
     # nft: icmp type echo-request @th,192,32 RING ip saddr @own meta priority set 0:7 accept
     yield table.rule("calling", is_request, _has(_WORD_AT, RING), is_from_us, go_first, ip.ACCEPT)
     # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources meta protocol @stuck drop
@@ -106,7 +127,14 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
     for source in sources:
         # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources ip saddr SOURCE
         #      meta priority set 0:7 @th,64,32 set SOURCE ip saddr set 192.0.0.8 accept
-        yield table.rule("calling", is_trial, nft.match(version.source(), source), go_first, _hide_source(source), ip.ACCEPT)
+        yield table.rule(
+            "calling",
+            is_trial,
+            nft.match(version.source(), source),
+            go_first,
+            _hide_source(source),
+            ip.ACCEPT,
+        )
     # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own
     #      meta priority set 0:7 @th,64,32 set OWN ip saddr set 192.0.0.8 accept
     yield table.rule("calling", is_reply_to_trial, go_first, _hide_source(own), ip.ACCEPT)
@@ -114,39 +142,73 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
     yield table.rule("calling", is_reply, _has(_WORD_AT, ANSWER), is_from_us, go_first)
 
 
-def _receive(table: nft.Table, size: int, sources: Iterable[bytes], heard_s: float) -> Iterator[bytes]:
+def _receive(
+    table: nft.Table, size: int, sources: Iterable[bytes], heard_s: float
+) -> Iterator[bytes]:
     version = ip.VERSIONS[size]
     is_foreign_reply = version.is_icmp(version.echo_reply) + _is_foreign(size)
     for source in sources:
         # nft: icmp type echo-reply ip saddr 192.0.0.8 ip daddr SOURCE @nh,96,64 set @th,64,64 ip daddr set SOURCE
-        yield table.rule("replied", is_foreign_reply, nft.match(version.destination(), source), _restore_source(source))
+        yield table.rule(
+            "replied",
+            is_foreign_reply,
+            nft.match(version.destination(), source),
+            _restore_source(source),
+        )
     # A call that our rules have just answered has the answer too. So a node is heard while either of the two detours runs.
-    is_answered = ip.is_protocol(version.icmp) + _has(_WORD_AT, ANSWER) + version.destination() + nft.lookup("own")
+    is_answered = (
+        ip.is_protocol(version.icmp)
+        + _has(_WORD_AT, ANSWER)
+        + version.destination()
+        + nft.lookup("own")
+    )
     # nft: meta l4proto icmp @th,192,32 ANSWER ip daddr @own update @heard { ip saddr timeout TIME }
     yield table.rule("replied", is_answered, version.source(), ip.remember("heard", heard_s))
 
 
 def is_heard(node: bytes, *, inverted: bool = False) -> bytes:
     """The beginning of a rule. ``nft`` cannot list the lookup of a constant, so this makes the constant from the packet."""
-    return nft.masked(ip.VERSIONS[len(node)].destination(), bytes(len(node)), node) + nft.lookup("heard", inverted=inverted)
+    return nft.masked(ip.VERSIONS[len(node)].destination(), bytes(len(node)), node) + nft.lookup(
+        "heard", inverted=inverted
+    )
 
 
-def answer_calls(table: nft.Table, own: bytes, *, is_strict: bool, claims: Claims = EVERYTHING) -> Iterator[bytes]:
+def answer_calls(
+    table: nft.Table, own: bytes, *, is_strict: bool, claims: Claims = EVERYTHING
+) -> Iterator[bytes]:
     """The table needs the ``hooks``, and a set ``own`` with the address of this node. ``is_strict``: as in ``Uplink``."""
     size = len(own)
     version = ip.VERSIONS[size]
-    is_call = version.is_icmp(version.echo_request) + version.has_ttl(ON_LINK_TTL) + version.destination() + nft.lookup("own")
+    is_call = (
+        version.is_icmp(version.echo_request)
+        + version.has_ttl(ON_LINK_TTL)
+        + version.destination()
+        + nft.lookup("own")
+    )
     is_trial = is_call + _has(_WORD_AT, TRIAL) + _is_foreign(size)
     answer = _write(_WORD_AT, ANSWER)
 
     # The answer comes first, because the rule ends where a call of version 0.2.0 does.
     # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING
     #      @th,192,32 set ANSWER @th,288,32 set HAS_CLAIMS @th,PLACE,128 set CLAIMS ...
-    yield table.rule("called", is_call, _has(_WORD_AT, RING), answer, _write(_MARK_AT, HAS_CLAIMS), _write(_CLAIMS_AT, encode(claims)))
+    yield table.rule(
+        "called",
+        is_call,
+        _has(_WORD_AT, RING),
+        answer,
+        _write(_MARK_AT, HAS_CLAIMS),
+        _write(_CLAIMS_AT, encode(claims)),
+    )
     if is_strict:  # The kernel checks only the restored source, but would drop the packets of all distant clients.
         # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
         #      fib saddr oif != 0 fib saddr . iif oif 0 drop
-        yield table.rule("called", is_trial, ip.has_route(ip.FIB_SOURCE), ip.has_route(ip.FIB_SOURCE | ip.FIB_IIF, exists=False), ip.DROP)
+        yield table.rule(
+            "called",
+            is_trial,
+            ip.has_route(ip.FIB_SOURCE),
+            ip.has_route(ip.FIB_SOURCE | ip.FIB_IIF, exists=False),
+            ip.DROP,
+        )
     # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
     #      @nh,96,64 set @th,64,64 ip daddr set OWN @th,192,32 set ANSWER
     yield table.rule("called", is_trial, _restore_source(own), answer)
@@ -162,7 +224,12 @@ def _is_foreign(size: int) -> bytes:
 
 def _hide_source(source: bytes) -> bytes:
     size = len(source)
-    return ip.constant(source) + _store(_SOURCE_AT, size) + ip.constant(_FOREIGN[size]) + ip.VERSIONS[size].store_source()
+    return (
+        ip.constant(source)
+        + _store(_SOURCE_AT, size)
+        + ip.constant(_FOREIGN[size])
+        + ip.VERSIONS[size].store_source()
+    )
 
 
 def _restore_source(destination: bytes) -> bytes:
@@ -173,15 +240,26 @@ def _restore_source(destination: bytes) -> bytes:
     """
     size = len(destination)
     version = ip.VERSIONS[size]
-    store = partial(ip.store, nft.NETWORK_HEADER, checksum_at=version.checksum_at, in_pseudo_header=True)
-    copy = nft.payload(nft.TRANSPORT_HEADER, _SOURCE_AT, size + 4) + store(version.source_at, size + 4)
+    store = partial(
+        ip.store, nft.NETWORK_HEADER, checksum_at=version.checksum_at, in_pseudo_header=True
+    )
+    copy = nft.payload(nft.TRANSPORT_HEADER, _SOURCE_AT, size + 4) + store(
+        version.source_at, size + 4
+    )
     return copy + ip.constant(destination) + store(version.source_at + size, size)
 
 
 def _write(offset: int, data: bytes) -> bytes:
     """The room in a call is filled with zeros, so those need not be written."""
-    pieces = {offset + start: data[start : start + _REGISTER_BYTES] for start in range(0, len(data), _REGISTER_BYTES)}
-    return b"".join(ip.constant(piece) + _store(place, len(piece)) for place, piece in pieces.items() if any(piece))
+    pieces = {
+        offset + start: data[start : start + _REGISTER_BYTES]
+        for start in range(0, len(data), _REGISTER_BYTES)
+    }
+    return b"".join(
+        ip.constant(piece) + _store(place, len(piece))
+        for place, piece in pieces.items()
+        if any(piece)
+    )
 
 
 def _store(offset: int, size: int) -> bytes:

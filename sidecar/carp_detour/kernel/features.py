@@ -65,7 +65,14 @@ class Features:
             return False
         table = self._table
         try:
-            self._netfilter.commit([table.create(), table.chain("trial"), table.rule("trial", self._sample(feature)), *table.remove()])
+            self._netfilter.commit(
+                [
+                    table.create(),
+                    table.chain("trial"),
+                    table.rule("trial", self._sample(feature)),
+                    *table.remove(),
+                ]
+            )
         except FileNotFoundError:
             self._missing_until[feature] = now + _TRY_AGAIN_S
             return False

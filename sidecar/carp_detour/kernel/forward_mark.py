@@ -30,7 +30,13 @@ def forward_mark(netfilter: Netfilter) -> int:
 
 
 def _in_nftables(netfilter: Netfilter, family: int) -> bytes:
-    request = nft.message(_GETRULE, nft.DUMP, family, nft.text(nft.TABLE_NAME, "filter"), nft.text(nft.RULE_CHAIN, "KUBE-FORWARD"))
+    request = nft.message(
+        _GETRULE,
+        nft.DUMP,
+        family,
+        nft.text(nft.TABLE_NAME, "filter"),
+        nft.text(nft.RULE_CHAIN, "KUBE-FORWARD"),
+    )
     commented = [rule for rule in netfilter.dump(request) if _COMMENT in rule]
     for rule in commented:
         expressions = dict(attributes(rule))[nft.RULE_EXPRESSIONS]

@@ -82,15 +82,23 @@ class Version(NamedTuple):
         return nft.payload(nft.NETWORK_HEADER, self.source_at, self.address.size)
 
     def destination(self) -> bytes:
-        return nft.payload(nft.NETWORK_HEADER, self.source_at + self.address.size, self.address.size)
+        return nft.payload(
+            nft.NETWORK_HEADER, self.source_at + self.address.size, self.address.size
+        )
 
     def frontend(self) -> bytes:
         """Load destination . protocol . port."""
         _, protocol, port = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
-        return self.destination() + nft.meta(nft.META_L4PROTO, protocol) + load_port(DESTINATION_PORT_AT, port)
+        return (
+            self.destination()
+            + nft.meta(nft.META_L4PROTO, protocol)
+            + load_port(DESTINATION_PORT_AT, port)
+        )
 
     def is_icmp(self, kind: int) -> bytes:
-        return is_protocol(self.icmp) + nft.match(nft.payload(nft.TRANSPORT_HEADER, 0, 1), bytes([kind]))
+        return is_protocol(self.icmp) + nft.match(
+            nft.payload(nft.TRANSPORT_HEADER, 0, 1), bytes([kind])
+        )
 
     def has_ttl(self, ttl: int, comparison: int = nft.EQUAL) -> bytes:
         return nft.match(nft.payload(nft.NETWORK_HEADER, self.ttl_at, 1), bytes([ttl]), comparison)
@@ -99,17 +107,43 @@ class Version(NamedTuple):
         if not self.checksum_at:
             return constant(bytes([ttl])) + store(nft.NETWORK_HEADER, self.ttl_at, 1)
         # The checksum is made of pairs of bytes, so the protocol is written again together with the TTL.
-        pair = nft.masked(nft.payload(nft.NETWORK_HEADER, self.ttl_at, 2), b"\0\xff", bytes([ttl, 0]))
+        pair = nft.masked(
+            nft.payload(nft.NETWORK_HEADER, self.ttl_at, 2), b"\0\xff", bytes([ttl, 0])
+        )
         return pair + store(nft.NETWORK_HEADER, self.ttl_at, 2, checksum_at=self.checksum_at)
 
     def store_source(self) -> bytes:
-        return store(nft.NETWORK_HEADER, self.source_at, self.address.size, checksum_at=self.checksum_at, in_pseudo_header=True)
+        return store(
+            nft.NETWORK_HEADER,
+            self.source_at,
+            self.address.size,
+            checksum_at=self.checksum_at,
+            in_pseudo_header=True,
+        )
 
 
 VERSIONS = {
-    4: Version(nft.IPV4, nft.ADDRESS4, source_at=12, ttl_at=8, checksum_at=10, icmp=1, echo_request=8, echo_reply=0, errors=(3, 11, 12)),
+    4: Version(
+        nft.IPV4,
+        nft.ADDRESS4,
+        source_at=12,
+        ttl_at=8,
+        checksum_at=10,
+        icmp=1,
+        echo_request=8,
+        echo_reply=0,
+        errors=(3, 11, 12),
+    ),
     16: Version(
-        nft.IPV6, nft.ADDRESS6, source_at=8, ttl_at=7, checksum_at=0, icmp=58, echo_request=128, echo_reply=129, errors=(1, 2, 3, 4)
+        nft.IPV6,
+        nft.ADDRESS6,
+        source_at=8,
+        ttl_at=7,
+        checksum_at=0,
+        icmp=58,
+        echo_request=128,
+        echo_reply=129,
+        errors=(1, 2, 3, 4),
     ),
 }
 """By the size of an address. The family ``inet`` cannot copy packets."""
@@ -130,7 +164,9 @@ def arrives_on_kind(kind: bytes) -> bytes:
 
 def set_meta(key: int) -> bytes:
     """Give the packet the mark or the priority that is in the register."""
-    return nft.expression("meta", nft.number(nft.META_KEY, key), nft.number(nft.META_SREG, nft.REGISTER))
+    return nft.expression(
+        "meta", nft.number(nft.META_KEY, key), nft.number(nft.META_SREG, nft.REGISTER)
+    )
 
 
 def is_new_or_invalid() -> bytes:
@@ -165,7 +201,9 @@ def forget(name: str) -> bytes:
 
 def _change_set(name: str, operation: int, *more: bytes) -> bytes:
     key = nft.number(_DYNSET_SREG_KEY, nft.REGISTER)
-    return nft.expression("dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, *more)
+    return nft.expression(
+        "dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, *more
+    )
 
 
 def is_confirmed() -> bytes:
@@ -202,7 +240,12 @@ def is_from_local() -> bytes:
 
 
 def _fib(result: int, flags: int) -> bytes:
-    return nft.expression("fib", nft.number(_FIB_DREG, nft.REGISTER), nft.number(_FIB_RESULT, result), nft.number(_FIB_FLAGS, flags))
+    return nft.expression(
+        "fib",
+        nft.number(_FIB_DREG, nft.REGISTER),
+        nft.number(_FIB_RESULT, result),
+        nft.number(_FIB_FLAGS, flags),
+    )
 
 
 def copy_to(gateway: bytes, copier: Copier) -> bytes:
@@ -210,7 +253,9 @@ def copy_to(gateway: bytes, copier: Copier) -> bytes:
     if copier is Copier.DUP:
         return constant(gateway) + SEND_COPY
     info = nft.attribute(_TARGET_INFO, gateway.ljust(_TEE_INFO_BYTES, b"\0"))
-    return nft.expression("target", nft.text(_TARGET_NAME, "TEE"), nft.number(_TARGET_REV, _TEE_REVISION), info)
+    return nft.expression(
+        "target", nft.text(_TARGET_NAME, "TEE"), nft.number(_TARGET_REV, _TEE_REVISION), info
+    )
 
 
 def hashed(size: int, *, modulus: int, seed: int) -> bytes:
@@ -230,7 +275,9 @@ def constant(value: bytes) -> bytes:
     return nft.expression("immediate", nft.number(nft.IMMEDIATE_DREG, nft.REGISTER), data)
 
 
-def store(base: int, offset: int, size: int, *, checksum_at: int = 0, in_pseudo_header: bool = False) -> bytes:
+def store(
+    base: int, offset: int, size: int, *, checksum_at: int = 0, in_pseudo_header: bool = False
+) -> bytes:
     """Write the register into the packet, and correct the checksums."""
     return nft.expression(
         "payload",

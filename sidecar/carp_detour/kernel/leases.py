@@ -50,7 +50,9 @@ class Lease(NamedTuple):
         )
         extend = ip.LOAD_ETHER_TYPE + ip.remember(self.name, self.lasts_s)
         return [
-            self.table.set(self.name, ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_ELEMENTS),
+            self.table.set(
+                self.name, ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_ELEMENTS
+            ),
             self.table.base_chain(_CHAIN, nft.LOCAL_OUT, _BEFORE_FIREWALLS),
             # nft: oif "lo" udp dport 9 @th,64,64 WORD update @NAME { meta protocol timeout TIME } drop
             self.table.rule(_CHAIN, is_renewal, extend, ip.DROP),
@@ -80,7 +82,9 @@ class Lease(NamedTuple):
         family = socket.AF_INET if size == 4 else socket.AF_INET6
         try:
             with socket.socket(family, socket.SOCK_DGRAM) as channel:
-                channel.bind((_LOOPBACK[size], 0))  # Without this address, the datagram might leave the node.
+                channel.bind(
+                    (_LOOPBACK[size], 0)
+                )  # Without this address, the datagram might leave the node.
                 channel.sendto(self.word, (_LOOPBACK[size], RENEWAL_PORT))
         except OSError as error:
             return isinstance(error, PermissionError)
@@ -95,6 +99,8 @@ def fingerprint(netfilter: Netfilter, table: nft.Table) -> list[bytes]:
     """
     names = nft.text(nft.TABLE_NAME, table.name) + nft.text(nft.RULE_CHAIN, _CHAIN)
     try:
-        return netfilter.ask(table.find()) + netfilter.ask(nft.message(_GETRULE, nft.DUMP, table.family, names))
+        return netfilter.ask(table.find()) + netfilter.ask(
+            nft.message(_GETRULE, nft.DUMP, table.family, names)
+        )
     except FileNotFoundError:
         return []

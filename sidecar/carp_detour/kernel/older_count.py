@@ -49,16 +49,22 @@ class OlderCount:
         """The addresses of which this node has connections, or gets new ones."""
         return self._leaving.union(self._held or (), self._older.values())
 
-    def refresh(self, services: frozenset[bytes], local: Iterable[bytes], with_slots: set[bytes]) -> None:
+    def refresh(
+        self, services: frozenset[bytes], local: Iterable[bytes], with_slots: set[bytes]
+    ) -> None:
         """``with_slots``: the spread addresses that this node may serve without having them. Raises OSError."""
         if not services:
             self._held, self._older, self._leaving = None, {}, frozenset()
             return
         now = time.monotonic()
-        self._slots_until = {address: until for address, until in self._slots_until.items() if now < until}
+        self._slots_until = {
+            address: until for address, until in self._slots_until.items() if now < until
+        }
         self._slots_until |= dict.fromkeys(with_slots, now + _LINGER_S)
         held = services.intersection([*self._slots_until, *local])
-        moved = (services if self._held is None else services & self._held) - held  # the former pod may have had any of them
+        moved = (
+            services if self._held is None else services & self._held
+        ) - held  # the former pod may have had any of them
         if moved or ((self._older or self._leaving) and now >= self._count_at):
             self._count(services - held, moved | self._leaving)
             self._leaving = moved & (self._held or frozenset())
@@ -69,7 +75,9 @@ class OlderCount:
         began = time.thread_time()
         older: dict[int, bytes] = {}
         closed: list[conntrack.Connection] = []
-        for connection in conntrack.connections(self._netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED):
+        for connection in conntrack.connections(
+            self._netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED
+        ):
             address, identity = connection.original.destination, hash(connection.identity)
             if address not in elsewhere:
                 continue
@@ -79,4 +87,6 @@ class OlderCount:
                 closed.append(connection)
         conntrack.forget(self._netfilter, closed)
         self._older = older
-        self._count_at = time.monotonic() + max(_PAUSE_S, _PAUSE_FACTOR * (time.thread_time() - began))
+        self._count_at = time.monotonic() + max(
+            _PAUSE_S, _PAUSE_FACTOR * (time.thread_time() - began)
+        )

@@ -24,7 +24,9 @@ _KUBELET_PORT = 10250
 _REQUEST4, _REPLY4, _REQUEST6, _REPLY6, _SOLICITATION, _ADVERTISEMENT = 8, 0, 128, 129, 135, 136
 _SOL_RAW, _ICMP_FILTER = 255, 1
 _ETH_P_ARP = 0x0806
-_ARP_REQUEST, _ARP_REPLY = (struct.pack("!HHBBH", 1, 0x0800, 6, 4, operation) for operation in (1, 2))
+_ARP_REQUEST, _ARP_REPLY = (
+    struct.pack("!HHBBH", 1, 0x0800, 6, 4, operation) for operation in (1, 2)
+)
 _BUFFER_BYTES = 4 << 20
 """Pings for a dead host wait in the send buffer for 3 s. They must leave room for those to the living."""
 _READ_AT_ONCE = 8192
@@ -67,22 +69,43 @@ class Pings:
 
     def replies_untrusted(self) -> list[Reply]:
         """To the calls that have come back since the last time."""
-        packets = (packet for channel in self._sockets.values() for packet in _waiting(channel) if len(packet) >= _ECHO.size)
+        packets = (
+            packet
+            for channel in self._sockets.values()
+            for packet in _waiting(channel)
+            if len(packet) >= _ECHO.size
+        )
         replies = []
         for packet in packets:
-            *_, word, token, mark, claimed = _ECHO.unpack(packet[-_ECHO.size :])  # IPv4 has its header in front.
+            *_, word, token, mark, claimed = _ECHO.unpack(
+                packet[-_ECHO.size :]
+            )  # IPv4 has its header in front.
             if call := self._calls.get(token):
-                replies.append(Reply(call, word == ANSWER, claims.decode_untrusted(claimed) if mark == HAS_CLAIMS else claims.EVERYTHING))
+                replies.append(
+                    Reply(
+                        call,
+                        word == ANSWER,
+                        claims.decode_untrusted(claimed)
+                        if mark == HAS_CLAIMS
+                        else claims.EVERYTHING,
+                    )
+                )
         return replies
 
     def keep_only(self, addresses: set[str]) -> None:
-        self._requests = {call: request for call, request in self._requests.items() if call.address in addresses}
-        self._calls = {token: call for token, call in self._calls.items() if call.address in addresses}
+        self._requests = {
+            call: request for call, request in self._requests.items() if call.address in addresses
+        }
+        self._calls = {
+            token: call for token, call in self._calls.items() if call.address in addresses
+        }
         self.problem = ""
 
     def _prepare(self, call: Call) -> tuple[socket.socket, bytes]:
         family = _family(call.address)
-        socket.inet_pton(family, call.address)  # A Node may have any text as its address, and sendto would ask DNS for it.
+        socket.inet_pton(
+            family, call.address
+        )  # A Node may have any text as its address, and sendto would ask DNS for it.
         if (family, call.source) not in self._sockets:
             self._sockets[family, call.source] = self._open(family, call.source)
         kind = _REQUEST6 if family == socket.AF_INET6 else _REQUEST4
@@ -90,16 +113,23 @@ class Pings:
         data = token, call.word, token, BOTH_WAYS if call.word == TRIAL else b"", b""
         echo_checksum = checksum(_ECHO.pack(kind, 0, *data))  # The kernel corrects that of IPv6.
         self._calls[token] = call
-        self._requests[call] = self._sockets[family, call.source], _ECHO.pack(kind, echo_checksum, *data)
+        self._requests[call] = (
+            self._sockets[family, call.source],
+            _ECHO.pack(kind, echo_checksum, *data),
+        )
         return self._requests[call]
 
     def _open(self, family: socket.AddressFamily, source: str) -> socket.socket:
         with contextlib.ExitStack() as on_error:
-            channel = on_error.enter_context(_icmp_socket(family, _REPLY6 if family == socket.AF_INET6 else _REPLY4))
+            channel = on_error.enter_context(
+                _icmp_socket(family, _REPLY6 if family == socket.AF_INET6 else _REPLY4)
+            )
             if source:
                 channel.bind((source, 0))
             for own in () if source else self._sources:
-                with contextlib.suppress(OSError):  # It is of the other IP version, or a router translates it.
+                with contextlib.suppress(
+                    OSError
+                ):  # It is of the other IP version, or a router translates it.
                     socket.inet_pton(family, own)
                     channel.bind((own, 0))
             on_error.pop_all()
@@ -128,22 +158,33 @@ class Neighbors:
 
     def answers_untrusted(self) -> list[str]:
         """The addresses that have answered since the last call."""
-        senders = [packet[14:18] for channel in self._by_device.values() for packet in _waiting(channel) if packet.startswith(_ARP_REPLY)]
+        senders = [
+            packet[14:18]
+            for channel in self._by_device.values()
+            for packet in _waiting(channel)
+            if packet.startswith(_ARP_REPLY)
+        ]
         if self._discovery:
             senders += [packet[8:24] for packet in _waiting(self._discovery)]
         neighbors = [self._asked[sender] for sender in senders if sender in self._asked]
-        return neighbors + [address for address, channel in self._knocks.items() if _has_answer(channel)]
+        return neighbors + [
+            address for address, channel in self._knocks.items() if _has_answer(channel)
+        ]
 
     def close(self) -> None:
         """The next question opens the sockets again."""
-        for channel in filter(None, [*self._by_device.values(), *self._knocks.values(), self._discovery]):
+        for channel in filter(
+            None, [*self._by_device.values(), *self._knocks.values(), self._discovery]
+        ):
             channel.close()
         self._by_device, self._discovery, self._asked, self._knocks = {}, None, {}, {}
 
     def _knock(self, address: str) -> bool:
         if address in self._knocks:
             self._knocks.pop(address).close()
-        channel = self._knocks[address] = socket.socket(_family(address), socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        channel = self._knocks[address] = socket.socket(
+            _family(address), socket.SOCK_STREAM | socket.SOCK_NONBLOCK
+        )
         return channel.connect_ex((address, _KUBELET_PORT)) == errno.EINPROGRESS
 
     def _request(self, address: str) -> bool:
@@ -157,11 +198,16 @@ class Neighbors:
         devices = [device for device in devices if not device.startswith("carp")]
         for device in devices:
             if device not in self._by_device:
-                self._by_device[device] = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+                self._by_device[device] = socket.socket(
+                    socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
+                )
             channel = self._by_device[device]
             channel.bind((device, _ETH_P_ARP))
             own_mac = channel.getsockname()[4]
-            channel.sendto(_ARP_REQUEST + own_mac + source + bytes(6) + target, (device, _ETH_P_ARP, 0, 0, b"\xff" * 6))
+            channel.sendto(
+                _ARP_REQUEST + own_mac + source + bytes(6) + target,
+                (device, _ETH_P_ARP, 0, 0, b"\xff" * 6),
+            )
         return bool(devices)
 
     def _solicit(self, address: str) -> bool:
@@ -199,9 +245,13 @@ def _icmp_socket(family: socket.AddressFamily, received: int) -> socket.socket:
         channel.setsockopt(_SOL_RAW, _ICMP_FILTER, struct.pack("=I", words[0]))
         channel.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, ON_LINK_TTL)
     else:
-        channel = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6)
+        channel = socket.socket(
+            family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6
+        )
         channel.setsockopt(socket.IPPROTO_ICMPV6, _ICMP_FILTER, struct.pack("=8I", *words))
-        channel.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, ON_LINK_TTL)  # Neighbor discovery needs it too.
+        channel.setsockopt(
+            socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, ON_LINK_TTL
+        )  # Neighbor discovery needs it too.
     widen(channel, receive=_BUFFER_BYTES, send=_BUFFER_BYTES)
     return channel
 

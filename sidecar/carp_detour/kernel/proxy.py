@@ -18,7 +18,10 @@ def find_obstacle(netfilter: Netfilter) -> str:
         return ""
     if _has_device("kube-ipvs0"):  # This mode has the chain of the mode iptables too.
         return f"kube-proxy uses IPVS on this node; {_NEEDED}"
-    if _exists(netfilter, _GETCHAIN, text(TABLE_NAME, "nat"), text(CHAIN_NAME, "KUBE-SERVICES")) or _uses_legacy_iptables():
+    if (
+        _exists(netfilter, _GETCHAIN, text(TABLE_NAME, "nat"), text(CHAIN_NAME, "KUBE-SERVICES"))
+        or _uses_legacy_iptables()
+    ):
         return ""
     if _has_device("cilium_host"):
         return f"Cilium runs without kube-proxy on this node; {_NEEDED}"

@@ -39,7 +39,9 @@ def _pieces(netfilter: Netfilter, family: int) -> Iterator[bytes]:
         table = nft.Table(family, name)
         if not netfilter.finds(table.find()):
             continue
-        yield from netfilter.dump(nft.message(_GETRULE, nft.DUMP, family, nft.text(nft.TABLE_NAME, name)))
+        yield from netfilter.dump(
+            nft.message(_GETRULE, nft.DUMP, family, nft.text(nft.TABLE_NAME, name))
+        )
         for map_name in _maps_with_values(netfilter, table):
             yield from netfilter.dump(table.list_elements(map_name))
     legacy = legacy_table(family, "nat")
@@ -50,7 +52,9 @@ def _pieces(netfilter: Netfilter, family: int) -> Iterator[bytes]:
 def _maps_with_values(netfilter: Netfilter, table: nft.Table) -> Iterator[str]:
     """Yields the names of the maps that lead to something other than a chain."""
     verdicts = nft.VERDICT.code.to_bytes(4)
-    for answer in netfilter.ask(nft.message(_GETSET, nft.DUMP, table.family, nft.text(nft.TABLE_NAME, table.name))):
+    for answer in netfilter.ask(
+        nft.message(_GETSET, nft.DUMP, table.family, nft.text(nft.TABLE_NAME, table.name))
+    ):
         fields = dict(attributes(answer))
         if fields.get(nft.SET_DATA_TYPE, verdicts) != verdicts:
             yield fields[nft.SET_NAME].rstrip(b"\0").decode(errors="replace")

@@ -36,7 +36,9 @@ from carp_detour.kernel.uplink import Uplink
 from carp_detour.plan.claims import EVERYTHING, Claims
 from carp_detour.plan.ring import Ring
 
-TABLES = {size: nft.Table(version.family, "kubecarp-older") for size, version in ip.VERSIONS.items()}
+TABLES = {
+    size: nft.Table(version.family, "kubecarp-older") for size, version in ip.VERSIONS.items()
+}
 LEASE_S = 600
 """The rules work this long without the process, because the next pod may have to pull its image."""
 LEASES = {size: Lease(table, "lease", LEASE_S, b"carp-rng") for size, table in TABLES.items()}
@@ -73,16 +75,25 @@ def listen(ring: Ring) -> list[bytes]:
     messages = [table.create(), *call_rules.hooks(table)]
     messages += _addresses(table, size, "own", [ring.own])
     messages += _addresses(table, size, "sources", ring.sources)
-    messages += call_rules.make_calls(table, ring.own, ring.sources, max(_SHORTEST_HEARD_S, _HEARD_S_PER_NODE * ring.nodes))
+    messages += call_rules.make_calls(
+        table, ring.own, ring.sources, max(_SHORTEST_HEARD_S, _HEARD_S_PER_NODE * ring.nodes)
+    )
     return messages
 
 
-def build(ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Copier = ip.Copier.DUP) -> list[bytes]:
+def build(
+    ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Copier = ip.Copier.DUP
+) -> list[bytes]:
     """The messages that write the table, with a new lease. The hook stays in place, or a packet could slip between the old and the new."""
     size = len(ring.own)
     table = TABLES[size]
     version = ip.VERSIONS[size]
-    messages = [table.create(), table.flush_rules(), *listen(ring), table.base_chain("received", nft.PRE_ROUTING, _AFTER_CONNTRACK)]
+    messages = [
+        table.create(),
+        table.flush_rules(),
+        *listen(ring),
+        table.base_chain("received", nft.PRE_ROUTING, _AFTER_CONNTRACK),
+    ]
     messages += map(table.chain, ("service", "unknown", "virtual", "nowhere", "given-up"))
     messages += _addresses(table, size, "services", ring.services)
     messages += _addresses(table, size, "routed", ring.routed)
@@ -100,7 +111,9 @@ def build(ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Co
     return messages
 
 
-def _addresses(table: nft.Table, size: int, name: str, addresses: Iterable[bytes]) -> Iterator[bytes]:
+def _addresses(
+    table: nft.Table, size: int, name: str, addresses: Iterable[bytes]
+) -> Iterator[bytes]:
     # No element has a timeout. But the set outlasts an upgrade, and a rollback too, so its flags cannot change.
     yield table.set(name, ip.VERSIONS[size].address, flags=nft.TIMEOUT)
     yield table.flush_set(name)
@@ -116,7 +129,13 @@ def _recognize(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[by
     is_only_bridged = nft.match(nft.meta(_META_PKTTYPE), bytes([socket.PACKET_HOST]), nft.NOT_EQUAL)
     is_service_port = version.frontend() + nft.lookup("ports") if ring.ports else b""
     # nft: ct state invalid,new ip daddr @services goto service
-    yield table.rule("received", ip.is_new_or_invalid(), version.destination(), nft.lookup("services"), nft.goto("service"))
+    yield table.rule(
+        "received",
+        ip.is_new_or_invalid(),
+        version.destination(),
+        nft.lookup("services"),
+        nft.goto("service"),
+    )
     # nft: meta protocol != @lease accept
     yield table.rule("service", LEASES[version.address.size].holds(inverted=True), ip.ACCEPT)
     # nft: ct status confirmed accept
@@ -126,7 +145,13 @@ def _recognize(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[by
     # nft: meta pkttype != host accept
     yield table.rule("service", is_only_bridged, ip.ACCEPT)
     # nft: tcp flags ! syn ip daddr . meta l4proto . tcp dport @ports goto unknown
-    yield table.rule("service", is_tcp, ip.has_tcp_flags(ip.SYN, any_of_them=False), is_service_port, nft.goto("unknown"))
+    yield table.rule(
+        "service",
+        is_tcp,
+        ip.has_tcp_flags(ip.SYN, any_of_them=False),
+        is_service_port,
+        nft.goto("unknown"),
+    )
     for kind in version.errors:
         # nft: icmp type ERROR goto unknown
         yield table.rule("service", version.is_icmp(kind), nft.goto("unknown"))
@@ -162,11 +187,15 @@ def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Itera
     yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), nft.goto("given-up"))
     if picks_up:
         # Such a packet would be new if its connection were unknown. So it is a bad packet of a known one, which the master would reset.
-        is_data = ip.is_protocol(socket.IPPROTO_TCP) + ip.has_tcp_flags(ip.FIN | ip.RST, any_of_them=False)
+        is_data = ip.is_protocol(socket.IPPROTO_TCP) + ip.has_tcp_flags(
+            ip.FIN | ip.RST, any_of_them=False
+        )
         # nft: ip ttl 233 ct state invalid tcp flags ! fin,rst drop
         yield table.rule("unknown", version.has_ttl(_OWNER_TTL), ip.is_invalid(), is_data, ip.DROP)
     # nft: ip ttl < 129 ip ttl set 234
-    yield table.rule("unknown", version.has_ttl(ROUND_TTLS.start, ip.LESS), version.set_ttl(_CLIENT_TTL))
+    yield table.rule(
+        "unknown", version.has_ttl(ROUND_TTLS.start, ip.LESS), version.set_ttl(_CLIENT_TTL)
+    )
     follow_way = version.destination() + nft.lookup("ways", into=nft.VERDICT_REGISTER)
     # nft: ip ttl > 132 ip daddr vmap @ways
     yield table.rule("unknown", version.has_ttl(_LAST_COUNTED_TTL, ip.GREATER), follow_way)
@@ -174,7 +203,9 @@ def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Itera
     yield table.rule("unknown", nft.goto("nowhere"))
 
 
-def _end_round(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier) -> Iterator[bytes]:
+def _end_round(
+    table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier
+) -> Iterator[bytes]:
     """The packet returns to the master if it came from another node, and if no router lies on that way."""
     # nft: fib daddr type local goto given-up
     yield table.rule("nowhere", ip.is_local(), nft.goto("given-up"))
@@ -184,16 +215,30 @@ def _end_round(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Cop
     yield table.rule("nowhere", version.destination(), nft.lookup("routed"), nft.goto("given-up"))
     if copier is ip.Copier.DUP:
         # nft: ip ttl set 32 dup to ip daddr drop
-        yield table.rule("nowhere", version.set_ttl(RETURN_TTL), version.destination(), ip.SEND_COPY, ip.DROP)
+        yield table.rule(
+            "nowhere", version.set_ttl(RETURN_TTL), version.destination(), ip.SEND_COPY, ip.DROP
+        )
     else:
         # TEE cannot take its gateway from the packet, so each address needs its own rule.
         for address in sorted(ring.services - ring.routed):
             is_for_address = nft.match(version.destination(), address)
             # nft: ip daddr ADDRESS ip ttl set 32 dup to ADDRESS drop
-            yield table.rule("nowhere", is_for_address, version.set_ttl(RETURN_TTL), ip.copy_to(address, copier), ip.DROP)
+            yield table.rule(
+                "nowhere",
+                is_for_address,
+                version.set_ttl(RETURN_TTL),
+                ip.copy_to(address, copier),
+                ip.DROP,
+            )
 
     # nft: ip daddr @awaited meta protocol @awaiting drop
-    yield table.rule("given-up", version.destination(), nft.lookup("awaited"), AWAITING[version.address.size].holds(), ip.DROP)
+    yield table.rule(
+        "given-up",
+        version.destination(),
+        nft.lookup("awaited"),
+        AWAITING[version.address.size].holds(),
+        ip.DROP,
+    )
     # If this node routes the packet to the master, no further round may begin there.
     # nft: ip ttl set 32 accept
     yield table.rule("given-up", version.set_ttl(RETURN_TTL), ip.ACCEPT)
@@ -211,7 +256,9 @@ def _ways(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier) 
         yield from _try_hops(table, version, chain, way, hops)
     yield table.set("ways", version.address, nft.VERDICT)
     yield table.flush_set("ways")
-    yield from table.elements("ways", [nft.element(address, chain=chains[way]) for address, way in ways.items()])
+    yield from table.elements(
+        "ways", [nft.element(address, chain=chains[way]) for address, way in ways.items()]
+    )
 
 
 def _hop(table: nft.Table, chain: str, node: bytes, copier: ip.Copier) -> Iterator[bytes]:
@@ -222,12 +269,16 @@ def _hop(table: nft.Table, chain: str, node: bytes, copier: ip.Copier) -> Iterat
     yield table.rule(chain, call_rules.is_heard(node, inverted=True), ip.RETURN)
     # The copy lowers the TTL by one, so it arrives with that of a round. A lower one is counting down, and stays as it is.
     # nft: ip ttl > 231 ip ttl set 233
-    yield table.rule(chain, version.has_ttl(_ROUND_TTL - 1, ip.GREATER), version.set_ttl(_ROUND_TTL + 1))
+    yield table.rule(
+        chain, version.has_ttl(_ROUND_TTL - 1, ip.GREATER), version.set_ttl(_ROUND_TTL + 1)
+    )
     # nft: counter packets N bytes N dup to NODE drop
     yield table.rule(chain, nft.expression("counter"), ip.copy_to(node, copier), ip.DROP)
 
 
-def _try_hops(table: nft.Table, version: ip.Version, chain: str, way: _Way, hops: Mapping[bytes, str]) -> Iterator[bytes]:
+def _try_hops(
+    table: nft.Table, version: ip.Version, chain: str, way: _Way, hops: Mapping[bytes, str]
+) -> Iterator[bytes]:
     """The first hop that does not return takes the packet. ``hops``: the chain of each node."""
     yield table.chain(chain)
     # A round begins at the lowest claimant. So only a packet that is not in a round yet may go down.

@@ -49,11 +49,15 @@ def untrack() -> bytes:
 def send(size: int, segments: Iterable[Segment], *, via: bytes = b"") -> None:
     """All have addresses of this size. They leave by the route to ``via``, or else to their destination. Raises OSError."""
     family = socket.AF_INET if size == 4 else socket.AF_INET6
-    with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW) as channel:
+    with socket.socket(
+        family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW
+    ) as channel:
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, _PRIORITY)
         widen(channel, send=_BUFFER_BYTES)
         for segment in segments:
-            with contextlib.suppress(OSError):  # A firewall or a missing route is the same as a loss on the way.
+            with contextlib.suppress(
+                OSError
+            ):  # A firewall or a missing route is the same as a loss on the way.
                 channel.sendto(_encode(segment), (str(ip_address(via or segment.destination)), 0))
 
 

@@ -12,7 +12,18 @@ All addresses with the same owners share a chain. It has the table of slots, wit
 with ``TEE``, that table leads to a chain for each owner instead of to its address.
 """
 
-__all__ = ["LEASES", "LEASE_S", "RENEWAL", "RENEWAL_PORT", "TABLES", "Route", "add_chain", "add_gateway", "begin", "lead"]
+__all__ = [
+    "LEASES",
+    "LEASE_S",
+    "RENEWAL",
+    "RENEWAL_PORT",
+    "TABLES",
+    "Route",
+    "add_chain",
+    "add_gateway",
+    "begin",
+    "lead",
+]
 
 import struct
 from collections.abc import Iterator, Mapping
@@ -26,7 +37,9 @@ from carp_detour.kernel.leases import RENEWAL_PORT, Lease
 from carp_detour.kernel.ring_rules import RETURN_TTL, ROUND_TTLS
 from carp_detour.kernel.translation_rules import encode_key
 
-TABLES = {size: nft.Table(version.family, "kubecarp-slots") for size, version in ip.VERSIONS.items()}
+TABLES = {
+    size: nft.Table(version.family, "kubecarp-slots") for size, version in ip.VERSIONS.items()
+}
 LEASE_S = 5.0
 """Without the process, a dead owner would keep its slots, so the master serves alone then."""
 RENEWAL = b"kubecarp"
@@ -67,18 +80,29 @@ def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     yield table.base_chain("received", nft.PRE_ROUTING, _BEFORE_RING)
     yield table.chain("unknown")
     # nft: ct state invalid,new meta protocol @lease fib daddr . iif type local goto unknown
-    yield table.rule("received", ip.is_new_or_invalid(), has_lease, ip.is_local(ip.FIB_IIF), nft.goto("unknown"))
+    yield table.rule(
+        "received", ip.is_new_or_invalid(), has_lease, ip.is_local(ip.FIB_IIF), nft.goto("unknown")
+    )
     # nft: ct status confirmed accept
     yield table.rule("unknown", ip.is_confirmed(), ip.ACCEPT)
     # nft: ip ttl <= 32 accept
     yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), ip.ACCEPT)
     # nft: ip ttl > 128 ip ttl <= 233 accept
-    yield table.rule("unknown", version.has_ttl(ROUND_TTLS.start - 1, ip.GREATER), version.has_ttl(_PASSED_TTL, ip.AT_MOST), ip.ACCEPT)
+    yield table.rule(
+        "unknown",
+        version.has_ttl(ROUND_TTLS.start - 1, ip.GREATER),
+        version.has_ttl(_PASSED_TTL, ip.AT_MOST),
+        ip.ACCEPT,
+    )
     # nft: ip daddr . meta l4proto . th dport vmap @frontends
-    yield table.rule("unknown", version.frontend(), nft.lookup("frontends", into=nft.VERDICT_REGISTER))
+    yield table.rule(
+        "unknown", version.frontend(), nft.lookup("frontends", into=nft.VERDICT_REGISTER)
+    )
 
 
-def add_chain(size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier.DUP) -> Iterator[bytes]:
+def add_chain(
+    size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier.DUP
+) -> Iterator[bytes]:
     """The table of slots belongs to its rule, and is removed with the chain. ``TEE`` needs ``add_gateway`` for each node first."""
     table = TABLES[size]
     version = ip.VERSIONS[size]
@@ -86,7 +110,9 @@ def add_chain(size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier
     # The copy lowers the TTL by one.
     # nft: ip ttl set 234
     yield table.rule(chain, version.set_ttl(_PASSED_TTL + 1))
-    passed_on = {slot: node for slot, owner in enumerate(route.owners) if (node := route.nodes[owner])}
+    passed_on = {
+        slot: node for slot, owner in enumerate(route.owners) if (node := route.nodes[owner])
+    }
     if copier is ip.Copier.DUP:
         starts = _element_starts(size)
         elements = [starts[slot] + node for slot, node in passed_on.items()]

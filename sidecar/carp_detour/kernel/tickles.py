@@ -35,7 +35,9 @@ def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
         sent = int.from_bytes(sequence_numbers.get(map_key, b""))
         received = int.from_bytes(ack_numbers.get(map_key, b""))
         # With numbers that the client has used, the tickle passes the firewalls that follow the connection.
-        tickles[key] = Segment(service, port, client, client_port, sequence=(received - 1) % 2**32, acknowledged=sent)
+        tickles[key] = Segment(
+            service, port, client, client_port, sequence=(received - 1) % 2**32, acknowledged=sent
+        )
     return tickles
 
 
@@ -50,7 +52,9 @@ def wake(size: int, tickles: list[Segment]) -> None:
 
 
 def _repeat(size: int, tickles: list[Segment]) -> None:
-    with contextlib.suppress(OSError):  # The first ones have left, and an error would have shown there.
+    with contextlib.suppress(
+        OSError
+    ):  # The first ones have left, and an error would have shown there.
         segments.send(size, tickles)
 
 
@@ -60,8 +64,14 @@ def elements(netfilter: Netfilter, size: int, name: str) -> dict[bytes, bytes]:
         answers = netfilter.ask(waiting_rules.TABLES[size].list_elements(name))
     except FileNotFoundError:
         return {}
-    found = (element for answer in answers for _, element in attributes(_field(answer, nft.SET_ELEM_LIST_ELEMENTS)))
-    return {_value(element, nft.SET_ELEM_KEY): _value(element, nft.SET_ELEM_DATA) for element in found}
+    found = (
+        element
+        for answer in answers
+        for _, element in attributes(_field(answer, nft.SET_ELEM_LIST_ELEMENTS))
+    )
+    return {
+        _value(element, nft.SET_ELEM_KEY): _value(element, nft.SET_ELEM_DATA) for element in found
+    }
 
 
 def _value(element: bytes, kind: int) -> bytes:

@@ -67,14 +67,18 @@ class _Family(NamedTuple):
 
     def load_key(self) -> bytes:
         _, protocol, port = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
-        transport = nft.meta(nft.META_L4PROTO, protocol) + ip.load_port(ip.DESTINATION_PORT_AT, port)
+        transport = nft.meta(nft.META_L4PROTO, protocol) + ip.load_port(
+            ip.DESTINATION_PORT_AT, port
+        )
         return self.only() + self.load_address(self.destination_at) + transport
 
     def load_original_key(self, protocol: int) -> bytes:
         """The key before the translation. ``nft`` can read its own listing only if the rule is for one protocol."""
         _, second, third = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
         only = self.only() + match(nft.meta(nft.META_L4PROTO), bytes([protocol]))
-        transport = nft.meta(nft.META_L4PROTO, second) + nft.ct(_CT_DESTINATION_PORT, third, original=True)
+        transport = nft.meta(nft.META_L4PROTO, second) + nft.ct(
+            _CT_DESTINATION_PORT, third, original=True
+        )
         return only + nft.ct(self.ct_destination, original=True) + transport
 
 
@@ -89,13 +93,17 @@ def build(frontends: Sequence[Frontend], node: str, forward_mark: int) -> list[b
     has_cluster_ips = not all(frontend.external for frontend in frontends)
     messages = [*TABLE.remove(), TABLE.create(), *_hooks(cluster_ips=has_cluster_ips)]
     for family in _FAMILIES:
-        of_family = [frontend for frontend in frontends if len(frontend.address) == family.address.size]
+        of_family = [
+            frontend for frontend in frontends if len(frontend.address) == family.address.size
+        ]
         if of_family:
             messages += _translate(family, of_family, node, forward_mark)
     return messages + renew()
 
 
-def _translate(family: _Family, frontends: Sequence[Frontend], node: str, forward_mark: int) -> Iterator[bytes]:
+def _translate(
+    family: _Family, frontends: Sequence[Frontend], node: str, forward_mark: int
+) -> Iterator[bytes]:
     external = [frontend for frontend in frontends if frontend.external]
     internal = [frontend for frontend in frontends if not frontend.external]
     yield from _pods(family, frontends)
@@ -115,7 +123,9 @@ def leases() -> tuple[Lease, Lease]:
 
     The second one is longer, so that a packet that was translated in the last moment is still masqueraded.
     """
-    return Lease(TABLE, "lease", LEASE_S, b"carp-pod"), Lease(TABLE, "masquerade-lease", LEASE_S + 1, b"carp-msq")
+    return Lease(TABLE, "lease", LEASE_S, b"carp-pod"), Lease(
+        TABLE, "masquerade-lease", LEASE_S + 1, b"carp-msq"
+    )
 
 
 def renew() -> list[bytes]:
@@ -164,10 +174,15 @@ def _pods(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
     chain = f"draw{family.version}"
     value = family.address.then(nft.PORT)
     # The pods of a frontend share the beginning of their elements. We encode it once, because there may be 10 000.
-    waiting = [(element(encode_key(frontend.key), bytes(value.size))[: -value.size], frontend.endpoints) for frontend in frontends]
+    waiting = [
+        (element(encode_key(frontend.key), bytes(value.size))[: -value.size], frontend.endpoints)
+        for frontend in frontends
+    ]
     most = 0
     while waiting:
-        elements = [start + pods[most].address + _PORT.pack(pods[most].port) for start, pods in waiting]
+        elements = [
+            start + pods[most].address + _PORT.pack(pods[most].port) for start, pods in waiting
+        ]
         most += 1
         yield TABLE.set(f"pod{family.version}-{most}", family.key, value, size=len(elements))
         yield from TABLE.elements(f"pod{family.version}-{most}", elements)
@@ -183,7 +198,12 @@ def _pods(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
 
 def _once_in(times: int) -> bytes:
     """Go on with the rule by chance."""
-    draw = expression("numgen", number(_NG_DREG, nft.REGISTER), number(_NG_MODULUS, times), number(_NG_TYPE, _NG_RANDOM))
+    draw = expression(
+        "numgen",
+        number(_NG_DREG, nft.REGISTER),
+        number(_NG_MODULUS, times),
+        number(_NG_TYPE, _NG_RANDOM),
+    )
     return match(draw, bytes(4))
 
 
@@ -207,7 +227,13 @@ def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[b
         # nft: accept
         yield TABLE.rule(chain, ip.ACCEPT)
     yield TABLE.set(name, family.key, nft.VERDICT)
-    yield from TABLE.elements(name, [element(encode_key(frontend.key), chain=chains[frontend.sources]) for frontend in restricted])
+    yield from TABLE.elements(
+        name,
+        [
+            element(encode_key(frontend.key), chain=chains[frontend.sources])
+            for frontend in restricted
+        ],
+    )
     yield TABLE.chain(name)
     # nft: KEY vmap @restricted4
     yield TABLE.rule(name, family.load_key(), lookup(name, into=nft.VERDICT_REGISTER))
@@ -221,27 +247,41 @@ def _take(family: _Family, side: str, frontends: Sequence[Frontend], mark: int) 
     yield from TABLE.elements(name, [element(encode_key(frontend.key)) for frontend in frontends])
     # nft: KEY @external4 meta mark set meta mark | MARK goto draw4
     # nft: KEY @internal4 goto draw4
-    yield TABLE.rule(side, family.load_key(), lookup(name), _add_mark(mark), goto(f"draw{family.version}"))
+    yield TABLE.rule(
+        side, family.load_key(), lookup(name), _add_mark(mark), goto(f"draw{family.version}")
+    )
 
 
-def _masquerade(family: _Family, side: str, frontends: Sequence[Frontend], cases: Sequence[bytes]) -> Iterator[bytes]:
+def _masquerade(
+    family: _Family, side: str, frontends: Sequence[Frontend], cases: Sequence[bytes]
+) -> Iterator[bytes]:
     """``cases``: each is a further condition, and gets its own rule."""
     name = f"{side}{family.version}"
     masquerade = expression("masq", number(_MASQ_FLAGS, _FULLY_RANDOM))
     for protocol in sorted({frontend.protocol for frontend in frontends}):
         for case in cases:
             # nft: ... meta l4proto PROTOCOL ct original ip daddr . meta l4proto . ct original proto-dst @NAME ... masquerade fully-random
-            yield TABLE.rule("leaving", family.load_original_key(protocol), lookup(name), case, masquerade)
+            yield TABLE.rule(
+                "leaving", family.load_original_key(protocol), lookup(name), case, masquerade
+            )
 
 
-def _masquerade_internal(family: _Family, frontends: Sequence[Frontend], node: str) -> Iterator[bytes]:
+def _masquerade_internal(
+    family: _Family, frontends: Sequence[Frontend], node: str
+) -> Iterator[bytes]:
     """As kube-proxy does at a ClusterIP: if the client is this host, or a pod that has drawn itself."""
     name = f"hairpins{family.version}"
-    own_pods = {pod.address for frontend in frontends for pod in frontend.endpoints if pod.host == node}
+    own_pods = {
+        pod.address for frontend in frontends for pod in frontend.endpoints if pod.host == node
+    }
     yield TABLE.set(name, family.address.then(family.address))
     yield from TABLE.elements(name, [element(address + address) for address in own_pods])
     _, second = nft.registers(family.address, family.address)
-    to_itself = family.load_address(family.source_at) + family.load_address(family.destination_at, second) + lookup(name)
+    to_itself = (
+        family.load_address(family.source_at)
+        + family.load_address(family.destination_at, second)
+        + lookup(name)
+    )
     from_host = ip.is_from_local()
     yield from _masquerade(family, "internal", frontends, [to_itself, from_host])
 
@@ -252,11 +292,16 @@ def encode_key(key: FrontendKey) -> bytes:
 
 
 def _is_from(family: _Family, network: IPv4Network | IPv6Network) -> bytes:
-    return family.only() + match(nft.masked(family.load_address(family.source_at), network.netmask.packed), network.network_address.packed)
+    return family.only() + match(
+        nft.masked(family.load_address(family.source_at), network.netmask.packed),
+        network.network_address.packed,
+    )
 
 
 def _add_mark(mark: int) -> bytes:
     if not mark:
         return b""
-    marked = nft.masked(nft.meta(nft.META_MARK), _NUMBER.pack(mark ^ 0xFFFFFFFF), _NUMBER.pack(mark))
+    marked = nft.masked(
+        nft.meta(nft.META_MARK), _NUMBER.pack(mark ^ 0xFFFFFFFF), _NUMBER.pack(mark)
+    )
     return marked + ip.set_meta(nft.META_MARK)

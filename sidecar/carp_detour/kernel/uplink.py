@@ -44,7 +44,11 @@ def own_subnets(services: frozenset[bytes]) -> tuple[Subnet, ...]:
     """The addresses of this node that are not those of ``services``. Raises OSError."""
     subnets = (subnet for _, subnet in _addresses() if subnet.address not in services)
     # Each pod brings a link-local address, and no client is in the subnet of a single address.
-    return tuple(one for one in subnets if one.prefix_length < 8 * len(one.address) and not _LINK_LOCAL.has(one.address))
+    return tuple(
+        one
+        for one in subnets
+        if one.prefix_length < 8 * len(one.address) and not _LINK_LOCAL.has(one.address)
+    )
 
 
 def _addresses() -> Iterator[tuple[int, Subnet]]:
@@ -58,7 +62,9 @@ def address_changes() -> Iterator[None]:
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as reports:
         reports.bind((0, _ADDRESS_GROUPS))
         while True:
-            with contextlib.suppress(OSError):  # Reports were lost, which also means that something has changed.
+            with contextlib.suppress(
+                OSError
+            ):  # Reports were lost, which also means that something has changed.
                 reports.recv(1)
             yield
 
@@ -66,12 +72,23 @@ def address_changes() -> Iterator[None]:
 def find_uplink(own: bytes, addresses: Iterable[tuple[int, bytes]]) -> Uplink:
     """``addresses``: those of ``local_addresses``. Raises OSError."""
     indexes = tuple(index for index, address in addresses if address == own)
-    links = [answer[_LINK.size :] for index in indexes for answer in _ask(_GETLINK, ACK, _LINK.pack(index))]
+    links = [
+        answer[_LINK.size :]
+        for index in indexes
+        for answer in _ask(_GETLINK, ACK, _LINK.pack(index))
+    ]
     kinds = {_attribute(_attribute(link, _IFLA_INFO), _INFO_KIND) for link in links}
-    names = [_attribute(link, _IFLA_NAME).rstrip(b"\0").decode(errors="surrogateescape") for link in links]
-    is_strict = len(own) == 4 and any(max(_rp_filter("all"), _rp_filter(name)) == _STRICT for name in names)
+    names = [
+        _attribute(link, _IFLA_NAME).rstrip(b"\0").decode(errors="surrogateescape")
+        for link in links
+    ]
+    is_strict = len(own) == 4 and any(
+        max(_rp_filter("all"), _rp_filter(name)) == _STRICT for name in names
+    )
     picks_up = _PICKS_UP.exists() and bool(int(_PICKS_UP.read_bytes()))
-    return Uplink(indexes, not kinds.isdisjoint([b"bridge\0", b"openvswitch\0"]), is_strict, picks_up)
+    return Uplink(
+        indexes, not kinds.isdisjoint([b"bridge\0", b"openvswitch\0"]), is_strict, picks_up
+    )
 
 
 def _ask(kind: int, flags: int, body: bytes) -> list[bytes]:

@@ -40,7 +40,9 @@ from carp_detour.kernel import ip_rules as ip
 from carp_detour.kernel import segments
 from carp_detour.kernel.leases import Lease
 
-TABLES = {size: nft.Table(version.family, "kubecarp-waiting") for size, version in ip.VERSIONS.items()}
+TABLES = {
+    size: nft.Table(version.family, "kubecarp-waiting") for size, version in ip.VERSIONS.items()
+}
 # A table outlasts a process that is killed, and the kernel refuses to give a set another type.
 # So the names "waiting", "numbers" and "lease" of version 0.3.0 are not used again.
 WAITING = "unanswered"
@@ -76,26 +78,51 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
     """The messages that watch the clients of these addresses. What the table knows of them stays."""
     table = TABLES[size]
     version = ip.VERSIONS[size]
-    messages = [table.create(), table.flush_rules(), *_sets(table, size), *LEASES[size].create(), table.flush_set("watched")]
+    messages = [
+        table.create(),
+        table.flush_rules(),
+        *_sets(table, size),
+        *LEASES[size].create(),
+        table.flush_set("watched"),
+    ]
     messages += table.elements("watched", [nft.element(address) for address in sorted(addresses)])
     messages += map(table.chain, ("client", "request", "download", "judge"))
 
     is_from_client = version.destination() + nft.lookup("watched")
     is_reply = nft.match(nft.ct(_CT_DIRECTION), b"\1")
-    is_answer = ip.has_tcp_flags(ip.PSH | ip.FIN | ip.RST) + is_reply + _tracked_key(size) + nft.lookup(WAITING)
+    is_answer = (
+        ip.has_tcp_flags(ip.PSH | ip.FIN | ip.RST)
+        + is_reply
+        + _tracked_key(size)
+        + nft.lookup(WAITING)
+    )
     ends_download = ip.has_tcp_flags(ip.FIN) + is_reply + _tracked_key(size) + nft.lookup("acked")
     for chain, hook in (("received", nft.PRE_ROUTING), ("sent", nft.LOCAL_OUT)):
         messages.append(table.base_chain(chain, hook, _BEFORE_SLOTS))
         # nft: meta l4proto tcp ip daddr @watched goto client
         messages.append(table.rule(chain, _IS_TCP, is_from_client, nft.goto("client")))
         # nft: tcp flags fin,rst,psh ct direction reply TRACKED @unanswered WAIT(TRACKED, 700ms)
-        messages.append(table.rule(chain, _IS_TCP, is_answer, _note(size, _IDLE_S, is_tracked=True)))
+        messages.append(
+            table.rule(chain, _IS_TCP, is_answer, _note(size, _IDLE_S, is_tracked=True))
+        )
         # nft: tcp flags fin ct direction reply TRACKED @acked update @asked { TRACKED timeout 1s }
-        messages.append(table.rule(chain, _IS_TCP, ends_download, _tracked_key(size), ip.remember("asked", _ASKED_S)))
+        messages.append(
+            table.rule(
+                chain, _IS_TCP, ends_download, _tracked_key(size), ip.remember("asked", _ASKED_S)
+            )
+        )
 
     messages.append(table.base_chain("waking", nft.LOCAL_OUT, segments.BEFORE_CONNTRACK))
     # nft: meta priority ca7b:0 notrack update @tickled { ip daddr . tcp dport . ip saddr . tcp sport timeout 1s }
-    messages.append(table.rule("waking", segments.untrack(), _IS_TCP, _key(size, is_reversed=True), ip.remember("tickled", _TICKLED_S)))
+    messages.append(
+        table.rule(
+            "waking",
+            segments.untrack(),
+            _IS_TCP,
+            _key(size, is_reversed=True),
+            ip.remember("tickled", _TICKLED_S),
+        )
+    )
     return [*messages, *_watch_client(table, size), *_judge(table, size)]
 
 
@@ -106,12 +133,17 @@ def _sets(table: nft.Table, size: int) -> Iterator[bytes]:
     yield table.set("watched", address)
     yield dynamic("doomed", connection, size=_MOST_DOOMED)
     yield from (dynamic(name, connection) for name in (WAITING, "asked", "acked", "tickled", ENDED))
-    yield from (dynamic(name, connection if size == 4 else nft.PORT.then(nft.PORT), nft.MARK) for name in _NUMBERS_AT)
+    yield from (
+        dynamic(name, connection if size == 4 else nft.PORT.then(nft.PORT), nft.MARK)
+        for name in _NUMBERS_AT
+    )
 
 
 def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
     length_at, longest = _LONGEST_HEADERS[size]
-    is_long = nft.match(nft.payload(nft.NETWORK_HEADER, length_at, 2), longest.to_bytes(2), ip.GREATER)
+    is_long = nft.match(
+        nft.payload(nft.NETWORK_HEADER, length_at, 2), longest.to_bytes(2), ip.GREATER
+    )
     has_asked = _key(size) + ip.remember("asked", _ASKED_S)
     # A client may use its port again for a living pod.
     # nft: tcp flags syn delete @doomed { CLIENT }
@@ -130,12 +162,26 @@ def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
     yield table.rule("request", nft.goto("judge"))  # also if the set is full
 
     # The rest concerns packets without data.
-    is_unasked = ip.has_tcp_flags(ip.RST, any_of_them=False) + _key(size) + nft.lookup("asked", inverted=True)
+    is_unasked = (
+        ip.has_tcp_flags(ip.RST, any_of_them=False)
+        + _key(size)
+        + nft.lookup("asked", inverted=True)
+    )
     # nft: tcp flags ! rst CLIENT != @asked CLIENT != @tickled jump download
-    yield table.rule("client", _IS_TCP, is_unasked, nft.lookup("tickled", inverted=True), ip.jump("download"))
+    yield table.rule(
+        "client", _IS_TCP, is_unasked, nft.lookup("tickled", inverted=True), ip.jump("download")
+    )
     has_acked = _key(size) + ip.remember("acked", _ACKED_S)
     # nft: CLIENT @acked update @acked { CLIENT timeout 2s } WAIT(CLIENT, 10m) goto judge
-    yield table.rule("download", _IS_TCP, _key(size), nft.lookup("acked"), has_acked, _note(size, _LONGEST_WAIT_S), nft.goto("judge"))
+    yield table.rule(
+        "download",
+        _IS_TCP,
+        _key(size),
+        nft.lookup("acked"),
+        has_acked,
+        _note(size, _LONGEST_WAIT_S),
+        nft.goto("judge"),
+    )
     # nft: update @acked { CLIENT timeout 2s }
     yield table.rule("download", _IS_TCP, has_acked)
     # nft: CLIENT != @unanswered accept
@@ -144,7 +190,9 @@ def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
     yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.RST), _note(size, _IDLE_S))
     is_no_reply_to_tickle = _key(size) + nft.lookup("tickled", inverted=True)
     # nft: ct state invalid,new CLIENT != @tickled WAIT(CLIENT, 700ms)
-    yield table.rule("client", _IS_TCP, ip.is_new_or_invalid(), is_no_reply_to_tickle, _note(size, _IDLE_S))
+    yield table.rule(
+        "client", _IS_TCP, ip.is_new_or_invalid(), is_no_reply_to_tickle, _note(size, _IDLE_S)
+    )
     # nft: goto judge
     yield table.rule("client", nft.goto("judge"))
 
@@ -175,7 +223,9 @@ def _ports(*, is_tracked: bool) -> bytes:
     """Load the port of the client . that of the Service."""
     first, last = nft.registers(nft.PORT, nft.PORT)
     if is_tracked:
-        return nft.ct(_CT_SOURCE_PORT, first, original=True) + nft.ct(_CT_DESTINATION_PORT, last, original=True)
+        return nft.ct(_CT_SOURCE_PORT, first, original=True) + nft.ct(
+            _CT_DESTINATION_PORT, last, original=True
+        )
     return ip.load_port(ip.SOURCE_PORT_AT, first) + ip.load_port(ip.DESTINATION_PORT_AT, last)
 
 
@@ -183,10 +233,15 @@ def _key(size: int, *, is_reversed: bool = False) -> bytes:
     """Load client . port . Service . port from a packet of the client, or from one that goes to it."""
     version = ip.VERSIONS[size]
     registers = nft.registers(version.address, nft.PORT, version.address, nft.PORT)
-    ends = [(version.source_at, ip.SOURCE_PORT_AT), (version.source_at + size, ip.DESTINATION_PORT_AT)]
+    ends = [
+        (version.source_at, ip.SOURCE_PORT_AT),
+        (version.source_at + size, ip.DESTINATION_PORT_AT),
+    ]
     loads = b""
     for address_at, port_at in reversed(ends) if is_reversed else ends:
-        loads += nft.payload(nft.NETWORK_HEADER, address_at, size, next(registers)) + ip.load_port(port_at, next(registers))
+        loads += nft.payload(nft.NETWORK_HEADER, address_at, size, next(registers)) + ip.load_port(
+            port_at, next(registers)
+        )
     return loads
 
 
@@ -194,7 +249,10 @@ def _tracked_key(size: int) -> bytes:
     address = ip.VERSIONS[size].address
     fields = _CT_SOURCE[size], _CT_SOURCE_PORT, _CT_DESTINATION[size], _CT_DESTINATION_PORT
     registers = nft.registers(address, nft.PORT, address, nft.PORT)
-    return b"".join(nft.ct(field, register, original=True) for field, register in zip(fields, registers, strict=True))
+    return b"".join(
+        nft.ct(field, register, original=True)
+        for field, register in zip(fields, registers, strict=True)
+    )
 
 
 def key_of(connection: Connection) -> bytes:
@@ -211,7 +269,11 @@ def doom(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> list[bytes]:
 
 def count_as_waiting(size: int, keys: Iterable[bytes]) -> list[bytes]:
     """Returns the messages after which these clients wait, although they have asked nothing. Their sequence numbers are unknown."""
-    return list(TABLES[size].elements(WAITING, [nft.element(key, lasts_ms=round(1000 * _LONGEST_WAIT_S)) for key in keys]))
+    return list(
+        TABLES[size].elements(
+            WAITING, [nft.element(key, lasts_ms=round(1000 * _LONGEST_WAIT_S)) for key in keys]
+        )
+    )
 
 
 def renew(size: int) -> list[bytes]:

@@ -58,20 +58,28 @@ class Calls:
     def follow(self, view: View) -> None:
         self._nodes = {}
         for size in view.sizes():
-            self._nodes |= {address: node for node, address in view.node_addresses(size).items() if node != view.node}
+            self._nodes |= {
+                address: node
+                for node, address in view.node_addresses(size).items()
+                if node != view.node
+            }
         # The search for dead hosts already calls the first address of each. The ring of the other IP version needs calls of its own.
         probed = {host.addresses[0] for host in view.hosts if host.addresses}
         self._further_addresses = [address for address in self._nodes if address not in probed]
         self._networks = defaultdict(int)
         for address, source in view.sources().items():
             self._networks[len(address), source] |= bit_of(address)
-        self._spread_sizes = {len(packed(address)) for spread in view.spread for address in spread.addresses}
+        self._spread_sizes = {
+            len(packed(address)) for spread in view.spread for address in spread.addresses
+        }
         self.forget(frozenset())  # This drops the claims of nodes that have left the view.
 
     def forget(self, dead: frozenset[str]) -> None:
         """A dead host may come back without rules. Its first address shows that at once, but its second one is asked less often."""
         living = {address for address, node in self._nodes.items() if node not in dead}
-        self._claims = {address: claims for address, claims in self._claims.items() if address in living}
+        self._claims = {
+            address: claims for address, claims in self._claims.items() if address in living
+        }
         self._has_changed = True
 
     def receive(self, call: Call, *, is_answered: bool, claims: Claims = EVERYTHING) -> None:
@@ -96,8 +104,16 @@ class Calls:
             self._ask_at = now + max(_SHORTEST_INTERVAL_S, len(wanted) / _CALLS_PER_S)
             # What is known from a call that is no longer sent would become out of date, so it is forgotten.
             self._reached.intersection_update(wanted)
-            self._missed = {call: self._missed.get(call, 0) + 1 for call in wanted if self._nodes[call.address] not in missing}
-            due = [call for call, rounds in self._missed.items() if not self._has_failed(call) or rounds % _FILTERED_EVERY == 0]
+            self._missed = {
+                call: self._missed.get(call, 0) + 1
+                for call in wanted
+                if self._nodes[call.address] not in missing
+            }
+            due = [
+                call
+                for call, rounds in self._missed.items()
+                if not self._has_failed(call) or rounds % _FILTERED_EVERY == 0
+            ]
             self._has_changed = True
         if self._has_changed:
             self._conclude()
@@ -113,7 +129,9 @@ class Calls:
                     yield Call(address, TRIAL, source)
 
     def _has_failed(self, call: Call) -> bool:
-        return self._missed[call] > (_ATTEMPTS_ON_TWO_CARDS if call.source else _ATTEMPTS_ON_ONE_CARD)
+        return self._missed[call] > (
+            _ATTEMPTS_ON_TWO_CARDS if call.source else _ATTEMPTS_ON_ONE_CARD
+        )
 
     def _conclude(self) -> None:
         failed = set(filter(self._has_failed, self._missed))
@@ -121,7 +139,9 @@ class Calls:
 
         def trials(source: str) -> Trials:
             reached = frozenset(call.address for call in self._reached if call.source == source)
-            return Trials(reached, frozenset(call.address for call in failed if call.source == source))
+            return Trials(
+                reached, frozenset(call.address for call in failed if call.source == source)
+            )
 
         other_networks = {source: trials(source) for _, source in self._networks if source}
         answers = Answers(frozenset(self._claims), *trials(""), other_networks, dict(self._claims))

@@ -4,7 +4,16 @@ A reply has no room for a list, so each address has one bit. The addresses of a 
 addresses share one, a packet visits a node in vain, and no node counts as their master.
 """
 
-__all__ = ["CLAIMS_BYTES", "EVERYTHING", "Claims", "bit_of", "decode_untrusted", "encode", "of_addresses", "unambiguous_bits"]
+__all__ = [
+    "CLAIMS_BYTES",
+    "EVERYTHING",
+    "Claims",
+    "bit_of",
+    "decode_untrusted",
+    "encode",
+    "of_addresses",
+    "unambiguous_bits",
+]
 
 from collections import Counter
 from collections.abc import Iterable
@@ -48,4 +57,6 @@ def encode(claims: Claims) -> bytes:
 
 def decode_untrusted(data: bytes) -> Claims:
     """All bytes are valid claims."""
-    return Claims(int.from_bytes(data[:_FIELD_BYTES]), int.from_bytes(data[_FIELD_BYTES:CLAIMS_BYTES]))
+    return Claims(
+        int.from_bytes(data[:_FIELD_BYTES]), int.from_bytes(data[_FIELD_BYTES:CLAIMS_BYTES])
+    )

@@ -175,7 +175,9 @@ class Hosts:
             watched.missing_s = None
         if watched.state in (HostState.SILENT, HostState.DEAD):
             self._return(watched, now, has_lost_rules=watched.had_rules and not has_rules)
-        elif watched.state is not HostState.ALIVE and (watched.state is not HostState.RETURNING or now >= watched.silence.use_at):
+        elif watched.state is not HostState.ALIVE and (
+            watched.state is not HostState.RETURNING or now >= watched.silence.use_at
+        ):
             watched.silence.old_pods = frozenset()
             self._set(watched, HostState.ALIVE)
         watched.had_rules = has_rules
@@ -198,7 +200,10 @@ class Hosts:
         self._watched[address].silence.neighbor_questions += 1
 
     def receive_neighbor_answer(self, address: str, now: float) -> None:
-        if (watched := self._watched.get(address)) and watched.state in (HostState.SILENT, HostState.OUT_OF_REACH):
+        if (watched := self._watched.get(address)) and watched.state in (
+            HostState.SILENT,
+            HostState.OUT_OF_REACH,
+        ):
             watched.silence.neighbor_answered = True
             if now - watched.silence.began < _REBOOT_S:
                 watched.silence.old_pods = frozenset()
@@ -245,7 +250,9 @@ class Hosts:
         doubtful = []
         # One answer is enough for all. One by one, the first hosts would get the connections of the whole cluster.
         only_pings_are_lost = any(
-            watched.state is HostState.OUT_OF_REACH and watched.silence.neighbor_answered and watched.host.name in silences.expired
+            watched.state is HostState.OUT_OF_REACH
+            and watched.silence.neighbor_answered
+            and watched.host.name in silences.expired
             for watched in self._watched.values()
             if not watched.silence.is_given_up
         )
@@ -256,7 +263,9 @@ class Hosts:
             has_expired = watched.host.name in silences.expired
             if only_pings_are_lost:
                 self._set(watched, HostState.UNKNOWN)
-            elif has_expired and silence.neighbor_questions > 1:  # The last question may have left just now.
+            elif (
+                has_expired and silence.neighbor_questions > 1
+            ):  # The last question may have left just now.
                 silence.is_given_up = True
                 self._has_changed = True
             elif watched.host.name in silences.overdue and not silence.neighbor_answered:
@@ -275,7 +284,9 @@ class Hosts:
             due = watched.detector.next_timer()
             if verdict:
                 watched.missing_s = 0.0
-                is_unreliable = sum(now - at < _REMEMBER_S for at in watched.false_alarms) >= _FALSE_ALARMS
+                is_unreliable = (
+                    sum(now - at < _REMEMBER_S for at in watched.false_alarms) >= _FALSE_ALARMS
+                )
                 watched.avoid_at = now + _PATIENCE_S if is_unreliable else now
         if due is not None and due < self.next_step:
             self.next_step = due
@@ -285,7 +296,10 @@ class Hosts:
         watched.false_alarms = [*watched.false_alarms, now][-_FALSE_ALARMS:]
 
     def _fall_silent(self, watched: _Watched, now: float) -> None:
-        before, watched.silence = watched.silence, _Silence(now, self._view.pods_on(watched.host.name))
+        before, watched.silence = (
+            watched.silence,
+            _Silence(now, self._view.pods_on(watched.host.name)),
+        )
         if before.old_pods:  # The link of a host that is starting may go down once more.
             watched.silence.began, watched.silence.has_booted = before.began, before.has_booted
         watched.avoid_at = math.inf
@@ -300,12 +314,22 @@ class Hosts:
 
     def _silences(self, now: float) -> Silences:
         hosts = self._watched.values()
-        lengths = {watched.host.name: watched.missing_s for watched in hosts if watched.missing_s is not None}
+        lengths = {
+            watched.host.name: watched.missing_s
+            for watched in hosts
+            if watched.missing_s is not None
+        }
         return Silences(
             missing=frozenset(lengths),
             overdue=frozenset(name for name, length_s in lengths.items() if length_s >= _STALL_S),
-            expired=frozenset(name for name, length_s in lengths.items() if length_s >= self._reset_after_s),
-            ended=frozenset(watched.host.name for watched in hosts if watched.missing_s is None and now < watched.noticed_at),
+            expired=frozenset(
+                name for name, length_s in lengths.items() if length_s >= self._reset_after_s
+            ),
+            ended=frozenset(
+                watched.host.name
+                for watched in hosts
+                if watched.missing_s is None and now < watched.noticed_at
+            ),
         )
 
     def _set(self, watched: _Watched, state: HostState) -> None:
@@ -317,9 +341,15 @@ class Hosts:
             return
         self._has_changed = False
         hosts = self._watched.values()
-        answering = sum(watched.state in (HostState.ALIVE, HostState.RETURNING) for watched in hosts)
+        answering = sum(
+            watched.state in (HostState.ALIVE, HostState.RETURNING) for watched in hosts
+        )
         # If Kubernetes has lost a host too, its silence is no sign of a fault here.
-        silent = [watched for watched in hosts if watched.state in (HostState.SILENT, HostState.OUT_OF_REACH) and watched.host.ready]
+        silent = [
+            watched
+            for watched in hosts
+            if watched.state in (HostState.SILENT, HostState.OUT_OF_REACH) and watched.host.ready
+        ]
         is_isolated = len(silent) > max(1, answering)
         if is_isolated:
             for watched in silent:
@@ -327,9 +357,13 @@ class Hosts:
         returning = [watched for watched in hosts if watched.state is HostState.RETURNING]
         booted = frozenset(watched.host.name for watched in returning if watched.silence.has_booted)
         out_of_reach = [watched for watched in hosts if watched.state is HostState.OUT_OF_REACH]
-        given_up = frozenset(watched.host.name for watched in out_of_reach if watched.silence.is_given_up)
+        given_up = frozenset(
+            watched.host.name for watched in out_of_reach if watched.silence.is_given_up
+        )
         states = {watched.host.name: watched.state for watched in hosts}
         # ``step`` keeps the silences up to date. The answers stay empty here, because the prober adds those of ``plan/calls`` to a copy.
-        findings = Findings(states, is_isolated, silences=self.findings.silences, booted=booted, given_up=given_up)
+        findings = Findings(
+            states, is_isolated, silences=self.findings.silences, booted=booted, given_up=given_up
+        )
         if findings != self.findings:
             self.findings = findings

@@ -39,14 +39,28 @@ class HostReport:
         before = self._findings
         self._findings = findings
         avoided = findings.named(*_AVOIDED)
-        changed = [name for name in sorted(avoided.union(self._since)) if findings.states.get(name) is not before.states.get(name)]
+        changed = [
+            name
+            for name in sorted(avoided.union(self._since))
+            if findings.states.get(name) is not before.states.get(name)
+        ]
         self._since = {name: self._since.get(name, time) for name in sorted(avoided)}
         sentences = _SENTENCES if has_rules else _SENTENCES_WITHOUT_RULES
-        return {name: sentences[findings.states.get(name, HostState.ALIVE)].format(name) for name in changed}
+        return {
+            name: sentences[findings.states.get(name, HostState.ALIVE)].format(name)
+            for name in changed
+        }
 
     def status(self) -> dict[str, Any]:
         findings = self._findings
-        avoided = [{"name": name, "state": findings.states[name].value, "since": since} for name, since in self._since.items()]
+        avoided = [
+            {"name": name, "state": findings.states[name].value, "since": since}
+            for name, since in self._since.items()
+        ]
         unknown = sorted(findings.named(HostState.UNKNOWN, HostState.OUT_OF_REACH))
-        fields = {"avoidedHosts": avoided[:_MAX_HOSTS], "unknownHosts": unknown[:_MAX_HOSTS], "isolated": findings.isolated}
+        fields = {
+            "avoidedHosts": avoided[:_MAX_HOSTS],
+            "unknownHosts": unknown[:_MAX_HOSTS],
+            "isolated": findings.isolated,
+        }
         return {name: value for name, value in fields.items() if value}

@@ -85,7 +85,9 @@ def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False)
         awaited=services.intersection(_awaited(view, verdicts, nodes)),
         routed=_outside_subnets(view, services),
         ports=_tcp_ports(view, services),
-        sources=frozenset(packed(source or own) for source in sources.values()),  # An empty source stands for the InternalIP.
+        sources=frozenset(
+            packed(source or own) for source in sources.values()
+        ),  # An empty source stands for the InternalIP.
         nodes=len(view.hosts),
         neighbor=_neighbor(packed(own), nodes, verdicts),
     )
@@ -96,7 +98,9 @@ def _split_claiming(
 ) -> tuple[tuple[bytes, ...], list[bytes]]:
     """Of the nodes that claim the address with this bit: those that can get its packets, and those that claim it in vain."""
     reached, filtered = verdicts.answers.trials(source)
-    if is_last and not source:  # A node without a claim has had no trial. It is in our own subnet, so it most likely passes one.
+    if (
+        is_last and not source
+    ):  # A node without a claim has had no trial. It is in our own subnet, so it most likely passes one.
         reached = verdicts.answers.in_ring - filtered
     usable = []
     unusable = []
@@ -112,18 +116,30 @@ def _split_claiming(
 
 
 def _outside_subnets(view: View, services: frozenset[bytes]) -> frozenset[bytes]:
-    return frozenset(address for address in services if not any(subnet.has(address) for subnet in view.subnets))
+    return frozenset(
+        address for address in services if not any(subnet.has(address) for subnet in view.subnets)
+    )
 
 
 def _tcp_ports(view: View, services: frozenset[bytes]) -> frozenset[FrontendKey]:
-    return frozenset(one.key for one in view.frontends if one.protocol == PROTOCOLS["TCP"] and one.address in services)
+    return frozenset(
+        one.key
+        for one in view.frontends
+        if one.protocol == PROTOCOLS["TCP"] and one.address in services
+    )
 
 
 def _nodes(view: View, verdicts: Verdicts, size: int) -> list[_Node]:
     """In ascending order of their addresses."""
     claims = verdicts.answers.claims
-    unambiguous = unambiguous_bits(packed(address) for address in view.addresses if size_of(address) == size)
-    others = {address: name for name, address in view.node_addresses(size).items() if name != view.node and address in claims}
+    unambiguous = unambiguous_bits(
+        packed(address) for address in view.addresses if size_of(address) == size
+    )
+    others = {
+        address: name
+        for name, address in view.node_addresses(size).items()
+        if name != view.node and address in claims
+    }
     nodes = []
     for address, name in others.items():
         trusted = claims[address]._replace(master=claims[address].master & unambiguous)
@@ -162,7 +178,11 @@ def _awaited(view: View, verdicts: Verdicts, nodes: list[_Node]) -> Iterator[byt
 
 
 def _with_living_pod(view: View, verdicts: Verdicts) -> set[bytes]:
-    return {frontend.address for frontend in view.frontends if any(pod.host not in verdicts.dead for pod in frontend.endpoints)}
+    return {
+        frontend.address
+        for frontend in view.frontends
+        if any(pod.host not in verdicts.dead for pod in frontend.endpoints)
+    }
 
 
 def _neighbor(own: bytes, nodes: list[_Node], verdicts: Verdicts) -> bytes | None:
@@ -172,18 +192,30 @@ def _neighbor(own: bytes, nodes: list[_Node], verdicts: Verdicts) -> bytes | Non
 
 def cut_off(before: Ring, now: Ring) -> frozenset[bytes]:
     """The addresses of which some clients have just lost their connection, and do not know it yet."""
-    abandoned = {address for address, node in now.lost - before.lost if node in before.claimants.get(address, ())}
+    abandoned = {
+        address
+        for address, node in now.lost - before.lost
+        if node in before.claimants.get(address, ())
+    }
     return (before.awaited | abandoned) - now.awaited
 
 
-def handover_warnings(view: View, verdicts: Verdicts, ring: Ring, held: frozenset[bytes]) -> Iterator[str]:
+def handover_warnings(
+    view: View, verdicts: Verdicts, ring: Ring, held: frozenset[bytes]
+) -> Iterator[str]:
     """Why a planned move would reset open connections. ``held``: the addresses of which this node is master."""
     sources = view.sources()
     held &= ring.services
-    filtered = {source: verdicts.answers.trials(source).filtered for source in set(sources.values())}
+    filtered = {
+        source: verdicts.answers.trials(source).filtered for source in set(sources.values())
+    }
     nodes = {node.packed: node for node in _nodes(view, verdicts, len(ring.own))}
     # A claim is also lost while its node is silent. That is temporary, so only a failed trial is worth a warning.
-    unreached = {nodes[node].name for address, node in ring.lost if nodes[node].address in filtered[sources[address]]}
+    unreached = {
+        nodes[node].name
+        for address, node in ring.lost
+        if nodes[node].address in filtered[sources[address]]
+    }
     if unreached:
         yield (
             f"open connections of {_listed(unreached)} are reset if an address moves from there to this node, because packets with the "

@@ -14,7 +14,16 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-from carp_common.detour_view import PROTOCOLS, SLOTS, Frontend, FrontendKey, Obstacle, Rank, View, packed
+from carp_common.detour_view import (
+    PROTOCOLS,
+    SLOTS,
+    Frontend,
+    FrontendKey,
+    Obstacle,
+    Rank,
+    View,
+    packed,
+)
 from carp_detour.plan.verdicts import Verdicts
 
 MOST_HOPS = 100
@@ -50,7 +59,9 @@ class Share(NamedTuple):
 
 
 def offers_of(view: View) -> Iterator[Offer]:
-    spread = {packed(address): (address, one.nodes) for one in view.spread for address in one.addresses}
+    spread = {
+        packed(address): (address, one.nodes) for one in view.spread for address in one.addresses
+    }
     found: defaultdict[bytes, list[Frontend]] = defaultdict(list)
     for frontend in view.frontends if spread else ():
         if frontend.address in spread:
@@ -66,16 +77,27 @@ def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> O
         return Offer(address, problem="it has only SCTP ports, and only TCP and UDP can be spread")
     for frontend in frontends:
         if frontend.policy_local and frontend.obstacle is Obstacle.TOO_LARGE:
-            return Offer(address, problem=f"{frontend.service} has too many endpoints to follow; use externalTrafficPolicy: Cluster")
+            return Offer(
+                address,
+                problem=f"{frontend.service} has too many endpoints to follow; use externalTrafficPolicy: Cluster",
+            )
     keys = tuple(frontend.key for frontend in frontends)
-    return Offer(address, keys, _with_pods(nodes, frontends), any(frontend.has_affinity for frontend in frontends))
+    return Offer(
+        address,
+        keys,
+        _with_pods(nodes, frontends),
+        any(frontend.has_affinity for frontend in frontends),
+    )
 
 
 def _with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, ...]:
     """A pod that terminates still serves, so its node gives up its slots in time. A port that no pod offers excludes no node."""
     if not any(frontend.policy_local for frontend in frontends):
         return nodes
-    hosts = [{pod.host for pod in frontend.endpoints if pod.rank is not Rank.TERMINATING} for frontend in frontends]
+    hosts = [
+        {pod.host for pod in frontend.endpoints if pod.rank is not Rank.TERMINATING}
+        for frontend in frontends
+    ]
     offered = [ready for ready in hosts if ready] or [set()]
     return tuple(sorted(set(nodes).intersection(*offered)))
 
@@ -87,10 +109,17 @@ def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: V
     if offer.problem:
         return Share(problem=offer.problem)
     if node not in addresses:
-        return Share(problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one")
+        return Share(
+            problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one"
+        )
     # Only the nodes of the ring count. The first test spares small clusters the work of the second.
-    if len(addresses) > MOST_HOPS and len(answers.in_ring.intersection(addresses.values())) > MOST_HOPS:
-        return Share(problem=f"the network has more than {MOST_HOPS + 1} nodes, so open connections would break when a slot moves")
+    if (
+        len(addresses) > MOST_HOPS
+        and len(answers.in_ring.intersection(addresses.values())) > MOST_HOPS
+    ):
+        return Share(
+            problem=f"the network has more than {MOST_HOPS + 1} nodes, so open connections would break when a slot moves"
+        )
     serving = []
     left_out = []
     for name in offer.nodes:
@@ -105,7 +134,9 @@ def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: V
             left_out.append((name, LeftOut.NO_DETOUR))
         elif address in answers.filtered:
             left_out.append((name, LeftOut.FILTERED))
-        elif address in answers.reached:  # Until its first trial has ended, a node is in neither list.
+        elif (
+            address in answers.reached
+        ):  # Until its first trial has ended, a node is in neither list.
             serving.append(name)
     return Share(tuple(serving), tuple(left_out))
 

@@ -6,7 +6,17 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from carp_common.detour_view import API_SERVICE, PROTOCOLS, Endpoint, Frontend, FrontendKey, Obstacle, View, packed, size_of
+from carp_common.detour_view import (
+    API_SERVICE,
+    PROTOCOLS,
+    Endpoint,
+    Frontend,
+    FrontendKey,
+    Obstacle,
+    View,
+    packed,
+    size_of,
+)
 from carp_detour.plan.claims import bit_of, unambiguous_bits
 from carp_detour.plan.verdicts import Verdicts
 
@@ -53,7 +63,9 @@ class Planner:
         self._hosts: dict[Target, str] = {}
         self._affected_until: dict[FrontendKey, float] = {}
 
-    def plan(self, view: View, verdicts: Verdicts, now: float, held: frozenset[bytes] = frozenset()) -> Plan:
+    def plan(
+        self, view: View, verdicts: Verdicts, now: float, held: frozenset[bytes] = frozenset()
+    ) -> Plan:
         """``held``: the addresses that this node has."""
         # If most nodes are gone, Kubernetes has no quorum and will never drop their pods.
         avoided = verdicts.avoided | verdicts.out_of_reach
@@ -64,13 +76,21 @@ class Planner:
         listed = self._remember(view, avoided, now)
         translated, skipped, with_other_pod = self._sort_frontends(view, avoided, now)
         # To end a connection is of no use unless the next one gets another pod.
-        replaceable = {target: host for target, host in self._hosts.items() if target.frontend in with_other_pod}
+        replaceable = {
+            target: host
+            for target, host in self._hosts.items()
+            if target.frontend in with_other_pod
+        }
         # The answer of a host that only stalls needs the entry. TCP repeats its attempt after a second, but a datagram would be lost.
         overdue = _on_hosts(replaceable, verdicts.silences.overdue)
         reset = _on_hosts(replaceable, verdicts.certain | verdicts.given_up)
         if overdue and view.spread:
             replaced = _replaced_masters(view, verdicts, held)
-            reset |= {target for target in overdue if (replaceable[target], target.frontend[0]) in replaced}
+            reset |= {
+                target
+                for target in overdue
+                if (replaceable[target], target.frontend[0]) in replaced
+            }
         of_api = {frontend.key for frontend in view.frontends if frontend.service == API_SERVICE}
         keys = {frontend.key for frontend in translated}
         return Plan(
@@ -80,7 +100,9 @@ class Planner:
             reset=reset,
             lost=_on_hosts(replaceable, verdicts.booted),
             watches=frozenset(target for target in reset if target.frontend in of_api),
-            dropped=frozenset(target.address for target in self._hosts.keys() - listed if target.frontend in keys),
+            dropped=frozenset(
+                target.address for target in self._hosts.keys() - listed if target.frontend in keys
+            ),
         )
 
     def proxy_still_uses(self, pods: frozenset[bytes], now: float) -> None:
@@ -101,10 +123,15 @@ class Planner:
         for frontend in view.frontends:
             # A frontend is affected while kube-proxy may choose an avoided pod. Afterwards it can still have connections to one.
             # The view omits the pods of a Service that is too large, so any of them may be affected.
-            is_affected = now < self._affected_until.get(frontend.key, now) or frontend.obstacle is Obstacle.TOO_LARGE
+            is_affected = (
+                now < self._affected_until.get(frontend.key, now)
+                or frontend.obstacle is Obstacle.TOO_LARGE
+            )
             if not (is_affected or frontend.key in with_targets):
                 continue
-            living = _chosen(endpoint for endpoint in frontend.endpoints if endpoint.host not in avoided)
+            living = _chosen(
+                endpoint for endpoint in frontend.endpoints if endpoint.host not in avoided
+            )
             obstacle = _obstacle(frontend, living, claims[frontend.key])
             if not obstacle:
                 with_other_pod.add(frontend.key)
@@ -130,7 +157,9 @@ class Planner:
                     has_avoided_pod = True
                 elif address in remembered:  # a pod of another host has this address now
                     self._hosts.pop(Target(frontend.key, address, port), None)
-            if has_avoided_pod and any(endpoint.host in avoided for endpoint in _chosen(frontend.endpoints)):
+            if has_avoided_pod and any(
+                endpoint.host in avoided for endpoint in _chosen(frontend.endpoints)
+            ):
                 self._affected_until[frontend.key] = now + PROXY_LAG_S
         return listed
 
@@ -139,7 +168,9 @@ def _on_hosts(targets: Mapping[Target, str], hosts: frozenset[str]) -> frozenset
     return frozenset(target for target, host in targets.items() if host in hosts)
 
 
-def _replaced_masters(view: View, verdicts: Verdicts, held: frozenset[bytes]) -> set[tuple[str, bytes]]:
+def _replaced_masters(
+    view: View, verdicts: Verdicts, held: frozenset[bytes]
+) -> set[tuple[str, bytes]]:
     """Returns each overdue host with each spread address of which it was master, and which another node has taken over.
 
     Without spread, the takeover would have reset all connections of the address. So those that reach a pod of the former master through
@@ -151,13 +182,24 @@ def _replaced_masters(view: View, verdicts: Verdicts, held: frozenset[bytes]) ->
         return replaced
     claims = verdicts.answers.claims
     for size in view.sizes():
-        unambiguous = unambiguous_bits(packed(address) for address in view.addresses if size_of(address) == size)
+        unambiguous = unambiguous_bits(
+            packed(address) for address in view.addresses if size_of(address) == size
+        )
         nodes = view.node_addresses(size)
-        masters = {name: claims[address].master & unambiguous for name, address in nodes.items() if address in claims}
+        masters = {
+            name: claims[address].master & unambiguous
+            for name, address in nodes.items()
+            if address in claims
+        }
         taken = 0
         for name in answering.intersection(masters):
             taken |= masters[name]
-        spread = (packed(address) for one in view.spread for address in one.addresses if size_of(address) == size)
+        spread = (
+            packed(address)
+            for one in view.spread
+            for address in one.addresses
+            if size_of(address) == size
+        )
         moved = [address for address in spread if address in held or taken & bit_of(address)]
         for name in verdicts.silences.overdue.intersection(masters):
             replaced.update((name, address) for address in moved if masters[name] & bit_of(address))
@@ -169,12 +211,18 @@ def stale_flows(translated: Iterable[Frontend], view: View) -> frozenset[Target]
 
     kube-proxy forgets them too. But if it is faster than we are, our rules can choose that pod again, and a busy flow never expires.
     """
-    offered = {frontend.key: frontend for frontend in translated if frontend.protocol == PROTOCOLS["UDP"]}
+    offered = {
+        frontend.key: frontend for frontend in translated if frontend.protocol == PROTOCOLS["UDP"]
+    }
     stale: set[Target] = set()
     for frontend in view.frontends:
         if before := offered.get(frontend.key):
             listed = {(pod.address, pod.port) for pod in frontend.endpoints}
-            stale.update(Target(frontend.key, address, port) for address, port, _, _ in before.endpoints if (address, port) not in listed)
+            stale.update(
+                Target(frontend.key, address, port)
+                for address, port, _, _ in before.endpoints
+                if (address, port) not in listed
+            )
     return frozenset(stale)
 
 

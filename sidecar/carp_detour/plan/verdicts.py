@@ -32,7 +32,11 @@ class Answers(NamedTuple):
 
     def trials(self, source: str) -> Trials:
         """``source``: as in ``View.sources``."""
-        return self.other_networks.get(source, Trials()) if source else Trials(self.reached, self.filtered)
+        return (
+            self.other_networks.get(source, Trials())
+            if source
+            else Trials(self.reached, self.filtered)
+        )
 
 
 class Silences(NamedTuple):

@@ -47,14 +47,21 @@ def for_host(members: list[Member], host: Host, *, joins: bool, folder: PurePath
 
 
 def _group(member: Member, host: Host, key_file: str, *, joins: bool) -> Group:
-    comments = [f"The interface is the one with an address in the subnet of {member.addresses[0].ip}."]
+    comments = [
+        f"The interface is the one with an address in the subnet of {member.addresses[0].ip}."
+    ]
     if joins:
-        comments.append(f"That host has advskew {member.advskew}. Check that no other member has {member.backup_advskew}.")
+        comments.append(
+            f"That host has advskew {member.advskew}. Check that no other member has {member.backup_advskew}."
+        )
         _report_tie(member, host)
     document: dict[str, Any] = {
         "name": member.name,
         "vhid": member.vhid,
-        "addresses": [str(address if address.network.num_addresses > 1 else address.ip) for address in member.addresses],
+        "addresses": [
+            str(address if address.network.num_addresses > 1 else address.ip)
+            for address in member.addresses
+        ],
         "advskew": member.backup_advskew if joins else member.advskew,
         "advertisement_interval": f"{member.advbase}s",
         "preemption": {"enabled": member.preempts},
@@ -71,21 +78,33 @@ def _group(member: Member, host: Host, key_file: str, *, joins: bool) -> Group:
 def _mac_address(member: Member, *, is_unicast: bool) -> str:
     """ucarp has no virtual MAC. FreeBSD sends no unicast advert from it, so a switch would not notice that the MAC has moved there."""
     system = member.source.system
-    return "Interface" if system is System.UCARP or (system is System.FREEBSD and is_unicast) else "Virtual"
+    return (
+        "Interface"
+        if system is System.UCARP or (system is System.FREEBSD and is_unicast)
+        else "Virtual"
+    )
 
 
 def _peers(member: Member, host: Host, *, joins: bool) -> list[str]:
     """A replacement has the peers of that host. A backup needs that host itself as a peer too."""
     line, peers = member.source.lines["peer"], member.peers
     if len(peers) < len({address.version for address in member.addresses}):
-        host.leave(line, "peer", "One IP version uses multicast, but a group has one mode. Set a peer for both versions on all members")
+        host.leave(
+            line,
+            "peer",
+            "One IP version uses multicast, but a group has one mode. Set a peer for both versions on all members",
+        )
     if not joins:
         host.leave(
-            line, "peer", f"{peers[0]} sends its adverts to that host alone. Give the new host its address, or change the peer there"
+            line,
+            "peer",
+            f"{peers[0]} sends its adverts to that host alone. Give the new host its address, or change the peer there",
         )
         return [str(peer) for peer in peers]
     candidates = host.own_addresses.get(member.source.interface, [])
-    own = [address.ip for peer in peers for address in candidates if peer in address.network][: len(peers)]
+    own = [address.ip for peer in peers for address in candidates if peer in address.network][
+        : len(peers)
+    ]
     why = f"That host sends its adverts to {peers[0]} alone, so the new host would become a second master. Make the new host its peer"
     host.leave(line, "peer", why if own else f"{why}, and add the address of that host to `peers`")
     return [str(peer) for peer in dict.fromkeys([*own, *peers])]
@@ -98,7 +117,11 @@ def _report_tie(member: Member, host: Host) -> None:
 
 
 def _leave_password(member: Member, host: Host, remedy: str) -> None:
-    cause = "is in a file that is not read" if member.source.password_file else f"{UNKNOWN_VALUE}, or has a line break"
+    cause = (
+        "is in a file that is not read"
+        if member.source.password_file
+        else f"{UNKNOWN_VALUE}, or has a line break"
+    )
     host.leave(member.source.lines["pass"], "pass", f"It {cause}. {remedy}")
 
 
@@ -107,20 +130,35 @@ def for_kubernetes(members: list[Member], host: Host) -> Documents:
     groups, secrets = [], []
     for member in members:
         name = f"{member.name}-password"
-        groups.append(_manifest("kubecarp.io/v1alpha1", "CarpGroup", {"name": member.name}, spec=_spec(member, name)))
+        groups.append(
+            _manifest(
+                "kubecarp.io/v1alpha1", "CarpGroup", {"name": member.name}, spec=_spec(member, name)
+            )
+        )
         remedy = f"Create the Secret {name} in {_NAMESPACE}, with the entry `password`"
-        if member.password == NO_PASSWORD:  # An agent passes the password as text, which cannot have a zero byte.
-            host.leave(member.source.line, "pass", f"There is none, but a CarpGroup needs one. Set one on all members. {remedy}")
+        if (
+            member.password == NO_PASSWORD
+        ):  # An agent passes the password as text, which cannot have a zero byte.
+            host.leave(
+                member.source.line,
+                "pass",
+                f"There is none, but a CarpGroup needs one. Set one on all members. {remedy}",
+            )
         elif member.password:
             data = {"password": base64.b64encode(member.password).decode()}
-            secrets.append(_manifest("v1", "Secret", {"name": name, "namespace": _NAMESPACE}, data=data))
+            secrets.append(
+                _manifest("v1", "Secret", {"name": name, "namespace": _NAMESPACE}, data=data)
+            )
         else:
             _leave_password(member, host, remedy)
         if member.peers:
             why = "A CarpGroup sends unicast only to nodes, so it uses multicast. Remove the peer on all members before you apply it"
             host.leave(member.source.lines["peer"], "peer", why)
         _report_tie(member, host)
-    return Documents(_PRIORITIES + "---\n".join(groups), {_SECRETS_FILE: "---\n".join(secrets).encode()} if secrets else {})
+    return Documents(
+        _PRIORITIES + "---\n".join(groups),
+        {_SECRETS_FILE: "---\n".join(secrets).encode()} if secrets else {},
+    )
 
 
 def _spec(member: Member, secret: str) -> dict[str, Any]:

@@ -15,7 +15,10 @@ def read_firewall(file: str, text: str, host: Host) -> None:
     """A whole configuration, or the backup of the area "Virtual IPs" alone. Raises Unreadable."""
     root = read_xml(file, text, _SECTIONS)
     if root.tag not in ("opnsense", "pfsense", "virtualip"):
-        raise Unreadable(file, "is XML, but no configuration of OPNsense or pfSense; give the file /conf/config.xml of the firewall")
+        raise Unreadable(
+            file,
+            "is XML, but no configuration of OPNsense or pfSense; give the file /conf/config.xml of the firewall",
+        )
     _read_settings(root, host)
     interfaces = {interface.tag: interface for interface in root.all_in("interfaces")}
     for name, interface in interfaces.items():
@@ -32,7 +35,11 @@ def read_firewall(file: str, text: str, host: Host) -> None:
             vhid = _read_carp(vip, interfaces.get(vip.text_of("interface")), host)
             # An IP alias of pfSense names its parent as its interface. The spellings are those of 2.3, 2.1 and 2.0.
             number = vip.text_of("vhid")
-            spellings = f"_vip{vip.text_of('uniqid')}", f"{vhid.interface}_vip{number}", f"vip{number}"
+            spellings = (
+                f"_vip{vip.text_of('uniqid')}",
+                f"{vhid.interface}_vip{number}",
+                f"vip{number}",
+            )
             parents |= dict.fromkeys(spellings, vhid)
     for vip in vips:
         if vip.text_of("mode") != "carp":
@@ -46,7 +53,11 @@ def _read_settings(root: Element, host: Host) -> None:
     for item in root.all_in("sysctl"):
         if item.text_of("value") not in ("", "default"):
             host.set_sysctl(item.line, item.text_of("tunable"), item.text_of("value"))
-    switch = "pfsyncinterface" if root.tag == "opnsense" and not hasync.child("pfsyncenabled") else "pfsyncenabled"
+    switch = (
+        "pfsyncinterface"
+        if root.tag == "opnsense" and not hasync.child("pfsyncenabled")
+        else "pfsyncenabled"
+    )
     if hasync.text_of(switch) not in _OFF:
         host.leave_pfsync(hasync.line_of(switch))
     if maintenance := root.child("virtualip_carp_maintenancemode"):
@@ -58,15 +69,23 @@ def _read_carp(vip: Element, interface: Element | None, host: Host) -> Vhid:
     name = vip.text_of("interface")
     vhid = host.vhid((name, vip.text_of("vhid")), vip.line, System.FREEBSD, name)
     if interface and not interface.child("enable"):
-        host.leave_out(vhid, vip.line_of("interface"), "interface", "It is not enabled on the firewall")
+        host.leave_out(
+            vhid, vip.line_of("interface"), "interface", "It is not enabled on the firewall"
+        )
     host.set_number(vhid, vip.line_of("vhid"), "vhid", vip.text_of("vhid"))
     if advskew := vip.text_of("advskew"):
         host.set_number(vhid, vip.line_of("advskew"), "advskew", advskew)
-    if vip.text_of("advbase") not in _OFF:  # PHP takes 0 for empty, so FreeBSD keeps its default of 1.
+    if (
+        vip.text_of("advbase") not in _OFF
+    ):  # PHP takes 0 for empty, so FreeBSD keeps its default of 1.
         host.set_number(vhid, vip.line_of("advbase"), "advbase", vip.text_of("advbase"))
     if password := vip.text_of("password"):
         # Both remove the spaces, and apply addslashes() before they quote for the shell. So the added backslashes reach the kernel.
-        host.set_password(vhid, vip.line_of("password"), re.sub(r"""(['"\\])""", r"\\\1", password.replace(" ", "")))
+        host.set_password(
+            vhid,
+            vip.line_of("password"),
+            re.sub(r"""(['"\\])""", r"\\\1", password.replace(" ", "")),
+        )
     for tag in ("carp_peer",) if vip.text_of("carp_mode") == "ucast" else ("peer", "peer6"):
         if peer := vip.text_of(tag):
             host.set_peer(vhid, vip.line_of(tag), peer)
@@ -79,13 +98,25 @@ def _read_other(vip: Element, parents: dict[str, Vhid], host: Host) -> None:
     interface, number = vip.text_of("interface"), vip.text_of("vhid")
     parent = parents.get(interface) or host.vhids.get((interface, number))
     if vip.text_of("mode") != "ipalias":
-        host.leave(vip.line, "vip", "This virtual IP is neither CARP nor an IP alias, so it does not move between hosts and is left out")
+        host.leave(
+            vip.line,
+            "vip",
+            "This virtual IP is neither CARP nor an IP alias, so it does not move between hosts and is left out",
+        )
     elif parent:
         _add_address(vip, parent, host)
     elif number not in _OFF or "vip" in interface:
-        host.leave(vip.line, "vip", "This IP alias belongs to a VHID that its interface does not have, so it is left out")
+        host.leave(
+            vip.line,
+            "vip",
+            "This IP alias belongs to a VHID that its interface does not have, so it is left out",
+        )
     else:
-        host.leave(vip.line, "vip", "This IP alias has no VHID, so it belongs to that firewall alone and is left out")
+        host.leave(
+            vip.line,
+            "vip",
+            "This IP alias has no VHID, so it belongs to that firewall alone and is left out",
+        )
         host.add_own_addresses(interface, vip.line, [_address_text(vip)])
 
 

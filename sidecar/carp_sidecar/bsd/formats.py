@@ -30,10 +30,18 @@ class Format(Enum):
     FIREWALL = r"\A\s*+<[?!A-Za-z]"
     UNIT = r"\A(?!#!)(?s:.*?)" + _LINE + r"\[Service\]"
     DEBIAN = _LINE + r"(?:ucarp[-_][a-z]++[ \t]++[^\s=]|iface[ \t]++\S++[ \t]++inet)"
-    RC_CONF = _LINE + r"(?:export[ \t]++)?(?:(?:ipv6_)?ifconfig_\w++|cloned_interfaces|ucarp_(?:enable|addr))="
+    RC_CONF = (
+        _LINE
+        + r"(?:export[ \t]++)?(?:(?:ipv6_)?ifconfig_\w++|cloned_interfaces|ucarp_(?:enable|addr))="
+    )
     UCARP = _LINE + r"(?![#;]).*?(?<![\w.-])ucarp[\"']?[ \t]++[-\\$]"
-    VIP_FILE = _LINE + r"(?:export[ \t]++)?(?:VIP_ADDRESS|BIND_INTERFACE|SOURCE_ADDRESS|PASSWORD|PASSFILE)="
-    SYSCTL = _LINE + r"(?:sysctl[ \t]++)?(?:net|kern|vm|vfs|hw|security|machdep|ddb)\.[\w.]++[ \t]*+\??="
+    VIP_FILE = (
+        _LINE
+        + r"(?:export[ \t]++)?(?:VIP_ADDRESS|BIND_INTERFACE|SOURCE_ADDRESS|PASSWORD|PASSFILE)="
+    )
+    SYSCTL = (
+        _LINE + r"(?:sysctl[ \t]++)?(?:net|kern|vm|vfs|hw|security|machdep|ddb)\.[\w.]++[ \t]*+\??="
+    )
     VARIABLES = _LINE + r"(?:export[ \t]++)?[A-Za-z_]\w*+="
     INTERFACE = _LINE + r"(?:inet6?[ \t]|(?![#!]).*?(?<!\S)(?:vhid|carpdev|carpnodes|syncdev)[ \t])"
 
@@ -41,7 +49,9 @@ class Format(Enum):
 def recognize(text: str) -> Format | None:
     """None if the text has none of the formats."""
     start = text[:_MAX_TEXT]
-    return next((one for one in Format if re.search(one.value, start, re.MULTILINE | re.ASCII)), None)
+    return next(
+        (one for one in Format if re.search(one.value, start, re.MULTILINE | re.ASCII)), None
+    )
 
 
 def read_host(texts: Mapping[str, str]) -> Host:
@@ -56,7 +66,10 @@ def read_host(texts: Mapping[str, str]) -> Host:
             continue
         kind = kinds[file]
         if kind is Format.ENCRYPTED:
-            raise Unreadable(file, 'is an encrypted backup; download the configuration again without "Encrypt this configuration file"')
+            raise Unreadable(
+                file,
+                'is an encrypted backup; download the configuration again without "Encrypt this configuration file"',
+            )
         if kind is Format.FIREWALL:
             read_firewall(file, original, host)
             continue
@@ -77,11 +90,17 @@ def read_host(texts: Mapping[str, str]) -> Host:
     return host
 
 
-def _read_units(texts: Mapping[str, str], kinds: Mapping[str, Format | None], host: Host) -> set[str]:
+def _read_units(
+    texts: Mapping[str, str], kinds: Mapping[str, Format | None], host: Host
+) -> set[str]:
     """Returns the files that systemd reads. A unit comes first, because only it shows that a file with variables is no script."""
 
     def texts_of(*wanted: Format) -> dict[str, str]:
-        return {file: _checked(file, text, host) for file, text in texts.items() if kinds[file] in wanted}
+        return {
+            file: _checked(file, text, host)
+            for file, text in texts.items()
+            if kinds[file] in wanted
+        }
 
     units = texts_of(Format.UNIT)
     if not units:
@@ -92,7 +111,9 @@ def _read_units(texts: Mapping[str, str], kinds: Mapping[str, Format | None], ho
 def _checked(file: str, text: str, host: Host) -> str:
     """The text with ``UNKNOWN`` for each gap of a template."""
     if len(text) > _MAX_TEXT:
-        raise Unreadable(file, "is larger than 1 MB, the limit for such a file; check that it is the right one")
+        raise Unreadable(
+            file, "is larger than 1 MB, the limit for such a file; check that it is the right one"
+        )
     for number, sentence in odd_characters(text):
         # The code of the character is left out, because it may be a part of a password.
         host.leave(Line(file, number, ""), "line", "It " + re.sub(r" \(U\+\w+\)", "", sentence))
@@ -102,11 +123,17 @@ def _checked(file: str, text: str, host: Host) -> str:
 def _read_sysctls(file: str, text: str, host: Host) -> None:
     for number, line in enumerate(text.split("\n"), 1):
         name, _, value = line.partition("#")[0].partition("=")
-        host.set_sysctl(Line(file, number, ""), name.strip().removeprefix("sysctl").strip(" \t?"), value.strip(" \t\"'"))
+        host.set_sysctl(
+            Line(file, number, ""),
+            name.strip().removeprefix("sysctl").strip(" \t?"),
+            value.strip(" \t\"'"),
+        )
 
 
 def _read_script(file: str, text: str, variables: dict[str, Variable], host: Host) -> None:
-    for command in shell.read_script(file, text, variables, replaced=lambda old, new: _report_replaced(old, new, host)):
+    for command in shell.read_script(
+        file, text, variables, replaced=lambda old, new: _report_replaced(old, new, host)
+    ):
         ucarp.read_command(command, host)
         _report_command(command, host)
 
@@ -114,13 +141,21 @@ def _read_script(file: str, text: str, variables: dict[str, Variable], host: Hos
 def _report_replaced(old: Variable, new: Variable, host: Host) -> None:
     """Two aliases with one number are a common mistake, and so are the files of two hosts."""
     if "vhid" in old.value.split() and old.value not in new.value and not new.is_conditional:
-        host.leave(old.line, "vhid", f"{new.line.place} sets this variable again, so this line has no effect")
+        host.leave(
+            old.line,
+            "vhid",
+            f"{new.line.place} sets this variable again, so this line has no effect",
+        )
 
 
 def _report_command(command: Command, host: Host) -> None:
     line, words = command
     if words[0] in (".", "source"):
-        host.leave(line, "source", "The other file is not read. If it has settings of CARP, give it before this one")
+        host.leave(
+            line,
+            "source",
+            "The other file is not read. If it has settings of CARP, give it before this one",
+        )
     elif any("vhid" in word.split() for word in words):
         why = 'Commands such as ifconfig and sysrc are not run. Write the setting as in rc.conf: ifconfig_em0_alias0="inet vhid ..."'
         host.leave(line, "command", why)
@@ -129,10 +164,16 @@ def _report_command(command: Command, host: Host) -> None:
             host.set_sysctl(line, *word.split("=", 1))
 
 
-def _read_vip_files(texts: Mapping[str, str], variables: Mapping[str, Variable], host: Host) -> None:
+def _read_vip_files(
+    texts: Mapping[str, str], variables: Mapping[str, Variable], host: Host
+) -> None:
     """A file without an address is ``vip-common.conf``, which ucarp's service reads before each of the others."""
     common = dict(variables)
-    own = [file for file, text in texts.items() if re.search(_LINE + r"(?:export[ \t]++)?VIP_ADDRESS=", text, re.MULTILINE)]
+    own = [
+        file
+        for file, text in texts.items()
+        if re.search(_LINE + r"(?:export[ \t]++)?VIP_ADDRESS=", text, re.MULTILINE)
+    ]
     for file, text in texts.items():
         if file not in own:
             _read_script(file, text, common, host)

@@ -1,6 +1,15 @@
 """The CARP settings of one host, in a form that all file formats share. No IO."""
 
-__all__ = ["UNKNOWN", "UNKNOWN_VALUE", "Address", "Host", "System", "Unreadable", "Vhid", "read_address"]
+__all__ = [
+    "UNKNOWN",
+    "UNKNOWN_VALUE",
+    "Address",
+    "Host",
+    "System",
+    "Unreadable",
+    "Vhid",
+    "read_address",
+]
 
 import re
 from collections.abc import Iterable
@@ -15,7 +24,9 @@ Address = IPv4Interface | IPv6Interface
 
 UNKNOWN = "\0"
 """Stands for text that only a shell or a template engine could produce. The reader of files refuses this character, so none has it."""
-UNKNOWN_VALUE = "depends on a command, a condition, a template or a variable that these files do not set"
+UNKNOWN_VALUE = (
+    "depends on a command, a condition, a template or a variable that these files do not set"
+)
 
 _RANGES = {"vhid": (1, 255), "advskew": (0, 255), "advbase": (0, 254)}
 _MAX_VHIDS, _MAX_ADDRESSES = 2000, 10_000
@@ -76,7 +87,9 @@ class Host:
     def vhid(self, key: object, line: Line, system: System, interface: str = "") -> Vhid:
         """The virtual host to which all statements with this key belong."""
         if len(self.vhids) > _MAX_VHIDS:
-            raise Unreadable(line.place, f"the files have more than {_MAX_VHIDS} VHIDs; import them in parts")
+            raise Unreadable(
+                line.place, f"the files have more than {_MAX_VHIDS} VHIDs; import them in parts"
+            )
         return self.vhids.setdefault(key, Vhid(line, system, interface))
 
     def leave(self, line: Line, keyword: str, why: str) -> None:
@@ -89,7 +102,11 @@ class Host:
         self.leave(line, keyword, f"{why}. The VHID is left out")
 
     def leave_pfsync(self, line: Line) -> None:
-        self.leave(line, "pfsync", "Linux cannot read the states of pf, so connections through a firewall break when it takes over")
+        self.leave(
+            line,
+            "pfsync",
+            "Linux cannot read the states of pf, so connections through a firewall break when it takes over",
+        )
 
     def set_number(self, vhid: Vhid, line: Line, keyword: str, text: str) -> None:
         lowest, highest = _RANGES[keyword]
@@ -112,7 +129,12 @@ class Host:
         elif UNKNOWN in text:
             self.leave_out(vhid, line, "address", f"It {UNKNOWN_VALUE}. Write the address there")
         else:
-            self.leave_out(vhid, line, "address", "It is not an IP address with a valid prefix length. Write it as 192.0.2.10/24")
+            self.leave_out(
+                vhid,
+                line,
+                "address",
+                "It is not an IP address with a valid prefix length. Write it as 192.0.2.10/24",
+            )
 
     def add_own_addresses(self, interface: str, line: Line, texts: Iterable[str]) -> None:
         """They only help to find subnets and peers, so we ignore what is no address, such as ``dhcp``."""
@@ -124,11 +146,15 @@ class Host:
     def set_peer(self, vhid: Vhid, line: Line, text: str) -> None:
         peer = read_address(text)
         if peer is None:
-            self.leave_out(vhid, line, "peer", "It is not an IP address. Write the address of the other member")
+            self.leave_out(
+                vhid, line, "peer", "It is not an IP address. Write the address of the other member"
+            )
         elif str(peer.ip) in ("224.0.0.18", "ff02::12"):
             vhid.peers.pop(peer.version, None)
         elif peer.ip.is_multicast:
-            self.leave_out(vhid, line, "peer", "kubecarp sends multicast only to 224.0.0.18 and ff02::12")
+            self.leave_out(
+                vhid, line, "peer", "kubecarp sends multicast only to 224.0.0.18 and ff02::12"
+            )
         else:
             vhid.peers[peer.version] = peer.ip
             vhid.lines["peer"] = line
@@ -139,20 +165,39 @@ class Host:
         elif name == "net.inet.carp.preempt":
             self.leave(line, name, "It is neither 0 nor 1. Check the preemption of the groups")
         elif name == "net.inet.carp.allow" and value == "0":
-            self.leave(line, name, "CARP is turned off on that host, but the groups will run. Check whether they should")
+            self.leave(
+                line,
+                name,
+                "CARP is turned off on that host, but the groups will run. Check whether they should",
+            )
         elif name == "net.inet.carp.demotion" and value != "0":
-            self.leave(line, name, "The groups are not demoted. Run `carp-sidecar demote` if they should be")
-        elif name in ("net.inet.carp.ifdown_demotion_factor", "net.inet.carp.arpbalance", "net.inet.carp.dscp"):
+            self.leave(
+                line,
+                name,
+                "The groups are not demoted. Run `carp-sidecar demote` if they should be",
+            )
+        elif name in (
+            "net.inet.carp.ifdown_demotion_factor",
+            "net.inet.carp.arpbalance",
+            "net.inet.carp.dscp",
+        ):
             self.leave(line, name, "kubecarp has no such setting")
 
     def _count_address(self, line: Line) -> None:
         self._addresses += 1
         if self._addresses > _MAX_ADDRESSES:
-            raise Unreadable(line.place, f"the files have more than {_MAX_ADDRESSES} addresses; import them in parts")
+            raise Unreadable(
+                line.place,
+                f"the files have more than {_MAX_ADDRESSES} addresses; import them in parts",
+            )
 
     def _note_setting(self, vhid: Vhid, line: Line, keyword: str, *, differs: bool) -> None:
         if differs and keyword in vhid.lines:
-            self.leave(line, keyword, f"It replaces another value of this VHID in {vhid.lines[keyword].place}. Check which one is right")
+            self.leave(
+                line,
+                keyword,
+                f"It replaces another value of this VHID in {vhid.lines[keyword].place}. Check which one is right",
+            )
         vhid.lines[keyword] = line
 
 

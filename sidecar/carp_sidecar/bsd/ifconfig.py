@@ -87,7 +87,9 @@ class Call:
         numbers = range(int(span["low"], base), int(span["high"], base) + 1)
         if not numbers:  # The range runs backwards. As it is no address, the caller refuses it.
             return [address]
-        numbers = numbers[: MAX_ADDRESSES + 1]  # One more than a group may have, so that it is refused.
+        numbers = numbers[
+            : MAX_ADDRESSES + 1
+        ]  # One more than a group may have, so that it is refused.
         digits = "x" if is_ipv6 else "d"
         tail = span["tail"] or ""
         return [f"{span['head']}{number:{digits}}{tail}{suffix}" for number in numbers]
@@ -136,7 +138,10 @@ def apply(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
             vhid.interface = value
         elif keyword in ("peer", "peer6", "carppeer"):
             host.set_peer(vhid, line, value)
-        elif keyword in ("mcast", "mcast6"):  # The adverts of this IP version return from unicast to multicast.
+        elif keyword in (
+            "mcast",
+            "mcast6",
+        ):  # The adverts of this IP version return from unicast to multicast.
             version = 4 if keyword == "mcast" else 6
             vhid.peers.pop(version, None)
         elif keyword in _NOT_SHARED and (keyword, value) not in _PLAIN_CARP:
@@ -151,21 +156,50 @@ def apply(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
 
 def _replace_first_address(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
     """On OpenBSD and NetBSD, an IPv4 address without ``alias`` takes the place of the first one."""
-    if vhid.system is System.FREEBSD or "alias" in call.options or not any(address.version == 4 for address in call.addresses()):
+    if (
+        vhid.system is System.FREEBSD
+        or "alias" in call.options
+        or not any(address.version == 4 for address in call.addresses())
+    ):
         return
     first = next((address for address in vhid.addresses if address.version == 4), None)
     if first and first not in call.addresses():
         vhid.addresses.remove(first)
-        host.leave(line, "inet", f"Without `alias`, this address replaces {first.ip}. Compare that with `ifconfig` on that host")
+        host.leave(
+            line,
+            "inet",
+            f"Without `alias`, this address replaces {first.ip}. Compare that with `ifconfig` on that host",
+        )
 
 
 def _report_strange_words(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
-    lacks_address = not call.address and not call.options.keys().isdisjoint(("inet", "inet6", "alias", "netmask"))
+    lacks_address = not call.address and not call.options.keys().isdisjoint(
+        ("inet", "inet6", "alias", "netmask")
+    )
     if call.is_incomplete:
-        host.leave_out(vhid, line, "ifconfig", f"A word {UNKNOWN_VALUE}, or needs quotes. Write its value there")
+        host.leave_out(
+            vhid,
+            line,
+            "ifconfig",
+            f"A word {UNKNOWN_VALUE}, or needs quotes. Write its value there",
+        )
     elif call.strange and lacks_address:
-        host.leave_out(vhid, line, "address", "The line has no IP address. If it has the name of a host, write the address instead")
+        host.leave_out(
+            vhid,
+            line,
+            "address",
+            "The line has no IP address. If it has the name of a host, write the address instead",
+        )
     elif any(map(read_address, call.strange)):
-        host.leave_out(vhid, line, "address", "The line has a second address. Begin each alias with `inet` or `inet6`")
+        host.leave_out(
+            vhid,
+            line,
+            "address",
+            "The line has a second address. Begin each alias with `inet` or `inet6`",
+        )
     elif call.strange:
-        host.leave(line, "ifconfig", "The line has words that are no settings of CARP. If they belong to the password, put it in quotes")
+        host.leave(
+            line,
+            "ifconfig",
+            "The line has words that are no settings of CARP. If they belong to the password, put it in quotes",
+        )

@@ -36,12 +36,17 @@ class Stanza:
         repeated: dict[str, list[Entry]] = {}
         for entry in self.entries:
             repeated.setdefault(entry.keyword, []).append(entry)
-        return {keyword: (entries[0].line, "\n".join(one.value for one in entries).strip()) for keyword, entries in repeated.items()}
+        return {
+            keyword: (entries[0].line, "\n".join(one.value for one in entries).strip())
+            for keyword, entries in repeated.items()
+        }
 
     @property
     def address(self) -> str:
         """The address, with its netmask or prefix length if the stanza has one. It may be empty."""
-        first_words = {keyword: value.split()[0] for keyword, (_, value) in self.options.items() if value}
+        first_words = {
+            keyword: value.split()[0] for keyword, (_, value) in self.options.items() if value
+        }
         address = first_words.get("address", "")
         if address and "/" not in address and "netmask" in first_words:
             return f"{address}/{first_words['netmask']}"
@@ -55,7 +60,11 @@ def read_stanzas(file: str, text: str, host: Host) -> list[Stanza]:
     templates = set()
     for entry in _entries(file, text):
         if entry.keyword in ("source", "source-directory"):
-            host.leave(entry.line, entry.keyword, "The other files are not read. If they have settings of ucarp, give them too")
+            host.leave(
+                entry.line,
+                entry.keyword,
+                "The other files are not read. If they have settings of ucarp, give them too",
+            )
         elif entry.keyword == "iface" and entry.value:
             interface, *words = entry.value.split()
             stanza = Stanza(entry.line, interface)
@@ -72,9 +81,16 @@ def read_stanzas(file: str, text: str, host: Host) -> list[Stanza]:
 
 def _inherit(stanza: Stanza, template: Stanza | None, host: Host) -> None:
     if template is None:
-        host.leave(stanza.line, "inherits", "The template is not above it in this file. If it has settings of ucarp, copy them here")
+        host.leave(
+            stanza.line,
+            "inherits",
+            "The template is not above it in this file. If it has settings of ucarp, copy them here",
+        )
     elif len(template.entries) > _MAX_INHERITED:
-        raise Unreadable(stanza.line.place, f"inherits more than {_MAX_INHERITED} lines; copy the settings of ucarp into the stanza")
+        raise Unreadable(
+            stanza.line.place,
+            f"inherits more than {_MAX_INHERITED} lines; copy the settings of ucarp into the stanza",
+        )
     else:
         stanza.entries += template.entries
 

@@ -12,7 +12,9 @@ from carp_sidecar.importer.lines import Line
 
 _NAME = re.compile(r"(?P<kind>hostname|ifconfig)\.(?P<interface>[a-z]+[0-9]+)")
 _ONLY_OPENBSD = ("carppeer", "carpnodes", "balancing", "group", "-group", "rdomain", "rtlabel")
-_COMMAND = "Commands are not run. A route of the master belongs in `routes`, and anything else in a `hook`"
+_COMMAND = (
+    "Commands are not run. A route of the master belongs in `routes`, and anything else in a `hook`"
+)
 
 
 def read_interface_file(file: str, text: str, host: Host) -> None:
@@ -22,16 +24,22 @@ def read_interface_file(file: str, text: str, host: Host) -> None:
     read_calls(name["interface"] if name else "", _lines(file, text), system, host)
 
 
-def read_calls(interface: str, lines: Iterable[tuple[Line, str]], system: System | None, host: Host) -> None:
+def read_calls(
+    interface: str, lines: Iterable[tuple[Line, str]], system: System | None, host: Host
+) -> None:
     """All lines of one interface. Without a ``system``, their words decide."""
     calls = []
     commands = []
     for line, text in lines:
-        if text.lstrip().startswith("!"):  # The BSD passes such a line to the shell, and not to ifconfig.
+        if text.lstrip().startswith(
+            "!"
+        ):  # The BSD passes such a line to the shell, and not to ifconfig.
             commands.append(line)
         elif words := shell.split(line, text):
             calls.append((line, ifconfig.parse(words)))
-            if "syncdev" in words:  # This option sets up pfsync, which copies the states of the firewall to the other members.
+            if (
+                "syncdev" in words
+            ):  # This option sets up pfsync, which copies the states of the firewall to the other members.
                 host.leave_pfsync(line)
     if not calls:
         return
@@ -61,7 +69,9 @@ def _lines(file: str, text: str) -> Iterator[tuple[Line, str]]:
 
 def _guess_system(calls: list[tuple[Line, ifconfig.Call]], host: Host) -> System:
     """In doubt it is NetBSD, because OpenBSD accepts its dialect too."""
-    if any(call.has_bare_mask or not call.options.keys().isdisjoint(_ONLY_OPENBSD) for _, call in calls):
+    if any(
+        call.has_bare_mask or not call.options.keys().isdisjoint(_ONLY_OPENBSD) for _, call in calls
+    ):
         return System.OPENBSD
     if not any("create" in call.options for _, call in calls):
         why = "The file fits both OpenBSD and NetBSD, so the dialect is Common. For OpenBSD, name the file hostname.carp0"

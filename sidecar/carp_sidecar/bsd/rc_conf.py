@@ -30,7 +30,9 @@ class _Setting(NamedTuple):
 
     @property
     def is_alias(self) -> bool:
-        return self.name["prefix"] == "ipv4_addrs" or (self.name["suffix"] or "").startswith("alias")
+        return self.name["prefix"] == "ipv4_addrs" or (self.name["suffix"] or "").startswith(
+            "alias"
+        )
 
     @property
     def order(self) -> tuple[bool, bool, int]:
@@ -43,14 +45,19 @@ def read_rc_conf(variables: Mapping[str, Variable], host: Host) -> None:
     interfaces: dict[str, list[_Setting]] = {}
     for text, variable in variables.items():
         name = _NAME.fullmatch(text)
-        if name and name["suffix"] not in ("name", "descr"):  # The values of these two are no arguments of ifconfig.
+        if name and name["suffix"] not in (
+            "name",
+            "descr",
+        ):  # The values of these two are no arguments of ifconfig.
             interfaces.setdefault(name["interface"], []).append(_Setting(name, variable))
         elif text == "pfsync_enable" and variable.value.upper() == "YES":
             host.leave_pfsync(variable.line)
     for interface, settings in interfaces.items():
         # A value that is set under a condition goes to ``_read_interface``, because only that function reports the condition.
         variable = settings[0].variable
-        if "carpdev" in variable.value.split() and not variable.is_conditional:  # NetBSD has the lines of ifconfig.carpN here.
+        if (
+            "carpdev" in variable.value.split() and not variable.is_conditional
+        ):  # NetBSD has the lines of ifconfig.carpN here.
             separator = "\n" if "\n" in variable.value else ";"
             lines = variable.value.split(separator)
             read_calls(interface, ((variable.line, text) for text in lines), System.NETBSD, host)
@@ -66,16 +73,27 @@ def _read_interface(interface: str, settings: list[_Setting], host: Host) -> Non
         if is_cloned:
             vhid = host.vhid(interface, line, System.FREEBSD)
         elif "vhid" in call.options:
-            vhid = host.vhid((interface, call.options["vhid"].lstrip("0")), line, System.FREEBSD, interface)
+            vhid = host.vhid(
+                (interface, call.options["vhid"].lstrip("0")), line, System.FREEBSD, interface
+            )
         else:
             host.add_own_addresses(interface, line, call.address_texts())
             if call.is_incomplete:
-                host.leave(line, setting.name[0], f"A word {UNKNOWN_VALUE}. If it names a VHID, write its value there")
+                host.leave(
+                    line,
+                    setting.name[0],
+                    f"A word {UNKNOWN_VALUE}. If it names a VHID, write its value there",
+                )
             elif call.is_carp or "pass" in call.options:
                 host.leave(line, setting.name[0], "It has settings of CARP, but no vhid. Add one")
             continue
         if setting.variable.is_conditional:
-            host.leave_out(vhid, line, setting.name[0], "It is set under a condition. Keep only the line that applies to that host")
+            host.leave_out(
+                vhid,
+                line,
+                setting.name[0],
+                "It is set under a condition. Keep only the line that applies to that host",
+            )
         else:
             ifconfig.apply(call, line, vhid, host)
 
@@ -88,25 +106,44 @@ def _calls(settings: list[_Setting], host: Host) -> Iterator[tuple[_Setting, lis
         line = setting.variable.line
         value = " ".join(setting.variable.value.split())
         if not setting.is_alias:
-            yield setting, [word for word in shell.split(line, value) if word.upper() not in _PSEUDO_ARGUMENTS]
+            yield (
+                setting,
+                [
+                    word
+                    for word in shell.split(line, value)
+                    if word.upper() not in _PSEUDO_ARGUMENTS
+                ],
+            )
         elif setting.name["number"] and not value:
             first_empty = first_empty or setting
         elif not first_empty:
             aliases += ((setting, text) for text in _split_aliases(setting, value, host))
         elif "vhid" in value:
-            host.leave(line, setting.name[0], f"FreeBSD stops at the empty {first_empty.name[0]}, so this alias is left out")
+            host.leave(
+                line,
+                setting.name[0],
+                f"FreeBSD stops at the empty {first_empty.name[0]}, so this alias is left out",
+            )
     yield from _alias_calls(aliases, host)
 
 
-def _alias_calls(aliases: list[tuple[_Setting, str]], host: Host) -> Iterator[tuple[_Setting, list[str]]]:
+def _alias_calls(
+    aliases: list[tuple[_Setting, str]], host: Host
+) -> Iterator[tuple[_Setting, list[str]]]:
     """``network.subr`` passes all aliases through eval, except the last one of each IP version. There, quotes and $ are plain text."""
-    last_of_version = {6 if text.startswith("inet6") else 4: index for index, (_, text) in enumerate(aliases)}
+    last_of_version = {
+        6 if text.startswith("inet6") else 4: index for index, (_, text) in enumerate(aliases)
+    }
     for index, (setting, text) in enumerate(aliases):
         plain = text.split()
         evaluated = shell.split(setting.variable.line, text)
         words = plain if index in last_of_version.values() else evaluated
         # If the two readings give different passwords, the kernel may have another one than the user meant.
-        if "vhid" in words and _password(plain) != _password(evaluated) and UNKNOWN not in _password(words):
+        if (
+            "vhid" in words
+            and _password(plain) != _password(evaluated)
+            and UNKNOWN not in _password(words)
+        ):
             why = "FreeBSD removes quotes and backslashes in some aliases only. Compare the password with `ifconfig -k` on that host"
             host.leave(setting.variable.line, "pass", why)
         yield setting, words

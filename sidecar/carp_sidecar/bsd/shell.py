@@ -25,10 +25,34 @@ _TOKEN = re.compile(
 )
 _PARTS = re.compile(_PART, re.ASCII)
 _IN_QUOTES = re.compile(rf'\\[$`"\\\n]|{_EXPANSION}', re.ASCII)
-_USE = re.compile(r"\$(?P<brace>\{)?(?P<name>[A-Za-z_]\w*)(?(brace)(?:(?P<operator>:?[-=])(?P<default>[^$`'\\]*))?\})", re.ASCII)
+_USE = re.compile(
+    r"\$(?P<brace>\{)?(?P<name>[A-Za-z_]\w*)(?(brace)(?:(?P<operator>:?[-=])(?P<default>[^$`'\\]*))?\})",
+    re.ASCII,
+)
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=(.*)", re.ASCII | re.DOTALL)
-_DEPTH_STEPS = {"if": 1, "case": 1, "for": 1, "while": 1, "until": 1, "fi": -1, "esac": -1, "done": -1}
-_PREFIXES = {*_DEPTH_STEPS, "then", "else", "elif", "do", "{", "}", "!", "export", "readonly", "local"}
+_DEPTH_STEPS = {
+    "if": 1,
+    "case": 1,
+    "for": 1,
+    "while": 1,
+    "until": 1,
+    "fi": -1,
+    "esac": -1,
+    "done": -1,
+}
+_PREFIXES = {
+    *_DEPTH_STEPS,
+    "then",
+    "else",
+    "elif",
+    "do",
+    "{",
+    "}",
+    "!",
+    "export",
+    "readonly",
+    "local",
+}
 
 
 class Variable(NamedTuple):
@@ -46,7 +70,12 @@ class Command(NamedTuple):
     words: list[str]
 
 
-def read_script(file: str, text: str, variables: dict[str, Variable], replaced: Callable[[Variable, Variable], None]) -> Iterator[Command]:
+def read_script(
+    file: str,
+    text: str,
+    variables: dict[str, Variable],
+    replaced: Callable[[Variable, Variable], None],
+) -> Iterator[Command]:
     """The commands of a script. Raises Unreadable.
 
     Its assignments go into ``variables``, which may have those of other files. ``replaced`` gets the old and the new one of a name.
@@ -70,9 +99,13 @@ def read_script(file: str, text: str, variables: dict[str, Variable], replaced: 
             else:
                 break
             before_command.append(word)
-        arguments = [field for word in words[len(before_command) :] for field in expander.fields(word, line)]
+        arguments = [
+            field for word in words[len(before_command) :] for field in expander.fields(word, line)
+        ]
         if arguments:
-            variables.update(dict.fromkeys(_set_by_shell(before_command, arguments), Variable(line, UNKNOWN)))
+            variables.update(
+                dict.fromkeys(_set_by_shell(before_command, arguments), Variable(line, UNKNOWN))
+            )
             yield Command(line, arguments)
 
 
@@ -90,7 +123,9 @@ def split(line: Line, text: str) -> list[str]:
     except Unreadable:
         return [*re.split("['\"]", text, maxsplit=1)[0].split(), UNKNOWN, UNKNOWN]
     expander = _Expander({})
-    fields = [field for words in statements[:1] for word in words for field in expander.fields(word, line)]
+    fields = [
+        field for words in statements[:1] for word in words for field in expander.fields(word, line)
+    ]
     return [*fields, UNKNOWN] if statements[1:] else fields
 
 
@@ -106,7 +141,10 @@ def _statements(file: str, text: str) -> Iterator[tuple[Line, list[str], bool]]:
     while token := _TOKEN.match(text, position):
         end = token.end()
         if token["open_quote"]:
-            raise Unreadable(f"{file}:{line_number}", "has a quote that is never closed; close it, here or in a line above")
+            raise Unreadable(
+                f"{file}:{line_number}",
+                "has a quote that is never closed; close it, here or in a line above",
+            )
         if token["word"] and not is_redirected:
             if not words:
                 first_line = line_number
@@ -114,10 +152,14 @@ def _statements(file: str, text: str) -> Iterator[tuple[Line, list[str], bool]]:
         elif token["end"]:
             if words:
                 yield Line(file, first_line, ""), words, follows_test
-            still_follows_test = follows_test and not words  # A line break or a parenthesis may come between && and its command.
+            still_follows_test = (
+                follows_test and not words
+            )  # A line break or a parenthesis may come between && and its command.
             follows_test = token["end"] in ("&&", "||") or still_follows_test
             words = []
-        if here_end and token["end"] == "\n":  # The lines of a here-document are data, and may have single quotes.
+        if (
+            here_end and token["end"] == "\n"
+        ):  # The lines of a here-document are data, and may have single quotes.
             last = re.compile(rf"^\t*+{here_end}$", re.MULTILINE).search(text, end)
             end = last.end() if last else len(text)
             here_end = ""
@@ -160,13 +202,17 @@ class _Expander:
     def _replace(self, part: str, line: Line) -> str:
         """What an escape or an expansion stands for."""
         if part[0] == "\\":
-            return part[1].replace("\n", "")  # Before a line break, a backslash only continues the line.
+            return part[1].replace(
+                "\n", ""
+            )  # Before a line break, a backslash only continues the line.
         use = _USE.fullmatch(part)
         if not use:  # It is a command, an argument of the script, or a form of ${...} that we do not compute.
             return UNKNOWN
         variable = self._variables.get(use["name"])
         # ${NAME-TEXT} gives TEXT if NAME is not set. With a colon, it does so for an empty value too. With = for -, it also sets NAME.
-        if use["operator"] and (variable is None or (not variable.value and ":" in use["operator"])):
+        if use["operator"] and (
+            variable is None or (not variable.value and ":" in use["operator"])
+        ):
             variable = Variable(line, use["default"].replace('"', ""))
             if "=" in use["operator"]:
                 self._variables[use["name"]] = variable
@@ -174,5 +220,8 @@ class _Expander:
             return UNKNOWN
         self._expanded += len(variable.value)
         if self._expanded > _MAX_EXPANDED:
-            raise Unreadable(line.place, "the variables expand to more than 1 MB; look for one that repeats itself")
+            raise Unreadable(
+                line.place,
+                "the variables expand to more than 1 MB; look for one that repeats itself",
+            )
         return variable.value

@@ -27,7 +27,9 @@ _MAX_EXPANDED = 1024 * 1024
 
 _QUOTED = r"""'(?:\\.|[^'\\]|(?!))*+'|"(?:\\.|[^"\\]|(?!))*+\""""
 _WORD = re.compile(rf"""(?:{_QUOTED}|\\.?|[^ \t\n'"\\]|(?!))++|(?P<open_quote>['"])""", re.DOTALL)
-_ESCAPE = re.compile(r"""\\(?:x[0-9a-fA-F]{2}|[0-3][0-7]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)""", re.DOTALL)
+_ESCAPE = re.compile(
+    r"""\\(?:x[0-9a-fA-F]{2}|[0-3][0-7]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)""", re.DOTALL
+)
 _ESCAPED_LETTERS = dict(zip("abfnrtvs\\\"'", "\a\b\f\n\r\t\v \\\"'", strict=True))
 _NAME = r"[A-Za-z_][A-Za-z0-9_]*+"
 _ASSIGNMENT = re.compile(
@@ -70,7 +72,9 @@ class Unit:
     @property
     def environment_files(self) -> dict[str, Line]:
         """The name of each ``EnvironmentFile`` without its folder, in the order of the unit."""
-        return {PurePath(value).name: line for line, value in self._settings.get("EnvironmentFile", ())}
+        return {
+            PurePath(value).name: line for line, value in self._settings.get("EnvironmentFile", ())
+        }
 
     def commands(self, from_files: Mapping[str, Variable]) -> Iterator[Command]:
         """Yield the commands that start the service. Raises Unreadable.
@@ -78,21 +82,37 @@ class Unit:
         ``from_files`` has the variables of the environment files, which override ``Environment``.
         """
         variables = {**self._environment(), **from_files}
-        written = [command for key in _STARTING for setting in self._settings.get(key, ()) for command in _split_commands(setting)]
+        written = [
+            command
+            for key in _STARTING
+            for setting in self._settings.get(key, ())
+            for command in _split_commands(setting)
+        ]
         if len(written) > _MAX_COMMANDS:
-            raise Unreadable(written[-1].line.place, f"the unit has more than {_MAX_COMMANDS} commands; import it in parts")
+            raise Unreadable(
+                written[-1].line.place,
+                f"the unit has more than {_MAX_COMMANDS} commands; import it in parts",
+            )
         for line, (first, *words) in written:
             program = first.lstrip("-@:+!")
             prefixes = first.removesuffix(program)
-            arguments = words[1:] if "@" in prefixes else words  # With @, the next word only names the process.
+            arguments = (
+                words[1:] if "@" in prefixes else words
+            )  # With @, the next word only names the process.
             if ":" not in prefixes:
-                arguments = [field for word in arguments for field in self._expand(word, line, variables)]
+                arguments = [
+                    field for word in arguments for field in self._expand(word, line, variables)
+                ]
             yield from _through_shell(Command(line, [program, *arguments]), variables)
 
     def report(self, host: Host) -> None:
         """List the lines that have another effect on ucarp than they seem to have, or one that is not translated."""
         for line in self._ignored:
-            host.leave(line, "line", "systemd ignores it. If it should continue the line above, let that end in a backslash")
+            host.leave(
+                line,
+                "line",
+                "systemd ignores it. If it should continue the line above, let that end in a backslash",
+            )
         for key in _NAMESPACES:
             for line, _ in self._settings.get(key, ()):
                 host.leave(line, key, "Write it into a drop-in of carp-sidecar.service")
@@ -113,12 +133,21 @@ class Unit:
             value = variables[name].value if name in variables else UNKNOWN
             self._expanded += len(value)
             if self._expanded > _MAX_EXPANDED:
-                raise Unreadable(line.place, "the variables expand to more than 1 MB; look for one that is used very often")
+                raise Unreadable(
+                    line.place,
+                    "the variables expand to more than 1 MB; look for one that is used very often",
+                )
             return value
 
         if re.match(r"\$[^${]", word):
             return [_unquote(field) for field in _split_words(line, value_of(word[1:]))]
-        return [re.sub(r"\$\$|\$\{([^${}]*+)\}", lambda use: "$" if use[0] == "$$" else value_of(use[1]), word)]
+        return [
+            re.sub(
+                r"\$\$|\$\{([^${}]*+)\}",
+                lambda use: "$" if use[0] == "$$" else value_of(use[1]),
+                word,
+            )
+        ]
 
 
 def read_environment_file(file: str, text: str) -> dict[str, Variable]:
@@ -129,8 +158,12 @@ def read_environment_file(file: str, text: str) -> dict[str, Variable]:
     for found in _ASSIGNMENT.finditer(text):
         number += text.count("\n", position, found.start())
         position = found.start()
-        pieces = re.findall(r"""'([^']*+)'|"((?:\\.|[^"\\]|(?!))*+)\"""", found["quoted"], re.DOTALL)
-        quoted = "".join(single + re.sub(r'\\(?:\n|([$`"\\]))', r"\1", double) for single, double in pieces)
+        pieces = re.findall(
+            r"""'([^']*+)'|"((?:\\.|[^"\\]|(?!))*+)\"""", found["quoted"], re.DOTALL
+        )
+        quoted = "".join(
+            single + re.sub(r'\\(?:\n|([$`"\\]))', r"\1", double) for single, double in pieces
+        )
         rest = re.sub(r"\\(?:\n|(.))", r"\1", found["rest"].rstrip(" \t"))
         variables[found["name"]] = Variable(Line(file, number, ""), quoted + rest)
     return variables
@@ -173,7 +206,12 @@ def _split_words(line: Line, text: str) -> Iterator[str]:
 
 
 def _unquote(word: str) -> str:
-    without_quotes = re.sub(rf"\\.|({_QUOTED})", lambda part: part[0][1:-1] if part[1] else part[0], word, flags=re.DOTALL)
+    without_quotes = re.sub(
+        rf"\\.|({_QUOTED})",
+        lambda part: part[0][1:-1] if part[1] else part[0],
+        word,
+        flags=re.DOTALL,
+    )
     return _ESCAPE.sub(_unescape, without_quotes)
 
 
@@ -183,7 +221,9 @@ def _unescape(escape: re.Match[str]) -> str:
     if len(code) == 1:
         return _ESCAPED_LETTERS.get(code, escape[0])
     number = int(code, 8) if code[0].isdigit() else int(code[1:], 16)
-    return chr(number) if number < 128 else UNKNOWN  # A larger number may be a single byte, which is no text.
+    return (
+        chr(number) if number < 128 else UNKNOWN
+    )  # A larger number may be a single byte, which is no text.
 
 
 def _resolve_specifiers(word: str) -> str:
@@ -197,7 +237,9 @@ def _through_shell(command: Command, variables: Mapping[str, Variable]) -> Itera
     options = list(takewhile(lambda word: re.fullmatch(r"-[a-z]+", word), arguments))
     has_script = any("c" in option for option in options) and len(arguments) > len(options)
     if PurePath(program).name in _SHELLS and has_script:
-        for inner in shell.read_script(line.file, arguments[len(options)], dict(variables), replaced=lambda _old, _new: None):
+        for inner in shell.read_script(
+            line.file, arguments[len(options)], dict(variables), replaced=lambda _old, _new: None
+        ):
             yield Command(line, inner.words)
     else:
         yield command

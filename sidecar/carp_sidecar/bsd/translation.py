@@ -60,7 +60,9 @@ class Member:
 
     @property
     def authentication(self) -> dict[str, str]:
-        return {"mode": "Compatible"} | ({"dialect": "OpenBSD"} if self.source.system is System.OPENBSD else {})
+        return {"mode": "Compatible"} | (
+            {"dialect": "OpenBSD"} if self.source.system is System.OPENBSD else {}
+        )
 
 
 def translate(host: Host) -> list[Member]:
@@ -78,7 +80,17 @@ def translate(host: Host) -> list[Member]:
         _report_network(vhid, addresses, host)
         _report_unusable(vhid, addresses, unusable, host)
         preempts = vhid.preempts if vhid.system is System.UCARP else bool(host.preempts)
-        members.append(Member(vhid, _name(vhid, names), addresses, _advskew(vhid, host), _advbase(vhid, host), preempts, _key(vhid, host)))
+        members.append(
+            Member(
+                vhid,
+                _name(vhid, names),
+                addresses,
+                _advskew(vhid, host),
+                _advbase(vhid, host),
+                preempts,
+                _key(vhid, host),
+            )
+        )
     _join_sync_groups(members, host)
     return members
 
@@ -86,7 +98,10 @@ def translate(host: Host) -> list[Member]:
 def _addresses(vhid: Vhid, host: Host) -> list[Address]:
     """Each address once. kubecarp finds the interface by the first one, so that should be in a subnet of the host."""
     different = {address.ip: address for address in vhid.addresses}
-    return sorted(different.values(), key=lambda address: (address.is_link_local, not _is_in_own_subnet(address, vhid, host)))
+    return sorted(
+        different.values(),
+        key=lambda address: (address.is_link_local, not _is_in_own_subnet(address, vhid, host)),
+    )
 
 
 def _is_in_own_subnet(address: Address, vhid: Vhid, host: Host) -> bool:
@@ -105,45 +120,82 @@ def _check(vhid: Vhid, addresses: list[Address], owners: dict[object, Vhid], hos
     elif not addresses:
         host.leave_out(vhid, vhid.line, "vhid", "It has no address")
     elif len(addresses) > MAX_ADDRESSES:
-        host.leave_out(vhid, vhid.line, "vhid", f"It has more than {MAX_ADDRESSES} addresses. Divide them among several VHIDs")
-    elif any(address.ip.is_multicast or address.ip.is_unspecified or address.ip.is_loopback for address in addresses):
-        host.leave_out(vhid, vhid.line, "address", "A multicast, loopback or unspecified address cannot be a virtual one")
+        host.leave_out(
+            vhid,
+            vhid.line,
+            "vhid",
+            f"It has more than {MAX_ADDRESSES} addresses. Divide them among several VHIDs",
+        )
+    elif any(
+        address.ip.is_multicast or address.ip.is_unspecified or address.ip.is_loopback
+        for address in addresses
+    ):
+        host.leave_out(
+            vhid,
+            vhid.line,
+            "address",
+            "A multicast, loopback or unspecified address cannot be a virtual one",
+        )
     elif taken:
         why = f"{claims[taken]} is in {owners[taken].line.place} too, but only one group can have it. Change one on all members"
         host.leave_out(vhid, vhid.line, "vhid", why)
     else:
-        owners |= dict.fromkeys(claims, vhid)  # Only now, because a VHID that is left out must not keep a later one out.
+        owners |= dict.fromkeys(
+            claims, vhid
+        )  # Only now, because a VHID that is left out must not keep a later one out.
 
 
 def _report_network(vhid: Vhid, addresses: list[Address], host: Host) -> None:
     first = addresses[0]
     if first.is_link_local:
-        host.leave(vhid.line, "interface", f"Every interface is in the subnet of {first.ip}, so set `interface`")
+        host.leave(
+            vhid.line,
+            "interface",
+            f"Every interface is in the subnet of {first.ip}, so set `interface`",
+        )
     elif host.own_addresses.get(vhid.interface) and not _is_in_own_subnet(first, vhid, host):
         why = f"That host has no address of its own in the subnet of {first.ip}. If the new one has none either, set `interface`"
         host.leave(vhid.line, "interface", why)
     if vhid.system is System.NETBSD and any(address.version == 6 for address in addresses):
-        host.leave(vhid.line, "inet6", "NetBSD rejects the IPv6 adverts of other systems. Stop it before you start this group")
+        host.leave(
+            vhid.line,
+            "inet6",
+            "NetBSD rejects the IPv6 adverts of other systems. Stop it before you start this group",
+        )
 
 
 def _unusable_addresses(host: Host) -> dict[IPv4Address | IPv6Address, str]:
     """The addresses that cannot move between hosts, each with a phrase that says what it is."""
     own = [address for addresses in host.own_addresses.values() for address in addresses]
-    subnets = [address.network for address in own if address.version == 4 and address.network.num_addresses > 2]
+    subnets = [
+        address.network
+        for address in own
+        if address.version == 4 and address.network.num_addresses > 2
+    ]
     own += [vhid.own_address for vhid in host.vhids.values() if vhid.own_address]
-    broadcasts = {subnet.broadcast_address: f"the broadcast address of {subnet}" for subnet in subnets}
+    broadcasts = {
+        subnet.broadcast_address: f"the broadcast address of {subnet}" for subnet in subnets
+    }
     return broadcasts | {address.ip: "that host's own address" for address in own}
 
 
-def _report_unusable(vhid: Vhid, addresses: list[Address], unusable: dict[IPv4Address | IPv6Address, str], host: Host) -> None:
+def _report_unusable(
+    vhid: Vhid, addresses: list[Address], unusable: dict[IPv4Address | IPv6Address, str], host: Host
+) -> None:
     for address in addresses:
         if what := unusable.get(address.ip):
-            host.leave(vhid.line, "address", f"{address.ip} is {what}, so it cannot move. Choose a free address on all members")
+            host.leave(
+                vhid.line,
+                "address",
+                f"{address.ip} is {what}, so it cannot move. Choose a free address on all members",
+            )
 
 
 def _name(vhid: Vhid, names: Counter[str]) -> str:
     """Such as ``em0-vhid1``. Kubernetes accepts it too."""
-    is_name = re.fullmatch(r"[A-Za-z][\w.:-]{0,31}", vhid.interface)  # After an option without its value, it may be --pass=...
+    is_name = re.fullmatch(
+        r"[A-Za-z][\w.:-]{0,31}", vhid.interface
+    )  # After an option without its value, it may be --pass=...
     interface = re.sub(r"[^a-z0-9]+", "-", vhid.interface.lower()).strip("-") if is_name else ""
     name = f"{interface}-vhid{vhid.numbers['vhid']}".removeprefix("-")
     names[name] += 1
@@ -153,14 +205,22 @@ def _name(vhid: Vhid, names: Counter[str]) -> str:
 def _advskew(vhid: Vhid, host: Host) -> int:
     advskew = vhid.numbers.get("advskew", 0)
     if advskew > _WORST:
-        host.leave(vhid.lines["advskew"], "advskew", f"It is {_WORST} now, because a member with 255 never becomes master")
+        host.leave(
+            vhid.lines["advskew"],
+            "advskew",
+            f"It is {_WORST} now, because a member with 255 never becomes master",
+        )
     return min(advskew, _WORST)
 
 
 def _advbase(vhid: Vhid, host: Host) -> int:
     advbase = vhid.numbers.get("advbase", 1)
     if advbase == 0:
-        host.leave(vhid.lines["advbase"], "advbase", "It is 1 now, the shortest interval of Compatible mode. Set that on all members")
+        host.leave(
+            vhid.lines["advbase"],
+            "advbase",
+            "It is 1 now, the shortest interval of Compatible mode. Set that on all members",
+        )
     return max(advbase, 1)
 
 
@@ -173,9 +233,17 @@ def _key(vhid: Vhid, host: Host) -> bytes | None:
     if not password:
         return NO_PASSWORD
     if len(password) > PASSWORD_LENGTH and vhid.system is System.UCARP:
-        host.leave(line, "pass", f"ucarp does not start with more than {PASSWORD_LENGTH} bytes, so it is cut. Check the other members")
+        host.leave(
+            line,
+            "pass",
+            f"ucarp does not start with more than {PASSWORD_LENGTH} bytes, so it is cut. Check the other members",
+        )
     if oddity := secret_oddity(password):
-        host.leave(line, "pass", f"It has {oddity}, and is written as UTF-8. Check that all members have the same bytes")
+        host.leave(
+            line,
+            "pass",
+            f"It has {oddity}, and is written as UTF-8. Check that all members have the same bytes",
+        )
     return password[:PASSWORD_LENGTH]
 
 
@@ -188,7 +256,9 @@ def _join_sync_groups(members: list[Member], host: Host) -> None:
     sizes = Counter(member.advskew for member in together)
     for member in together:
         if sizes[member.advskew] > 1:  # A sync group gets the name of its first member.
-            member.sync_group = next(other.name for other in together if other.advskew == member.advskew)
+            member.sync_group = next(
+                other.name for other in together if other.advskew == member.advskew
+            )
         if member.advskew != together[0].advskew:
             why = (
                 f"That host demotes this VHID together with {together[0].name}, but a sync_group needs one advskew. "

@@ -19,12 +19,25 @@ _WITH_VALUE = {
     "i": "interface", "s": "srcip", "m": "mcastip", "v": "vhid", "p": "pass", "o": "passfile", "a": "addr", "b": "advbase",
     "k": "advskew", "u": "upscript", "d": "downscript", "r": "deadratio", "f": "facility", "x": "xparam",
 }  # fmt: skip
-_FLAGS = {"P": "preempt", "n": "neutral", "D": "debug", "z": "shutdown", "B": "daemonize", "S": "ignoreifstate", "M": "nomcast"}
+_FLAGS = {
+    "P": "preempt",
+    "n": "neutral",
+    "D": "debug",
+    "z": "shutdown",
+    "B": "daemonize",
+    "S": "ignoreifstate",
+    "M": "nomcast",
+}
 _LONG_NAMES = (*_WITH_VALUE.values(), *_FLAGS.values())
-_SHORT = re.compile(rf"-(?P<flags>[{''.join(_FLAGS)}]*)(?:(?P<option>[{''.join(_WITH_VALUE)}])(?P<value>.*))?", re.DOTALL)
+_SHORT = re.compile(
+    rf"-(?P<flags>[{''.join(_FLAGS)}]*)(?:(?P<option>[{''.join(_WITH_VALUE)}])(?P<value>.*))?",
+    re.DOTALL,
+)
 _STRANGE = "ucarp"
 """The keyword for words that are no options."""
-_PACKAGED_SCRIPT = re.compile(r"/usr/(share|libexec)/ucarp/vip-(up|down)(\.sh)?|/usr/local/sbin/ucarp-(up|down)")
+_PACKAGED_SCRIPT = re.compile(
+    r"/usr/(share|libexec)/ucarp/vip-(up|down)(\.sh)?|/usr/local/sbin/ucarp-(up|down)"
+)
 _SCRIPT = "kubecarp adds and removes the address itself. If the script does more, call that part from a `hook`"
 _NOT_TRANSLATED = {
     "upscript": _SCRIPT,
@@ -35,21 +48,32 @@ _NOT_TRANSLATED = {
     "ignoreifstate": "The group leaves the election without a carrier. If a direct cable joins the hosts, set ignore_carrier",
     _STRANGE: f"The line has a word that is no option of ucarp, or that {UNKNOWN_VALUE}. Check the group",
 }
-_DEBIAN_OPTIONS = {"ucarp-vid": "vhid", "ucarp-vip": "addr", "ucarp-password": "pass", "ucarp-master": "preempt"} | {
-    f"ucarp-{name}": name for name in ("advskew", "advbase", "deadratio", "nomcast", "xparam", "upscript", "downscript")
+_DEBIAN_OPTIONS = {
+    "ucarp-vid": "vhid",
+    "ucarp-vip": "addr",
+    "ucarp-password": "pass",
+    "ucarp-master": "preempt",
+} | {
+    f"ucarp-{name}": name
+    for name in ("advskew", "advbase", "deadratio", "nomcast", "xparam", "upscript", "downscript")
 }
 _DEBIAN_COMMANDS = ("up", "pre-up", "post-up", "down", "pre-down", "post-down")
 _RED_HAT_NAMES = {
     "ID": "vhid", "BIND_INTERFACE": "interface", "SOURCE_ADDRESS": "srcip", "VIP_ADDRESS": "addr", "PASSWORD": "pass",
     "PASSFILE": "passfile", "UPSCRIPT": "upscript", "DOWNSCRIPT": "downscript",
 }  # fmt: skip
-_FREEBSD_NAMES = {"ucarp_if": "interface", "ucarp_src": "srcip"} | {f"ucarp_{name}": name for name in _WITH_VALUE.values()}
+_FREEBSD_NAMES = {"ucarp_if": "interface", "ucarp_src": "srcip"} | {
+    f"ucarp_{name}": name for name in _WITH_VALUE.values()
+}
 
 
 def read_command(command: Command, host: Host) -> None:
     """Any command of a script or a unit. ucarp may follow words such as ``exec``, ``sudo`` or ``start-stop-daemon``."""
     line, words = command
-    start = next((index for index, word in enumerate(words) if re.search(r"(?:^|[/=])ucarp$", word)), len(words))
+    start = next(
+        (index for index, word in enumerate(words) if re.search(r"(?:^|[/=])ucarp$", word)),
+        len(words),
+    )
     arguments = words[start + 1 :]
     if "--" in arguments:
         arguments = arguments[arguments.index("--") + 1 :]
@@ -77,9 +101,23 @@ def read_rc_variables(variables: Mapping[str, Variable], host: Host) -> None:
         return
     line = options["addr"][0]
     options.setdefault("vhid", (line, "1"))
-    if (enable := variables.get("ucarp_enable")) and enable.value.lower() in ("no", "false", "off", "0"):
-        host.leave(enable.line, "ucarp_enable", "That host does not start ucarp. Remove the group if it is not in use")
-    if (preempt := variables.get("ucarp_preempt")) and preempt.value.lower() in ("yes", "true", "on", "1"):
+    if (enable := variables.get("ucarp_enable")) and enable.value.lower() in (
+        "no",
+        "false",
+        "off",
+        "0",
+    ):
+        host.leave(
+            enable.line,
+            "ucarp_enable",
+            "That host does not start ucarp. Remove the group if it is not in use",
+        )
+    if (preempt := variables.get("ucarp_preempt")) and preempt.value.lower() in (
+        "yes",
+        "true",
+        "on",
+        "1",
+    ):
         options["preempt"] = preempt.line, UNKNOWN if preempt.is_conditional else ""
     _report_split_password(options, host)
     _add(line, options, host)
@@ -90,7 +128,9 @@ def read_debian(file: str, text: str, host: Host) -> None:
     stanzas = read_stanzas(file, text, host)
     of_master = []
     for stanza in stanzas:
-        if ":ucarp" in stanza.interface:  # The master brings this stanza up. It can be judged only when all virtual addresses are known.
+        if (
+            ":ucarp" in stanza.interface
+        ):  # The master brings this stanza up. It can be judged only when all virtual addresses are known.
             of_master.append(stanza)
             continue
         if "/" in stanza.address:
@@ -111,24 +151,43 @@ def _read_debian_options(stanza: Stanza, host: Host) -> None:
     for keyword, (line, value) in stanza.options.items():
         name = _DEBIAN_OPTIONS.get(keyword, "")
         if not name and keyword.startswith("ucarp-"):
-            shown = keyword if keyword.removeprefix("ucarp-") in _LONG_NAMES else _STRANGE  # Any other word may be a password.
-            host.leave(line, shown, "Debian's script ignores this option, so it is left out. Check whether the group needs it")
+            shown = (
+                keyword if keyword.removeprefix("ucarp-") in _LONG_NAMES else _STRANGE
+            )  # Any other word may be a password.
+            host.leave(
+                line,
+                shown,
+                "Debian's script ignores this option, so it is left out. Check whether the group needs it",
+            )
         elif name in _FLAGS.values():
             if not re.match(r"no|off|false|0|$", value):
                 options[name] = line, UNKNOWN if UNKNOWN in value else ""
         elif name and value:
-            options |= _parse(line, [f"--{name}", *re.split(r"[ \t\n]+", value)], allows_operands=True)
+            options |= _parse(
+                line, [f"--{name}", *re.split(r"[ \t\n]+", value)], allows_operands=True
+            )
     if not options:
         return
     first_line = min(line for line, _ in options.values())
     if not stanza.address:
-        host.leave(first_line, "iface", "It has no `address`, so Debian's script cannot start ucarp. Check whether the group should run")
-    _add(first_line, {"interface": (first_line, stanza.interface), "srcip": (first_line, stanza.address)} | options, host)
+        host.leave(
+            first_line,
+            "iface",
+            "It has no `address`, so Debian's script cannot start ucarp. Check whether the group should run",
+        )
+    _add(
+        first_line,
+        {"interface": (first_line, stanza.interface), "srcip": (first_line, stanza.address)}
+        | options,
+        host,
+    )
 
 
 def _read_master_stanzas(stanzas: list[Stanza], host: Host) -> None:
     """Debian's script brings up ``eth0:ucarp`` on the master. So clients use the address of that stanza, whatever ``ucarp-vip`` says."""
-    with_prefix = {address.ip: address for stanza in stanzas if (address := read_address(stanza.address))}
+    with_prefix = {
+        address.ip: address for stanza in stanzas if (address := read_address(stanza.address))
+    }
     for vhid in host.vhids.values():
         vhid.addresses = [with_prefix.get(address.ip, address) for address in vhid.addresses]
     shared = {str(address.ip) for vhid in host.vhids.values() for address in vhid.addresses}
@@ -137,12 +196,20 @@ def _read_master_stanzas(stanzas: list[Stanza], host: Host) -> None:
             why = "The master gets this address, but it is no ucarp-vip. Give it a group of its own when ucarp has stopped"
             host.leave(line, keyword, why)
         elif keyword in (*_DEBIAN_COMMANDS, "gateway"):
-            host.leave(line, keyword, "A route of the master belongs in `routes`, and a command in a `hook`")
+            host.leave(
+                line,
+                keyword,
+                "A route of the master belongs in `routes`, and a command in a `hook`",
+            )
 
 
 def _from_variables(variables: Mapping[str, Variable], names: Mapping[str, str]) -> _Options:
     found = ((option, variables.get(name)) for name, option in names.items())
-    return {option: (one.line, UNKNOWN if one.is_conditional else one.value) for option, one in found if one and one.value}
+    return {
+        option: (one.line, UNKNOWN if one.is_conditional else one.value)
+        for option, one in found
+        if one and one.value
+    }
 
 
 def _report_split_password(options: _Options, host: Host) -> None:
@@ -166,7 +233,9 @@ def _parse(line: Line, words: Iterable[str], *, allows_operands: bool = False) -
             if name in _WITH_VALUE.values() and not has_value:
                 value = next(rest, "")
             options[name] = line, value
-        elif short := _SHORT.fullmatch(word):  # In -Pzv1, flags come first, and an option takes the rest or the next word as its value.
+        elif (
+            short := _SHORT.fullmatch(word)
+        ):  # In -Pzv1, flags come first, and an option takes the rest or the next word as its value.
             options |= {_FLAGS[letter]: (line, "") for letter in short["flags"]}
             if short["option"]:
                 value = short["value"] or next(rest, "")
@@ -190,7 +259,12 @@ def _add(first: Line, options: _Options, host: Host) -> None:
     vhid = host.vhid(len(host.vhids), first, System.UCARP, interface)
     vhid.preempts = "preempt" in options
     if "pass" not in options and "passfile" not in options:
-        host.leave_out(vhid, first, "pass", "There is none, so ucarp does not start. If it is in vip-common.conf, give that file too")
+        host.leave_out(
+            vhid,
+            first,
+            "pass",
+            "There is none, so ucarp does not start. If it is in vip-common.conf, give that file too",
+        )
     for name, (line, value) in options.items():
         _apply(name, line, value, vhid, host)
 
@@ -201,7 +275,11 @@ def _apply(name: str, line: Line, value: str, vhid: Vhid, host: Host) -> None:
         host.set_number(vhid, line, name, number)
         differs_from_decimal = value.isdigit() and number.lstrip("0") != value.lstrip("0")
         if differs_from_decimal:
-            host.leave(line, name, f"ucarp reads a number with a leading zero as octal, so it is {number}. Compare that with its adverts")
+            host.leave(
+                line,
+                name,
+                f"ucarp reads a number with a leading zero as octal, so it is {number}. Compare that with its adverts",
+            )
     elif name == "addr":
         host.add_address(vhid, line, value)
     elif name == "srcip":
@@ -211,14 +289,18 @@ def _apply(name: str, line: Line, value: str, vhid: Vhid, host: Host) -> None:
     elif name == "pass":
         host.set_password(vhid, line, value)
     elif name == "passfile":
-        host.set_password(vhid, line, UNKNOWN)  # The file is on that host, so the import does not read it.
+        host.set_password(
+            vhid, line, UNKNOWN
+        )  # The file is on that host, so the import does not read it.
         # The new configuration names this path as its key file. Without a usable one, the report asks the user for the password.
         vhid.password_file = value if value.startswith("/") and value.isprintable() else ""
     elif name == "mcastip" and value != "224.0.0.18":
         host.leave_out(vhid, line, name, "kubecarp sends multicast only to 224.0.0.18")
     elif name in _NOT_TRANSLATED:
         # kubecarp waits for three intervals too, and it adds and removes the address, as the scripts of the packages do.
-        is_same_in_kubecarp = (name, value) == ("deadratio", "3") or _PACKAGED_SCRIPT.fullmatch(value)
+        is_same_in_kubecarp = (name, value) == ("deadratio", "3") or _PACKAGED_SCRIPT.fullmatch(
+            value
+        )
         if not is_same_in_kubecarp:
             host.leave(line, name, _NOT_TRANSLATED[name])
 

@@ -31,15 +31,23 @@ def read_units(units: Mapping[str, str], others: Mapping[str, str], host: Host) 
         unit.report(host)
         for name, line in unit.environment_files.items():
             if name not in files:
-                host.leave(line, "EnvironmentFile", "The other file is not read. If it has settings of ucarp, give it too")
-        if not all(vhid.is_left_out for vhid in added):  # Otherwise the files may still describe a VHID by themselves.
+                host.leave(
+                    line,
+                    "EnvironmentFile",
+                    "The other file is not read. If it has settings of ucarp, give it too",
+                )
+        if not all(
+            vhid.is_left_out for vhid in added
+        ):  # Otherwise the files may still describe a VHID by themselves.
             used.update(files.values())
     return used
 
 
 def _with_drop_ins(texts: Mapping[str, str]) -> list[Unit]:
     """A file ``*.conf`` belongs to the unit that its folder names, or else to the only one. Raises Unreadable."""
-    drop_ins = sorted((file for file in texts if file.endswith(".conf")), key=lambda file: PurePath(file).name)
+    drop_ins = sorted(
+        (file for file in texts if file.endswith(".conf")), key=lambda file: PurePath(file).name
+    )
     units = {file: Unit() for file in texts if file not in drop_ins}
     for file, unit in units.items():
         unit.read(file, texts[file])

@@ -52,7 +52,10 @@ def read_xml(file: str, text: str, sections: Collection[str]) -> Element:
         reader.parser.Parse(document, True)
     except expat.ExpatError as error:
         if error.code == _UNDEFINED_ENTITY:
-            raise Unreadable(reader.line.place, "has an entity such as &uuml; that XML does not know; write the letter itself") from None
+            raise Unreadable(
+                reader.line.place,
+                "has an entity such as &uuml; that XML does not know; write the letter itself",
+            ) from None
         why = f"is not valid XML: {expat.ErrorString(error.code)}; if it was cut off or edited, download the configuration again"
         raise Unreadable(reader.line.place, why) from None
     return reader.top.children[0]
@@ -78,7 +81,9 @@ class _Reader:
     def line(self) -> Line:
         return Line(self._file, self.parser.CurrentLineNumber + self._skipped_lines, "")
 
-    def _doctype(self, _name: str, system_id: str | None, _public_id: str | None, has_declarations: int) -> None:
+    def _doctype(
+        self, _name: str, system_id: str | None, _public_id: str | None, has_declarations: int
+    ) -> None:
         if has_declarations or system_id:
             raise Unreadable(self.line.place, f"has a DOCTYPE that {_ENTITIES}")
 
@@ -91,9 +96,15 @@ class _Reader:
         self._open.append(element)
         self._elements += 1
         if len(self._open) > MAX_DEPTH + 1:
-            raise Unreadable(self.line.place, f"is nested more than {MAX_DEPTH} levels deep; check that it is the right file")
+            raise Unreadable(
+                self.line.place,
+                f"is nested more than {MAX_DEPTH} levels deep; check that it is the right file",
+            )
         if self._elements > _MAX_ELEMENTS or self._kept > _MAX_KEPT:
-            raise Unreadable(self.line.place, "has more XML elements than any firewall; check that it is the right file")
+            raise Unreadable(
+                self.line.place,
+                "has more XML elements than any firewall; check that it is the right file",
+            )
 
     def _text(self, text: str) -> None:
         if element := self._open[-1]:
@@ -108,4 +119,6 @@ class _Reader:
         element = self._open[-1]
         if element and self.top.children[0].tag != "opnsense":
             text = "".join(element.pieces[self._cdata_start :])
-            element.pieces[self._cdata_start :] = [re.sub(r"&#?\w{1,10};", lambda entity: html.unescape(entity[0]), text)]
+            element.pieces[self._cdata_start :] = [
+                re.sub(r"&#?\w{1,10};", lambda entity: html.unescape(entity[0]), text)
+            ]

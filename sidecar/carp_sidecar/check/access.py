@@ -24,14 +24,18 @@ def why_unusable(file: Path, access: int, sandbox: Sandbox, *, better_place: str
     if hidden := hidden_on_the_way(file, sandbox):
         return f"the systemd unit hides {hidden}; move the file to {better_place}"
     closed = first_closed(file, access, sandbox)
-    if closed and closed.is_dir() and not closed.is_relative_to(os.path.realpath(better_place)):  # Its owner may need it as it is.
+    if (
+        closed and closed.is_dir() and not closed.is_relative_to(os.path.realpath(better_place))
+    ):  # Its owner may need it as it is.
         return f"{closed} is closed to root under the systemd unit; move the file to {better_place}"
     return why_closed(file, access, sandbox)
 
 
 def hidden_on_the_way(path: Path, sandbox: Sandbox) -> str:
     """The first hidden folder that the path leads through or to; empty if there is none."""
-    return next(filter(None, (folder_around(str(place), sandbox.hidden) for place in _way_to(path))), "")
+    return next(
+        filter(None, (folder_around(str(place), sandbox.hidden) for place in _way_to(path))), ""
+    )
 
 
 def why_closed(path: Path, access: int, sandbox: Sandbox) -> str:
@@ -43,7 +47,11 @@ def why_closed(path: Path, access: int, sandbox: Sandbox) -> str:
     name = shell_word(str(closed))
     if found.st_uid != _ROOT:
         return f"{closed} belongs to user {found.st_uid} and is closed to root under the systemd unit; run: chown root {name}"
-    letters = "rwx" if closed.is_dir() else "".join(letter for bit, letter in _LETTERS.items() if access & bit)
+    letters = (
+        "rwx"
+        if closed.is_dir()
+        else "".join(letter for bit, letter in _LETTERS.items() if access & bit)
+    )
     return f"{closed} has the mode {stat.S_IMODE(found.st_mode):04o}; run: chmod u+{letters} {name}"
 
 
@@ -51,7 +59,10 @@ def first_closed(path: Path, access: int, sandbox: Sandbox) -> Path | None:
     """The folder on the way to ``path``, or ``path`` itself, whose permissions stop the service."""
     if not sandbox.obeys_permissions:
         return None
-    steps = [*((place.parent, os.X_OK) for place in _way_to(path)), (Path(os.path.realpath(path)), access)]
+    steps = [
+        *((place.parent, os.X_OK) for place in _way_to(path)),
+        (Path(os.path.realpath(path)), access),
+    ]
     for place, needed in steps:
         try:
             found = place.stat()

@@ -38,33 +38,65 @@ def read_links() -> Links | None:
 def doubtful_addresses(groups: Sequence[GroupConfig], links: Links) -> Iterator[Problem]:
     """These are only notes, because the file may be for another host, or a router may lead to the address."""
     subnets = {own.network for link in links for own in own_subnets(links, link)}
-    interfaces = {ip_address(own.address): link.name for link in links for own in links.host_addresses(link.index)}
+    interfaces = {
+        ip_address(own.address): link.name
+        for link in links
+        for own in links.host_addresses(link.index)
+    }
     for index, group in enumerate(groups):
-        if (group.interface or group.interface_pattern) and isinstance(found := choose_interface(links, group), Missing):
+        if (group.interface or group.interface_pattern) and isinstance(
+            found := choose_interface(links, group), Missing
+        ):
             yield Problem(f"group[{index}].interface", found.reason)
         place = f"group[{index}].addresses"
         for address in group.addresses:
             if address in interfaces:
-                yield Problem(place, f"this host has {address} already, on {interfaces[address]}; if it is its own, choose a free one")
+                yield Problem(
+                    place,
+                    f"this host has {address} already, on {interfaces[address]}; if it is its own, choose a free one",
+                )
             if subnet := _subnet_with_broadcast(address, subnets):
-                yield Problem(place, f"{address} is the broadcast address of {subnet}; choose a free one")
+                yield Problem(
+                    place, f"{address} is the broadcast address of {subnet}; choose a free one"
+                )
         # The first address chooses the interface, and any other one needs a route, so each of them is worth a note.
-        outside = [address for address in group.addresses if not any(address in subnet for subnet in subnets)]
+        outside = [
+            address
+            for address in group.addresses
+            if not any(address in subnet for subnet in subnets)
+        ]
         if strays := [address for address in outside if not _brings_its_subnet(group, address)]:
             names = ", ".join(map(str, strays))
-            yield Problem(place, f"no interface of this host is in the subnet of {names}; {_consequence(group, strays)}")
+            yield Problem(
+                place,
+                f"no interface of this host is in the subnet of {names}; {_consequence(group, strays)}",
+            )
 
 
-def _subnet_with_broadcast(address: IPv4Address | IPv6Address, subnets: Iterable[IPv4Network | IPv6Network]) -> IPv4Network | None:
+def _subnet_with_broadcast(
+    address: IPv4Address | IPv6Address, subnets: Iterable[IPv4Network | IPv6Network]
+) -> IPv4Network | None:
     """Only the widest subnet counts, because in there the last address of a smaller one is an ordinary address."""
-    widest = min((subnet for subnet in subnets if address in subnet), key=lambda subnet: subnet.prefixlen, default=None)
-    if isinstance(widest, IPv4Network) and widest.prefixlen < _POINT_TO_POINT and address == widest.broadcast_address:
+    widest = min(
+        (subnet for subnet in subnets if address in subnet),
+        key=lambda subnet: subnet.prefixlen,
+        default=None,
+    )
+    if (
+        isinstance(widest, IPv4Network)
+        and widest.prefixlen < _POINT_TO_POINT
+        and address == widest.broadcast_address
+    ):
         return widest
     return None
 
 
 def _brings_its_subnet(group: GroupConfig, address: IPv4Address | IPv6Address) -> bool:
-    return address.is_link_local or bool(group.network) or any(address in subnet.network for subnet in group.subnets)
+    return (
+        address.is_link_local
+        or bool(group.network)
+        or any(address in subnet.network for subnet in group.subnets)
+    )
 
 
 def _consequence(group: GroupConfig, strays: Sequence[IPv4Address | IPv6Address]) -> str:

@@ -92,17 +92,28 @@ def _show_problems(path: str, problems: Sequence[Problem], *, as_json: bool) -> 
 def _show_document(config: SidecarConfig) -> None:
     names = [group.name for group in config.groups]
     side_effects = expected_side_effects(config.groups)
-    _print_json({"problems": [], "groups": names, "notices": _documents(config.notices), "side_effects": side_effects})
+    _print_json(
+        {
+            "problems": [],
+            "groups": names,
+            "notices": _documents(config.notices),
+            "side_effects": side_effects,
+        }
+    )
 
 
 def _show_table(config: SidecarConfig) -> None:
     interfaces = {name for _, name in socket.if_nameindex()}
-    programs = [command[0] for group in config.groups for command in (group.hook, group.prepare) if command]
+    programs = [
+        command[0] for group in config.groups for command in (group.hook, group.prepare) if command
+    ]
     missing = [program for program in programs if not shutil.which(program)]
     _print(check_table(config.groups, interfaces, missing))
     _print(f"Side effect: {sentence}" for sentence in expected_side_effects(config.groups))
     sys.stdout.flush()  # The notes come last, also where both streams go to one pipe.
-    sys.stderr.write("".join(f"carp-sidecar: note: {printable(notice)}\n" for notice in config.notices))
+    sys.stderr.write(
+        "".join(f"carp-sidecar: note: {printable(notice)}\n" for notice in config.notices)
+    )
 
 
 def _documents(problems: Iterable[Problem]) -> list[dict[str, str]]:

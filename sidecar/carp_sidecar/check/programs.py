@@ -53,7 +53,11 @@ def _why_not_executable(path: Path, sandbox: Sandbox) -> str:
     if reason := why_unusable(path, os.X_OK, sandbox, better_place=_BETTER_PLACE):
         return reason
     try:
-        return "" if stat.S_ISREG(path.stat().st_mode) else "it is not a file; give the path of a program"
+        return (
+            ""
+            if stat.S_ISREG(path.stat().st_mode)
+            else "it is not a file; give the path of a program"
+        )
     except PermissionError:
         return ""  # This user may not look.
     except (OSError, ValueError):
@@ -85,6 +89,8 @@ def _about_arguments(arguments: Sequence[str], sandbox: Sandbox) -> str:
         if hidden := hidden_on_the_way(Path(path), sandbox):
             return f"names {path}, but the systemd unit hides {hidden}; move the file to {_BETTER_PLACE}"
         access = os.R_OK if os.path.isfile(path) else os.F_OK  # noqa: PTH113 - as above
-        if closed := first_closed(Path(path), access, sandbox):  # It may be the file of a server, which has to stay its owner.
+        if closed := first_closed(
+            Path(path), access, sandbox
+        ):  # It may be the file of a server, which has to stay its owner.
             return f"names {path}, but {closed} is closed to root under the systemd unit; open it to the group root, or do without it"
     return ""

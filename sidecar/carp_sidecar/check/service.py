@@ -25,35 +25,60 @@ _REMOVE = "remove the setting"
 _CONNECT_S = 1.0
 
 
-def start_obstacles(config: SidecarConfig, files: Iterable[str], sandbox: Sandbox) -> Iterator[Problem]:
+def start_obstacles(
+    config: SidecarConfig, files: Iterable[str], sandbox: Sandbox
+) -> Iterator[Problem]:
     """What would end the service at its start. ``files``: the configuration and its keys."""
     for file in files:
-        if sentence := why_unusable(Path(file), os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER):
+        if sentence := why_unusable(
+            Path(file), os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER
+        ):
             yield Problem(file, f"the service cannot read it, because {sentence}")
     for path in sandbox.required:
-        if _is_missing(path) and path not in sandbox.made:  # systemd makes its own folders before it looks for these.
-            yield Problem(path, "the systemd unit names it, but it does not exist; create it, or remove it from the drop-in")
+        if (
+            _is_missing(path) and path not in sandbox.made
+        ):  # systemd makes its own folders before it looks for these.
+            yield Problem(
+                path,
+                "the systemd unit names it, but it does not exist; create it, or remove it from the drop-in",
+            )
     state_dir = Path(sandbox.working_folder, config.state_dir)
     if not _is_prepared_by_systemd(state_dir) and (sentence := _why_no_state(state_dir, sandbox)):
         yield Problem("state_dir", f"the service cannot use {config.state_dir}, because {sentence}")
     if len(os.fsencode(config.control_socket)) > SOCKET_PATH_BYTES:
-        yield Problem("control_socket", f"is longer than the {SOCKET_PATH_BYTES} bytes that Linux allows; choose a shorter path")
+        yield Problem(
+            "control_socket",
+            f"is longer than the {SOCKET_PATH_BYTES} bytes that Linux allows; choose a shorter path",
+        )
     control_socket = Path(sandbox.working_folder, config.control_socket)
-    if control_socket.parent != _RUNTIME_FOLDER and (sentence := _why_no_socket(control_socket, state_dir, sandbox)):
-        yield Problem("control_socket", f"the service cannot make {config.control_socket}, because {sentence}")
+    if control_socket.parent != _RUNTIME_FOLDER and (
+        sentence := _why_no_socket(control_socket, state_dir, sandbox)
+    ):
+        yield Problem(
+            "control_socket", f"the service cannot make {config.control_socket}, because {sentence}"
+        )
 
 
 def unit_notes(config: SidecarConfig, unit: Unit) -> Iterator[Problem]:
     """What else the user of the installed unit has to know."""
     state_dir = Path(unit.sandbox.working_folder, config.state_dir)
     if (hidden := hidden_on_the_way(state_dir, unit.sandbox)) in TEMPORARY:
-        yield Problem("state_dir", f"the systemd unit empties {hidden} at each start, so the service would lose its state; {_REMOVE}")
+        yield Problem(
+            "state_dir",
+            f"the systemd unit empties {hidden} at each start, so the service would lose its state; {_REMOVE}",
+        )
     control_socket = Path(unit.sandbox.working_folder, config.control_socket)
     if control_socket != Path(DEFAULT_CONTROL_SOCKET) and unit.reloads_at_default_socket:
-        yield Problem("control_socket", f"`systemctl reload` fails, because the unit expects {DEFAULT_CONTROL_SOCKET}; {_REMOVE}")
+        yield Problem(
+            "control_socket",
+            f"`systemctl reload` fails, because the unit expects {DEFAULT_CONTROL_SOCKET}; {_REMOVE}",
+        )
     # This is no problem of the file, because the user may never mean to start the unit.
     if unit.is_stopped and _is_listening(control_socket):
-        yield Problem("control_socket", "a sidecar runs outside the unit, and the service cannot start before you stop that one")
+        yield Problem(
+            "control_socket",
+            "a sidecar runs outside the unit, and the service cannot start before you stop that one",
+        )
 
 
 def _is_listening(path: Path) -> bool:
@@ -93,7 +118,11 @@ def _why_no_state(folder: Path, sandbox: Sandbox) -> str:
     stays_as_it_is = has_lock or (os.path.isdir(folder) and _read_only_around(folder, sandbox))  # noqa: PTH112 - as above
     if sentence := _why_no_folder(folder, os.R_OK if stays_as_it_is else os.W_OK, sandbox):
         return sentence
-    return why_closed(lock, os.R_OK | os.W_OK, sandbox) if has_lock and not hidden_on_the_way(lock, sandbox) else ""
+    return (
+        why_closed(lock, os.R_OK | os.W_OK, sandbox)
+        if has_lock and not hidden_on_the_way(lock, sandbox)
+        else ""
+    )
 
 
 def _why_no_socket(path: Path, state_dir: Path, sandbox: Sandbox) -> str:
@@ -118,7 +147,9 @@ def _why_no_folder(folder: Path, access: int, sandbox: Sandbox) -> str:
     if not os.path.isdir(nearest):  # noqa: PTH112 - as above
         return f"{nearest} is not a folder; choose another path"
     sentence = why_closed(nearest, access | os.X_OK, sandbox)
-    if sentence and nearest != folder:  # That folder has other uses, so its owner and mode should stay.
+    if (
+        sentence and nearest != folder
+    ):  # That folder has other uses, so its owner and mode should stay.
         return f"it may not make a folder in {nearest}; run: install -d -m 700 {shell_word(str(folder))}"
     return sentence
 

@@ -43,7 +43,16 @@ def installed_unit() -> Unit | None:
 
 def _show() -> dict[str, str]:
     try:
-        done = subprocess.run(_SHOW_UNIT, capture_output=True, text=True, errors="replace", timeout=_SYSTEMCTL_S, check=False)
+        done = subprocess.run(
+            _SHOW_UNIT,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=_SYSTEMCTL_S,
+            check=False,
+        )
     except (OSError, subprocess.TimeoutExpired):
         return {}
-    return {name: value for name, _, value in (line.partition("=") for line in done.stdout.splitlines())}
+    return {
+        name: value for name, _, value in (line.partition("=") for line in done.stdout.splitlines())
+    }

@@ -92,7 +92,11 @@ class Audience:
 
     def publish(self, changes: list[Record]) -> None:
         """Send changes of the list, which have to fit into one message."""
-        receivers = [one.channel for one in self.subscribers.values() if one.copy in (_Copy.PARTIAL, _Copy.COMPLETE)]
+        receivers = [
+            one.channel
+            for one in self.subscribers.values()
+            if one.copy in (_Copy.PARTIAL, _Copy.COMPLETE)
+        ]
         if changes and receivers:
             plain = encode(Message(Kind.RECORDS, records=changes))
             for channel in receivers:
@@ -109,7 +113,9 @@ class Audience:
     async def _send_list(self, subscriber: Subscriber) -> None:
         """Changes are published meanwhile. Each batch is read when it is sent, so it never overwrites a newer change."""
         async for keys in in_batches(self._table.all_keys(), MOST_RECORDS):
-            subscriber.channel.send(Message(Kind.RECORDS, records=[(key, self._table.numbers(key)) for key in keys]))
+            subscriber.channel.send(
+                Message(Kind.RECORDS, records=[(key, self._table.numbers(key)) for key in keys])
+            )
             await subscriber.channel.connection.drain()
         subscriber.copy = _Copy.COMPLETE
         subscriber.channel.send(Message(Kind.COMPLETE, text=self._problem))

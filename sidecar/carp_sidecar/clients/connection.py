@@ -25,7 +25,9 @@ _READ_AHEAD = 1 << 14
 class Connection:
     """Carries frames. Call ``greet`` first."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_master: bool) -> None:
+    def __init__(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_master: bool
+    ) -> None:
         self.is_master = is_master
         self.nonces = b""
         self._reader = reader
@@ -46,7 +48,9 @@ class Connection:
         own = os.urandom(16)
         if not self.is_master:
             self.write(stream.greeting(own))
-        other = stream.parse_greeting_untrusted(await self._reader.readexactly(stream.GREETING_SIZE))
+        other = stream.parse_greeting_untrusted(
+            await self._reader.readexactly(stream.GREETING_SIZE)
+        )
         if self.is_master:
             self.write(stream.greeting(own))
         self.nonces = other + own if self.is_master else own + other
@@ -88,7 +92,9 @@ class Channel:
         self.on_refusal: Callable[[], object] = lambda: None
         self._vhid = vhid
         self._sent = Cipher(key, connection.nonces, number, vhid, from_master=connection.is_master)
-        self._received = Cipher(key, connection.nonces, number, vhid, from_master=not connection.is_master)
+        self._received = Cipher(
+            key, connection.nonces, number, vhid, from_master=not connection.is_master
+        )
 
     def send(self, message: Message) -> None:
         self.send_encoded(stream.encode(message))

@@ -32,7 +32,14 @@ class Endpoint(NamedTuple):
 class Subscription:
     """The wish of one group for the list of one master. It outlasts connections."""
 
-    def __init__(self, endpoint: Endpoint, vhid: int, key: bytes, request: Message, receive: Callable[[Message], None]) -> None:
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        vhid: int,
+        key: bytes,
+        request: Message,
+        receive: Callable[[Message], None],
+    ) -> None:
         self.endpoint = endpoint
         self.vhid = vhid
         self.key = key
@@ -93,7 +100,9 @@ class _Master:
         if self._connection and not subscription.channel:
             self._last_channel += 1
             self._by_channel[self._last_channel] = subscription
-            subscription.channel = Channel(self._connection, self._last_channel, subscription.vhid, subscription.key)
+            subscription.channel = Channel(
+                self._connection, self._last_channel, subscription.vhid, subscription.key
+            )
             subscription.send(subscription.request)
 
     def remove(self, subscription: Subscription) -> None:
@@ -155,7 +164,9 @@ async def _connect(endpoint: Endpoint) -> Connection:
     try:
         opened.setblocking(False)
         async with asyncio.timeout(_CONNECT_S):
-            await asyncio.get_running_loop().sock_connect(opened, (address, port, 0, scope) if is_ipv6 else (address, port))
+            await asyncio.get_running_loop().sock_connect(
+                opened, (address, port, 0, scope) if is_ipv6 else (address, port)
+            )
         return await Connection.over(opened, is_master=False)
     except BaseException:
         opened.close()

@@ -27,7 +27,16 @@ from carp_sidecar.clients.audience import Audience, Subscriber
 from carp_sidecar.clients.connection import Channel
 from carp_sidecar.clients.follower import Endpoint, Subscription
 from carp_sidecar.clients.stream import MOST_RECORDS, Kind, Message
-from carp_sidecar.clients.table import CLOSED, MOST_CONNECTIONS, UNKNOWN, Quota, Record, Table, client_of, is_ipv4
+from carp_sidecar.clients.table import (
+    CLOSED,
+    MOST_CONNECTIONS,
+    UNKNOWN,
+    Quota,
+    Record,
+    Table,
+    client_of,
+    is_ipv4,
+)
 from carp_sidecar.clients.tasks import Tasks, in_batches, take_turn
 
 _ASK_S = 0.2
@@ -36,7 +45,15 @@ _STALE_S = 10.0
 """A backup that hears its master but cannot reach it drops its copy after this time."""
 _SUCCESSOR_S = 2.0
 """A former master waits this long for the question of its successor."""
-_ROUNDS = ((False, 0.2), (True, 0.8), (False, 2.0), (True, 4.0), (False, 8.0), (True, 16.0), (False, 1.0))
+_ROUNDS = (
+    (False, 0.2),
+    (True, 0.8),
+    (False, 2.0),
+    (True, 4.0),
+    (False, 8.0),
+    (True, 16.0),
+    (False, 1.0),
+)
 """For each round of tickles: whether they have the flag SYN, and how long the clients get to reply.
 
 A host answers only a limited number of SYNs a second, so they come second. Linux replies to only one
@@ -139,7 +156,11 @@ class GroupClients:
     def configure(self, config: GroupConfig) -> None:
         self.config = config
         self.addresses = frozenset(address.packed for address in config.addresses)
-        self.keys = tuple(key for key in (config.authentication.key, *config.authentication.accept) if key != NO_PASSWORD)
+        self.keys = tuple(
+            key
+            for key in (config.authentication.key, *config.authentication.accept)
+            if key != NO_PASSWORD
+        )
         self._audience.keep_only(self.keys)
 
     def review(self, heard: str = "") -> None:
@@ -195,14 +216,21 @@ class GroupClients:
 
     def _state_as_backup(self) -> tuple[str, str]:
         if not self._subscription:
-            return "Missing", "the master has no address of its own" if self._master else "no master is known"
+            return (
+                "Missing",
+                "the master has no address of its own" if self._master else "no master is known",
+            )
         if self._subscription.problem:
             return "Missing", self._subscription.problem
         if self._copy is None or self._copy.kind is Kind.BEGIN:
             return "Missing", f"{self._master} has not sent the list yet"
         if self._copy.text:
             return "Missing", f"on {self._master}, {self._copy.text}"
-        return ("Standby", "two better backups have the list") if self._copy.kind is Kind.STANDBY else ("Copied", "")
+        return (
+            ("Standby", "two better backups have the list")
+            if self._copy.kind is Kind.STANDBY
+            else ("Copied", "")
+        )
 
     # ---- phases -----------------------------------------------------------------------------------------------
 
@@ -259,13 +287,18 @@ class GroupClients:
         """Have a subscription with the current master, key and rank."""
         endpoint = _endpoint(self._master, self._host.port, role.advert_link)
         key = self.config.authentication.key
-        if self._subscription and (self._subscription.endpoint, self._subscription.key) != (endpoint, key):
+        if self._subscription and (self._subscription.endpoint, self._subscription.key) != (
+            endpoint,
+            key,
+        ):
             self._unsubscribe()
         if endpoint is None:
             return
         request = Message(Kind.SUBSCRIBE, rank=role.rank, addresses=self.addresses)
         if self._subscription is None:
-            self._subscription = Subscription(endpoint, self.config.vhid, key, request, self.from_master)
+            self._subscription = Subscription(
+                endpoint, self.config.vhid, key, request, self.from_master
+            )
         elif self._subscription.request != request:
             self._subscription.request = request
             self._subscription.send(request)
@@ -320,7 +353,9 @@ class GroupClients:
         await asyncio.sleep(self._backup_since + self.config.silence_limit_s - self._loop.time())
         sockets = await self._host.find_sockets(self._host.lacks(self.addresses))
         has_list = self._state_as_backup()[0] == "Copied"
-        dead = await self._take_out(sockets, lambda key: self._is_dead(key) or (has_list and self._has_ended(key)))
+        dead = await self._take_out(
+            sockets, lambda key: self._is_dead(key) or (has_list and self._has_ended(key))
+        )
         await self._let_linger(sockets)
         await self._tell_master(Kind.DEAD, [(key, UNKNOWN) for key, _ in dead])
         await self._host.close_sockets(dead)
@@ -402,7 +437,9 @@ class GroupClients:
                 return
             await asyncio.sleep(reply_s)
         async for batch in in_batches(keys, MOST_RECORDS):
-            self._audience.publish(self._table.inherit([(key, CLOSED) for key in batch if key in inherited]))
+            self._audience.publish(
+                self._table.inherit([(key, CLOSED) for key in batch if key in inherited])
+            )
 
     # ---- as a master ------------------------------------------------------------------------------------------
 
@@ -433,7 +470,11 @@ class GroupClients:
                     subscriber.channel.send(Message(Kind.SERVING))
             case Kind.DEAD if self._is_master:
                 self._wake_named(message.records)
-            case Kind.RESET if self._is_master and not self._host.kernel_problem and len(self._ended) < MOST_CONNECTIONS:
+            case Kind.RESET if (
+                self._is_master
+                and not self._host.kernel_problem
+                and len(self._ended) < MOST_CONNECTIONS
+            ):
                 if not self._ended:
                     self._tasks.start(self._close_ended())
                 self._ended.update(message.records)
@@ -446,7 +487,9 @@ class GroupClients:
         sockets = await self._host.find_sockets(self.addresses)
         own = self._table.own
         # With other numbers, the client has connected again from the same port.
-        dead = await self._take_out(sockets, lambda key: key in ended and own.get(key, ended[key]) == ended[key])
+        dead = await self._take_out(
+            sockets, lambda key: key in ended and own.get(key, ended[key]) == ended[key]
+        )
         async for batch in in_batches(dead, MOST_RECORDS):
             self._audience.publish(self._table.observe([(key, CLOSED) for key, _ in batch]))
         await self._host.close_sockets(dead)
@@ -456,7 +499,9 @@ class GroupClients:
     async def _leave(self) -> None:
         """Name the dead connections to the successor, and close them. If no successor asks, ``_clean_up`` does that later."""
         ends_at = self._loop.time() + _SUCCESSOR_S
-        while self._role().has_addresses or not (self._successor and self._successor.channel in self._audience.subscribers):
+        while self._role().has_addresses or not (
+            self._successor and self._successor.channel in self._audience.subscribers
+        ):
             if self._loop.time() >= ends_at or not self._audience.subscribers:
                 return
             await _pause()
@@ -465,12 +510,16 @@ class GroupClients:
         sockets = await self._host.find_sockets(self._host.lacks(self.addresses))
         dead = await self._take_out(sockets, self._is_dead)
         keys = [key for key, _ in dead]
-        if self._is_unsettled:  # This member had no time to wake the clients of its own predecessor.
+        if (
+            self._is_unsettled
+        ):  # This member had no time to wake the clients of its own predecessor.
             keys += self._table.inherited
         if successor.sending:
             await asyncio.wait([successor.sending])
         async for batch in in_batches(keys, MOST_RECORDS):
-            await successor.channel.send_records(Kind.DEAD, [(key, self._table.numbers(key) or UNKNOWN) for key in batch])
+            await successor.channel.send_records(
+                Kind.DEAD, [(key, self._table.numbers(key) or UNKNOWN) for key in batch]
+            )
         successor.channel.send(Message(Kind.LEFT))
         await self._let_linger(sockets)
         await self._host.close_sockets(dead)
@@ -483,7 +532,9 @@ class GroupClients:
         return is_ipv4(key) or client_of(key) in self.addresses
 
     @staticmethod
-    async def _take_out(sockets: dict[bytes, bytes], is_chosen: Callable[[bytes], bool]) -> list[tuple[bytes, bytes]]:
+    async def _take_out(
+        sockets: dict[bytes, bytes], is_chosen: Callable[[bytes], bool]
+    ) -> list[tuple[bytes, bytes]]:
         """Remove some of the sockets from the dictionary, and return them."""
         chosen = []
         async for batch in in_batches(list(sockets), MOST_RECORDS):
@@ -497,7 +548,9 @@ def _endpoint(master: str, port: int, link: int) -> Endpoint | None:
     address = ip_address(master.partition("%")[0])
     if address.is_unspecified:
         return None
-    return Endpoint(str(address), port, link if address.version == 6 and address.is_link_local else 0)
+    return Endpoint(
+        str(address), port, link if address.version == 6 and address.is_link_local else 0
+    )
 
 
 async def _pause() -> None:

@@ -69,7 +69,9 @@ def parse_reports_untrusted(datagram: bytes) -> dict[bytes, bytes]:
         if kind != _PACKET or size is None or length < REPORTED_BYTES[size]:
             continue
         packet = datagram[end - REPORTED_BYTES[size] : end]
-        has_plain_header = packet[0] == _IPV4_WITHOUT_OPTIONS if size == 4 else packet[6] == socket.IPPROTO_TCP
+        has_plain_header = (
+            packet[0] == _IPV4_WITHOUT_OPTIONS if size == 4 else packet[6] == socket.IPPROTO_TCP
+        )
         if not has_plain_header:
             continue
         key = packet[-16 - 2 * size : -12]
@@ -130,7 +132,9 @@ class Reports:
             if is_last:
                 return
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_RETRY_S if self.problem or not self._addresses else _CHECK_S):
+                async with asyncio.timeout(
+                    _RETRY_S if self.problem or not self._addresses else _CHECK_S
+                ):
                     await self._changed.wait()
             if self._changed.is_set() and not self._is_closing:
                 await asyncio.sleep(_PAUSE_S)
@@ -159,7 +163,11 @@ class Reports:
 
     def _set_problem(self, problem: str) -> None:
         if problem and problem != self.problem:
-            log_event(_log, logging.WARNING, f"{problem}; clients that only listen will not learn that this host has died")
+            log_event(
+                _log,
+                logging.WARNING,
+                f"{problem}; clients that only listen will not learn that this host has died",
+            )
         self.problem = problem
 
     def _resume(self) -> None:
@@ -188,8 +196,12 @@ def _open_log(group: int) -> socket.socket:
         _TIMEOUT: (1).to_bytes(4),  # in hundredths of a second
         _THRESHOLD: _BATCH.to_bytes(4),
     }
-    body = struct.pack("!xxH", group) + b"".join(netlink.attribute(kind, value) for kind, value in settings.items())
-    opened = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER)
+    body = struct.pack("!xxH", group) + b"".join(
+        netlink.attribute(kind, value) for kind, value in settings.items()
+    )
+    opened = socket.socket(
+        socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER
+    )
     try:
         widen(opened, receive=_BUFFER_BYTES)
         opened.setsockopt(_SOL_NETLINK, _NETLINK_NO_ENOBUFS, 1)

@@ -74,18 +74,25 @@ class _Version(NamedTuple):
         loads = b""
         for source in (from_client, not from_client):
             loads += self.load_address(source=source, register=next(registers))
-            loads += nft.payload(nft.TRANSPORT_HEADER, 0 if source else 2, nft.PORT.size, next(registers))
+            loads += nft.payload(
+                nft.TRANSPORT_HEADER, 0 if source else 2, nft.PORT.size, next(registers)
+            )
         return loads
 
 
-_VERSIONS = (_Version(4, nft.IPV4, nft.ADDRESS4, source_at=12), _Version(6, nft.IPV6, nft.ADDRESS6, source_at=8))
+_VERSIONS = (
+    _Version(4, nft.IPV4, nft.ADDRESS4, source_at=12),
+    _Version(6, nft.IPV6, nft.ADDRESS6, source_at=8),
+)
 
 
 class Rules:
     """The table of one sidecar. ``owner`` differs between the sidecars of a host."""
 
     def __init__(self, owner: str) -> None:
-        self._table = nft.Table(nft.INET, f"kubecarp-clients-{hashlib.sha256(owner.encode()).hexdigest()[:8]}")
+        self._table = nft.Table(
+            nft.INET, f"kubecarp-clients-{hashlib.sha256(owner.encode()).hexdigest()[:8]}"
+        )
 
     @property
     def name(self) -> str:
@@ -111,7 +118,9 @@ class Rules:
         messages.append(table.base_chain("sent", nft.POST_ROUTING, _AFTER_SOURCE_NAT))
         messages.append(table.base_chain("tickles", nft.LOCAL_OUT, _BEFORE_CONNTRACK))
         for version in _VERSIONS:
-            if own := sorted(address for address in addresses if len(address) == version.address.size):
+            if own := sorted(
+                address for address in addresses if len(address) == version.address.size
+            ):
                 messages += self._rules(version, own, log_group)
         return messages
 
@@ -123,7 +132,9 @@ class Rules:
         yield table.set(virtual, version.address)
         yield from table.elements(virtual, [nft.element(address) for address in addresses])
         connection = version.address.then(nft.PORT).then(version.address).then(nft.PORT)
-        yield table.set(reported, connection, flags=nft.TIMEOUT | nft.DYNAMIC, size=MOST_CONNECTIONS)
+        yield table.set(
+            reported, connection, flags=nft.TIMEOUT | nft.DYNAMIC, size=MOST_CONNECTIONS
+        )
         yield table.chain(chain)
 
         is_tcp = version.is_tcp()
@@ -149,15 +160,33 @@ class Rules:
 
         is_from_virtual = version.load_address(source=True) + nft.lookup(virtual)
         # The reset that refuses a SYN has the sequence number 0.
-        is_no_refusal = nft.match(nft.payload(nft.TRANSPORT_HEADER, _TCP_SEQUENCE_AT, 4), bytes(4), nft.NOT_EQUAL)
+        is_no_refusal = nft.match(
+            nft.payload(nft.TRANSPORT_HEADER, _TCP_SEQUENCE_AT, 4), bytes(4), nft.NOT_EQUAL
+        )
         # nft: tcp flags fin,rst tcp sequence != 0 ip saddr @addresses4 log group 9112 snaplen 36 update @reported4 { TO_CLIENT timeout 1s }
-        yield table.rule("sent", is_tcp, _has_flag(_FIN | _RST), is_no_refusal, is_from_virtual, report, to_client, note_end)
+        yield table.rule(
+            "sent",
+            is_tcp,
+            _has_flag(_FIN | _RST),
+            is_no_refusal,
+            is_from_virtual,
+            report,
+            to_client,
+            note_end,
+        )
 
         # Connection tracking would take a tickle for a new connection, and then the detour would not pass the reply on.
         # The reply has to be reported, because it shows that the client is awake.
         is_tickle = nft.match(nft.meta(_META_PRIORITY), TICKLE_PRIORITY)
         # nft: meta priority ca7b:0 notrack delete @reported4 { TO_CLIENT }
-        yield table.rule("tickles", is_tickle, is_tcp, nft.expression("notrack"), to_client, _change(reported, _DELETE))
+        yield table.rule(
+            "tickles",
+            is_tickle,
+            is_tcp,
+            nft.expression("notrack"),
+            to_client,
+            _change(reported, _DELETE),
+        )
 
 
 def _edition(addresses: Collection[bytes], log_group: int) -> str:
@@ -172,11 +201,15 @@ def _has_flag(flags: int) -> bytes:
 
 
 def _log(group: int, size: int) -> bytes:
-    return nft.expression("log", nft.attribute(_LOG_GROUP, group.to_bytes(2)), nft.number(_LOG_SNAPLEN, size))
+    return nft.expression(
+        "log", nft.attribute(_LOG_GROUP, group.to_bytes(2)), nft.number(_LOG_SNAPLEN, size)
+    )
 
 
 def _change(name: str, operation: int, lasts_ms: int = 0) -> bytes:
     """Add, update or delete the element of a set whose key is in the register."""
     lasts = nft.attribute(_DYNSET_TIMEOUT, lasts_ms.to_bytes(8)) if lasts_ms else b""
     key = nft.number(_DYNSET_SREG_KEY, nft.REGISTER)
-    return nft.expression("dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, lasts)
+    return nft.expression(
+        "dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, lasts
+    )

@@ -71,7 +71,11 @@ class Server:
         except OSError as error:
             problem = f"TCP port {port} cannot be opened ({os.strerror(error.errno or 0)}); free it, or change probe_port"
             if problem != self.problem:
-                log_event(_log, logging.WARNING, f"no backup can fetch the list of clients, because {problem}")
+                log_event(
+                    _log,
+                    logging.WARNING,
+                    f"no backup can fetch the list of clients, because {problem}",
+                )
             self.problem = problem
             return
         self.problem = ""
@@ -84,11 +88,17 @@ class Server:
     async def _accept(self, listener: socket.socket) -> None:
         while True:
             await _wait_readable(listener)
-            with contextlib.suppress(OSError):  # The client has left, or there is no free descriptor.
+            with contextlib.suppress(
+                OSError
+            ):  # The client has left, or there is no free descriptor.
                 connected, address = listener.accept()
-                if len(self._strangers) >= _MOST_STRANGERS:  # A real backup needs only a moment, so the oldest one goes.
+                if (
+                    len(self._strangers) >= _MOST_STRANGERS
+                ):  # A real backup needs only a moment, so the oldest one goes.
                     next(iter(self._strangers)).cancel()
-                task = self._tasks.create(self._serve(connected, address[0].removeprefix("::ffff:")))
+                task = self._tasks.create(
+                    self._serve(connected, address[0].removeprefix("::ffff:"))
+                )
                 self._strangers[task] = None
                 task.add_done_callback(lambda ended: self._strangers.pop(ended, None))
             await asyncio.sleep(_ACCEPT_PAUSE_S)
@@ -114,7 +124,9 @@ class Server:
 class _Session:
     """The channels of one connection."""
 
-    def __init__(self, connection: Connection, peer: str, groups_with: Callable[[int], Iterable[Publisher]]) -> None:
+    def __init__(
+        self, connection: Connection, peer: str, groups_with: Callable[[int], Iterable[Publisher]]
+    ) -> None:
         self.channels: dict[int, tuple[Channel, Publisher]] = {}
         self._connection = connection
         self._peer = peer
@@ -131,7 +143,9 @@ class _Session:
                 if message.kind is Kind.UNSUBSCRIBE:
                     del self.channels[header.channel]
                 group.from_backup(channel, message)
-        elif header.channel <= self._highest:  # The backup has sent this before our refusal arrived.
+        elif (
+            header.channel <= self._highest
+        ):  # The backup has sent this before our refusal arrived.
             await asyncio.sleep(_REFUSAL_PAUSE_S)
         else:
             self._highest = header.channel
@@ -148,7 +162,11 @@ class _Session:
                     message = channel.open_untrusted(sealed)
                 except BadStream:
                     continue
-                if message and message.kind is Kind.SUBSCRIBE and message.addresses & group.addresses:
+                if (
+                    message
+                    and message.kind is Kind.SUBSCRIBE
+                    and message.addresses & group.addresses
+                ):
                     self.channels[header.channel] = channel, group
                     channel.on_refusal = partial(self.channels.pop, header.channel, None)
                     group.subscribed(channel, self._peer, message.rank)
@@ -174,7 +192,9 @@ async def _wait_readable(listener: socket.socket) -> None:
 
 def _open_listener(port: int) -> socket.socket:
     if socket.has_dualstack_ipv6():
-        listener = socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True, backlog=_BACKLOG)
+        listener = socket.create_server(
+            ("::", port), family=socket.AF_INET6, dualstack_ipv6=True, backlog=_BACKLOG
+        )
     else:
         listener = socket.create_server(("0.0.0.0", port), backlog=_BACKLOG)
     listener.setblocking(False)

@@ -40,7 +40,12 @@ def _wants_list(config: GroupConfig) -> bool:
 class SilentClients:
     """All that the daemon knows of this package. No method raises, and only ``close`` waits."""
 
-    def __init__(self, owner: str, role_of: Callable[[str], Role], lacks: Callable[[Collection[bytes]], list[bytes]]) -> None:
+    def __init__(
+        self,
+        owner: str,
+        role_of: Callable[[str], Role],
+        lacks: Callable[[Collection[bytes]], list[bytes]],
+    ) -> None:
         """``role_of`` takes the name of a group. ``lacks`` returns those of some addresses that no interface has."""
         self.port = 0
         self.quota = Quota()
@@ -80,7 +85,14 @@ class SilentClients:
     def status(self, config: GroupConfig) -> dict[str, Any]:
         """``client_list`` in the status of a group."""
         limit_s = config.silence_limit_s
-        status = {"state": "Off", "reason": "", "connections": 0, "backups": [], "woken": 0, "evicted": 0}
+        status = {
+            "state": "Off",
+            "reason": "",
+            "connections": 0,
+            "backups": [],
+            "woken": 0,
+            "evicted": 0,
+        }
         if group := self._groups.get(config.name):
             status = group.status()
             if status["state"] == "Unshared" and self._server.problem:
@@ -88,9 +100,13 @@ class SilentClients:
         elif config.authentication.key == NO_PASSWORD:
             status["reason"] = "the group has no password, so anyone could read the list"
         elif math.isinf(limit_s):
-            status["reason"] = "reset_after is Never" + (", the default of a gateway" if config.reset_after_s is None else "")
+            status["reason"] = "reset_after is Never" + (
+                ", the default of a gateway" if config.reset_after_s is None else ""
+            )
         else:
-            status["reason"] = self._tasks.problem or ("it has not started yet" if self.port else "probe_port is 0")
+            status["reason"] = self._tasks.problem or (
+                "it has not started yet" if self.port else "probe_port is 0"
+            )
         return status | {"reset_after_s": None if math.isinf(limit_s) else limit_s}
 
     async def close(self) -> None:
@@ -116,11 +132,17 @@ class SilentClients:
         async for batch in in_batches(list(enabled.values()), _GROUPS_AT_ONCE):
             for config in batch:
                 if config.name not in self._groups:
-                    self._groups[config.name] = GroupClients(config, self, partial(self._role_of, config.name))
+                    self._groups[config.name] = GroupClients(
+                        config, self, partial(self._role_of, config.name)
+                    )
                 group = self._groups[config.name]
                 group.configure(config)
                 by_address |= dict.fromkeys(group.addresses, group)
-        former_groups = {group for address, group in self._by_address.items() if by_address.get(address) is not group}
+        former_groups = {
+            group
+            for address, group in self._by_address.items()
+            if by_address.get(address) is not group
+        }
         self._by_address = by_address
         for group in former_groups:
             self._tasks.start(self._move_clients(group))
@@ -172,7 +194,9 @@ class SilentClients:
     async def find_sockets(self, addresses: Collection[bytes]) -> dict[bytes, bytes]:
         try:
             if addresses:
-                return await self._loop.run_in_executor(self._socket_thread, in_slices, self._loop, sockets.find_sockets, addresses)
+                return await self._loop.run_in_executor(
+                    self._socket_thread, in_slices, self._loop, sockets.find_sockets, addresses
+                )
         except OSError as error:
             self._note_cannot_close(error)
         return {}
@@ -189,4 +213,8 @@ class SilentClients:
         if not self._cannot_close:
             self._cannot_close = True
             remedy = "it needs INET_DIAG and INET_DIAG_DESTROY"
-            log_event(_log, logging.WARNING, f"the kernel cannot close the sockets of a former master ({error.strerror}); {remedy}")
+            log_event(
+                _log,
+                logging.WARNING,
+                f"the kernel cannot close the sockets of a former master ({error.strerror}); {remedy}",
+            )

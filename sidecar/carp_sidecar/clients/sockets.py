@@ -43,15 +43,21 @@ def find_sockets(addresses: Collection[bytes]) -> dict[bytes, bytes]:
     with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
         for family in (socket.AF_INET, socket.AF_INET6):
             body = _REQUEST.pack(family, socket.IPPROTO_TCP, _OPEN_STATES, b"", b"", b"", b"", b"")
-            for answer in kernel.dump(netlink.request(_BY_FAMILY, netlink.DUMP, body + source_filter), skip=0):
+            for answer in kernel.dump(
+                netlink.request(_BY_FAMILY, netlink.DUMP, body + source_filter), skip=0
+            ):
                 _, port, client_port, server, client, handle = _ANSWER.unpack_from(answer)
                 if family == socket.AF_INET:
                     ends = client[:4] + server[:4]
-                elif server.startswith(_MAPPED_PREFIX):  # A server that listens at :: has IPv4 clients too.
+                elif server.startswith(
+                    _MAPPED_PREFIX
+                ):  # A server that listens at :: has IPv4 clients too.
                     ends = client[-4:] + server[-4:]
                 else:
                     ends = client + server
-                options = dict(netlink.attributes(answer[_ANSWER.size :])).get(_SOCKET_OPTIONS, b"\0")
+                options = dict(netlink.attributes(answer[_ANSWER.size :])).get(
+                    _SOCKET_OPTIONS, b"\0"
+                )
                 if not options[0] & _TRANSPARENT and len(found) < MOST_CONNECTIONS:
                     found[ends + client_port + port] = handle
     return found
@@ -65,11 +71,23 @@ def close_sockets(sockets: Iterable[tuple[bytes, bytes]]) -> None:
     with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
         for key, handle in sockets:
             family = socket.AF_INET if is_ipv4(key) else socket.AF_INET6
-            body = _REQUEST.pack(family, socket.IPPROTO_TCP, 0, key[-2:], key[-4:-2], server_of(key), client_of(key), handle)
+            body = _REQUEST.pack(
+                family,
+                socket.IPPROTO_TCP,
+                0,
+                key[-2:],
+                key[-4:-2],
+                server_of(key),
+                client_of(key),
+                handle,
+            )
             try:
                 kernel.ask(netlink.request(_DESTROY, netlink.ACK, body))
             except OSError as error:
-                if error.errno not in (errno.ENOENT, errno.ESTALE):  # With these, the socket has gone meanwhile.
+                if error.errno not in (
+                    errno.ENOENT,
+                    errno.ESTALE,
+                ):  # With these, the socket has gone meanwhile.
                     raise
 
 
@@ -80,6 +98,12 @@ def _any_source_of(addresses: Collection[bytes]) -> bytes:
         family = socket.AF_INET if len(address) == 4 else socket.AF_INET6
         condition = _CONDITION.pack(family, 8 * len(address), _ANY_PORT) + address
         size = _OPERATION.size + len(condition)
-        accept = _OPERATION.pack(_JUMP, _OPERATION.size, _OPERATION.size + len(program)) if program else b""
-        program = _OPERATION.pack(_SOURCE_IS, size, size + _OPERATION.size) + condition + accept + program
+        accept = (
+            _OPERATION.pack(_JUMP, _OPERATION.size, _OPERATION.size + len(program))
+            if program
+            else b""
+        )
+        program = (
+            _OPERATION.pack(_SOURCE_IS, size, size + _OPERATION.size) + condition + accept + program
+        )
     return program

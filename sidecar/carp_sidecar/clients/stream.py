@@ -123,7 +123,10 @@ def encode(message: Message) -> bytes:
     """The plain text of a message."""
     parts = [bytes([message.kind]), message.rank, message.text.encode()[:_LONGEST_TEXT]]
     parts += [bytes([len(address)]) + address for address in sorted(message.addresses)]
-    parts += [bytes([len(key) if numbers else len(key) | _IS_CLOSED]) + key + numbers for key, numbers in message.records]
+    parts += [
+        bytes([len(key) if numbers else len(key) | _IS_CLOSED]) + key + numbers
+        for key, numbers in message.records
+    ]
     return b"".join(parts)
 
 
@@ -141,7 +144,9 @@ def parse_message_untrusted(plain: bytes) -> Message | None:
     if kind is Kind.SUBSCRIBE:
         if len(body) < _RANK_SIZE:
             raise BadStream("a rank is cut off")
-        return Message(kind, rank=body[:_RANK_SIZE], addresses=_parse_addresses_untrusted(body[_RANK_SIZE:]))
+        return Message(
+            kind, rank=body[:_RANK_SIZE], addresses=_parse_addresses_untrusted(body[_RANK_SIZE:])
+        )
     if kind is Kind.COMPLETE:
         text = body[:_LONGEST_TEXT].decode("ascii", "ignore")
         return Message(kind, text="".join(filter(str.isprintable, text)))
@@ -186,7 +191,9 @@ class Cipher:
     another secret. Both sides count the frames, so none can be repeated, left out or moved.
     """
 
-    def __init__(self, key: bytes, nonces: bytes, channel: int, vhid: int, *, from_master: bool) -> None:
+    def __init__(
+        self, key: bytes, nonces: bytes, channel: int, vhid: int, *, from_master: bool
+    ) -> None:
         """``nonces``: that of the backup, then that of the master."""
         context = _MAGIC + nonces + struct.pack("!IB?", channel, vhid, from_master)
         self._stream_key = hmac.digest(key, context + b"encrypt", "sha256")
@@ -198,7 +205,11 @@ class Cipher:
     def seal(self, plain: bytes) -> bytes:
         """Return the next frame, with its header."""
         encrypted = self._apply_key_stream(plain)
-        frame = _HEADER.pack(self._channel, self._vhid, len(plain) + _TAG_SIZE) + encrypted + self._tag(encrypted)
+        frame = (
+            _HEADER.pack(self._channel, self._vhid, len(plain) + _TAG_SIZE)
+            + encrypted
+            + self._tag(encrypted)
+        )
         self._count += 1
         return frame
 

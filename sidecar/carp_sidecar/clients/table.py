@@ -5,7 +5,17 @@ the server's port. Its *numbers* are the sequence number and the acknowledged nu
 client's segments. Both stay as the packet has them, because plain bytes take the least memory.
 """
 
-__all__ = ["CLOSED", "MOST_CONNECTIONS", "UNKNOWN", "Quota", "Record", "Table", "client_of", "is_ipv4", "server_of"]
+__all__ = [
+    "CLOSED",
+    "MOST_CONNECTIONS",
+    "UNKNOWN",
+    "Quota",
+    "Record",
+    "Table",
+    "client_of",
+    "is_ipv4",
+    "server_of",
+]
 
 from collections.abc import Iterable
 from itertools import islice

@@ -54,7 +54,11 @@ class Tasks:
     def _report(self, error: BaseException) -> None:
         if not self.problem:
             self.problem = f"an internal error has occurred ({type(error).__name__}); see the log"
-            _log.error("%s failed, so silent clients may not be woken; please report it", self._subject, exc_info=error)
+            _log.error(
+                "%s failed, so silent clients may not be woken; please report it",
+                self._subject,
+                exc_info=error,
+            )
 
 
 @lru_cache(maxsize=1)

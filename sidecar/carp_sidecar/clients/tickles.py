@@ -48,18 +48,27 @@ def send_tickles(records: Iterable[Record], scope: int, *, with_syn: bool) -> No
         senders: dict[bytes, socket.socket] = {}
         for key, numbers in records:
             server = server_of(key)
-            with contextlib.suppress(OSError):  # A firewall or a missing route is the same as a loss on the way.
+            with contextlib.suppress(
+                OSError
+            ):  # A firewall or a missing route is the same as a loss on the way.
                 if server not in senders:
                     senders[server] = _open_sender(stack, server, scope)
-                senders[server].sendto(encode_tickle(key, numbers, with_syn=with_syn), _socket_address(client_of(key), scope))
+                senders[server].sendto(
+                    encode_tickle(key, numbers, with_syn=with_syn),
+                    _socket_address(client_of(key), scope),
+                )
 
 
 def _open_sender(stack: contextlib.ExitStack, server: bytes, scope: int) -> socket.socket:
     family = socket.AF_INET if len(server) == 4 else socket.AF_INET6
-    sender = stack.enter_context(socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW))
+    sender = stack.enter_context(
+        socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW)
+    )
     sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, TICKLE_PRIORITY)
     widen(sender, send=_BUFFER_BYTES)
-    sender.bind(_socket_address(server, scope))  # Only a bound socket obeys the rules that route by source.
+    sender.bind(
+        _socket_address(server, scope)
+    )  # Only a bound socket obeys the rules that route by source.
     return sender
 
 

@@ -55,7 +55,9 @@ class Client(Connection):
 
     def _gone(self, silence: str = "") -> Exception:
         if silence:
-            return CommandFailed(f"{silence}; if it hangs, kill the process carp-sidecar, and its guardian starts a new one")
+            return CommandFailed(
+                f"{silence}; if it hangs, kill the process carp-sidecar, and its guardian starts a new one"
+            )
         return CommandFailed("the sidecar has gone away")
 
     def _bad_line(self, _fault: str) -> Exception:
@@ -126,9 +128,17 @@ def _print_overview(document: dict[str, Any], *, wide: bool) -> None:
     if missing := views.missing_client_lists(document):
         _print("", *missing)
     if problems := document["config"]["problems"]:
-        _print("", "Not everything in the configuration file runs:", *(f"  {problem}" for problem in problems))
+        _print(
+            "",
+            "Not everything in the configuration file runs:",
+            *(f"  {problem}" for problem in problems),
+        )
     if notices := document["config"].get("notices"):
-        _print("", "The configuration file works, but you should change this:", *(f"  {notice}" for notice in notices))
+        _print(
+            "",
+            "The configuration file works, but you should change this:",
+            *(f"  {notice}" for notice in notices),
+        )
 
 
 def act(arguments: Namespace) -> int:
@@ -138,7 +148,9 @@ def act(arguments: Namespace) -> int:
         fields |= {"amount": arguments.amount, "exclude": arguments.exclude or None}
         if arguments.output != "json":
             return _demote(arguments, fields)
-    return _finish(arguments, fields, {"undemote": "not demoted by hand any more", "resign": "resigned"})
+    return _finish(
+        arguments, fields, {"undemote": "not demoted by hand any more", "resign": "resigned"}
+    )
 
 
 def _demote(arguments: Namespace, fields: dict[str, Any]) -> int:
@@ -167,7 +179,9 @@ def reload(arguments: Namespace) -> int:
     if not problems:
         if arguments.output != "json":
             result_of(answer)
-            _print(f"the configuration was read again: {running or 'no'} group{'' if running == 1 else 's'} on this host")
+            _print(
+                f"the configuration was read again: {running or 'no'} group{'' if running == 1 else 's'} on this host"
+            )
         return 0 if answer.get("ok") else 1
     if arguments.output != "json":
         _print(*map(str, problems), f"{answer['error']}")
@@ -176,41 +190,58 @@ def reload(arguments: Namespace) -> int:
 
 def _finish(arguments: Namespace, fields: dict[str, Any], done: dict[str, str]) -> int:
     with Client(arguments.socket) as client:
-        answer = client.ask(_PREPARED_S if arguments.command in {"handover", "demote"} else _ANSWER_S, **fields)
+        answer = client.ask(
+            _PREPARED_S if arguments.command in {"handover", "demote"} else _ANSWER_S, **fields
+        )
     if arguments.output == "json":
         _print_json(answer)
         return 0 if answer.get("ok") else 1
     result_of(answer)
-    _print(f"{'all groups' if arguments.group == '*' else arguments.group}: {done[arguments.command]}")
+    _print(
+        f"{'all groups' if arguments.group == '*' else arguments.group}: {done[arguments.command]}"
+    )
     return 0
 
 
 def handover(arguments: Namespace) -> int:
     """Begin the handover and wait until this host is not the master any more."""
-    fields = {"command": "handover", "group": arguments.group, "to": arguments.to, "force": arguments.force or None}
+    fields = {
+        "command": "handover",
+        "group": arguments.group,
+        "to": arguments.to,
+        "force": arguments.force or None,
+    }
     if arguments.no_wait or arguments.output == "json":
         return _finish(arguments, fields, {"handover": "handover begun"})
     with Client(arguments.socket) as client:
         before = _groups(client, arguments.group)
         masters = [name for name, group in before.items() if group["state"] == "MASTER"]
-        result_of(client.ask(_PREPARED_S, **fields))  # The answer says only that the handover has begun.
+        result_of(
+            client.ask(_PREPARED_S, **fields)
+        )  # The answer says only that the handover has begun.
         after = _wait_until_settled(client, arguments.group, before, masters)
         if any(before[name].get("mode") == "Compatible" for name in masters):
             # A BSD takes over at once, whatever its rank is. We report the master that remains after a better member has corrected that.
             time.sleep(_CORRECTION_S)
             after = _groups(client, arguments.group)
-    outcomes = {name: after[name] for name in masters if name in after}  # A reload may have removed a group meanwhile.
+    outcomes = {
+        name: after[name] for name in masters if name in after
+    }  # A reload may have removed a group meanwhile.
     has_kept_one = any(group["state"] in {"MASTER", "HANDOVER"} for group in outcomes.values())
     _print(*(f"{name}: {_successor(group)}" for name, group in outcomes.items()))
     return 1 if has_kept_one else 0
 
 
-def _wait_until_settled(client: Client, group: str, before: dict[str, dict[str, Any]], masters: list[str]) -> dict[str, dict[str, Any]]:
+def _wait_until_settled(
+    client: Client, group: str, before: dict[str, dict[str, Any]], masters: list[str]
+) -> dict[str, dict[str, Any]]:
     """The groups when the handovers of all ``masters`` are over, or when the time is up."""
     deadline = time.monotonic() + _HANDOVER_S
     while True:
         after = _groups(client, group)
-        waiting = [name for name in masters if name in after and not _settled(before[name], after[name])]
+        waiting = [
+            name for name in masters if name in after and not _settled(before[name], after[name])
+        ]
         if not waiting or time.monotonic() > deadline:
             return after
         time.sleep(_POLL_S)
@@ -229,8 +260,13 @@ def _settled(before: dict[str, Any], after: dict[str, Any]) -> bool:
 
 
 def _successor(group: dict[str, Any]) -> str:
-    if group["state"] == "MASTER" and group["reason"] in (Reason.MASTER_DEMOTED.value, Reason.PREEMPTED_WORSE.value):
-        return "still master: the host that took over is demoted, so this one took the addresses back"
+    if group["state"] == "MASTER" and group["reason"] in (
+        Reason.MASTER_DEMOTED.value,
+        Reason.PREEMPTED_WORSE.value,
+    ):
+        return (
+            "still master: the host that took over is demoted, so this one took the addresses back"
+        )
     if group["state"] in {"MASTER", "HANDOVER"}:
         return "still master: no other host took over"
     master = group["master"]
@@ -255,7 +291,9 @@ def watch(arguments: Namespace) -> int:
         while True:
             change = client.read(_REDRAW_S)
             if change is not None:
-                _print(json_text(change) if arguments.output == "json" else views.change_line(change))
+                _print(
+                    json_text(change) if arguments.output == "json" else views.change_line(change)
+                )
 
 
 def _watch_live(client: Client, document: dict[str, Any], *, wide: bool) -> None:
@@ -284,6 +322,8 @@ def _draw(document: dict[str, Any], changes: deque[str], drawn: int, *, wide: bo
         lines += ["", *changes]
     # A line that wraps would spoil the count of lines to go back.
     lines = [cut(line, columns - 1) for line in lines]
-    sys.stdout.write((f"\x1b[{drawn}A\r" if drawn else "") + "\x1b[J" + "".join(f"{line}\n" for line in lines))
+    sys.stdout.write(
+        (f"\x1b[{drawn}A\r" if drawn else "") + "\x1b[J" + "".join(f"{line}\n" for line in lines)
+    )
     sys.stdout.flush()
     return len(lines)

@@ -31,7 +31,8 @@ _PATHS = {"FILE": "-f", "PATH": "-f", "DIR": "-d"}
 def script(shell: str, program: str, parsers: dict[str, argparse.ArgumentParser]) -> str:
     """The script for ``bash`` or ``zsh`` (which runs the bash one in its own compatibility mode)."""
     cases = "".join(
-        f'        {name}) COMPREPLY=($(compgen {_candidates(parser, program)} -- "$current"));;\n' for name, parser in parsers.items()
+        f'        {name}) COMPREPLY=($(compgen {_candidates(parser, program)} -- "$current"));;\n'
+        for name, parser in parsers.items()
     )
     values = "".join(_value_cases(name, parser) for name, parser in parsers.items())
     bash = _BASH.format(
@@ -56,7 +57,9 @@ def _value_cases(command: str, parser: argparse.ArgumentParser) -> str:
         else:
             candidates = _PATHS.get(str(action.metavar), '-W ""')
         patterns = "|".join(f'"{command} {option}"' for option in action.option_strings)
-        cases.append(f'        {patterns}) COMPREPLY=($(compgen {candidates} -- "$current")); return;;\n')
+        cases.append(
+            f'        {patterns}) COMPREPLY=($(compgen {candidates} -- "$current")); return;;\n'
+        )
     return "".join(cases)
 
 

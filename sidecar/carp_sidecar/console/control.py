@@ -85,7 +85,9 @@ class StatusSource(Protocol):
         """The status document. With ``names`` only ``groups``, of those that exist, and with no names all but the groups."""
 
 
-async def groups_in_steps(source: StatusSource, names: Sequence[str]) -> AsyncIterator[list[dict[str, Any]]]:
+async def groups_in_steps(
+    source: StatusSource, names: Sequence[str]
+) -> AsyncIterator[list[dict[str, Any]]]:
     """The entries of these groups in the status document, some at a time."""
     for first in range(0, len(names), _GROUPS_AT_ONCE):
         yield source.status(names[first : first + _GROUPS_AT_ONCE])["groups"]
@@ -101,7 +103,9 @@ class Daemon(StatusSource, Protocol):
     def reload(self) -> Awaitable[list[str]]:
         """Read the configuration again, even if the client leaves. Gives its problems; none: it runs now."""
 
-    async def handover(self, group: str | None, to: str | None, *, force: bool = False) -> str | None:
+    async def handover(
+        self, group: str | None, to: str | None, *, force: bool = False
+    ) -> str | None:
         """Begin to hand the group over, when its successor has prepared. None, or a sentence why not.
 
         ``force``: also to a member that cannot serve.
@@ -136,18 +140,28 @@ def parse_request_untrusted(line: bytes) -> Request:
     try:
         document = json.loads(line.decode())
     except (ValueError, RecursionError) as error:
-        raise BadRequest('the request is not a line of JSON; write for example {"command":"status"}') from error
+        raise BadRequest(
+            'the request is not a line of JSON; write for example {"command":"status"}'
+        ) from error
     if not isinstance(document, dict):
         raise BadRequest('the request is not a JSON object; write for example {"command":"status"}')
     command = document.pop("command", None)
     if not isinstance(command, str) or command not in _FIELDS:
-        raise BadRequest(f"there is no command {_quote(command)}; the commands are {', '.join(_FIELDS)}")
+        raise BadRequest(
+            f"there is no command {_quote(command)}; the commands are {', '.join(_FIELDS)}"
+        )
     if unknown := sorted(set(document) - _FIELDS[command]):
         known = ", ".join(sorted(_FIELDS[command])) or "none"
         raise BadRequest(f"{command} has no field {_quote(unknown[0])}; its fields: {known}")
     group = _optional_text(document, "group")
     amount = _amount(document) if command == "demote" else None
-    return Request(command, None if group == "*" else group, _optional_text(document, "to"), amount, _flag(document, "force"))
+    return Request(
+        command,
+        None if group == "*" else group,
+        _optional_text(document, "to"),
+        amount,
+        _flag(document, "force"),
+    )
 
 
 def _quote(value: object) -> str:
@@ -172,16 +186,25 @@ def _flag(document: dict[str, Any], name: str) -> bool:
 def _amount(document: dict[str, Any]) -> int | None:
     exclude = _flag(document, "exclude")
     if exclude and "amount" in document:
-        raise BadRequest("amount and exclude are both given; a group is demoted by an amount or taken out of the election")
+        raise BadRequest(
+            "amount and exclude are both given; a group is demoted by an amount or taken out of the election"
+        )
     amount = document.get("amount", DEFAULT_DEMOTION)
     if type(amount) is not int or not 1 <= amount <= _MAX_DEMOTION:
-        raise BadRequest(f"amount is {_quote(amount)}; it must be a number from 1 to {_MAX_DEMOTION}")
+        raise BadRequest(
+            f"amount is {_quote(amount)}; it must be a number from 1 to {_MAX_DEMOTION}"
+        )
     return None if exclude else amount
 
 
 def _line(document: Mapping[str, Any]) -> bytes:
     # A request may contain half a character (a surrogate), which UTF-8 cannot encode. JSON has an escape for it.
-    return json.dumps(document, ensure_ascii=False, separators=(",", ":"), default=str).encode(errors="backslashreplace") + b"\n"
+    return (
+        json.dumps(document, ensure_ascii=False, separators=(",", ":"), default=str).encode(
+            errors="backslashreplace"
+        )
+        + b"\n"
+    )
 
 
 def _refusal(sentence: str, **fields: Any) -> dict[str, Any]:
@@ -191,7 +214,14 @@ def _refusal(sentence: str, **fields: Any) -> dict[str, Any]:
 class ControlSocket:
     """The server. ``open`` it once, early: it also proves that no other sidecar uses the path."""
 
-    def __init__(self, path: str | Path, daemon: Daemon, *, group: int | None = None, ready: asyncio.Event | None = None) -> None:
+    def __init__(
+        self,
+        path: str | Path,
+        daemon: Daemon,
+        *,
+        group: int | None = None,
+        ready: asyncio.Event | None = None,
+    ) -> None:
         """``group``: besides the owner, this group may connect. ``ready``: requests wait for it, so that none misses a group."""
         self._ready = ready
         self._path = Path(path)
@@ -209,7 +239,9 @@ class ControlSocket:
         """Listen; raises ControlSocketError."""
         listening = _bind(self._path, self._group)
         self._inode = self._path.stat().st_ino
-        self._server = await asyncio.start_unix_server(self._serve, sock=listening, limit=_MAX_LINE_BYTES)
+        self._server = await asyncio.start_unix_server(
+            self._serve, sock=listening, limit=_MAX_LINE_BYTES
+        )
         self._unsubscribe = self._daemon.subscribe(self._publish)
 
     async def close(self) -> None:
@@ -241,19 +273,30 @@ class ControlSocket:
             if transport.get_write_buffer_size() + len(line) > _WATCHER_BACKLOG_BYTES:
                 self._watchers.discard(writer)
                 transport.abort()
-                log_event(_log, logging.WARNING, "a watcher of the control socket did not read its changes and was dropped")
+                log_event(
+                    _log,
+                    logging.WARNING,
+                    "a watcher of the control socket did not read its changes and was dropped",
+                )
             else:
                 transport.write(line)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
-        if len(self._clients) - len(self._watchers) >= _MAX_CLIENTS and not self._end_silent_client():
-            writer.write(_line(_refusal(f"{_MAX_CLIENTS} clients are connected already; close one of them")))
+        if (
+            len(self._clients) - len(self._watchers) >= _MAX_CLIENTS
+            and not self._end_silent_client()
+        ):
+            writer.write(
+                _line(_refusal(f"{_MAX_CLIENTS} clients are connected already; close one of them"))
+            )
             writer.close()
             return
         self._clients[task] = writer
-        writer.transport.set_write_buffer_limits(0)  # so that ``drain`` waits until the kernel has the whole answer
+        writer.transport.set_write_buffer_limits(
+            0
+        )  # so that ``drain`` waits until the kernel has the whole answer
         try:
             if self._ready:
                 await self._ready.wait()
@@ -293,7 +336,9 @@ class ControlSocket:
                     if not line:
                         return
                 except asyncio.LimitOverrunError:
-                    await self._send(writer, _refusal(f"the request is longer than {_MAX_LINE_BYTES} bytes"))
+                    await self._send(
+                        writer, _refusal(f"the request is longer than {_MAX_LINE_BYTES} bytes")
+                    )
                     return
                 finally:
                     self._silent.pop(writer, None)
@@ -312,12 +357,18 @@ class ControlSocket:
             match request.command:
                 case "status":
                     await self._catch_up()
-                    return await self._status(self._daemon.group_names() if request.group is None else [request.group])
+                    return await self._status(
+                        self._daemon.group_names() if request.group is None else [request.group]
+                    )
                 case "watch":
                     await self._catch_up()
                     if len(self._watchers - {writer}) >= _MAX_CLIENTS:
-                        return _refusal(f"{_MAX_CLIENTS} clients are watching already; close one of them")
-                    self._watchers.add(writer)  # in the same step as the answer, so that no change is lost or sent twice
+                        return _refusal(
+                            f"{_MAX_CLIENTS} clients are watching already; close one of them"
+                        )
+                    self._watchers.add(
+                        writer
+                    )  # in the same step as the answer, so that no change is lost or sent twice
                     return {"ok": True, "result": self._daemon.status()}
                 case "reload":
                     return await self._reload()
@@ -328,10 +379,17 @@ class ControlSocket:
         return _refusal(refusal) if refusal else {"ok": True, "result": None}
 
     async def _act(self, request: Request) -> str | None:
-        log_event(_log, logging.INFO, f"{request.command} was requested on the control socket", group=request.group)
+        log_event(
+            _log,
+            logging.INFO,
+            f"{request.command} was requested on the control socket",
+            group=request.group,
+        )
         match request.command:
             case "handover":
-                options = {"force": True} if request.force else {}  # A Daemon that was written for 0.2.0 does not know the argument.
+                options = (
+                    {"force": True} if request.force else {}
+                )  # A Daemon that was written for 0.2.0 does not know the argument.
                 if refusal := await self._daemon.handover(request.group, request.to, **options):
                     log_event(_log, logging.INFO, f"it was refused: {refusal}", group=request.group)
                 return refusal
@@ -345,35 +403,54 @@ class ControlSocket:
     def _must_exist(self, group: str) -> None:
         names = self._daemon.group_names()
         if group not in names:
-            raise BadRequest(f"there is no group {_quote(group)}; the groups are {', '.join(names) or 'none'}")
+            raise BadRequest(
+                f"there is no group {_quote(group)}; the groups are {', '.join(names) or 'none'}"
+            )
 
     async def _catch_up(self) -> None:
         if not await self._daemon.catch_up(_KERNEL_S):
-            log_event(_log, logging.WARNING, "the kernel does not answer netlink requests, so the status may be out of date")
+            log_event(
+                _log,
+                logging.WARNING,
+                "the kernel does not answer netlink requests, so the status may be out of date",
+            )
 
     async def _status(self, names: Sequence[str]) -> bytes:
         """The answer to ``status``, encoded in steps."""
         document = self._daemon.status(())
         del document["groups"]
-        entries = [_line(entry)[:-1] async for groups in groups_in_steps(self._daemon, names) for entry in groups]
-        return b'{"ok":true,"result":%b,"groups":[%b]}}\n' % (_line(document)[:-2], b",".join(entries))
+        entries = [
+            _line(entry)[:-1]
+            async for groups in groups_in_steps(self._daemon, names)
+            for entry in groups
+        ]
+        return b'{"ok":true,"result":%b,"groups":[%b]}}\n' % (
+            _line(document)[:-2],
+            b",".join(entries),
+        )
 
     async def _reload(self) -> dict[str, Any]:
         try:
             async with asyncio.timeout(_RELOAD_S):
                 problems = await self._daemon.reload()
         except TimeoutError:
-            return _refusal(f"the reload took more than {_RELOAD_S:g} s; it goes on, and the log says how it ended")
+            return _refusal(
+                f"the reload took more than {_RELOAD_S:g} s; it goes on, and the log says how it ended"
+            )
         if problems:
             count = "1 problem" if len(problems) == 1 else f"{len(problems)} problems"
-            return _refusal(f"the new configuration has {count}; the old one runs on", problems=problems)
+            return _refusal(
+                f"the new configuration has {count}; the old one runs on", problems=problems
+            )
         return {"ok": True, "result": self._daemon.status(())["config"]}
 
 
 def _bind(path: Path, group: int | None) -> socket.socket:
     """A listening socket at ``path`` that only its owner and ``group`` may use; raises ControlSocketError."""
     if len(os.fsencode(path)) > SOCKET_PATH_BYTES:
-        raise ControlSocketError(f"control_socket {path} is longer than the {SOCKET_PATH_BYTES} bytes Linux allows; choose a shorter path")
+        raise ControlSocketError(
+            f"control_socket {path} is longer than the {SOCKET_PATH_BYTES} bytes Linux allows; choose a shorter path"
+        )
     listening = socket.socket(socket.AF_UNIX)
     try:
         if group is None:
@@ -391,7 +468,9 @@ def _bind(path: Path, group: int | None) -> socket.socket:
         listening.listen(_MAX_CLIENTS)
     except OSError as error:
         listening.close()
-        raise ControlSocketError(f"control_socket {path} cannot be opened: {error.strerror}; choose a path this user may write") from error
+        raise ControlSocketError(
+            f"control_socket {path} cannot be opened: {error.strerror}; choose a path this user may write"
+        ) from error
     except CannotShare as error:
         listening.close()
         raise ControlSocketError(f"control_socket: {error}") from error
@@ -409,7 +488,9 @@ def _remove_stale(path: Path) -> None:
     except FileNotFoundError:
         return
     if not stat.S_ISSOCK(mode):
-        raise ControlSocketError(f"control_socket {path} exists and is not a socket; move it away or choose another path")
+        raise ControlSocketError(
+            f"control_socket {path} exists and is not a socket; move it away or choose another path"
+        )
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(1.0)
         try:
@@ -419,4 +500,6 @@ def _remove_stale(path: Path) -> None:
             return
         except TimeoutError:
             pass  # another sidecar listens and is busy
-    raise ControlSocketError(f"another sidecar answers on control_socket {path}; stop it or choose another path")
+    raise ControlSocketError(
+        f"another sidecar answers on control_socket {path}; stop it or choose another path"
+    )

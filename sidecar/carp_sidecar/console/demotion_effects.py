@@ -15,7 +15,9 @@ _Group = Mapping[str, Any]
 _MOST_ADDRESSES = 3
 
 
-def demotion_effects(named: str, before: Mapping[str, _Group], after: Mapping[str, _Group]) -> Iterator[str]:
+def demotion_effects(
+    named: str, before: Mapping[str, _Group], after: Mapping[str, _Group]
+) -> Iterator[str]:
     """Yield a line for each demoted group of which this host was the master.
 
     ``named`` is the group of the command, or ``*``. A sync group demotes further groups with it.

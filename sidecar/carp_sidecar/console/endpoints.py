@@ -63,7 +63,14 @@ def parse_address(text: str) -> tuple[str, int] | None:
 class Endpoints:
     """Serves the pages from a thread of its own; a failure here is logged and never reaches the election."""
 
-    def __init__(self, address: str, daemon: ServedDaemon, measurements: Measurements, *, bind_retry_s: float = _BIND_RETRY_S) -> None:
+    def __init__(
+        self,
+        address: str,
+        daemon: ServedDaemon,
+        measurements: Measurements,
+        *,
+        bind_retry_s: float = _BIND_RETRY_S,
+    ) -> None:
         self._address = parse_address(address)
         self._daemon = daemon
         self._measurements = measurements
@@ -82,7 +89,9 @@ class Endpoints:
             return
         self._loop = asyncio.get_running_loop()
         self._wake = os.eventfd(0)
-        self._thread = threading.Thread(target=self._serve, args=self._address, name="endpoints", daemon=True)
+        self._thread = threading.Thread(
+            target=self._serve, args=self._address, name="endpoints", daemon=True
+        )
         self._thread.start()
 
     async def close(self) -> None:
@@ -98,20 +107,31 @@ class Endpoints:
 
     def _serve(self, host: str, port: int) -> None:
         complain = partial(log_event, _log, logging.WARNING, retry_s=self._bind_retry_s)
-        server = listen_when_possible(host, port, self.page, retry_s=self._bind_retry_s, stop=self._stop, complain=complain)
+        server = listen_when_possible(
+            host, port, self.page, retry_s=self._bind_retry_s, stop=self._stop, complain=complain
+        )
         if server is None:
             return
         self.bound = server.bound
-        log_event(_log, logging.INFO, f"serving /metrics, /healthz and /readyz on {host}:{self.bound[1]}")
+        log_event(
+            _log, logging.INFO, f"serving /metrics, /healthz and /readyz on {host}:{self.bound[1]}"
+        )
         server.run(self._wake)
 
     def page(self, path: str, accept: str) -> Page:
         """The answer to GET ``path``; called by the server's threads."""
-        pages: dict[str, Callable[[str], Page]] = {"/metrics": self._metrics, "/healthz": self._healthz, "/readyz": self._readyz}
+        pages: dict[str, Callable[[str], Page]] = {
+            "/metrics": self._metrics,
+            "/healthz": self._healthz,
+            "/readyz": self._readyz,
+        }
         group = _MASTER.fullmatch(path)
         make = (lambda _: self._master(group[1])) if group else pages.get(path)
         if make is None:
-            return Page(404, b"not found; this server has /metrics, /healthz, /readyz and /groups/NAME/master\n")
+            return Page(
+                404,
+                b"not found; this server has /metrics, /healthz, /readyz and /groups/NAME/master\n",
+            )
         try:
             return make(accept)
         except LoopHangs as error:
@@ -123,18 +143,27 @@ class Endpoints:
     def _healthz(self, _accept: str) -> Page:
         if self._ask(partial(self._daemon.catch_up, _KERNEL_LIMIT_S)):
             return Page(200, b"ok\n")
-        return Page(503, f"the kernel did not answer netlink requests within {_KERNEL_LIMIT_S:g} s\n".encode())
+        return Page(
+            503,
+            f"the kernel did not answer netlink requests within {_KERNEL_LIMIT_S:g} s\n".encode(),
+        )
 
     def _readyz(self, _accept: str) -> Page:
         problems = _not_ready(self._ask(self._status))
-        return Page(503, "".join(f"{problem}\n" for problem in problems).encode()) if problems else Page(200, b"ok\n")
+        return (
+            Page(503, "".join(f"{problem}\n" for problem in problems).encode())
+            if problems
+            else Page(200, b"ok\n")
+        )
 
     def _master(self, name: str) -> Page:
         """200 if this host is the master of the group and its kernel has the addresses."""
 
         async def look() -> tuple[bool, list[dict[str, Any]]]:
             # This also lets the loop handle its timers first: after a pause of the process, they end the time as master.
-            return await self._daemon.catch_up(_KERNEL_ANSWER_S), self._daemon.status([name])["groups"]
+            return await self._daemon.catch_up(_KERNEL_ANSWER_S), self._daemon.status([name])[
+                "groups"
+            ]
 
         answers, groups = self._ask(look)
         if not groups:
@@ -145,7 +174,11 @@ class Endpoints:
     def _metrics(self, accept: str) -> Page:
         async def snapshot() -> tuple[dict[str, Any], Measurements]:
             if not await self._daemon.catch_up(_KERNEL_ANSWER_S):
-                log_event(_log, logging.WARNING, "the kernel does not answer netlink requests, so the metrics may be out of date")
+                log_event(
+                    _log,
+                    logging.WARNING,
+                    "the kernel does not answer netlink requests, so the metrics may be out of date",
+                )
             return await self._status(), self._measurements.copy()
 
         status, measurements = self._ask(snapshot)
@@ -155,7 +188,11 @@ class Endpoints:
 
     async def _status(self) -> dict[str, Any]:
         """The status document, made in steps."""
-        groups = [entry async for some in groups_in_steps(self._daemon, self._daemon.group_names()) for entry in some]
+        groups = [
+            entry
+            async for some in groups_in_steps(self._daemon, self._daemon.group_names())
+            for entry in some
+        ]
         return self._daemon.status(()) | {"groups": groups}
 
     def _ask(self, question: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
@@ -174,7 +211,11 @@ class Endpoints:
 
 def _not_ready(status: dict[str, Any]) -> list[str]:
     """Why this sidecar cannot do its work yet; a refused reload is not a reason, the old configuration runs on."""
-    return [f"group {group['name']}: {group['warnings'][0]}" for group in status["groups"] if group["interface_state"] == "missing"]
+    return [
+        f"group {group['name']}: {group['warnings'][0]}"
+        for group in status["groups"]
+        if group["interface_state"] == "missing"
+    ]
 
 
 def _describe_master(group: dict[str, Any], problem: str) -> tuple[int, bytes]:
@@ -185,5 +226,9 @@ def _describe_master(group: dict[str, Any], problem: str) -> tuple[int, bytes]:
     if state == "MASTER" and problem:
         return 503, f"{state}, but {problem}\n".encode()
     # During a handover, the status still names this host as the master.
-    known = f": the master is {master['source']}" if master and master["source"] and state != "HANDOVER" else ""
+    known = (
+        f": the master is {master['source']}"
+        if master and master["source"] and state != "HANDOVER"
+        else ""
+    )
     return 200 if state == "MASTER" else 503, f"{state}{known}\n".encode()

@@ -75,7 +75,12 @@ _FAMILIES = (
         "Times a host that sends no adverts answered for an address of the group, or claimed it, while this member took or held it.",
         _single(lambda g: g["address_conflicts"]),
     ),
-    _Family(GaugeMetricFamily, "carp_demotion", "Sum of the demotions of the group.", _single(lambda g: g["demotion"]["total"])),
+    _Family(
+        GaugeMetricFamily,
+        "carp_demotion",
+        "Sum of the demotions of the group.",
+        _single(lambda g: g["demotion"]["total"]),
+    ),
     _Family(
         GaugeMetricFamily,
         "carp_excluded",
@@ -88,7 +93,12 @@ _FAMILIES = (
         "1 if a lease in nftables silences this member when it hangs, 0 if only the lifetime of its addresses does.",
         _single(lambda g: g["fence"]["active"] == "Nftables"),
     ),
-    _Family(CounterMetricFamily, "carp_advertisements_sent", "Adverts sent.", _single(lambda g: g["adverts"]["sent"])),
+    _Family(
+        CounterMetricFamily,
+        "carp_advertisements_sent",
+        "Adverts sent.",
+        _single(lambda g: g["adverts"]["sent"]),
+    ),
     _Family(
         CounterMetricFamily,
         "carp_advertisements_received",
@@ -106,7 +116,9 @@ _FAMILIES = (
         GaugeMetricFamily,
         "carp_last_advert_age_seconds",
         "Age of the newest advert of the master. Absent while this member is the master or there is none.",
-        lambda g: [((), g["master"]["advert_age_s"])] if g["master"] and not g["master"]["local"] else [],
+        lambda g: (
+            [((), g["master"]["advert_age_s"])] if g["master"] and not g["master"]["local"] else []
+        ),
     ),
     _Family(
         GaugeMetricFamily,
@@ -156,7 +168,10 @@ _FAMILIES = (
     ),
 )
 _BY_NAME = {family.name: family for family in _FAMILIES}
-_OLD_FAMILIES = tuple(replace(_BY_NAME[current], name=old, text=f"The old name of {current}.") for old, current in OLD_METRICS.items())
+_OLD_FAMILIES = tuple(
+    replace(_BY_NAME[current], name=old, text=f"The old name of {current}.")
+    for old, current in OLD_METRICS.items()
+)
 
 
 class _StatusCollector(Collector):
@@ -175,12 +190,16 @@ class _StatusCollector(Collector):
                     metric.add_metric((group["name"], *values), number)
             yield metric
         takeover = HistogramMetricFamily(
-            "carp_takeover_seconds", "From the decision to take over until the kernel had the addresses.", labels=("group",)
+            "carp_takeover_seconds",
+            "From the decision to take over until the kernel had the addresses.",
+            labels=("group",),
         )
         for name, histogram in self._measurements.takeover.items():
             takeover.add_metric([name], histogram.cumulative(), histogram.total)
         yield takeover
-        steps = HistogramMetricFamily("carp_takeover_step_seconds", "Steps of the takeovers of all groups.", labels=("step",))
+        steps = HistogramMetricFamily(
+            "carp_takeover_step_seconds", "Steps of the takeovers of all groups.", labels=("step",)
+        )
         for name, histogram in self._measurements.steps.items():
             steps.add_metric([name], histogram.cumulative(), histogram.total)
         yield steps
@@ -189,19 +208,29 @@ class _StatusCollector(Collector):
         config = self._status["config"]
         build = {"version": self._status["version"], "python": platform.python_version()}
         yield InfoMetricFamily("carp_build", "Version of the sidecar and of its Python.", build)
-        yield GaugeMetricFamily("carp_config_generation", "Generation of the running configuration.", config["generation"])
+        yield GaugeMetricFamily(
+            "carp_config_generation",
+            "Generation of the running configuration.",
+            config["generation"],
+        )
         problems = "Problems of the newest configuration. 0: all of it runs."
         yield GaugeMetricFamily("carp_config_problems", problems, len(config["problems"]))
         text = "Blocks of memory that Python holds; a leak raises it without end."
         yield GaugeMetricFamily("carp_memory_blocks", text, self._status["memory_blocks"])
         text = "Messages of the kernel that were skipped because they could not be read."
-        yield CounterMetricFamily("carp_unreadable_kernel_messages", text, self._status["unreadable_kernel_messages"])
+        yield CounterMetricFamily(
+            "carp_unreadable_kernel_messages", text, self._status["unreadable_kernel_messages"]
+        )
         late = self._measurements.loop_lateness
         text = "How late the event loop woke after its deadlines."
-        yield HistogramMetricFamily("carp_loop_lateness_seconds", text, late.cumulative(), late.total)
+        yield HistogramMetricFamily(
+            "carp_loop_lateness_seconds", text, late.cumulative(), late.total
+        )
 
 
-def render(status: dict[str, Any], measurements: Measurements, accept: str = "") -> tuple[bytes, str]:
+def render(
+    status: dict[str, Any], measurements: Measurements, accept: str = ""
+) -> tuple[bytes, str]:
     """The page and its content type, in the format the client accepts."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_StatusCollector(status, measurements))

@@ -7,10 +7,16 @@ from collections.abc import Iterator, Sequence
 from carp_protocol.config import GroupConfig, MacAddress
 
 
-def side_effects(config: GroupConfig, interface: str, neighbors: Sequence[str] = ()) -> Iterator[str]:
+def side_effects(
+    config: GroupConfig, interface: str, neighbors: Sequence[str] = ()
+) -> Iterator[str]:
     """``neighbors``: the other interfaces of the host that may be on the same segment."""
     if config.has_virtual_mac:
-        condition = "if Auto chooses the virtual MAC" if config.mac_address is MacAddress.AUTO else "because of the virtual MAC"
+        condition = (
+            "if Auto chooses the virtual MAC"
+            if config.mac_address is MacAddress.AUTO
+            else "because of the virtual MAC"
+        )
         yield f'{condition}, {interface} can have no ipvlan and cannot join a bridge or bond; mac_address = "Interface" avoids that'
         yield f"{condition}, {interface} answers ARP only for its own addresses (arp_ignore 1, arp_announce 2)"
         yield f"{condition}, requests arrive on a device carp*, so firewall rules and servers that name {interface} miss them"

@@ -24,7 +24,12 @@ def cut(line: str, width: int) -> str:
     return "".join(parts)
 
 
-def format_table(headers: Sequence[str], rows: Sequence[Sequence[object]], *, paint: Callable[[str, str], str] | None = None) -> list[str]:
+def format_table(
+    headers: Sequence[str],
+    rows: Sequence[Sequence[object]],
+    *,
+    paint: Callable[[str, str], str] | None = None,
+) -> list[str]:
     """Lines of a table, header first; an empty cell is ``-``. ``paint(header, padded cell)`` may add colour, but no width."""
     cells = [[clean(cell) or "-" for cell in row] for row in rows]
     widths = [max(len(row[column]) for row in (headers, *cells)) for column in range(len(headers))]
@@ -32,7 +37,9 @@ def format_table(headers: Sequence[str], rows: Sequence[Sequence[object]], *, pa
     def line(row: Sequence[str], *, painted: bool) -> str:
         padded = [cell.ljust(width) for cell, width in zip(row, widths, strict=True)]
         padded[-1] = padded[-1].rstrip()
-        if paint and painted:  # Colour comes after the padding, because ``ljust`` would count its codes as width.
+        if (
+            paint and painted
+        ):  # Colour comes after the padding, because ``ljust`` would count its codes as width.
             padded = [paint(header, cell) for header, cell in zip(headers, padded, strict=True)]
         return _GAP.join(padded)
 

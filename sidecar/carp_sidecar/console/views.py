@@ -23,8 +23,22 @@ from carp_sidecar.runtime.event_text import describe_change, describe_reason
 from carp_sidecar.runtime.old_names import current_fence_name
 
 _HEADERS = ("GROUP", "VHID", "INTERFACE", "ADDRESSES", "STATE", "SINCE", "MASTER", "HEALTH", "NOTE")
-_WIDE_HEADERS = (*_HEADERS[:-1], "PRIORITY", "MODE", "INTERVAL", "MAC", "PEERS", "TRANSITIONS", "NOTE")
-_STATE_COLOURS = {"MASTER": "\x1b[32m", "BACKUP": "\x1b[36m", "HANDOVER": "\x1b[35m", "INIT": "\x1b[33m"}
+_WIDE_HEADERS = (
+    *_HEADERS[:-1],
+    "PRIORITY",
+    "MODE",
+    "INTERVAL",
+    "MAC",
+    "PEERS",
+    "TRANSITIONS",
+    "NOTE",
+)
+_STATE_COLOURS = {
+    "MASTER": "\x1b[32m",
+    "BACKUP": "\x1b[36m",
+    "HANDOVER": "\x1b[35m",
+    "INIT": "\x1b[33m",
+}
 _WARNING, _RESET = "\x1b[33m", "\x1b[0m"
 
 _Group = Mapping[str, Any]
@@ -36,12 +50,16 @@ def paint_status(header: str, cell: str) -> str:
     colour = ""
     if header == "STATE":
         colour = _STATE_COLOURS.get(text, "")
-    elif text != "-" and (header == "NOTE" or (header == "HEALTH" and len(set(text.split("/"))) > 1)):
+    elif text != "-" and (
+        header == "NOTE" or (header == "HEALTH" and len(set(text.split("/"))) > 1)
+    ):
         colour = _WARNING
     return f"{colour}{cell}{_RESET}" if colour else cell
 
 
-def status_table(status: Mapping[str, Any], *, wide: bool = False, paint: Callable[[str, str], str] | None = None) -> list[str]:
+def status_table(
+    status: Mapping[str, Any], *, wide: bool = False, paint: Callable[[str, str], str] | None = None
+) -> list[str]:
     """One line per group."""
     rows = []
     for group in status["groups"]:
@@ -65,7 +83,12 @@ def status_table(status: Mapping[str, Any], *, wide: bool = False, paint: Callab
                 group["transitions"],
             ]
         provisional = _provisional(group) if group["state"] == "MASTER" else ""
-        rows.append(["" if cell is None else cell for cell in (*row, "; ".join(filter(None, [provisional, *_notes(group)])))])
+        rows.append(
+            [
+                "" if cell is None else cell
+                for cell in (*row, "; ".join(filter(None, [provisional, *_notes(group)])))
+            ]
+        )
     if not rows:
         return ["no groups are configured"]
     return format_table(_WIDE_HEADERS if wide else _HEADERS, rows, paint=paint)
@@ -78,18 +101,27 @@ def vhid_list(users: Sequence[Mapping[str, Any]]) -> str:
 
 def vhids_of_others(status: Mapping[str, Any]) -> list[str]:
     """One line for each interface on which others advertise. Earlier releases do not report that."""
-    return [f"VHIDs that others use on {name}: {vhid_list(users)}" for name, users in status.get("vhids_in_use", {}).items()]
+    return [
+        f"VHIDs that others use on {name}: {vhid_list(users)}"
+        for name, users in status.get("vhids_in_use", {}).items()
+    ]
 
 
 def _fence_detail(fence: Mapping[str, str]) -> str:
     """What silences the member if it hangs as master."""
-    name = "nftables" if current_fence_name(fence["active"]) == "Nftables" else "lifetime of the addresses"
+    name = (
+        "nftables"
+        if current_fence_name(fence["active"]) == "Nftables"
+        else "lifetime of the addresses"
+    )
     return f"{name} ({fence['wanted']}{': ' if fence['reason'] else ''}{fence['reason']})"
 
 
 def _clients_detail(clients: Mapping[str, Any]) -> str:
     """Whether the clients that only listen would learn of a failover."""
-    count = "1 connection" if clients["connections"] == 1 else f"{clients['connections']} connections"
+    count = (
+        "1 connection" if clients["connections"] == 1 else f"{clients['connections']} connections"
+    )
     match clients["state"]:
         case "Shared":
             return f"{count}, copied by {', '.join(clients['backups'])}"
@@ -107,7 +139,10 @@ def missing_client_lists(status: Mapping[str, Any]) -> list[str]:
         clients = group.get("client_list")
         if clients and clients["state"] == "Missing" and group["master"]:
             names.setdefault(clients["reason"], []).append(group["name"])
-    return [f"No list of the clients of {', '.join(groups)}: {clean(reason)}" for reason, groups in names.items()]
+    return [
+        f"No list of the clients of {', '.join(groups)}: {clean(reason)}"
+        for reason, groups in names.items()
+    ]
 
 
 def _addresses(group: _Group, *, wide: bool) -> str:
@@ -158,7 +193,11 @@ def _notes(group: _Group) -> list[str]:
 
 def _provisional(group: _Group) -> str:
     """Empty if the master is established, or if the sidecar is of a version that does not say."""
-    return f"provisional for another {format_duration(group['provisional_s'])}" if group.get("provisional_s") else ""
+    return (
+        f"provisional for another {format_duration(group['provisional_s'])}"
+        if group.get("provisional_s")
+        else ""
+    )
 
 
 def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
@@ -168,10 +207,16 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
         ("Group", f"{group['name']} (VHID {group['vhid']})"),
         ("Node", status["node"]),
         ("Interface", f"{group['interface'] or '-'} ({group['interface_state']})"),
-        ("State", f"{group['state']} for {format_duration(group['since_s'])}, since {group['since']}"),
+        (
+            "State",
+            f"{group['state']} for {format_duration(group['since_s'])}, since {group['since']}",
+        ),
         ("Reason", describe_reason(group["reason"])),
         ("Master", _master_detail(group, status["node"])),
-        ("Priority", f"{group['priority']} (advskew {group['advskew']}), preemption {_preemption(group)}"),
+        (
+            "Priority",
+            f"{group['priority']} (advskew {group['advskew']}), preemption {_preemption(group)}",
+        ),
         ("Demotion", _demotion_detail(group["demotion"])),
         ("Mode", f"{group['mode']}, an advert every {format_interval(group['interval_s'])}"),
         ("MAC", group["virtual_mac"] or "interface"),
@@ -180,14 +225,31 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
         ("Split brains", group["split_brains"]),
         ("Conflicts", group["address_conflicts"]),
         ("Adverts", _adverts_detail(group["adverts"])),
-        ("Takeover", "none yet" if group["takeover_s"] is None else f"last one took {format_interval(group['takeover_s'])}"),
+        (
+            "Takeover",
+            "none yet"
+            if group["takeover_s"] is None
+            else f"last one took {format_interval(group['takeover_s'])}",
+        ),
     ]
     if "client_list" in group:  # A sidecar of an earlier version has none.
         facts.append(("Clients", _clients_detail(group["client_list"])))
     lines = [f"{name + ':':<14}{clean(value)}" for name, value in facts]
-    lines += _section(f"Addresses ({held} of {len(group['addresses'])} held)", ("ADDRESS", "HELD"), _address_rows(group))
-    lines += _section("Health checks", ("NAME", "PASSING", "MESSAGE"), [_check_row(check) for check in group["health_checks"]])
-    lines += _section("Peers", ("SOURCE", "ID", "ADVSKEW", "DEMOTION", "SEEN"), [_peer_row(peer) for peer in group["peers"]])
+    lines += _section(
+        f"Addresses ({held} of {len(group['addresses'])} held)",
+        ("ADDRESS", "HELD"),
+        _address_rows(group),
+    )
+    lines += _section(
+        "Health checks",
+        ("NAME", "PASSING", "MESSAGE"),
+        [_check_row(check) for check in group["health_checks"]],
+    )
+    lines += _section(
+        "Peers",
+        ("SOURCE", "ID", "ADVSKEW", "DEMOTION", "SEEN"),
+        [_peer_row(peer) for peer in group["peers"]],
+    )
     lines += [f"Side effect: {clean(sentence)}" for sentence in group.get("side_effects", ())]
     lines += [f"Warning: {clean(note)}" for note in _notes(group)]
     return lines
@@ -207,7 +269,13 @@ def _check_row(check: Mapping[str, Any]) -> tuple[str, str, str]:
 
 
 def _peer_row(peer: Mapping[str, Any]) -> tuple[object, ...]:
-    return peer["source"], peer["id"] or "", peer["advskew"], peer["demotion"], f"{format_interval(peer['seen_s_ago'])} ago"
+    return (
+        peer["source"],
+        peer["id"] or "",
+        peer["advskew"],
+        peer["demotion"],
+        f"{format_interval(peer['seen_s_ago'])} ago",
+    )
 
 
 def _master_detail(group: _Group, node: str) -> str:
@@ -217,18 +285,29 @@ def _master_detail(group: _Group, node: str) -> str:
     if master["local"]:
         name, facts = node, ["this host"]
     else:
-        name, facts = master["source"], [f"advskew {master['advskew']}", f"last advert {format_interval(master['advert_age_s'])} ago"]
+        name, facts = (
+            master["source"],
+            [
+                f"advskew {master['advskew']}",
+                f"last advert {format_interval(master['advert_age_s'])} ago",
+            ],
+        )
     if provisional := _provisional(group):
         facts.append(provisional)
     return f"{name} ({', '.join(facts)})"
 
 
 def _preemption(group: _Group) -> str:
-    return "suspended" if group.get("preemption_suspended") else "on" if group["preemption"] else "off"
+    return (
+        "suspended" if group.get("preemption_suspended") else "on" if group["preemption"] else "off"
+    )
 
 
 def _demotion_detail(demotion: Mapping[str, Any]) -> str:
-    reasons = [f"{r['name']} {'excludes' if r['amount'] is None else r['amount']}" for r in demotion["reasons"]]
+    reasons = [
+        f"{r['name']} {'excludes' if r['amount'] is None else r['amount']}"
+        for r in demotion["reasons"]
+    ]
     total = "out of the election" if demotion["excluded"] else str(demotion["total"])
     return f"{total} ({', '.join(reasons)})" if reasons else total
 
@@ -239,7 +318,11 @@ def _adverts_detail(adverts: Mapping[str, Any]) -> str:
 
 
 def _counts(counts: Mapping[str, int]) -> str:
-    return f" ({', '.join(f'{name} {count}' for name, count in sorted(counts.items()))})" if counts else ""
+    return (
+        f" ({', '.join(f'{name} {count}' for name, count in sorted(counts.items()))})"
+        if counts
+        else ""
+    )
 
 
 def change_line(change: Mapping[str, Any]) -> str:
@@ -248,9 +331,23 @@ def change_line(change: Mapping[str, Any]) -> str:
     return clean(f"{change.get('time', '')} {group}{describe_change(change)}".strip())
 
 
-def check_table(groups: Sequence[GroupConfig], interfaces: set[str], missing: Collection[str] = ()) -> list[str]:
+def check_table(
+    groups: Sequence[GroupConfig], interfaces: set[str], missing: Collection[str] = ()
+) -> list[str]:
     """What a configuration would run on a host with these interfaces. ``missing``: programs that cannot be executed there."""
-    headers = ("GROUP", "VHID", "INTERFACE", "ADDRESSES", "PRIORITY", "MODE", "INTERVAL", "MAC", "PEERS", "CHECKS", "NOTE")
+    headers = (
+        "GROUP",
+        "VHID",
+        "INTERFACE",
+        "ADDRESSES",
+        "PRIORITY",
+        "MODE",
+        "INTERVAL",
+        "MAC",
+        "PEERS",
+        "CHECKS",
+        "NOTE",
+    )
     rows = [
         (
             group.name,
@@ -272,7 +369,13 @@ def check_table(groups: Sequence[GroupConfig], interfaces: set[str], missing: Co
 
 def expected_side_effects(groups: Sequence[GroupConfig]) -> list[str]:
     """What a configuration would change on a host besides the addresses. Groups on one interface have the same effects."""
-    return [*dict.fromkeys(sentence for group in groups for sentence in side_effects(group, group.interface or "the interface"))]
+    return [
+        *dict.fromkeys(
+            sentence
+            for group in groups
+            for sentence in side_effects(group, group.interface or "the interface")
+        )
+    ]
 
 
 def _obstacles(group: GroupConfig, interfaces: set[str], missing: Collection[str]) -> Iterator[str]:

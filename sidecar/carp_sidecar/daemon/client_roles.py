@@ -26,7 +26,9 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
     is_master = engine.state.holds_addresses
     return Role(
         is_master=is_master,
-        has_addresses=runner.ownership.state is Possession.HELD if is_master else _still_has_addresses(runner, snapshot),
+        has_addresses=runner.ownership.state is Possession.HELD
+        if is_master
+        else _still_has_addresses(runner, snapshot),
         has_handed_over=engine.reason in _AFTER_HANDOVER,
         master=engine.master.source if engine.master else "",
         rank=_rank(runner),
@@ -42,7 +44,10 @@ def _still_has_addresses(runner: GroupRunner, snapshot: Links) -> bool:
     plan = runner.plan
     if plan is None or plan.device is None:
         return False
-    return any(snapshot.address(plan.device, address, 128 if ":" in address else 32) for address in plan.addresses)
+    return any(
+        snapshot.address(plan.device, address, 128 if ":" in address else 32)
+        for address in plan.addresses
+    )
 
 
 def _rank(runner: GroupRunner) -> bytes:
@@ -50,7 +55,12 @@ def _rank(runner: GroupRunner) -> bytes:
     engine = runner.engine
     is_out = engine.demotions.excluded or runner.config.advskew == _NEVER_MASTER
     level = _NEVER_MASTER if is_out else engine.demotions.fitness.level
-    return _RANK.pack(level, engine.demotions.total, runner.config.advskew, engine.strict.sender_id if engine.strict else 0)
+    return _RANK.pack(
+        level,
+        engine.demotions.total,
+        runner.config.advskew,
+        engine.strict.sender_id if engine.strict else 0,
+    )
 
 
 def missing_addresses(snapshot: Links, addresses: Collection[bytes]) -> list[bytes]:

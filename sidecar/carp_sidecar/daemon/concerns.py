@@ -28,13 +28,19 @@ class Concerns:
         self._by_mac: dict[str, list[str]] = {}
         self._by_pattern: dict[re.Pattern[str], list[str]] = {}
         self._by_address: dict[str, list[str]] = {}
-        self._in_order = sorted((address.version, int(address), group.name) for group in groups for address in group.addresses)
+        self._in_order = sorted(
+            (address.version, int(address), group.name)
+            for group in groups
+            for address in group.addresses
+        )
         for group in groups:
             self._by_mac.setdefault(group.virtual_mac_address, []).append(group.name)
             for name in _interface_names(group):
                 self._by_name.setdefault(name, []).append(group.name)
             if group.interface_pattern is not None:
-                self._by_pattern.setdefault(re.compile(group.interface_pattern), []).append(group.name)
+                self._by_pattern.setdefault(re.compile(group.interface_pattern), []).append(
+                    group.name
+                )
             for address in group.addresses:
                 self._by_address.setdefault(str(address), []).append(group.name)
 
@@ -69,6 +75,8 @@ class Concerns:
 
 
 def _interface_names(group: GroupConfig) -> set[str]:
-    checked = [check.action.interface for check in group.health_checks if isinstance(check.action, LinkUp)]
+    checked = [
+        check.action.interface for check in group.health_checks if isinstance(check.action, LinkUp)
+    ]
     routed = [route.interface for route in group.routes]
     return {name for name in (group.interface, group.advert_interface, *checked, *routed) if name}

@@ -65,18 +65,30 @@ def load(path: str, *, on_key_file: Callable[[str], None] = lambda _: None) -> S
         raise ConfigError([*exposed, *oddities, *error.problems]) from error
     if exposed:
         raise ConfigError(exposed)
-    notices = (*config.notices, *oddities, *(Problem(place, _CONVERTED) for place in converted), *_odd_passwords(config))
+    notices = (
+        *config.notices,
+        *oddities,
+        *(Problem(place, _CONVERTED) for place in converted),
+        *_odd_passwords(config),
+    )
     notices += tuple(_doubtful_beside_a_bsd(config))
     groups = tuple(_with_old_readings(group, converted.values()) for group in config.groups)
     return replace(config, groups=groups, notices=notices)
 
 
-def load_from_agent(path: str, running: Iterable[GroupConfig] = (), *, allow_exec: bool = False) -> Reading:
+def load_from_agent(
+    path: str, running: Iterable[GroupConfig] = (), *, allow_exec: bool = False
+) -> Reading:
     """The configuration that an agent wrote; see ``config_agent``. Raises ConfigError only if the file is no document at all."""
     document, exposed, _ = _open(path)
     if exposed:
         raise ConfigError(exposed)
-    return read_agent_document(document, load_key=partial(_load_key, Path(path).parent, {}), running=running, allow_exec=allow_exec)
+    return read_agent_document(
+        document,
+        load_key=partial(_load_key, Path(path).parent, {}),
+        running=running,
+        allow_exec=allow_exec,
+    )
 
 
 def _open(path: str) -> tuple[dict[str, Any], list[Problem], list[Problem]]:
@@ -86,33 +98,53 @@ def _open(path: str) -> tuple[dict[str, Any], list[Problem], list[Problem]]:
     try:
         text = to_text(data)
         _check_nesting(text)
-        oddities = [Problem(path, f"line {number} {sentence}") for number, sentence in odd_characters(text)]
+        oddities = [
+            Problem(path, f"line {number} {sentence}") for number, sentence in odd_characters(text)
+        ]
         document = _parse(text, "JSON" if path.endswith(".json") else "TOML")
     except ValueError as error:
         raise ConfigError([*oddities, Problem(path, str(error))]) from error
     exposed = []
     if mode & 0o007 and _holds_keys(document):
-        exposed.append(Problem(path, f"holds keys and can be read by everybody (mode {mode:04o}); run: chmod o= {shell_word(path)}"))
+        exposed.append(
+            Problem(
+                path,
+                f"holds keys and can be read by everybody (mode {mode:04o}); run: chmod o= {shell_word(path)}",
+            )
+        )
     return document, exposed, oddities
 
 
 def _holds_keys(document: dict[str, Any]) -> bool:
     groups = document.get("group")
-    tables = [group.get("authentication") for group in groups if isinstance(group, dict)] if isinstance(groups, list) else []
-    return any(isinstance(table, dict) and not table.keys().isdisjoint(("key", "accept_keys")) for table in tables)
+    tables = (
+        [group.get("authentication") for group in groups if isinstance(group, dict)]
+        if isinstance(groups, list)
+        else []
+    )
+    return any(
+        isinstance(table, dict) and not table.keys().isdisjoint(("key", "accept_keys"))
+        for table in tables
+    )
 
 
 def _check_nesting(text: str) -> None:
     """Raises ValueError before the parser begins. For a key such as a.a.a with 30 000 parts, it would need gigabytes."""
     syntax, strings = re.subn(_STRING_OR_COMMENT, "", text, count=_MAX_STRINGS + 1)
     if strings > _MAX_STRINGS:
-        raise ValueError(f"has more than {_MAX_STRINGS} strings and comments; check that it is the right file")
+        raise ValueError(
+            f"has more than {_MAX_STRINGS} strings and comments; check that it is the right file"
+        )
     if max(sum(map(syntax.count, marks)) for marks in ("[{.", "]}")) > _MAX_TABLES:
-        raise ValueError(f"has more than {_MAX_TABLES} tables and lists; check that it is the right file")
+        raise ValueError(
+            f"has more than {_MAX_TABLES} tables and lists; check that it is the right file"
+        )
     steps = array("b", _only(b"[{]}", syntax).translate(_DEPTH_STEPS))
     has_deep_key = b"." * (MAX_DEPTH + 1) in _only(b".=,\n", syntax)
     if has_deep_key or MAX_DEPTH + 1 in accumulate(steps):
-        raise ValueError(f"is nested more than {MAX_DEPTH} levels deep; look for brackets that are not closed")
+        raise ValueError(
+            f"is nested more than {MAX_DEPTH} levels deep; look for brackets that are not closed"
+        )
 
 
 def _only(marks: bytes, text: str) -> bytes:
@@ -134,11 +166,15 @@ def _load_key(folder: Path, converted: dict[str, bytes], path: str) -> bytes:
     """The bytes of a key file, relative to the configuration; ValueError says what to do. ``converted`` collects the originals."""
     place = str(folder / path)
     try:
-        data, mode = read_bytes(place, _MAX_KEY_BYTES, if_missing=how_to_get_a_key(shell_word(place)))
+        data, mode = read_bytes(
+            place, _MAX_KEY_BYTES, if_missing=how_to_get_a_key(shell_word(place))
+        )
     except BadFile as error:
         raise ValueError(f"{place} {error.sentence}") from error
     if mode & 0o077:
-        raise ValueError(f"{place} can be read by others (mode {mode:04o}); run: chmod 600 {shell_word(place)}")
+        raise ValueError(
+            f"{place} can be read by others (mode {mode:04o}); run: chmod 600 {shell_word(place)}"
+        )
     key = secret_bytes(data)
     if key != data:
         converted[place] = data
@@ -149,7 +185,9 @@ def _with_old_readings(group: GroupConfig, converted: Iterable[bytes]) -> GroupC
     """Also accept a password with its byte order mark. A master of version 0.1 with the same file signs with that."""
     keys = group.authentication
     for data in converted:
-        with contextlib.suppress(ValueError):  # Version 0.1 refused this file, or it is for another mode.
+        with contextlib.suppress(
+            ValueError
+        ):  # Version 0.1 refused this file, or it is for another mode.
             if read_key(secret_bytes(data), keys.mode) in (keys.key, *keys.accept):
                 keys = replace(keys, accept=(*keys.accept, read_key(data, keys.mode)))
     return replace(group, authentication=keys)
@@ -167,4 +205,7 @@ def _odd_passwords(config: SidecarConfig) -> Iterator[Problem]:
         keys = group.authentication
         if keys.mode is Mode.COMPATIBLE:
             for oddity in filter(None, map(secret_oddity, (keys.key, *keys.accept))):
-                yield Problem(f"group[{index}].authentication", f"a password has {oddity}; check that all members have the same bytes")
+                yield Problem(
+                    f"group[{index}].authentication",
+                    f"a password has {oddity}; check that all members have the same bytes",
+                )

@@ -134,12 +134,19 @@ class Daemon:
         )
         self._arp_sysctls = ArpSysctls(self._netlink.snapshot)
         self._responders = {config.probe_port: Responder(self._loop, config.probe_port)}
-        self._control = ControlSocket(config.control_socket, self, group=agent_group, ready=self._has_started)
-        self._endpoints = {address: Endpoints(address, self, self._measurements) for address in self._page_addresses()}
+        self._control = ControlSocket(
+            config.control_socket, self, group=agent_group, ready=self._has_started
+        )
+        self._endpoints = {
+            address: Endpoints(address, self, self._measurements)
+            for address in self._page_addresses()
+        }
         self._sync_groups = SyncGroups(self._loop, self._idle_queue, self._running)
         self._services = self._host_services(guardian)
         self._listened_at = self._loop.time() + LISTEN_S
-        self._changes = HostChanges(self._services, self._runners, self._open_interfaces, partial(self._report, None))
+        self._changes = HostChanges(
+            self._services, self._runners, self._open_interfaces, partial(self._report, None)
+        )
 
     def _host_services(self, guardian: GuardianLink) -> HostServices:
         """What all groups of this host share."""
@@ -169,10 +176,18 @@ class Daemon:
 
     async def start(self) -> None:
         """Sweep what a dead predecessor left, then run the groups. Raises CarpError when that cannot be."""
-        async with self._reloading:  # a client may ask for a reload as soon as the control socket is open
+        async with (
+            self._reloading
+        ):  # a client may ask for a reload as soon as the control socket is open
             await self._start()
         count = "1 group" if len(self._runners) == 1 else f"{len(self._runners)} groups"
-        log_event(_log, logging.INFO, f"carp-sidecar {__version__} runs {count}", node=self.node, config=self._path)
+        log_event(
+            _log,
+            logging.INFO,
+            f"carp-sidecar {__version__} runs {count}",
+            node=self.node,
+            config=self._path,
+        )
         self._log_notices()
 
     async def _start(self) -> None:
@@ -236,11 +251,15 @@ class Daemon:
 
     async def _close_groups(self) -> None:
         runners, departure = list(self._runners.values()), Departure(self._path)
-        candidates = [runner for runner in runners if self._fed and runner.addresses.parking.is_possible]
+        candidates = [
+            runner for runner in runners if self._fed and runner.addresses.parking.is_possible
+        ]
         if candidates and not await departure.may_be_replaced():
             candidates = []
         others = self._sync_groups.close([runner for runner in runners if runner not in candidates])
-        await asyncio.gather(others, *(self._park_or_close(runner, departure) for runner in candidates))
+        await asyncio.gather(
+            others, *(self._park_or_close(runner, departure) for runner in candidates)
+        )
 
     async def _park_or_close(self, runner: GroupRunner, departure: Departure) -> None:
         if not await runner.succession.has_able_backup():
@@ -269,15 +288,25 @@ class Daemon:
         for note in result.notes:
             log_event(_log, logging.WARNING, note)
         self._netlink.submit(result.addresses)
-        self._netlink.submit([removal for removal in self._store.routes.take_left() if removal not in spared])
+        self._netlink.submit(
+            [removal for removal in self._store.routes.take_left() if removal not in spared]
+        )
         for device in result.kept:  # An earlier release may have made it with other settings.
             apply_settings(self._netlink, device)
-        self._arp_sysctls.remember(result.parents)  # The marks of the unused devices are the only record of the host's own settings.
+        self._arp_sysctls.remember(
+            result.parents
+        )  # The marks of the unused devices are the only record of the host's own settings.
         for index in result.unused:
             self._netlink.run(partial(remove, index))
-        self._netlink.after_tasks(self._restore_arp_settings)  # An interface keeps our settings as long as it has one of those devices.
-        for index in result.up:  # Not at once, because that would delay the takeover of a group that runs again.
-            set_down_if_unused = partial(set_down, index, unless=partial(self._is_device_used, index))
+        self._netlink.after_tasks(
+            self._restore_arp_settings
+        )  # An interface keeps our settings as long as it has one of those devices.
+        for index in (
+            result.up
+        ):  # Not at once, because that would delay the takeover of a group that runs again.
+            set_down_if_unused = partial(
+                set_down, index, unless=partial(self._is_device_used, index)
+            )
             self._loop.call_later(_PLACED_S, self._netlink.run, set_down_if_unused)
 
     def _restore_arp_settings(self) -> None:
@@ -293,7 +322,10 @@ class Daemon:
         now = self._loop.time()
         self._lateness_s = now - self._renew_at
         self._measurements.observe_lateness(self._lateness_s)
-        self._netlink.submit([request for runner in self._runners.values() for request in runner.renewals(now)], expires=now + _RENEW_S)
+        self._netlink.submit(
+            [request for runner in self._runners.values() for request in runner.renewals(now)],
+            expires=now + _RENEW_S,
+        )
         self._sync_groups.update()
         for runner in self._runners.values():
             self._idle_queue.call(runner.tick)
@@ -320,7 +352,9 @@ class Daemon:
     def _add(self, group: GroupConfig, unchecked: Standing = Standing.FAILING) -> None:
         kept = self._store.state.demotions
         demotions = {_MANUAL: kept[group.name]} if group.name in kept else {}
-        runner = self._runners[group.name] = GroupRunner(group, self._store.state.identity, self._services, demotions)
+        runner = self._runners[group.name] = GroupRunner(
+            group, self._store.state.identity, self._services, demotions
+        )
         runner.use_generation(self._config.generation)
         self._idle_queue.call(partial(self._start_group, runner, unchecked))
 
@@ -331,7 +365,11 @@ class Daemon:
 
     async def _restart(self, groups: Sequence[GroupConfig]) -> None:
         """Close them all before the first one starts again, because they may exchange their VHIDs."""
-        resigned = {group.name for group in groups if _RESIGNED in dict(self._runners[group.name].engine.demotions.items())}
+        resigned = {
+            group.name
+            for group in groups
+            if _RESIGNED in dict(self._runners[group.name].engine.demotions.items())
+        }
         await self._sync_groups.close([self._runners[group.name] for group in groups])
         async for group in self._idle_queue.in_steps(groups):
             self._has_removed = True
@@ -350,19 +388,28 @@ class Daemon:
 
     def _grows(self, group: GroupConfig) -> bool:
         """Whether the group gets more addresses. Then it comes first, so that an address that changes its group stays."""
-        return group.name in self._runners and bool({*group.addresses} - {*self._runners[group.name].config.addresses})
+        return group.name in self._runners and bool(
+            {*group.addresses} - {*self._runners[group.name].config.addresses}
+        )
 
     def _running(self) -> Collection[GroupRunner]:
         return self._runners.values()
 
     def _is_used(self, removal: bytes) -> bool:
-        return any(runner.plan and removal in runner.plan.drop and runner.ownership.is_using_addresses for runner in self._runners.values())
+        return any(
+            runner.plan and removal in runner.plan.drop and runner.ownership.is_using_addresses
+            for runner in self._runners.values()
+        )
 
     def _open_interface(self, link: Link) -> Interface:
         if link.index not in self._open_interfaces:
             check_room(link.name, len(self._open_interfaces))
             self._open_interfaces[link.index] = Interface(
-                self._loop, link, self._responders[self._config.probe_port], self._changes.own_addresses, self._changes.interface_gone
+                self._loop,
+                link,
+                self._responders[self._config.probe_port],
+                self._changes.own_addresses,
+                self._changes.interface_gone,
             )
         return self._open_interfaces[link.index]
 
@@ -380,13 +427,19 @@ class Daemon:
         log_change(_log, dated)
         if group:
             self._hooks.on_event(group, dated)
-            self._clients.review(group.name, change["source"] if change["event"] == "master" else "")
+            self._clients.review(
+                group.name, change["source"] if change["event"] == "master" else ""
+            )
         for watcher in list(self._watchers):
             watcher(dated)
 
     def _identity_changed(self, epoch: int, *, twin: bool) -> None:
         if twin:
-            log_event(_log, logging.WARNING, "another member uses the identity of this one (a cloned machine?); a new one was made")
+            log_event(
+                _log,
+                logging.WARNING,
+                "another member uses the identity of this one (a cloned machine?); a new one was made",
+            )
         self._store.learn_identity(epoch, twin=twin)
 
     # ---- what the control socket and the endpoints ask for ----------------------------------------------------
@@ -396,9 +449,14 @@ class Daemon:
 
     def status(self, names: Collection[str] | None = None) -> dict[str, Any]:
         now = self._loop.time()
-        runners = self._runners.values() if names is None else [self._runners[name] for name in names if name in self._runners]
+        runners = (
+            self._runners.values()
+            if names is None
+            else [self._runners[name] for name in names if name in self._runners]
+        )
         groups = [
-            group_status(runner, self._netlink.snapshot, now, self._problems) | {"client_list": self._clients.status(runner.config)}
+            group_status(runner, self._netlink.snapshot, now, self._problems)
+            | {"client_list": self._clients.status(runner.config)}
             for runner in runners
         ]
         if names:
@@ -416,12 +474,18 @@ class Daemon:
                 "refused": self._refused,
                 "notices": [str(notice) for notice in self._config.notices],
             },
-            "fence": {"table": self._fence.table, "problem": self._fence.problem, "rebuilt": self._fence.rebuilt},
+            "fence": {
+                "table": self._fence.table,
+                "problem": self._fence.problem,
+                "rebuilt": self._fence.rebuilt,
+            },
             "loop_lateness_s": round(self._lateness_s, 6),
             "memory_blocks": sys.getallocatedblocks(),
             "unreadable_kernel_messages": self._netlink.unreadable,
             "interfaces": self._changes.interfaces(),
-            "vhids_in_use": vhids_in_use(self._open_interfaces.values(), self._netlink.snapshot, now),
+            "vhids_in_use": vhids_in_use(
+                self._open_interfaces.values(), self._netlink.snapshot, now
+            ),
             "host_ports": self._host_ports.status(),
             "listening_s": round(max(0.0, self._listened_at - now), 3),
             "groups": groups,
@@ -450,7 +514,9 @@ class Daemon:
         async with self._reloading:
             self._next_reload = None
             try:
-                reading = await self._loop.run_in_executor(self._reader, in_slices, self._loop, self._read)
+                reading = await self._loop.run_in_executor(
+                    self._reader, in_slices, self._loop, self._read
+                )
             except ConfigError as error:
                 refusal = self._problems = [str(problem) for problem in error.problems]
             else:
@@ -459,8 +525,16 @@ class Daemon:
                     await self._apply(reading.config)
                     self._log_notices()
                     self._loaded, self._generation = iso_time(), reading.config.generation
-                    self._problems, self._refused = [str(problem) for problem in reading.problems], reading.refused
-            change = {"event": "config", "generation": self._config.generation, "runs": not refusal, "problems": self._problems}
+                    self._problems, self._refused = (
+                        [str(problem) for problem in reading.problems],
+                        reading.refused,
+                    )
+            change = {
+                "event": "config",
+                "generation": self._config.generation,
+                "runs": not refusal,
+                "problems": self._problems,
+            }
             self._report(None, change)
             return refusal
 
@@ -473,11 +547,16 @@ class Daemon:
     def _cannot_change(self, config: SidecarConfig) -> list[str]:
         fixed = ("state_dir", "control_socket")
         changed = [name for name in fixed if getattr(config, name) != getattr(self._config, name)]
-        return [f"{name}: cannot change while the sidecar runs; restart it for that, or put the old value back" for name in changed]
+        return [
+            f"{name}: cannot change while the sidecar runs; restart it for that, or put the old value back"
+            for name in changed
+        ]
 
     async def _apply(self, config: SidecarConfig) -> None:
         """Change what differs from ``config``. There may be hundreds of groups, so this works in steps and lets adverts pass."""
-        concerns = await self._loop.run_in_executor(self._reader, in_slices, self._loop, Concerns, config.groups)
+        concerns = await self._loop.run_in_executor(
+            self._reader, in_slices, self._loop, Concerns, config.groups
+        )
         self._changes.configure(concerns)
         old = self._config
         self._config = config
@@ -491,7 +570,11 @@ class Daemon:
         await self._remove([name for name in self._runners if name not in wanted])
         in_steps = self._idle_queue.in_steps
         running = [group for group in config.groups if group.name in self._runners]
-        restarts = [group async for group in in_steps(running) if self._runners[group.name].needs_restart(group)]
+        restarts = [
+            group
+            async for group in in_steps(running)
+            if self._runners[group.name].needs_restart(group)
+        ]
         if restarts or wanted.keys() - self._runners.keys():
             # Groups that start again begin a new epoch. In the old one their packets would look like copies of earlier ones.
             self._store.state.begin_epoch()
@@ -510,14 +593,18 @@ class Daemon:
     def _move_responder(self, old_port: int, new_port: int) -> None:
         """The old port answers a little longer, because other members may get the new configuration later."""
         self._responders[old_port].retire()
-        if retired := self._responders.pop(new_port, None):  # The port was ours before, and may still be open.
+        if retired := self._responders.pop(
+            new_port, None
+        ):  # The port was ours before, and may still be open.
             retired.close()
         responder = Responder(self._loop, new_port)
         self._responders[new_port] = responder
         for interface in self._open_interfaces.values():
             interface.use_responder(responder)
 
-    async def _add_and_reconfigure(self, config: SidecarConfig, running: Sequence[GroupConfig]) -> None:
+    async def _add_and_reconfigure(
+        self, config: SidecarConfig, running: Sequence[GroupConfig]
+    ) -> None:
         """``running``: those groups of ``config`` that ran before it."""
         in_steps = self._idle_queue.in_steps
         running_sync_groups = {runner.config.sync_group for runner in self._runners.values()} - {""}
@@ -527,7 +614,11 @@ class Daemon:
         async for group in in_steps(growing_first):
             if group.name not in self._runners:
                 # Before its checks have a result, a new group must not take the others of its sync group away from here.
-                unchecked = Standing.UNKNOWN if group.sync_group in running_sync_groups else Standing.FAILING
+                unchecked = (
+                    Standing.UNKNOWN
+                    if group.sync_group in running_sync_groups
+                    else Standing.FAILING
+                )
                 self._add(group, unchecked)
             elif group != (before := self._runners[group.name].placement.given):
                 self._runners[group.name].reconfigure(group)
@@ -537,7 +628,11 @@ class Daemon:
 
     def _page_addresses(self) -> list[str]:
         """A host that began with the old default port serves that too, until its configuration names an address."""
-        if self._store.state.old_metrics_port and "metrics_address" not in self._config.written and not self._fed:
+        if (
+            self._store.state.old_metrics_port
+            and "metrics_address" not in self._config.written
+            and not self._fed
+        ):
             return [self._config.metrics_address, FIRST_METRICS_ADDRESS]
         return [self._config.metrics_address]
 
@@ -550,14 +645,22 @@ class Daemon:
                 self._endpoints[address] = Endpoints(address, self, self._measurements)
             self._endpoints[address].start()
 
-    async def handover(self, group: str | None, to: str | None, *, force: bool = False) -> str | None:
+    async def handover(
+        self, group: str | None, to: str | None, *, force: bool = False
+    ) -> str | None:
         """Begin to hand over one group, or all (None). Returns why not, a sentence. ``to``: the address or id of the successor."""
         if to:  # Backups are silent, so a master may not know that member until it has asked.
-            await asyncio.gather(*(self._sync_groups.find_member(runner, to) for runner in self._chosen(group)))
+            await asyncio.gather(
+                *(self._sync_groups.find_member(runner, to) for runner in self._chosen(group))
+            )
         runners = self._chosen(group)  # A reload may have changed the groups meanwhile.
         masters = [runner for runner in runners if runner.engine.state is State.MASTER]
         if not masters:
-            name = f"group {group} is {runners[0].engine.state.value}" if group and runners else "no group is MASTER"
+            name = (
+                f"group {group} is {runners[0].engine.state.value}"
+                if group and runners
+                else "no group is MASTER"
+            )
             return f"{name} on {self.node}: only the master can hand over; ask there"
 
         # No group moves unless all of them know the named member. The id 0 stands for the best backup.
@@ -570,14 +673,24 @@ class Daemon:
                 known = ", ".join(runner.succession.peer_sources()) or "none yet"
                 return f"group {runner.config.name} knows no member {to}; it knows {known}"
             moves.append((runner, successor_id))
-        refusals = await asyncio.gather(*(self._sync_groups.hand_over(runner, successor_id, force=force) for runner, successor_id in moves))
+        refusals = await asyncio.gather(
+            *(
+                self._sync_groups.hand_over(runner, successor_id, force=force)
+                for runner, successor_id in moves
+            )
+        )
         return "; ".join(filter(None, refusals)) or None
 
     async def demote(self, group: str | None, amount: int | None) -> str | None:
         chosen, more = self._chosen(group), UNABLE if amount is None else amount
         wanted = [(runner, _demotion_with(runner, amount)) for runner in chosen]
-        wanted += [(runner, min(254, runner.engine.demotions.total + more)) for runner in self._sync_groups.tied_to(chosen)]
-        results = await asyncio.gather(*(runner.succession.prepare(demotion=demotion) for runner, demotion in wanted))
+        wanted += [
+            (runner, min(254, runner.engine.demotions.total + more))
+            for runner in self._sync_groups.tied_to(chosen)
+        ]
+        results = await asyncio.gather(
+            *(runner.succession.prepare(demotion=demotion) for runner, demotion in wanted)
+        )
         if problems := [successor.problem for successor in results if successor.problem]:
             return f"not demoted, because {'; '.join(problems)}; `carp-sidecar resign` does not wait for another host"
         for runner in self._chosen(group):
@@ -591,7 +704,9 @@ class Daemon:
             runner.engine.restraint.lift()
             runner.demote(_MANUAL, 0)
             runner.demote(_RESIGNED, 0)
-            runner.breaker.call(runner.placement.check_sysctls)  # The user may have just repaired one, and the kernel reports none.
+            runner.breaker.call(
+                runner.placement.check_sysctls
+            )  # The user may have just repaired one, and the kernel reports none.
         return await self._store.keep()
 
     def resign(self, group: str | None) -> str | None:
@@ -611,4 +726,8 @@ def _demotion_with(runner: GroupRunner, amount: int | None) -> int | None:
     """The demotion of the group after ``demote`` with this amount. None: out of the election."""
     if amount is None:
         return None
-    return min(254, amount + sum(other or 0 for name, other in runner.engine.demotions.items() if name != _MANUAL))
+    return min(
+        254,
+        amount
+        + sum(other or 0 for name, other in runner.engine.demotions.items() if name != _MANUAL),
+    )

@@ -32,7 +32,12 @@ _CALLED_OFF_S = 2.0
 class HookCalls:
     """Turns the events of all groups of a sidecar into calls of their programs."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, runners: Mapping[str, GroupRunner], guardian: GuardianLink) -> None:
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        runners: Mapping[str, GroupRunner],
+        guardian: GuardianLink,
+    ) -> None:
         self._loop = loop
         self._runners = runners
         self._guardian = guardian
@@ -48,7 +53,13 @@ class HookCalls:
         if event["event"] == "transition":
             self._programs.fire(group.hook, event)
         elif event["event"] == "prepare":
-            call = {**event, "from": "BACKUP", "to": "MASTER", "reason": "prepare", "master": event["source"]}
+            call = {
+                **event,
+                "from": "BACKUP",
+                "to": "MASTER",
+                "reason": "prepare",
+                "master": event["source"],
+            }
             self._programs.fire(group.prepare, call, partial(self._prepared, group.name))
         elif event.get("won"):
             self._repeat_after_rival(group.name, event["event"], self._loop.time() + _REPEAT_S)
@@ -61,8 +72,22 @@ class HookCalls:
         runner = self._runners.get(name)
         if runner and runner.engine.state is state:
             master = runner.engine.master and runner.engine.master.source
-            place = {"group": name, "vhid": runner.config.vhid, "interface": runner.link.name if runner.link else None, "master": master}
-            self._programs.fire(runner.config.hook, {**place, "from": state.value, "to": state.value, "reason": reason, "time": iso_time()})
+            place = {
+                "group": name,
+                "vhid": runner.config.vhid,
+                "interface": runner.link.name if runner.link else None,
+                "master": master,
+            }
+            self._programs.fire(
+                runner.config.hook,
+                {
+                    **place,
+                    "from": state.value,
+                    "to": state.value,
+                    "reason": reason,
+                    "time": iso_time(),
+                },
+            )
 
     async def wait_briefly(self) -> None:
         """Give quick programs the time to end while the sidecar still answers requests."""
@@ -84,7 +109,9 @@ class HookCalls:
         """Plan the call that follows another master. A later report replaces an earlier one."""
         if timer := self._rival_timers.get(name):
             timer.cancel()
-        self._rival_timers[name] = self._loop.call_at(at, self._repeat_if_rival_left, name, reason, at)
+        self._rival_timers[name] = self._loop.call_at(
+            at, self._repeat_if_rival_left, name, reason, at
+        )
 
     def _repeat_if_rival_left(self, name: str, reason: str, due: float) -> None:
         """A rival that does not receive our adverts stays master. Its hook runs when it has left."""
@@ -111,5 +138,9 @@ class HookCalls:
         """``prepare`` has ended. If the handover is called off, the hook can undo what it did."""
         if runner := self._runners.get(name):
             runner.engine.prepared(ready=ready)
-            others_s = PREPARE_LIMIT_S if runner.config.sync_group else 0.0  # The master waits for the other groups, too.
-            self._loop.call_later(_CALLED_OFF_S + others_s, self.repeat, name, "called-off", State.BACKUP)
+            others_s = (
+                PREPARE_LIMIT_S if runner.config.sync_group else 0.0
+            )  # The master waits for the other groups, too.
+            self._loop.call_later(
+                _CALLED_OFF_S + others_s, self.repeat, name, "called-off", State.BACKUP
+            )

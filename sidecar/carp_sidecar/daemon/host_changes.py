@@ -19,7 +19,11 @@ from carp_sidecar.kernel.requests import encode_device_sysctls
 
 _INTERFACES_S = 1.0
 """The interfaces are reported at most this often, however often they change."""
-_LINK_STATES = {ChangeKind.LINK_UP: "up", ChangeKind.LINK_DOWN: "down", ChangeKind.LINK_GONE: "missing"}
+_LINK_STATES = {
+    ChangeKind.LINK_UP: "up",
+    ChangeKind.LINK_DOWN: "down",
+    ChangeKind.LINK_GONE: "missing",
+}
 
 
 class HostChanges:
@@ -44,7 +48,11 @@ class HostChanges:
 
     def start(self, *, listens_everywhere: bool = False) -> None:
         """The kernel has listed its links. ``listens_everywhere``: also on interfaces without groups."""
-        self._shown = {link.index: entry for link in self._links if (entry := interface_status(self._links, link))}
+        self._shown = {
+            link.index: entry
+            for link in self._links
+            if (entry := interface_status(self._links, link))
+        }
         self._reported = self.interfaces()
         self._services.netlink.on_change = self._on_change
         self._listens_everywhere = listens_everywhere
@@ -68,8 +76,14 @@ class HostChanges:
     def own_addresses(self) -> frozenset[str]:
         """Those of this host. Without the virtual ones, because another master may send from them."""
         if self._own_addresses is None:
-            here = (own.address for link in self._links for own in self._links.host_addresses(link.index))
-            self._own_addresses = frozenset(address for address in here if not self._concerns.with_address(address))
+            here = (
+                own.address
+                for link in self._links
+                for own in self._links.host_addresses(link.index)
+            )
+            self._own_addresses = frozenset(
+                address for address in here if not self._concerns.with_address(address)
+            )
         return self._own_addresses
 
     def interface_gone(self, index: int) -> None:
@@ -84,16 +98,24 @@ class HostChanges:
                 # udev applies the sysctl.d files of the distribution to each new device. In Fedora they make rp_filter strict.
                 self._services.netlink.submit([encode_device_sysctls(change.index, SYSCTLS)])
             return
-        if change.address and change.address.is_single:  # It may be a virtual address, even if another program has added it.
-            self._virtual_address_changed(change.address, gone=change.kind is ChangeKind.ADDRESS_REMOVED)
-        if change.address and change.address.ours:  # What sidecars add and remove is no change of the host.
+        if (
+            change.address and change.address.is_single
+        ):  # It may be a virtual address, even if another program has added it.
+            self._virtual_address_changed(
+                change.address, gone=change.kind is ChangeKind.ADDRESS_REMOVED
+            )
+        if (
+            change.address and change.address.ours
+        ):  # What sidecars add and remove is no change of the host.
             return
 
         self._show(change.index)
         concerned = self._named(self._concerns.of(change, self._links))
         if change.address:
             self._own_addresses = None  # They are collected again at their next use.
-        elif change.link and is_ours(change.link):  # Each takeover sets such a device up, so its group judges whether that needs more.
+        elif change.link and is_ours(
+            change.link
+        ):  # Each takeover sets such a device up, so its group judges whether that needs more.
             for runner in concerned:
                 runner.device_changed(change.index, self._links.get(change.index))
             return
@@ -117,14 +139,22 @@ class HostChanges:
         services, link = self._services, self._links.get(change.index)
         services.netlink.submit(services.arp_sysctls.changed(change.index, link))
         self._listeners.link_changed(change.index, link)
-        if change.kind is ChangeKind.LINK_NEW:  # It may be back before its groups have had their turn to notice that it was away.
+        if (
+            change.kind is ChangeKind.LINK_NEW
+        ):  # It may be back before its groups have had their turn to notice that it was away.
             self.interface_gone(change.index)
         if link and change.index in self._open_interfaces:
             self._open_interfaces[change.index].use_mac(link.mac)
         if change.link and (state := _LINK_STATES.get(change.kind)):
             for runner in self._running_on(change.index):
                 config = runner.config
-                event = {"event": "link", "group": config.name, "vhid": config.vhid, "interface": change.link.name, "state": state}
+                event = {
+                    "event": "link",
+                    "group": config.name,
+                    "vhid": config.vhid,
+                    "interface": change.link.name,
+                    "state": state,
+                }
                 services.idle_queue.call(partial(services.report, config, event))
 
     def _named(self, names: Iterable[str]) -> list[GroupRunner]:
@@ -140,7 +170,9 @@ class HostChanges:
         if link and (entry := interface_status(self._links, link)):
             self._shown[index] = entry
         if self._shown.get(index) != before and not self._report_due:
-            self._report_due = self._services.loop.call_later(_INTERFACES_S, self._report_interfaces)
+            self._report_due = self._services.loop.call_later(
+                _INTERFACES_S, self._report_interfaces
+            )
 
     def _report_interfaces(self) -> None:
         self._report_due = None

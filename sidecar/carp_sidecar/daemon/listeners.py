@@ -24,11 +24,15 @@ class Listeners:
     def keep(self, names: Sequence[str]) -> None:
         """Listen on those of these interfaces that have a carrier, and on no others."""
         links = map(self._services.netlink.snapshot.named, names[:_MOST_INTERFACES])
-        wanted = {link.index: link for link in links if link and link.running and not link.is_tunnel}
+        wanted = {
+            link.index: link for link in links if link and link.running and not link.is_tunnel
+        }
         for index in self._kept.keys() - wanted.keys():
             self._release(index)
         for index in wanted.keys() - self._kept.keys():
-            with contextlib.suppress(CannotListen):  # A group that needs the interface reports the cause.
+            with contextlib.suppress(
+                CannotListen
+            ):  # A group that needs the interface reports the cause.
                 interface = self._services.open_interface(wanted[index])
                 interface.is_kept = True
                 interface.vhid_users.carrier_changed(True, self._services.loop.time())

@@ -39,14 +39,24 @@ _CONFIG_FOLDER_MODE = 0o2770
 """The agent replaces the configuration in this folder, and its files belong to the common group."""
 
 
-def run(path: str, agent_group: int | None = None, guardian: Connection | None = None, *, allow_exec: bool = False) -> int:
+def run(
+    path: str,
+    agent_group: int | None = None,
+    guardian: Connection | None = None,
+    *,
+    allow_exec: bool = False,
+) -> int:
     """Run the sidecar until SIGTERM or SIGINT. Returns the exit code: 2 for a configuration that cannot run.
 
     With ``agent_group`` an agent of that group writes the configuration: until one can run, none does. With ``allow_exec`` its health
     checks may run programs.
     """
     try:
-        config, problems = (load(path), []) if agent_group is None else _fed_config(path, agent_group, allow_exec=allow_exec)
+        config, problems = (
+            (load(path), [])
+            if agent_group is None
+            else _fed_config(path, agent_group, allow_exec=allow_exec)
+        )
         state_dir = StateDir(config.state_dir)
     except ConfigError as error:
         for problem in error.problems:
@@ -59,10 +69,22 @@ def run(path: str, agent_group: int | None = None, guardian: Connection | None =
     logs.configure(config.log_format, config.log_level)
     threading.excepthook = _end_with_thread
     if problems:
-        log_event(_log, logging.WARNING, f"the sidecar cannot use all of {path} until the agent writes it again: {'; '.join(problems)}")
+        log_event(
+            _log,
+            logging.WARNING,
+            f"the sidecar cannot use all of {path} until the agent writes it again: {'; '.join(problems)}",
+        )
 
     def make_daemon(link: GuardianLink) -> Daemon:
-        return Daemon(path, config, state_dir, link, problems=problems, agent_group=agent_group, allow_exec=allow_exec)
+        return Daemon(
+            path,
+            config,
+            state_dir,
+            link,
+            problems=problems,
+            agent_group=agent_group,
+            allow_exec=allow_exec,
+        )
 
     return _end(asyncio.Runner(loop_factory=new_loop).run(_main(make_daemon, guardian)))
 
@@ -77,11 +99,17 @@ def _end_with_thread(failed: threading.ExceptHookArgs) -> None:
     """Without one of its threads the sidecar cannot do its work. It ends, and the guardian cleans up and starts it again."""
     name, error = failed.thread.name if failed.thread else "unknown", failed.exc_value
     exc_info = (failed.exc_type, error, failed.exc_traceback) if error else None
-    _log.error("the thread %s failed, so the sidecar ends and starts again; please report it", name, exc_info=exc_info)
+    _log.error(
+        "the thread %s failed, so the sidecar ends and starts again; please report it",
+        name,
+        exc_info=exc_info,
+    )
     _end(os.EX_SOFTWARE)
 
 
-def _fed_config(path: str, agent_group: int, *, allow_exec: bool) -> tuple[SidecarConfig, list[str]]:
+def _fed_config(
+    path: str, agent_group: int, *, allow_exec: bool
+) -> tuple[SidecarConfig, list[str]]:
     """The configuration that an agent has written, and its problems. Without a readable file, no group runs until the agent writes it."""
     share_folder(Path(path).parent, agent_group, _CONFIG_FOLDER_MODE)
     try:
@@ -120,11 +148,17 @@ async def _main(make_daemon: Callable[[GuardianLink], Daemon], guardian: Connect
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, ended.set)
     loop.add_signal_handler(signal.SIGHUP, daemon.reload)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})  # the guardian's fork blocked it until there was a handler
+    signal.pthread_sigmask(
+        signal.SIG_UNBLOCK, {signal.SIGHUP}
+    )  # the guardian's fork blocked it until there was a handler
 
     def orphaned() -> None:
         link.forget_guardian()
-        log_event(_log, logging.ERROR, "the guardian was killed: handing over and ending, because no process would clean up after this one")
+        log_event(
+            _log,
+            logging.ERROR,
+            "the guardian was killed: handing over and ending, because no process would clean up after this one",
+        )
         ended.set()
 
     link.start(orphaned)

@@ -1,6 +1,13 @@
 """The status document: the state of each group, and the interfaces of the host."""
 
-__all__ = ["fence_status", "group_status", "interface_status", "interfaces", "sorted_interfaces", "vhids_in_use"]
+__all__ = [
+    "fence_status",
+    "group_status",
+    "interface_status",
+    "interfaces",
+    "sorted_interfaces",
+    "vhids_in_use",
+]
 
 import time
 from collections.abc import Iterable, Sequence
@@ -27,7 +34,9 @@ _RIVAL_INTERVALS = 4
 
 def interfaces(snapshot: Links) -> list[dict[str, Any]]:
     """The interfaces on which a group could run."""
-    return sorted_interfaces(entry for link in snapshot if (entry := interface_status(snapshot, link)))
+    return sorted_interfaces(
+        entry for link in snapshot if (entry := interface_status(snapshot, link))
+    )
 
 
 def sorted_interfaces(entries: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -37,7 +46,11 @@ def sorted_interfaces(entries: Iterable[dict[str, Any]]) -> list[dict[str, Any]]
 
 def interface_status(snapshot: Links, link: Link) -> dict[str, Any] | None:
     """None if no group could run on it."""
-    reachable = sorted(str(subnet) for subnet in own_subnets(snapshot, link) if not (subnet.is_loopback or subnet.is_link_local))
+    reachable = sorted(
+        str(subnet)
+        for subnet in own_subnets(snapshot, link)
+        if not (subnet.is_loopback or subnet.is_link_local)
+    )
     if not (reachable or _leads_to_a_network(link)):
         return None
     return {"name": link.name, "state": "up" if link.running else "down", "addresses": reachable}
@@ -47,18 +60,30 @@ def _leads_to_a_network(link: Link) -> bool:
     """Whether it is a card or a VLAN of the host. The devices of pods are not, and they come and go too often to report them."""
     if link.kind == "veth":  # A host in a container has these in place of cards.
         return link.name.startswith(("eth", "net")) and link.port_of is None
-    is_device = link.kind == "macvlan" and link.name.startswith(DEVICE_PREFIX)  # A new one has no mark yet.
-    is_card = link.kind in ("", "vlan", "bond", "team") or (link.up and link.kind in ("bridge", "openvswitch", "macvlan"))
+    is_device = link.kind == "macvlan" and link.name.startswith(
+        DEVICE_PREFIX
+    )  # A new one has no mark yet.
+    is_card = link.kind in ("", "vlan", "bond", "team") or (
+        link.up and link.kind in ("bridge", "openvswitch", "macvlan")
+    )
     return is_card and link.name != "lo" and link.port_of is None and not is_device
 
 
-def vhids_in_use(opened: Iterable[Interface], snapshot: Links, now: float) -> dict[str, list[dict[str, Any]]]:
+def vhids_in_use(
+    opened: Iterable[Interface], snapshot: Links, now: float
+) -> dict[str, list[dict[str, Any]]]:
     """By interface, the numbers that others advertise."""
-    found = ((snapshot.get(interface.index), interface.vhid_users.in_use(now)) for interface in opened)
-    return {link.name: [user.to_json() for user in users] for link, users in found if link and users}
+    found = (
+        (snapshot.get(interface.index), interface.vhid_users.in_use(now)) for interface in opened
+    )
+    return {
+        link.name: [user.to_json() for user in users] for link, users in found if link and users
+    }
 
 
-def group_status(runner: GroupRunner, snapshot: Links, now: float, problems: Sequence[str] = ()) -> dict[str, Any]:
+def group_status(
+    runner: GroupRunner, snapshot: Links, now: float, problems: Sequence[str] = ()
+) -> dict[str, Any]:
     """One entry of ``groups``. The kernel says which addresses are held. ``problems`` of the configuration are warnings of their groups."""
     config = runner.config
     engine = runner.engine
@@ -94,9 +119,14 @@ def group_status(runner: GroupRunner, snapshot: Links, now: float, problems: Seq
         "demotion": {
             "total": engine.demotions.total,
             "excluded": engine.demotions.excluded,
-            "reasons": [{"name": name, "amount": amount} for name, amount in engine.demotions.items()],
+            "reasons": [
+                {"name": name, "amount": amount} for name, amount in engine.demotions.items()
+            ],
         },
-        "addresses": [{"address": address, "held": address in really_held} for address in map(str, config.addresses)],
+        "addresses": [
+            {"address": address, "held": address in really_held}
+            for address in map(str, config.addresses)
+        ],
         "master": _master(runner, now),
         "peers": _peers(runner, now),
         "transitions": seen.transitions.total(),
@@ -151,7 +181,11 @@ def fence_status(config: GroupConfig, fence_problem: str) -> dict[str, str]:
         reason = "as configured"
     elif not config.may_be_fenced:
         reason = f"an advertisement interval below {SHORTEST_FENCED_S * 1000:g} ms is too short for the kernel's clock"
-    return {"wanted": config.fence.value, "active": "Lifetime" if reason else "Nftables", "reason": reason}
+    return {
+        "wanted": config.fence.value,
+        "active": "Lifetime" if reason else "Nftables",
+        "reason": reason,
+    }
 
 
 def _master(runner: GroupRunner, now: float) -> dict[str, Any] | None:
@@ -164,12 +198,28 @@ def _master(runner: GroupRunner, now: float) -> dict[str, Any] | None:
         return None
     rank = engine.master.rank
     age_s = round(now - engine.master.seen_at, 3)
-    return _seen(engine.master.source, rank.sender_id or None, rank.advskew, rank.demotion, age_s, local=False)
+    return _seen(
+        engine.master.source,
+        rank.sender_id or None,
+        rank.advskew,
+        rank.demotion,
+        age_s,
+        local=False,
+    )
 
 
-def _seen(source: str, sender_id: int | None, advskew: int, demotion: int, age_s: float, *, local: bool) -> dict[str, Any]:
+def _seen(
+    source: str, sender_id: int | None, advskew: int, demotion: int, age_s: float, *, local: bool
+) -> dict[str, Any]:
     shown = None if sender_id is None else f"{sender_id:016x}"
-    return {"source": source, "id": shown, "advskew": advskew, "demotion": demotion, "advert_age_s": age_s, "local": local}
+    return {
+        "source": source,
+        "id": shown,
+        "advskew": advskew,
+        "demotion": demotion,
+        "advert_age_s": age_s,
+        "local": local,
+    }
 
 
 def _peers(runner: GroupRunner, now: float) -> list[dict[str, Any]]:
@@ -191,12 +241,19 @@ def _peers(runner: GroupRunner, now: float) -> list[dict[str, Any]]:
 def _masters_seen(runner: GroupRunner, now: float) -> int:
     engine = runner.engine
     fresh_s = _RIVAL_INTERVALS * runner.config.advertisement_interval_s
-    others: list[MasterSeen | None] = [engine.master, engine.rival if engine.state is State.MASTER else None]
-    return engine.state.holds_addresses + sum(1 for seen in others if seen and now - seen.seen_at < fresh_s)
+    others: list[MasterSeen | None] = [
+        engine.master,
+        engine.rival if engine.state is State.MASTER else None,
+    ]
+    return engine.state.holds_addresses + sum(
+        1 for seen in others if seen and now - seen.seen_at < fresh_s
+    )
 
 
 def _recent(seen: Sighting | None, now: float) -> dict[str, str] | None:
-    return {"host": seen.host, "since": iso_time(seen.since)} if seen and seen.is_recent(now) else None
+    return (
+        {"host": seen.host, "since": iso_time(seen.since)} if seen and seen.is_recent(now) else None
+    )
 
 
 def _warnings(runner: GroupRunner, really_held: frozenset[str], now: float) -> list[str]:
@@ -208,22 +265,38 @@ def _warnings(runner: GroupRunner, really_held: frozenset[str], now: float) -> l
     if engine.state is State.MASTER and len(really_held) < len(runner.config.addresses):
         missing = sorted({str(address) for address in runner.config.addresses} - really_held)
         warnings.append(f"master, but the kernel does not hold {', '.join(missing)}")
-    auto_has_fallen_back = placement.given.mac_address is MacAddress.AUTO and placement.mac_choice.obstacle
-    if auto_has_fallen_back and runner.link and not runner.link.is_tunnel:  # A tunnel never has a virtual MAC, so that is no news.
-        warnings.append(f"answers from the MAC of the interface, because {placement.mac_choice.obstacle}")
+    auto_has_fallen_back = (
+        placement.given.mac_address is MacAddress.AUTO and placement.mac_choice.obstacle
+    )
+    if (
+        auto_has_fallen_back and runner.link and not runner.link.is_tunnel
+    ):  # A tunnel never has a virtual MAC, so that is no news.
+        warnings.append(
+            f"answers from the MAC of the interface, because {placement.mac_choice.obstacle}"
+        )
     if runner.config.advskew == 255:
         warnings.append("priority 0: this member never becomes master")
     if runner.config.fence is Fence.REQUIRED and runner.fence_problem:
-        warnings.append(f"this member never becomes master: its fence is Required, and {runner.fence_problem}")
-    if runner.config.network and runner.fence_problem:  # The tables of the fence also mark those replies for the routes of ``network``.
-        warnings.append(f"replies of Services take the default route of this host, because {runner.fence_problem}")
+        warnings.append(
+            f"this member never becomes master: its fence is Required, and {runner.fence_problem}"
+        )
+    if (
+        runner.config.network and runner.fence_problem
+    ):  # The tables of the fence also mark those replies for the routes of ``network``.
+        warnings.append(
+            f"replies of Services take the default route of this host, because {runner.fence_problem}"
+        )
     if runner.wanted:
         warnings += runner.wanted.warnings
     if runner.engine.demotions.own_fitness is Fitness.RECOVERING:
-        warnings.append("this host is recovering: its health checks pass again, but not for long enough yet")
+        warnings.append(
+            "this host is recovering: its health checks pass again, but not for long enough yet"
+        )
     if mismatch := runner.mismatches.warning(now):
         warnings.append(mismatch)
-    if engine.master and not engine.strict:  # In Compatible mode, only a backup can compare its settings with those of another member.
+    if (
+        engine.master and not engine.strict
+    ):  # In Compatible mode, only a backup can compare its settings with those of another member.
         warnings += rank_warnings(runner.config, engine.master)
     return warnings + _copies(runner) + _unable_master(runner)
 
@@ -233,7 +306,10 @@ def _copies(runner: GroupRunner) -> list[str]:
     if not runner.wanted or runner.engine.state is not State.BACKUP:
         return []
     name = runner.wanted.link.name
-    return [f"another program has added {copy} to {name}, so this backup answers for it too: remove it" for copy in runner.wanted.copies]
+    return [
+        f"another program has added {copy} to {name}, so this backup answers for it too: remove it"
+        for copy in runner.wanted.copies
+    ]
 
 
 def _unable_master(runner: GroupRunner) -> list[str]:
@@ -246,13 +322,23 @@ def _unable_master(runner: GroupRunner) -> list[str]:
         fitness = engine.master.rank.fitness
     else:
         return []
-    return [f"the master cannot serve, and no backup has taken over: {fitness.describe(name)}"] if fitness.is_unable else []
+    return (
+        [f"the master cannot serve, and no backup has taken over: {fitness.describe(name)}"]
+        if fitness.is_unable
+        else []
+    )
 
 
 def _missing_carriers(runner: GroupRunner) -> list[str]:
     """What the state of the group's one interface does not say already."""
     if runner.link is runner.advert_link and not runner.config.ignore_carrier:
         return []
-    consequence = "which the group ignores" if runner.config.ignore_carrier else "so this member cannot be master"
-    down = dict.fromkeys(link.name for link in (runner.link, runner.advert_link) if link and not link.running)
+    consequence = (
+        "which the group ignores"
+        if runner.config.ignore_carrier
+        else "so this member cannot be master"
+    )
+    down = dict.fromkeys(
+        link.name for link in (runner.link, runner.advert_link) if link and not link.running
+    )
     return [f"{name} has no carrier, {consequence}" for name in down]

@@ -17,7 +17,12 @@ from carp_sidecar.runtime.timers import IdleQueue
 class SyncGroups:
     """Looks at a sync group when something happened to one of its groups, and now and then."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, idle_queue: IdleQueue, runners: Callable[[], Iterable[GroupRunner]]) -> None:
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        idle_queue: IdleQueue,
+        runners: Callable[[], Iterable[GroupRunner]],
+    ) -> None:
         self._loop, self._idle_queue = loop, idle_queue
         self._runners = runners
         self._known: defaultdict[str, SyncGroup] = defaultdict(SyncGroup)
@@ -40,9 +45,16 @@ class SyncGroups:
         followers = [other.succession for other in self.tied_to([runner])]
         if followers and (member_id := runner.succession.peer_id(name)):
             rank = runner.succession.advskew_of(member_id)
-            await asyncio.gather(*(follower.call_backups(partial(follower.peer_with, rank)) for follower in followers))
+            await asyncio.gather(
+                *(
+                    follower.call_backups(partial(follower.peer_with, rank))
+                    for follower in followers
+                )
+            )
 
-    async def hand_over(self, runner: GroupRunner, successor_id: int, *, force: bool = False) -> str:
+    async def hand_over(
+        self, runner: GroupRunner, successor_id: int, *, force: bool = False
+    ) -> str:
         """Hand a group over, and with it the others of its sync group. ``successor_id``: to this member of it; 0: to the best one.
 
         Returns why not, a sentence; empty: it has begun. ``force``: also to a member that cannot serve.
@@ -50,14 +62,20 @@ class SyncGroups:
         if not force and (obstacle := await runner.succession.obstacle(successor_id)):
             advice = "the status of that member has the details, and --force moves the group all the same"
             return f"group {runner.config.name} stays here, because {obstacle}; {advice}"
-        others = [one for one in self._of(runner.config.sync_group) if one is not runner and one.engine.state is State.MASTER]
+        others = [
+            one
+            for one in self._of(runner.config.sync_group)
+            if one is not runner and one.engine.state is State.MASTER
+        ]
         # The successor has another id in each group, but the same priority. So the other groups find it by that.
         rank = runner.succession.advskew_of(successor_id) if others else None
         moves = [(runner, successor_id)]
         moves += [(one, one.succession.peer_with(rank)) for one in others]
 
         # No group leaves before the successors of all have prepared, or the sync group could end up on two hosts.
-        successors = await asyncio.gather(*(one.succession.prepare(chosen) for one, chosen in moves))
+        successors = await asyncio.gather(
+            *(one.succession.prepare(chosen) for one, chosen in moves)
+        )
         for (one, _), successor in zip(moves, successors, strict=True):
             if successor.problem:
                 return f"group {one.config.name} stays here: {successor.problem}"
@@ -80,20 +98,36 @@ class SyncGroups:
         await asyncio.gather(*(runner.close() for runner in alone), *together)
 
     async def _close_together(self, runners: Sequence[GroupRunner], *, for_good: bool) -> None:
-        others = () if for_good else (other.succession.prepare(demotion=UNABLE) for other in self.tied_to(runners))
-        successors = await asyncio.gather(*(runner.succession.prepare() for runner in runners), *others)
+        others = (
+            ()
+            if for_good
+            else (other.succession.prepare(demotion=UNABLE) for other in self.tied_to(runners))
+        )
+        successors = await asyncio.gather(
+            *(runner.succession.prepare() for runner in runners), *others
+        )
         for runner in runners if for_good else ():
             runner.leave_sync_group()
-        await asyncio.gather(*(runner.close(successor) for runner, successor in zip(runners, successors, strict=False)))
+        await asyncio.gather(
+            *(
+                runner.close(successor)
+                for runner, successor in zip(runners, successors, strict=False)
+            )
+        )
 
     def tied_to(self, runners: Collection[GroupRunner]) -> list[GroupRunner]:
         """The other groups in their sync groups, which follow them to another host."""
         names = {runner.config.sync_group for runner in runners} - {""}
-        return [one for one in self._runners() if one.config.sync_group in names and one not in runners]
+        return [
+            one for one in self._runners() if one.config.sync_group in names and one not in runners
+        ]
 
     def _of(self, name: str) -> list[GroupRunner]:
         """In an order that is the same on all hosts, which may have different names for a group."""
-        return sorted((one for one in self._runners() if name and one.config.sync_group == name), key=lambda runner: runner.lowest_address)
+        return sorted(
+            (one for one in self._runners() if name and one.config.sync_group == name),
+            key=lambda runner: runner.lowest_address,
+        )
 
     def _update(self, name: str) -> None:
         self._due.discard(name)
@@ -114,7 +148,9 @@ class SyncGroups:
         are_all_strict = all(runner.engine.strict is not None for runner in runners)
         for runner in runners:
             runner.engine.count_fitness(are_all_strict)
-            runner.engine.restraint.waits_for_first = runner is not runners[0] and not situations[0].is_master
+            runner.engine.restraint.waits_for_first = (
+                runner is not runners[0] and not situations[0].is_master
+            )
         amounts = sync_group.shared_demotions(situations, interval_s, now)
         _share(runners, amounts, shared_fitness(situations))
 
@@ -123,7 +159,10 @@ def _share(runners: Sequence[GroupRunner], amounts: Sequence[int], fitness: Fitn
     """Demote each group by its amount. A group that already is so is left alone, because each demotion leads here again."""
     for runner, amount in zip(runners, amounts, strict=True):
         demotions = runner.engine.demotions
-        if dict(demotions.items()).get(SYNC_GROUP, 0) != amount or demotions.fitness_of(SYNC_GROUP) is not fitness:
+        if (
+            dict(demotions.items()).get(SYNC_GROUP, 0) != amount
+            or demotions.fitness_of(SYNC_GROUP) is not fitness
+        ):
             runner.demote(SYNC_GROUP, amount, fitness)
 
 
@@ -131,7 +170,9 @@ def _situation(runner: GroupRunner, now: float) -> Situation:
     engine = runner.engine
     refused = now < engine.restraint.refused_until and not engine.state.holds_addresses
     return Situation(
-        demotions={name: amount or 0 for name, amount in engine.demotions.items() if name != SYNC_GROUP},
+        demotions={
+            name: amount or 0 for name, amount in engine.demotions.items() if name != SYNC_GROUP
+        },
         unable=engine.demotions.excluded or refused or runner.placement.lacks_link,
         is_master=engine.state.holds_addresses,
         follows=engine.state is State.BACKUP and engine.master is not None,

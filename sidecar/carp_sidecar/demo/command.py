@@ -38,7 +38,12 @@ class Interrupts:
         self.number = 0
         self._playing = False
         for number in signal.Signals:
-            if number.name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"):  # Windows has only the first two.
+            if number.name in (
+                "SIGINT",
+                "SIGTERM",
+                "SIGHUP",
+                "SIGQUIT",
+            ):  # Windows has only the first two.
                 signal.signal(number, self._caught)
 
     def _caught(self, number: int, _: FrameType | None) -> None:
@@ -100,8 +105,15 @@ def play(stage: Stage, interrupts: Interrupts) -> None:
         except Interrupted:
             return
         story.outcomes.append(outcome)
-        cost = f"outage {outcome.outage_ms:.0f} ms, {outcome.lost} probes lost" if outcome.lost else "no probe lost"
-        story.tell(NARRATOR, f"step {number} {'failed' if outcome.remark else 'passed'}: {outcome.remark or cost}")
+        cost = (
+            f"outage {outcome.outage_ms:.0f} ms, {outcome.lost} probes lost"
+            if outcome.lost
+            else "no probe lost"
+        )
+        story.tell(
+            NARRATOR,
+            f"step {number} {'failed' if outcome.remark else 'passed'}: {outcome.remark or cost}",
+        )
         if outcome.remark:
             return
 
@@ -122,7 +134,15 @@ def table(story: Story, *, colour: bool) -> list[str]:
             if not outcome.remark:
                 result = "slow" if outcome.outage_ms > scene.goal_ms else "ok"
                 cost = f"{outcome.outage_ms:4.0f} ms", f"{outcome.lost:4}"
-        rows.append((f"{number} {scene.title}", " ".join(scene.masters), *cost, f"{scene.goal_ms:4.0f} ms", result))
+        rows.append(
+            (
+                f"{number} {scene.title}",
+                " ".join(scene.masters),
+                *cost,
+                f"{scene.goal_ms:4.0f} ms",
+                result,
+            )
+        )
     outage = "SIMULATED OUTAGE" if story.simulated else "OUTAGE"
     return format_table(("STEP", "MASTER", outage, "LOST", "GOAL", "RESULT"), rows, paint=painted)
 
@@ -131,14 +151,31 @@ def closing(story: Story, *, colour: bool) -> list[str]:
     """The last lines of the demo."""
     lines = [*table(story, colour=colour), ""]
     if remark := story.outcomes[-1].remark:
-        events = [f"  {event.at_s:5.1f} s  {event.who:<6}  {event.what}" for event in story.events[-EVENTS_SHOWN:]]
-        lines += [f"Step {len(story.outcomes)} failed: {remark}. The last events were:", *events, ""]
-    lines.append("OUTAGE is how long the address did not respond. LOST is the number of probes without a reply.")
-    if any(outcome.outage_ms > scene.goal_ms for outcome, scene in zip(story.outcomes, SCENES, strict=False)):
-        lines.append("A slow step ended with the right master, but missed its goal. If this machine is busy, try again when it is idle.")
+        events = [
+            f"  {event.at_s:5.1f} s  {event.who:<6}  {event.what}"
+            for event in story.events[-EVENTS_SHOWN:]
+        ]
+        lines += [
+            f"Step {len(story.outcomes)} failed: {remark}. The last events were:",
+            *events,
+            "",
+        ]
+    lines.append(
+        "OUTAGE is how long the address did not respond. LOST is the number of probes without a reply."
+    )
+    if any(
+        outcome.outage_ms > scene.goal_ms
+        for outcome, scene in zip(story.outcomes, SCENES, strict=False)
+    ):
+        lines.append(
+            "A slow step ended with the right master, but missed its goal. If this machine is busy, try again when it is idle."
+        )
     if story.simulated:
         lines.append("These figures come from a simulation. They were not measured on real hosts.")
-    return [*lines, "To install kubecarp on your own hosts or in your cluster, continue with its README."]
+    return [
+        *lines,
+        "To install kubecarp on your own hosts or in your cluster, continue with its README.",
+    ]
 
 
 def choose(cleanup: contextlib.ExitStack, *, simulate: bool) -> tuple[Stage, str]:
@@ -169,7 +206,9 @@ def demo(*, simulate: bool) -> int:
             with Show(stage.story, audience(sys.stdout)):
                 play(stage, interrupts)
     if interrupts.number:
-        sys.stderr.write("kubecarp: The demo was interrupted and has removed everything it had started.\n")
+        sys.stderr.write(
+            "kubecarp: The demo was interrupted and has removed everything it had started.\n"
+        )
         return 128 + interrupts.number
     sys.stdout.write("\n".join(closing(stage.story, colour=wants_colour(sys.stdout))) + "\n")
     return 1 if any(outcome.remark for outcome in stage.story.outcomes) else 0

@@ -29,7 +29,12 @@ STYLES = {
     LOST: "1;31",
     SOME_LOST: "33",
 }
-MARKS = {"MASTER": ("●", "good"), "HANDOVER": ("◐", "warn"), "BACKUP": ("○", ""), "INIT": ("○", "dim")}
+MARKS = {
+    "MASTER": ("●", "good"),
+    "HANDOVER": ("◐", "warn"),
+    "BACKUP": ("○", ""),
+    "INIT": ("○", "dim"),
+}
 
 
 def paint(line: Line, columns: int, *, colour: bool) -> str:
@@ -38,7 +43,9 @@ def paint(line: Line, columns: int, *, colour: bool) -> str:
     for text, style in line:
         shown = text[:columns]
         columns -= len(shown)
-        parts.append(f"\x1b[{STYLES[style]}m{shown}\x1b[0m" if colour and style and shown else shown)
+        parts.append(
+            f"\x1b[{STYLES[style]}m{shown}\x1b[0m" if colour and style and shown else shown
+        )
     return "".join(parts)
 
 
@@ -54,25 +61,47 @@ def _title(story: Story, columns: int) -> Line:
     seconds = int(story.now_s)
     clock = f"{progress}   {seconds // 60}:{seconds % 60:02}"
     title = "kubecarp demo"
-    subtitle = "   SIMULATED hosts and times, preemption on" if story.simulated else "   one address, three hosts, preemption on"
+    subtitle = (
+        "   SIMULATED hosts and times, preemption on"
+        if story.simulated
+        else "   one address, three hosts, preemption on"
+    )
     room = max(0, columns - 2 - len(title) - len(subtitle) - len(clock))
-    return [(title, "bold"), (subtitle, "warn" if story.simulated else ""), (" " * room, ""), (clock, "dim")]
+    return [
+        (title, "bold"),
+        (subtitle, "warn" if story.simulated else ""),
+        (" " * room, ""),
+        (clock, "dim"),
+    ]
 
 
 def _hosts(story: Story) -> Iterator[Line]:
     for host in story.hosts.values():
         mark, style = MARKS.get(host.state, ("✕", "bad"))
-        line = [(f" {host.name} ", host.name), (f"  {host.address}   ", ""), (f"{mark} {host.state or 'not running':<14}", style)]
+        line = [
+            (f" {host.name} ", host.name),
+            (f"  {host.address}   ", ""),
+            (f"{mark} {host.state or 'not running':<14}", style),
+        ]
         if host.name == story.answering:
             line.append((f"replies for {story.target}   ", "bold"))
         yield [*line, (host.trouble, "warn")]
 
 
 def _client(story: Story, columns: int) -> Iterator[Line]:
-    answer: Span = (f"{story.answering} replies", "good") if story.answering else ("no reply", "bad" if story.strip else "dim")
+    answer: Span = (
+        (f"{story.answering} replies", "good")
+        if story.answering
+        else ("no reply", "bad" if story.strip else "dim")
+    )
     yield [(f"The client pings {story.target} every millisecond: ", ""), answer]
     yield [(cell, cell) for cell in list(story.strip)[-(columns - 2) :]]
-    yield [(f"each letter is 0.1 s and names the host that replied ({SOME_LOST} some lost, {LOST} all lost)", "dim")]
+    yield [
+        (
+            f"each letter is 0.1 s and names the host that replied ({SOME_LOST} some lost, {LOST} all lost)",
+            "dim",
+        )
+    ]
 
 
 def _steps(story: Story) -> Iterator[Line]:
@@ -80,9 +109,18 @@ def _steps(story: Story) -> Iterator[Line]:
         if number <= len(story.outcomes):
             outcome = story.outcomes[number - 1]
             mark: Span = ("✕", "bad") if outcome.remark else ("✓", "good")
-            yield [(f"{number} ", "dim"), mark, (f" {title:<54}", ""), (_cost(outcome), "bad" if outcome.remark else "bold")]
+            yield [
+                (f"{number} ", "dim"),
+                mark,
+                (f" {title:<54}", ""),
+                (_cost(outcome), "bad" if outcome.remark else "bold"),
+            ]
         elif number == story.step:
-            yield [(f"{number} ", "dim"), (SPINNER[int(story.now_s * 5) % len(SPINNER)], "warn"), (f" {title}", "bold")]
+            yield [
+                (f"{number} ", "dim"),
+                (SPINNER[int(story.now_s * 5) % len(SPINNER)], "warn"),
+                (f" {title}", "bold"),
+            ]
         else:
             yield [(f"{number}   {title}", "dim")]
 
@@ -94,6 +132,8 @@ def _cost(outcome: Outcome) -> str:
 
 
 def _events(story: Story) -> Iterator[Line]:
-    events = [event for event in story.events if event.who != NARRATOR]  # the lines of the steps say the rest
+    events = [
+        event for event in story.events if event.who != NARRATOR
+    ]  # the lines of the steps say the rest
     for event in events[-EVENTS:]:
         yield [(f"{event.at_s:5.1f} s  ", "dim"), (f"{event.who:<6}  ", "bold"), (event.what, "")]

@@ -3,7 +3,19 @@
 A stage plays them, with real sidecars or with simulated ones. This module knows neither.
 """
 
-__all__ = ["ADDRESS", "GROUP", "INTERVAL_S", "PATIENCE_S", "RANKS", "SCENES", "Scene", "SceneFailed", "Stage", "Unavailable", "new_story"]
+__all__ = [
+    "ADDRESS",
+    "GROUP",
+    "INTERVAL_S",
+    "PATIENCE_S",
+    "RANKS",
+    "SCENES",
+    "Scene",
+    "SceneFailed",
+    "Stage",
+    "Unavailable",
+    "new_story",
+]
 
 import random
 import time
@@ -79,9 +91,13 @@ class Stage(ABC):
         hosts = self.story.hosts.values()
         deadline_s = self.story.now_s + PATIENCE_S
         nudge_at_s = 0.0
-        while {host.name for host in hosts if host.state == "MASTER"} != set(names) or self.story.answering != names[-1]:
+        while {host.name for host in hosts if host.state == "MASTER"} != set(
+            names
+        ) or self.story.answering != names[-1]:
             if self.story.now_s >= deadline_s:
-                states = ", ".join(f"{host.name} is {host.state or 'not running'}" for host in hosts)
+                states = ", ".join(
+                    f"{host.name} is {host.state or 'not running'}" for host in hosts
+                )
                 raise SceneFailed(
                     f"only {' and '.join(names)} should be master, but {states}, and {self.story.answering or 'nobody'} replies"
                 )

@@ -38,7 +38,10 @@ class Screen:
         """Draw the picture if it changed."""
         columns, rows = shutil.get_terminal_size((COLUMNS, ROWS))
         lines = picture(story, columns)[:rows]
-        drawn = "\x1b[K\r\n".join(paint(line, columns, colour=self._colour) for line in lines) + "\x1b[K"
+        drawn = (
+            "\x1b[K\r\n".join(paint(line, columns, colour=self._colour) for line in lines)
+            + "\x1b[K"
+        )
         if drawn != self._drawn:
             self._drawn = drawn
             self._write(BEGIN + drawn + END)
@@ -63,7 +66,9 @@ class Lines:
         """Write the events that are new."""
         fresh = story.events[self._told :]
         self._told += len(fresh)
-        self._out.write("".join(f"{event.at_s:7.3f} s  {event.who:<6}  {event.what}\n" for event in fresh))
+        self._out.write(
+            "".join(f"{event.at_s:7.3f} s  {event.who:<6}  {event.what}\n" for event in fresh)
+        )
         self._out.flush()
 
     def close(self) -> None:

@@ -3,7 +3,16 @@
 Several threads add to the story, and one draws it ten times a second.
 """
 
-__all__ = ["LOST", "NARRATOR", "PROBE_EVERY_S", "SOME_LOST", "Event", "HostLine", "Outcome", "Story"]
+__all__ = [
+    "LOST",
+    "NARRATOR",
+    "PROBE_EVERY_S",
+    "SOME_LOST",
+    "Event",
+    "HostLine",
+    "Outcome",
+    "Story",
+]
 
 import time
 from collections import deque

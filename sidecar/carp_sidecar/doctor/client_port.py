@@ -19,11 +19,19 @@ def check_client_port(members: Mapping[str, str]) -> list[str]:
     That is no problem of the network, because a group works without the list.
     """
     with ThreadPoolExecutor(max(1, len(members))) as threads:
-        filtered = [name for name, is_filtered in zip(members, threads.map(_is_filtered, members.values()), strict=True) if is_filtered]
+        filtered = [
+            name
+            for name, is_filtered in zip(
+                members, threads.map(_is_filtered, members.values()), strict=True
+            )
+            if is_filtered
+        ]
     if not filtered:
         return []
     consequence = "As a backup, this host would lack the list of clients, and those that only listen would not learn of a failover"
-    return [f"TCP port {_PORT} of {', '.join(sorted(filtered))} cannot be reached. {consequence}. Allow the port in the firewall."]
+    return [
+        f"TCP port {_PORT} of {', '.join(sorted(filtered))} cannot be reached. {consequence}. Allow the port in the firewall."
+    ]
 
 
 def _is_filtered(address: str) -> bool:

@@ -27,26 +27,38 @@ class CannotTest(CarpError):
 def doctor(arguments: Namespace) -> int:
     """Print the problems of the network. Returns the exit code, which is 1 if there are any. Raises CannotTest."""
     interface, source = _place(arguments.address)
-    announced = "" if _is_here(arguments.address) else arguments.address  # An address that is in use here must keep its MAC.
+    announced = (
+        "" if _is_here(arguments.address) else arguments.address
+    )  # An address that is in use here must keep its MAC.
     if arguments.output == "table":
         sys.stdout.write(f"testing {interface}; run the same command on the other hosts now\n")
         sys.stdout.flush()
     try:
-        reports = exchange(interface, source, announced, arguments.vhid, wait_s=arguments.wait, test_s=_TEST_S)
+        reports = exchange(
+            interface, source, announced, arguments.vhid, wait_s=arguments.wait, test_s=_TEST_S
+        )
     except PermissionError:
         raise CannotTest("this test sends Ethernet frames, so run it as root") from None
     except OSError as error:
         raise CannotTest(f"{interface} cannot be tested: {error.strerror}") from error
     own, *others = reports
     if not others:
-        problems = [f"No other host answered on {interface} within {arguments.wait:g} s. Run this command on all of them at the same time."]
+        problems = [
+            f"No other host answered on {interface} within {arguments.wait:g} s. Run this command on all of them at the same time."
+        ]
     else:
         problems = diagnose(reports, arguments.address, arguments.vhid)
     names = sorted(clean(report.name) for report in reports)
     in_use = own.vhids_in_use
     notes = check_client_port({clean(report.name): report.source for report in others})
     if arguments.output == "json":
-        sys.stdout.write(json.dumps({"members": names, "problems": problems, "notes": notes, "vhids_in_use": in_use}, indent=2) + "\n")
+        sys.stdout.write(
+            json.dumps(
+                {"members": names, "problems": problems, "notes": notes, "vhids_in_use": in_use},
+                indent=2,
+            )
+            + "\n"
+        )
     else:
         if problems:  # They contain text from other hosts, which must not control the terminal.
             sys.stdout.write("".join(f"- {clean(problem)}\n" for problem in problems))
@@ -63,7 +75,10 @@ def _place(address: str) -> tuple[str, str]:
     wanted, is_own = IPv4Address(address), False
     for _, name in socket.if_nameindex():
         try:
-            own, mask = (socket.inet_ntoa(ask_interface(name, what)[4:8]) for what in (_SIOCGIFADDR, _SIOCGIFNETMASK))
+            own, mask = (
+                socket.inet_ntoa(ask_interface(name, what)[4:8])
+                for what in (_SIOCGIFADDR, _SIOCGIFNETMASK)
+            )
         except OSError:
             continue  # it has no IPv4 address
         is_own |= own == address

@@ -62,7 +62,12 @@ class Report:
     def to_json(self) -> dict[str, Any]:
         """All but the clock. For each sender, the received kinds are the bits of a number, so that 48 members fit into a frame."""
         senders = sorted(set().union(*self.received.values()))
-        masks = {one: sum(1 << bit for bit, kind in enumerate(Kind) if one in self.received.get(kind, ())) for one in senders}
+        masks = {
+            one: sum(
+                1 << bit for bit, kind in enumerate(Kind) if one in self.received.get(kind, ())
+            )
+            for one in senders
+        }
         return {
             "mac": self.mac,
             "name": self.name,
@@ -91,7 +96,10 @@ class Report:
             clock_s=float(fields["time"]) - now,
             spanning_tree=bool(fields["spanning_tree"]),
             vhid_users={str(IPv4Address(one)) for one in fields["vhid_users"]},
-            received={kind: {mac for mac, mask in masks.items() if mask >> bit & 1} for bit, kind in enumerate(Kind)},
+            received={
+                kind: {mac for mac, mask in masks.items() if mask >> bit & 1}
+                for bit, kind in enumerate(Kind)
+            },
         )
 
 
@@ -130,9 +138,13 @@ _SENTENCES: dict[Kind, _Problem] = {
 
 def _other_users(reports: Sequence[Report], vhid: int) -> set[str]:
     """CARP from a host of this test may be the group itself. VRRP cannot be."""
-    strangers = set().union(*(report.vhid_users for report in reports)) - {report.source for report in reports}
+    strangers = set().union(*(report.vhid_users for report in reports)) - {
+        report.source for report in reports
+    }
     in_use = (user for report in reports for user in report.vhids_in_use)
-    return strangers | {user["source"] for user in in_use if (user["vhid"], user["protocol"]) == (vhid, "VRRP")}
+    return strangers | {
+        user["source"] for user in in_use if (user["vhid"], user["protocol"]) == (vhid, "VRRP")
+    }
 
 
 def diagnose(reports: Sequence[Report], address: str = "", vhid: int = 0) -> list[str]:
@@ -142,16 +154,24 @@ def diagnose(reports: Sequence[Report], address: str = "", vhid: int = 0) -> lis
     problems = [*_lost_frames(members, names, address)]
     for mac, report in members.items():
         if abs(report.clock_s) > _CLOCK_S:
-            problems.append(f"The clock of {names[mac]} is {abs(report.clock_s):.0f} s off, which makes logs hard to compare. Set up NTP.")
+            problems.append(
+                f"The clock of {names[mac]} is {abs(report.clock_s):.0f} s off, which makes logs hard to compare. Set up NTP."
+            )
     # A group that runs already answers with a virtual MAC, or with that of a member that has the address.
     owners = {one.owner for one in reports if one.owner and not one.owner.startswith(VIRTUAL_MACS)}
     if strangers := owners - members.keys():
-        problems.append(f"The host with the MAC {min(strangers)} has {address}. Choose another address.")
+        problems.append(
+            f"The host with the MAC {min(strangers)} has {address}. Choose another address."
+        )
     if programs := {mac for mac in owners & members.keys() if not members[mac].has_address}:
         other = "Another program, such as MetalLB, answers"
-        problems.append(f"{other} for {address} on {_listed(programs, names)}. Choose another address, or stop that program first.")
+        problems.append(
+            f"{other} for {address} on {_listed(programs, names)}. Choose another address, or stop that program first."
+        )
     if users := _other_users(reports, vhid):
-        problems.append(f"{' and '.join(sorted(users))} already uses VHID {vhid} on this network. Choose another one.")
+        problems.append(
+            f"{' and '.join(sorted(users))} already uses VHID {vhid} on this network. Choose another one."
+        )
     if blocked := {one.mac for one in reports if one.spanning_tree}:
         problems.append(
             f"The switch runs spanning tree at the port of {_listed(blocked, names)}. Make it an edge port (portfast), or the host is cut "
@@ -163,7 +183,10 @@ def diagnose(reports: Sequence[Report], address: str = "", vhid: int = 0) -> lis
 def _names(reports: Sequence[Report]) -> dict[str, str]:
     """By MAC, how a sentence names each member. Hosts with the same name get their address too."""
     counts = Counter(report.name for report in reports)
-    return {one.mac: f"{one.name} ({one.source})" if counts[one.name] > 1 else one.name for one in reports}
+    return {
+        one.mac: f"{one.name} ({one.source})" if counts[one.name] > 1 else one.name
+        for one in reports
+    }
 
 
 def _listed(macs: set[str], names: Mapping[str, str]) -> str:
@@ -171,12 +194,16 @@ def _listed(macs: set[str], names: Mapping[str, str]) -> str:
     return f"{', '.join(first)} and {last}" if first else last
 
 
-def _lost_frames(members: Mapping[str, Report], names: Mapping[str, str], address: str) -> Iterator[str]:
+def _lost_frames(
+    members: Mapping[str, Report], names: Mapping[str, str], address: str
+) -> Iterator[str]:
     """A problem for each kind of frame that did not arrive everywhere."""
     mtus = ", ".join(f"{names[mac]} has {one.mtu}" for mac, one in members.items())
     for kind, sentence in _SENTENCES.items():
         lost = _lost(kind, members)
-        if kind is Kind.MULTICAST:  # Where unicast is lost too, a firewall drops protocol 112, and the advice on multicast would not help.
+        if (
+            kind is Kind.MULTICAST
+        ):  # Where unicast is lost too, a firewall drops protocol 112, and the advice on multicast would not help.
             lost -= _lost(Kind.UNICAST, members)
         if lost:
             senders = _listed({sender for sender, _ in lost}, names)
@@ -186,7 +213,9 @@ def _lost_frames(members: Mapping[str, Report], names: Mapping[str, str], addres
 
 def _lost(kind: Kind, members: Mapping[str, Report]) -> set[tuple[str, str]]:
     """Sender and receiver of what did not arrive. If even HELLO is lost, the other kinds say nothing."""
-    expected = {(sender, receiver) for sender in members for receiver in members if sender != receiver}
+    expected = {
+        (sender, receiver) for sender in members for receiver in members if sender != receiver
+    }
     if kind is not Kind.HELLO:
         expected -= _lost(Kind.HELLO, members)
     if kind is Kind.TO_VIRTUAL_MAC:
@@ -196,5 +225,11 @@ def _lost(kind: Kind, members: Mapping[str, Report]) -> set[tuple[str, str]]:
         answered = {sender for sender, _ in arrived}
         return {(mac, mac) for mac in answered if not members[mac].received.get(kind)}
     if kind is Kind.ANNOUNCEMENT:  # A member sends none if a host has the address already.
-        expected = {(sender, receiver) for sender, receiver in expected if members[sender].announces}
-    return {(sender, receiver) for sender, receiver in expected if sender not in members[receiver].received.get(kind, ())}
+        expected = {
+            (sender, receiver) for sender, receiver in expected if members[sender].announces
+        }
+    return {
+        (sender, receiver)
+        for sender, receiver in expected
+        if sender not in members[receiver].received.get(kind, ())
+    }

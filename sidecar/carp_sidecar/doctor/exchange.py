@@ -64,7 +64,9 @@ def ask_interface(name: str, what: int) -> bytes:
         return fcntl.ioctl(any_socket.fileno(), what, struct.pack("40s", name.encode()))[16:]
 
 
-def exchange(interface: str, source: str, address: str, vhid: int, *, wait_s: float, test_s: float) -> list[Report]:
+def exchange(
+    interface: str, source: str, address: str, vhid: int, *, wait_s: float, test_s: float
+) -> list[Report]:
     """Test for ``test_s`` after the last member has appeared. Returns the reports of all members, the own one first.
 
     ``source`` is the IPv4 address of ``interface``. ``address`` is announced to the members if no host has it; it may be empty. If no other
@@ -124,19 +126,50 @@ class _Exchange:
         self._asked += 1
         own.has_address = _is_local(self._address)
         own.announces = bool(self._address) and not own.owner and self._asked > _QUESTIONS
-        self._datagram(own.mac, BROADCAST_MAC, "255.255.255.255", self._text(Kind.HELLO, **own.to_json(), time=time.time()))
-        self._datagram(_VIRTUAL_MAC, BROADCAST_MAC, "255.255.255.255", self._text(Kind.FROM_VIRTUAL_MAC))
+        self._datagram(
+            own.mac,
+            BROADCAST_MAC,
+            "255.255.255.255",
+            self._text(Kind.HELLO, **own.to_json(), time=time.time()),
+        )
+        self._datagram(
+            _VIRTUAL_MAC, BROADCAST_MAC, "255.255.255.255", self._text(Kind.FROM_VIRTUAL_MAC)
+        )
         multicast = _NO_GROUP + self._text(Kind.MULTICAST)
-        self._put(ipv4_frame((GROUP_MAC_IPV4, mac_to_bytes(own.mac)), own.source, str(GROUP_IPV4), PROTOCOL_CARP, multicast))
+        self._put(
+            ipv4_frame(
+                (GROUP_MAC_IPV4, mac_to_bytes(own.mac)),
+                own.source,
+                str(GROUP_IPV4),
+                PROTOCOL_CARP,
+                multicast,
+            )
+        )
         if self._address:
             self._put(arp_request(own.mac, "0.0.0.0", self._address))
         for other in [one for one in self.reports.values() if one is not own]:
             macs = mac_to_bytes(other.mac), mac_to_bytes(own.mac)
-            self._put(ipv4_frame(macs, own.source, other.source, PROTOCOL_CARP, _NO_GROUP + self._text(Kind.UNICAST)))
+            self._put(
+                ipv4_frame(
+                    macs,
+                    own.source,
+                    other.source,
+                    PROTOCOL_CARP,
+                    _NO_GROUP + self._text(Kind.UNICAST),
+                )
+            )
             text = self._text(Kind.LARGE)
-            self._datagram(own.mac, other.mac, other.source, text + bytes(own.mtu - _IP_HEADER - _UDP_HEADER.size - len(text)))
+            self._datagram(
+                own.mac,
+                other.mac,
+                other.source,
+                text + bytes(own.mtu - _IP_HEADER - _UDP_HEADER.size - len(text)),
+            )
             if own.announces:  # to members only, because clients would send their packets here
-                self._put(arp_request(own.mac, self._address, self._address, other.mac) + self._text(Kind.ANNOUNCEMENT))
+                self._put(
+                    arp_request(own.mac, self._address, self._address, other.mac)
+                    + self._text(Kind.ANNOUNCEMENT)
+                )
 
     def receive_until(self, until_s: float) -> None:
         """Note what arrives."""
@@ -168,7 +201,12 @@ class _Exchange:
                 self.appeared_s = time.monotonic()
             self.reports[mac] = report
         if kind is Kind.FROM_VIRTUAL_MAC:
-            self._datagram(self._own.mac, _VIRTUAL_MAC, "255.255.255.255", self._text(Kind.TO_VIRTUAL_MAC, to=mac))
+            self._datagram(
+                self._own.mac,
+                _VIRTUAL_MAC,
+                "255.255.255.255",
+                self._text(Kind.TO_VIRTUAL_MAC, to=mac),
+            )
         # All members use the same virtual MAC, so an answer names the member that it is for.
         is_for_another = kind is Kind.TO_VIRTUAL_MAC and message.get("to") != self._own.mac
         if not is_for_another:
@@ -182,22 +220,41 @@ class _Exchange:
                 self.vhid_users.receive_untrusted(advert, time.monotonic())
         if frame[_ETHERNET : _ETHERNET + 3] == _SPANNING_TREE:
             own.spanning_tree = True
-        elif frame[_ETHERTYPE] == _IPV4 and len(frame) > _VHID:  # Besides our own port, the socket's filter passes only CARP and VRRP.
+        elif (
+            frame[_ETHERTYPE] == _IPV4 and len(frame) > _VHID
+        ):  # Besides our own port, the socket's filter passes only CARP and VRRP.
             if frame[_VHID] == self._vhid and len(own.vhid_users) < _MOST_USERS:
                 own.vhid_users.add(socket.inet_ntoa(frame[_IP_SOURCE]))
         # The filter also passes ARP and adverts over IPv6. Those adverts have 112 where ARP has its operation, so they never match.
-        elif self._address and frame[_ARP_OPERATION] == _ARP_REPLY and frame[_ARP_SENDER] == socket.inet_aton(self._address):
+        elif (
+            self._address
+            and frame[_ARP_OPERATION] == _ARP_REPLY
+            and frame[_ARP_SENDER] == socket.inet_aton(self._address)
+        ):
             # A member or a virtual MAC may be the group itself. Any other host should not have the address, so it stays on record.
-            knows_no_stranger = own.owner in ("", *self.reports) or own.owner.startswith(VIRTUAL_MACS)
+            knows_no_stranger = own.owner in ("", *self.reports) or own.owner.startswith(
+                VIRTUAL_MACS
+            )
             if knows_no_stranger:
                 own.owner = mac_from_bytes(frame[_ARP_SENDER_MAC])
 
     def _text(self, kind: Kind, **fields: Any) -> bytes:
-        return json.dumps({"kubecarp-doctor": 1, "kind": kind, "mac": self._own.mac, **fields}, separators=(",", ":")).encode()
+        return json.dumps(
+            {"kubecarp-doctor": 1, "kind": kind, "mac": self._own.mac, **fields},
+            separators=(",", ":"),
+        ).encode()
 
     def _datagram(self, source_mac: str, mac: str, ip: str, payload: bytes) -> None:
         header = _UDP_HEADER.pack(PORT, PORT, _UDP_HEADER.size + len(payload), 0)
-        self._put(ipv4_frame((mac_to_bytes(mac), mac_to_bytes(source_mac)), self._own.source, ip, _UDP_PROTOCOL, header + payload))
+        self._put(
+            ipv4_frame(
+                (mac_to_bytes(mac), mac_to_bytes(source_mac)),
+                self._own.source,
+                ip,
+                _UDP_PROTOCOL,
+                header + payload,
+            )
+        )
 
     def _put(self, frame: bytes) -> None:
         self._socket.send(frame)

@@ -61,17 +61,23 @@ class Addresses:
         self._instruct_guardian(self._wire.bow_outs())
         take = self._lease.begin(plan)
         done = group.breaker.around(self._added, order.request, plan)
-        self._services.netlink.submit((*take, *plan.routes.add), done, expires=group.now() + order.limit_s)
+        self._services.netlink.submit(
+            (*take, *plan.routes.add), done, expires=group.now() + order.limit_s
+        )
 
     def _added(self, request: int, plan: AddressPlan, errnos: list[int]) -> None:
         if errno.ETIME in errnos:
             return  # ``ownership`` has noticed itself that there was no answer in time.
         ownership = self._group.ownership
         taken, routed = errnos[: len(plan.take)], errnos[len(plan.take) :]
-        if ownership.is_using_addresses and not any(taken):  # else it may step down, and the kernel refuses routes from an address
+        if ownership.is_using_addresses and not any(
+            taken
+        ):  # else it may step down, and the kernel refuses routes from an address
             self.routes.answered(plan.routes, routed)
         by_address = taken[-len(plan.addresses) :]
-        self._refused = {address for address, error in zip(plan.addresses, by_address, strict=True) if error}
+        self._refused = {
+            address for address, error in zip(plan.addresses, by_address, strict=True) if error
+        }
         ownership.added(request, self._group.now(), refusal(plan, taken), some_held=0 in by_address)
         self._group.process()
 
@@ -81,12 +87,22 @@ class Addresses:
         self._held = plan
         self.renew_bow_outs()
         if plan.device != former.device and group.engine.state is State.MASTER:
-            netlink.submit(plan.take)  # The new device gets the addresses before the former one loses them.
+            netlink.submit(
+                plan.take
+            )  # The new device gets the addresses before the former one loses them.
         kept = set(plan.drop)
-        netlink.submit([request for request in former.drop if request not in kept and not self._services.is_used(request)])
+        netlink.submit(
+            [
+                request
+                for request in former.drop
+                if request not in kept and not self._services.is_used(request)
+            ]
+        )
         if plan.mac != former.mac:
             self._wire.stop_announcing()  # The former MAC may belong to a router now.
-        group.ownership.changed(group.now(), more=(plan.take, plan.mac) != (former.take, former.mac))
+        group.ownership.changed(
+            group.now(), more=(plan.take, plan.mac) != (former.take, former.mac)
+        )
         if plan.routes != former.routes and group.ownership.state is Possession.HELD:
             self.routes.replace(plan.routes)
 
@@ -101,8 +117,12 @@ class Addresses:
         if not plan:
             done([])
             return
-        shared = {route for route in plan.routes.drop if self._services.is_used(route)}  # by another group, which is master
-        self._services.netlink.submit([removal for removal in plan.drop if removal not in shared], done)
+        shared = {
+            route for route in plan.routes.drop if self._services.is_used(route)
+        }  # by another group, which is master
+        self._services.netlink.submit(
+            [removal for removal in plan.drop if removal not in shared], done
+        )
         if plan.macvlan is not None and not self._group.engine.closed:  # else it is removed at once
             self._set_down(plan.macvlan)
         self._instruct_guardian(())
@@ -120,7 +140,9 @@ class Addresses:
 
     def includes(self, address: Address) -> bool:
         plan = self._group.plan
-        return plan is not None and address.index == plan.device and address.address in plan.addresses
+        return (
+            plan is not None and address.index == plan.device and address.address in plan.addresses
+        )
 
     def removal_reported(self) -> None:
         self._saw_removal = True
@@ -134,7 +156,9 @@ class Addresses:
         """
         if not self._is_verifying and self._missing():
             self._is_verifying = True
-            self._services.netlink.after_tasks(self._group.breaker.around(self._verified, self._request))
+            self._services.netlink.after_tasks(
+                self._group.breaker.around(self._verified, self._request)
+            )
 
     def _verified(self, request: int) -> None:
         self._is_verifying = False
@@ -156,7 +180,10 @@ class Addresses:
         It reports a new IPv6 address a moment later. If a renewal comes first, that report looks like one of a renewal, and our socket
         filters it out. A renewal with an unusual lifetime passes the filter.
         """
-        requests = [encode_address_add(device.index, ip_address(address), LIFETIME_S + 1) for address in addresses]
+        requests = [
+            encode_address_add(device.index, ip_address(address), LIFETIME_S + 1)
+            for address in addresses
+        ]
         self._services.netlink.submit(requests, expires=self._group.now() + _SETTLED_S)
         self._lease.renew_soon()
 
@@ -164,12 +191,22 @@ class Addresses:
         """Calico takes the first IPv4 address of a card. If that of the node was added after ours, ours are added again after it."""
         group, plan = self._group, self._group.plan
         is_master = group.engine.state is State.MASTER and group.ownership.state is Possession.HELD
-        if not (self._services.store.state.calico and is_master and plan and plan.device == plan.parent):
+        if not (
+            self._services.store.state.calico and is_master and plan and plan.device == plan.parent
+        ):
             return
-        misplaced = found_before_the_node(self._services.netlink.snapshot, plan.parent).intersection(plan.addresses)
-        if moves := [encode(plan.parent, ip_address(one)) for one in misplaced for encode in (encode_address_del, encode_address_add)]:
+        misplaced = found_before_the_node(
+            self._services.netlink.snapshot, plan.parent
+        ).intersection(plan.addresses)
+        if moves := [
+            encode(plan.parent, ip_address(one))
+            for one in misplaced
+            for encode in (encode_address_del, encode_address_add)
+        ]:
             # The kernel gets all requests at once. It removes the routes from an address with that address.
-            self._services.netlink.submit((*moves, *plan.routes.add), expires=group.now() + _SETTLED_S)
+            self._services.netlink.submit(
+                (*moves, *plan.routes.add), expires=group.now() + _SETTLED_S
+            )
             self._lease.renew_soon()
 
     def _missing(self) -> set[str]:
@@ -193,19 +230,27 @@ class Addresses:
         device = self._device()
         if not (device and device.up):
             return
-        is_our_macvlan = group.plan and group.plan.macvlan  # Otherwise the device is the interface of the host.
+        is_our_macvlan = (
+            group.plan and group.plan.macvlan
+        )  # Otherwise the device is the interface of the host.
         if not is_our_macvlan:
             return
         has_addresses = group.ownership.is_using_addresses or self.parking.is_waiting
-        if has_addresses or self._waiting_set_downs:  # One request in the queue of the netlink thread is enough.
+        if (
+            has_addresses or self._waiting_set_downs
+        ):  # One request in the queue of the netlink thread is enough.
             return
         is_settled = group.now() > group.engine.since + _SETTLED_S
         if not (was_set_up or is_settled):
             return
-        if not self._set_downs.take(group.now()):  # Without a limit, we would race a program that sets the device up each time.
+        if not self._set_downs.take(
+            group.now()
+        ):  # Without a limit, we would race a program that sets the device up each time.
             return
         if was_set_up and is_settled:  # An earlier report may be about a request of our own.
-            advice = "exclude carp* from programs that manage all interfaces, such as systemd-networkd"
+            advice = (
+                "exclude carp* from programs that manage all interfaces, such as systemd-networkd"
+            )
             group.log(logging.WARNING, f"another program set {device.name} up: {advice}")
         self._set_down(device.index)
 
@@ -216,7 +261,9 @@ class Addresses:
             self._waiting_set_downs -= 1
 
         self._waiting_set_downs += 1
-        self._services.netlink.run(partial(set_down, device, unless=lambda: self._group.ownership.is_using_addresses), done)
+        self._services.netlink.run(
+            partial(set_down, device, unless=lambda: self._group.ownership.is_using_addresses), done
+        )
 
     # ---- the guardian -----------------------------------------------------------------------------------------
 
@@ -231,5 +278,13 @@ class Addresses:
         if plan and plan.fenced and wanted:
             handover = self._services.fence.handover_packet(name)
             drop, down = b"".join(plan.drop), b"".join(plan.down)
-            cleanup = Cleanup(plan.parent, wanted.advert_link.index, bow_outs, handover, list(plan.fenced.addresses), drop, down)
+            cleanup = Cleanup(
+                plan.parent,
+                wanted.advert_link.index,
+                bow_outs,
+                handover,
+                list(plan.fenced.addresses),
+                drop,
+                down,
+            )
             self._services.guardian.set(name, cleanup)

@@ -24,7 +24,9 @@ _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 2.0, 60.0
 class Breaker:
     """``changed`` is called after ``problem`` was set, and after it was cleared."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, group: str, changed: Callable[[], None]) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, group: str, changed: Callable[[], None]
+    ) -> None:
         self.problem = ""
         """Why the group pauses, a sentence; empty if it runs."""
         self._loop = loop
@@ -33,7 +35,9 @@ class Breaker:
         self._backoff = Backoff(_FIRST_PAUSE_S, _LONGEST_PAUSE_S, jitter=False)
         self._resumed_at = 0.0
 
-    def call(self, function: Callable[..., _Result], /, *arguments: Any, **named: Any) -> _Result | None:
+    def call(
+        self, function: Callable[..., _Result], /, *arguments: Any, **named: Any
+    ) -> _Result | None:
         """Call ``function``. If it raises an exception, trip and return None."""
         try:
             return function(*arguments, **named)
@@ -55,7 +59,9 @@ class Breaker:
         pause_s = self._backoff.next_s()
         self.problem = f"an internal error ({type(error).__name__}) stopped this group here for {pause_s:g} s; please report it"
         _log.error("%s", self.problem, exc_info=error, extra={"fields": {"group": self._group}})
-        self._loop.call_soon(self._changed)  # Not at once, because our caller may be in the middle of a change.
+        self._loop.call_soon(
+            self._changed
+        )  # Not at once, because our caller may be in the middle of a change.
         self._loop.call_later(pause_s, self._resume)
 
     def _resume(self) -> None:

@@ -55,13 +55,24 @@ class Carriers:
         """Whether only the adverts have no carrier."""
         self._timer: asyncio.TimerHandle | None = None
 
-    def judge(self, config: GroupConfig, link: Link, advert_link: Link, *, is_master: bool, ask: Callable[[], None]) -> Verdict:
+    def judge(
+        self,
+        config: GroupConfig,
+        link: Link,
+        advert_link: Link,
+        *,
+        is_master: bool,
+        ask: Callable[[], None],
+    ) -> Verdict:
         """Call this whenever a link has changed. While a carrier is ignored, ``judge_again`` is called four times a second.
 
         ``ask`` sends a question for the address on ``link``.
         """
         self.stop()
-        may_serve, is_connected = self._is_usable(config, link), self._is_usable(config, advert_link)
+        may_serve, is_connected = (
+            self._is_usable(config, link),
+            self._is_usable(config, advert_link),
+        )
         if config.ignore_carrier and not (link.running and advert_link.running):
             self._timer = self._loop.call_later(_ASK_S, self._judge_again)
         if advert_link.index == link.index:
@@ -86,7 +97,9 @@ class Carriers:
 
     def has_rival_left(self) -> bool:
         """True once after a second master has stopped answering. Clients may still have its MAC."""
-        had_rival = self._is_cut_off and self._is_master and self._claimed_at - self._claimed_since > _GAP_S
+        had_rival = (
+            self._is_cut_off and self._is_master and self._claimed_at - self._claimed_since > _GAP_S
+        )
         if not had_rival or self._loop.time() - self._claimed_at < _GAP_S:
             return False
         self._claimed_since = self._claimed_at
@@ -95,7 +108,11 @@ class Carriers:
     def _is_usable(self, config: GroupConfig, link: Link) -> bool:
         if link.running:
             self._ready.add(link.index)
-        return link.running or (link.up and config.ignore_carrier and (link.index in self._ready or self._loop.time() >= self._booted_at))
+        return link.running or (
+            link.up
+            and config.ignore_carrier
+            and (link.index in self._ready or self._loop.time() >= self._booted_at)
+        )
 
     def claimed(self) -> bool:
         """Another host has the address. Returns whether to judge again at once, because this member is about to take over."""

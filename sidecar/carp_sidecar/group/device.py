@@ -74,7 +74,13 @@ class Device:
         """Keep these interfaces from answering ARP for addresses of other devices. Former ones stay silent until ``use``."""
         former, self._silent = self._silent, {link.index for link in links}
         self._has_spare_claims |= not former <= self._silent
-        self._netlink.submit([request for link in links for request in self._services.arp_sysctls.claim(link, self._group)])
+        self._netlink.submit(
+            [
+                request
+                for link in links
+                for request in self._services.arp_sysctls.claim(link, self._group)
+            ]
+        )
 
     def _put_back(self) -> tuple[bytes, ...]:
         self._has_spare_claims = False
@@ -87,10 +93,15 @@ class Device:
             ignore, announce = _read(link, Sysctl.ARP_IGNORE), _read(link, Sysctl.ARP_ANNOUNCE)
             if ignore is not None and announce is not None:
                 self._netlink.submit(
-                    self._services.arp_sysctls.changed(link.index, replace(link, arp_ignore=ignore, arp_announce=announce))
+                    self._services.arp_sysctls.changed(
+                        link.index, replace(link, arp_ignore=ignore, arp_announce=announce)
+                    )
                 )
         device = self._macvlan()
-        if device and any(_read(device, setting) not in (None, value) for setting, value in macvlan.SYSCTLS.items()):
+        if device and any(
+            _read(device, setting) not in (None, value)
+            for setting, value in macvlan.SYSCTLS.items()
+        ):
             apply_settings(self._netlink, device)
         self._copy_forwarding()
 
@@ -103,14 +114,20 @@ class Device:
         is_missing = forwards and _read(device, Sysctl.FORWARDING) == 0
         if is_missing or (self._has_copied_forwarding and not forwards):
             self._has_copied_forwarding = forwards
-            self._netlink.submit([encode_device_sysctls(device.index, {Sysctl.FORWARDING: int(forwards)})])
+            self._netlink.submit(
+                [encode_device_sysctls(device.index, {Sysctl.FORWARDING: int(forwards)})]
+            )
 
     def plan(self, config: GroupConfig, parent: Link) -> AddressPlan:
         """The requests of the group as the kernel is now."""
         return plan_addresses(config, parent, self._netlink.snapshot, self._mark(parent))
 
     def _mark(self, parent: Link) -> DeviceAlias:
-        return DeviceAlias(macvlan.owner(self._services.state_dir), self._group, self._services.arp_sysctls.before(parent))
+        return DeviceAlias(
+            macvlan.owner(self._services.state_dir),
+            self._group,
+            self._services.arp_sysctls.before(parent),
+        )
 
     def _macvlan(self) -> Link | None:
         found = self._netlink.snapshot.get(self._index) if self._index else None
@@ -124,7 +141,9 @@ class Device:
         elif self._macvlan():
             self._remove(partial(self._finish, done))
             return
-        if device.mtu != parent.mtu:  # The kernel lowers it with that of the parent, but never raises it.
+        if (
+            device.mtu != parent.mtu
+        ):  # The kernel lowers it with that of the parent, but never raises it.
             self._netlink.submit([encode_link_mtu(device.index, parent.mtu)])
         if self._has_spare_claims:
             self._netlink.submit(self._put_back())
@@ -134,13 +153,19 @@ class Device:
         plan, alias = self.plan(config, parent), self._mark(parent).alias
 
         def make(routes: Any) -> None:
-            if self._is_released:  # Hundreds of devices may wait for their turn, and a stop has only seconds.
+            if (
+                self._is_released
+            ):  # Hundreds of devices may wait for their turn, and a stop has only seconds.
                 raise OSError(errno.ENODEV, "the group has left")
             macvlan.make(routes, parent, plan.device_name, plan.mac, alias)
 
         def made(error: int) -> None:
             later = (0, errno.ENODEV, errno.EEXIST)
-            self.refusal = "" if error in later else f"the kernel refuses the device of the virtual MAC ({os.strerror(error)})"
+            self.refusal = (
+                ""
+                if error in later
+                else f"the kernel refuses the device of the virtual MAC ({os.strerror(error)})"
+            )
             found = self._netlink.snapshot.named(plan.device_name)
             if found and not error:
                 self._index = found.index
@@ -194,7 +219,12 @@ class Device:
             async with asyncio.timeout(_REMOVE_LIMIT_S):
                 await self._idle.wait()
         except TimeoutError:
-            log_event(_log, logging.WARNING, "the device was not removed or the ARP settings not restored in time", group=self._group)
+            log_event(
+                _log,
+                logging.WARNING,
+                "the device was not removed or the ARP settings not restored in time",
+                group=self._group,
+            )
 
 
 def _read(link: Link, setting: Sysctl) -> int | None:

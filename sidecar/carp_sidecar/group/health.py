@@ -100,7 +100,12 @@ class HealthChecker:
     """Runs the checks of one group, each in its own task, from ``update`` until ``close``."""
 
     def __init__(
-        self, links: Links, on_change: OnChange, on_standing: Callable[[], None], *, spread: Callable[[], float] = random.random
+        self,
+        links: Links,
+        on_change: OnChange,
+        on_standing: Callable[[], None],
+        *,
+        spread: Callable[[], float] = random.random,
     ) -> None:
         """``on_standing``: called after one of ``standings`` has changed."""
         self._links = links
@@ -124,7 +129,9 @@ class HealthChecker:
             if name not in self._states:
                 state = CheckState(check, before.get(name, new))
                 self._states[name] = state
-                self._tasks[name] = asyncio.create_task(self._run(state), name=f"health check {name}")
+                self._tasks[name] = asyncio.create_task(
+                    self._run(state), name=f"health check {name}"
+                )
                 self._tasks[name].add_done_callback(_report_crash)
         self._states = {name: self._states[name] for name in wanted}
 
@@ -155,7 +162,9 @@ class HealthChecker:
     async def _run(self, state: CheckState) -> None:
         check = state.check
         loop = asyncio.get_running_loop()
-        await asyncio.sleep(check.initial_delay_s + self._spread() * min(_START_SPREAD_S, check.period_s))
+        await asyncio.sleep(
+            check.initial_delay_s + self._spread() * min(_START_SPREAD_S, check.period_s)
+        )
         due = loop.time()
         while True:
             state.wake.clear()
@@ -211,7 +220,12 @@ async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
 
 def _phrase(error: OSError | UnicodeError) -> str:
     """``Connection refused`` instead of asyncio's ``Connect call failed ('127.0.0.1', 80)``."""
-    if isinstance(error, OSError) and error.errno and error.errno > 0 and not isinstance(error, ssl.SSLError):
+    if (
+        isinstance(error, OSError)
+        and error.errno
+        and error.errno > 0
+        and not isinstance(error, ssl.SSLError)
+    ):
         return os.strerror(error.errno)
     if isinstance(error, ConnectionResetError):  # asyncio raises it without a number or a text.
         return "the connection was closed during the TLS handshake"
@@ -222,13 +236,18 @@ def _link_up(links: Links, name: str) -> tuple[bool, str]:
     link = links.named(name)
     if link is None:
         return False, f"there is no interface {name}"
-    return link.running, "has a carrier" if link.running else "has no carrier" if link.up else "is set down"
+    return (
+        link.running,
+        "has a carrier" if link.running else "has no carrier" if link.up else "is set down",
+    )
 
 
 async def _exec(command: Sequence[str], timeout_s: float) -> str:
     outcome = await run_program(command, timeout_s=timeout_s)
     if outcome.problem:
-        raise CheckFailed(f"{outcome.problem}: {outcome.last_line}" if outcome.last_line else outcome.problem)
+        raise CheckFailed(
+            f"{outcome.problem}: {outcome.last_line}" if outcome.last_line else outcome.problem
+        )
     return outcome.last_line or "exit code 0"
 
 
@@ -245,8 +264,16 @@ async def _connect(action: TcpSocket | HttpGet, timeout_s: float, **options: Any
     try:
         while True:
             if untried:
-                attempts.add(asyncio.create_task(asyncio.open_connection(untried.pop(0), action.port, **options)))
-            ended, _ = await asyncio.wait(attempts, timeout=head_start_s if untried else None, return_when=asyncio.FIRST_COMPLETED)
+                attempts.add(
+                    asyncio.create_task(
+                        asyncio.open_connection(untried.pop(0), action.port, **options)
+                    )
+                )
+            ended, _ = await asyncio.wait(
+                attempts,
+                timeout=head_start_s if untried else None,
+                return_when=asyncio.FIRST_COMPLETED,
+            )
             for attempt in ended:
                 attempts.remove(attempt)
                 is_last = not attempts and not untried
@@ -277,7 +304,9 @@ async def _http_get(action: HttpGet, timeout_s: float) -> str:
     name = server_name(action) if tls else None
     passing = action.statuses or range(200, 400)
     answer, status = Answer(passing), None
-    reader, writer = await _connect(action, timeout_s, ssl=tls, server_hostname=name, limit=_READ_BYTES)
+    reader, writer = await _connect(
+        action, timeout_s, ssl=tls, server_hostname=name, limit=_READ_BYTES
+    )
     try:
         writer.write(request(action))
         while status is None:

@@ -33,7 +33,12 @@ def request(action: HttpGet) -> bytes:
     for name, value in given:
         if _is_sent(name.lower(), value, {earlier.lower() for earlier, _ in headers}):
             headers.append((name, value))
-    lines = [f"GET {_target(action.path)} HTTP/1.1", *(f"{name}: {value}" for name, value in headers), "", ""]
+    lines = [
+        f"GET {_target(action.path)} HTTP/1.1",
+        *(f"{name}: {value}" for name, value in headers),
+        "",
+        "",
+    ]
     return "\r\n".join(lines).encode("utf-8", "replace")
 
 
@@ -50,7 +55,11 @@ def _target(configured: str) -> str:
     """Path and query, with escapes for what a server may reject. A fragment is never sent."""
     without_fragment = configured.partition("#")[0]
     path, question_mark, query = without_fragment.partition("?")
-    return re.sub(_ILLEGAL_IN_PATH, _escape, path) + question_mark + re.sub(_ILLEGAL_IN_QUERY, _escape, query)
+    return (
+        re.sub(_ILLEGAL_IN_PATH, _escape, path)
+        + question_mark
+        + re.sub(_ILLEGAL_IN_QUERY, _escape, query)
+    )
 
 
 def _escape(illegal: re.Match[str]) -> str:
@@ -78,7 +87,9 @@ def server_name(action: HttpGet) -> str:
     header = _host_header(action)
     name = header[1:].partition("]")[0] if header.startswith("[") else header.partition(":")[0]
     name.encode("idna")  # asyncio would find out with a connection open, and leave it open
-    return name.removesuffix(".") or action.host  # RFC 6066 forbids the dot, and servers in Go end the handshake.
+    return (
+        name.removesuffix(".") or action.host
+    )  # RFC 6066 forbids the dot, and servers in Go end the handshake.
 
 
 class Answer:
@@ -98,7 +109,9 @@ class Answer:
         if not data:
             raise BadPacket("not-http", "the answer is not HTTP")
         self._unread += data
-        while True:  # Each round reads one status line, because the data may contain several answers.
+        while (
+            True
+        ):  # Each round reads one status line, because the data may contain several answers.
             if self._is_skipping and not self._skip_interim_answer():
                 return None
             line, newline, _ = self._unread[:_STATUS_LINE_BYTES].partition(b"\n")
@@ -107,12 +120,19 @@ class Answer:
                 return None
             status = _parse_status_line_untrusted(bytes(line))
             is_interim = 100 <= status < 200 and status != _SWITCHING_PROTOCOLS
-            if not is_interim or status in self._passing:  # A check may list an interim status among those that pass.
+            if (
+                not is_interim or status in self._passing
+            ):  # A check may list an interim status among those that pass.
                 return status
-            self._is_skipping = True  # The headers of the interim answer come before the next status line.
+            self._is_skipping = (
+                True  # The headers of the interim answer come before the next status line.
+            )
             self._interim_answers += 1
             if self._interim_answers > _MOST_INTERIM_ANSWERS:
-                raise BadPacket("not-http", f"more than {_MOST_INTERIM_ANSWERS} interim answers (1xx), and no final one")
+                raise BadPacket(
+                    "not-http",
+                    f"more than {_MOST_INTERIM_ANSWERS} interim answers (1xx), and no final one",
+                )
 
     def _skip_interim_answer(self) -> bool:
         """Drop everything up to the next empty line; true if that has arrived."""
@@ -128,6 +148,11 @@ class Answer:
 def _parse_status_line_untrusted(line: bytes) -> int:
     """The status of ``HTTP/1.1 200 OK``. Like the kubelet, this accepts other versions too, such as ``HTTP/2.0``."""
     words = line.split(None, 2)
-    if len(words) < 2 or not re.match(rb"HTTP/[0-9]\.", words[0]) or len(words[1]) != 3 or not words[1].isdigit():
+    if (
+        len(words) < 2
+        or not re.match(rb"HTTP/[0-9]\.", words[0])
+        or len(words[1]) != 3
+        or not words[1].isdigit()
+    ):
         raise BadPacket("not-http", "the answer is not HTTP")
     return int(words[1])

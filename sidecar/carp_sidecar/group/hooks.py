@@ -33,7 +33,12 @@ class _Job(NamedTuple):
 class HookRunner:
     """The hooks of all groups. Those of one group run one after the other, and the last call is always for the newest transition."""
 
-    def __init__(self, *, timeout_s: float = HOOK_TIMEOUT_S, on_process: Callable[[str, int], object] = lambda *_: None) -> None:
+    def __init__(
+        self,
+        *,
+        timeout_s: float = HOOK_TIMEOUT_S,
+        on_process: Callable[[str, int], object] = lambda *_: None,
+    ) -> None:
         """``on_process`` gets a group, and the process id of its hook when it starts, or 0 when it has ended."""
         self._timeout_s = timeout_s
         self._on_process = on_process
@@ -41,7 +46,12 @@ class HookRunner:
         self._workers: dict[str, asyncio.Task[None]] = {}
         self._slots = asyncio.Semaphore(_AT_ONCE)
 
-    def fire(self, hook: Sequence[str], change: Mapping[str, Any], done: Callable[[bool], object] | None = None) -> None:
+    def fire(
+        self,
+        hook: Sequence[str],
+        change: Mapping[str, Any],
+        done: Callable[[bool], object] | None = None,
+    ) -> None:
         """Queue ``hook`` for a transition (the document of the change stream); returns at once.
 
         ``done``: another program waits for this one, which is not for a transition. Gets whether it ended with exit code 0.
@@ -58,7 +68,13 @@ class HookRunner:
             # A hook can rely on it that FROM is the TO of the call before.
             skipped = queue.pop()
             job.change["from"] = skipped.change["from"]
-            log_event(_log, logging.WARNING, "hook is slower than the transitions; one was skipped", group=group, to=skipped.change["to"])
+            log_event(
+                _log,
+                logging.WARNING,
+                "hook is slower than the transitions; one was skipped",
+                group=group,
+                to=skipped.change["to"],
+            )
             if skipped.done:
                 skipped.done(False)
         queue.append(job)
@@ -103,7 +119,13 @@ def _text(value: object) -> str:
 
 
 def _arguments(hook: tuple[str, ...], change: Mapping[str, Any]) -> list[str]:
-    return [*hook, *(_text(change.get(name)) for name in ("group", "vhid", "interface", "from", "to", "reason"))]
+    return [
+        *hook,
+        *(
+            _text(change.get(name))
+            for name in ("group", "vhid", "interface", "from", "to", "reason")
+        ),
+    ]
 
 
 def _environment(change: Mapping[str, Any]) -> dict[str, str]:
@@ -113,7 +135,12 @@ def _environment(change: Mapping[str, Any]) -> dict[str, str]:
 
 def _report(hook: tuple[str, ...], change: Mapping[str, Any], outcome: Outcome) -> None:
     name = "prepare" if change.get("event") == "prepare" else "hook"
-    fields = {"group": change["group"], "to": change.get("to"), name: hook[0], "exit_code": outcome.exit_code}
+    fields = {
+        "group": change["group"],
+        "to": change.get("to"),
+        name: hook[0],
+        "exit_code": outcome.exit_code,
+    }
     if outcome.last_line:
         fields["output"] = outcome.last_line
     if outcome.problem:

@@ -45,7 +45,9 @@ class Lease:
         self._renewed_until = ends_at
         if group.config.ignore_carrier:
             error = ""  # Some drivers refuse frames up to a second before the kernel reports that the carrier is gone.
-        if group.ownership.advertised(now, error, group.statistics.received - group.statistics.rejected.total()):
+        if group.ownership.advertised(
+            now, error, group.statistics.received - group.statistics.rejected.total()
+        ):
             self._fence.renew(group.config.name)
 
     def renewals(self, now: float) -> tuple[bytes, ...]:
@@ -53,7 +55,9 @@ class Lease:
         group = self._group
         if not group.engine.state.holds_addresses or now < self._keep_at:
             return ()
-        if group.engine.lease_ends_at(now) is None:  # The master was late, and has just stepped down.
+        if (
+            group.engine.lease_ends_at(now) is None
+        ):  # The master was late, and has just stepped down.
             group.process()
             return ()
         if group.ownership.is_silent or group.engine.state is State.HANDOVER or not group.plan:

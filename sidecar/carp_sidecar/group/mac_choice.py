@@ -54,7 +54,9 @@ class MacChoice:
         """``config`` with the chosen MAC, if it leaves the choice to the sidecar and the choice is made."""
         if config.mac_address is not MacAddress.AUTO or self.obstacle is None:
             return config
-        return replace(config, mac_address=MacAddress.INTERFACE if self.obstacle else MacAddress.VIRTUAL)
+        return replace(
+            config, mac_address=MacAddress.INTERFACE if self.obstacle else MacAddress.VIRTUAL
+        )
 
     def judge(self, config: GroupConfig, users: VhidUsers, now: float) -> str | None:
         """What ``obstacle`` should be now: a phrase against the virtual MAC, empty if it may be used, or None to wait."""
@@ -105,7 +107,15 @@ class MacChoice:
 
     # ---- whether the network carries virtual MACs -------------------------------------------------------------
 
-    def test(self, config: GroupConfig, interface: Interface, link: Link, links: Links, *, has_worked: bool) -> None:
+    def test(
+        self,
+        config: GroupConfig,
+        interface: Interface,
+        link: Link,
+        links: Links,
+        *,
+        has_worked: bool,
+    ) -> None:
         """Call this again whenever the interface has changed, because the test needs a carrier and an IPv4 address.
 
         ``has_worked``: an earlier run has used the virtual MAC, and after a power cut no member is there to test with.
@@ -113,10 +123,14 @@ class MacChoice:
         if self._began or self._test_result is not None:
             return
         own = own_source(links, link.index, 4, {str(address) for address in config.addresses})
-        if link.is_tunnel:  # It carries IP packets without an Ethernet header, so it has no MAC at all.
+        if (
+            link.is_tunnel
+        ):  # It carries IP packets without an Ethernet header, so it has no MAC at all.
             self.tested("it is a tunnel")
         elif link.kind in _SHARE_A_CARD:
-            self.tested(f"{link.name} is of the kind {link.kind}, which receives no frames for another MAC")
+            self.tested(
+                f"{link.name} is of the kind {link.kind}, which receives no frames for another MAC"
+            )
         elif has_worked:
             self.tested("")
         elif not (link.running or config.ignore_carrier):
@@ -127,7 +141,9 @@ class MacChoice:
         elif own is None or not link.running:
             # What the test lacks may never come. So after a while, the group starts with the MAC of the interface.
             lacking = "IPv4 address" if link.running else "carrier"
-            why = f"{link.name} had no {lacking} for the test of virtual MACs when the group started"
+            why = (
+                f"{link.name} had no {lacking} for the test of virtual MACs when the group started"
+            )
             if not self._patience:
                 self._patience = self._loop.call_later(_ADDRESS_S, self.tested, why)
         else:
@@ -146,10 +162,14 @@ class MacChoice:
         """Whether the test has failed only because this member was alone."""
         return self._test_result == ALONE
 
-    def test_again(self, config: GroupConfig, interface: Interface, links: Links, members: set[str]) -> None:
+    def test_again(
+        self, config: GroupConfig, interface: Interface, links: Links, members: set[str]
+    ) -> None:
         """Test once for each new member. Other CARP programs never answer, and should not get broadcasts without end."""
         if members <= self._tested_with:
             return
-        if own := own_source(links, interface.index, 4, {str(address) for address in config.addresses}):
+        if own := own_source(
+            links, interface.index, 4, {str(address) for address in config.addresses}
+        ):
             self._tested_with = members
             interface.test_virtual_mac(own, self.tested)

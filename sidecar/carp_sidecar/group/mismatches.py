@@ -43,7 +43,9 @@ class Mismatches:
             return
         if self._search is None and group.now() >= self._next_at:
             self._next_at = group.now() + _PAUSE_S
-            self._search = search_untrusted(group.config, payload, origin, is_accepted=not has_bad_digest)
+            self._search = search_untrusted(
+                group.config, payload, origin, is_accepted=not has_bad_digest
+            )
             group.services.idle_queue.call(self._continue)
 
     def forget(self) -> None:

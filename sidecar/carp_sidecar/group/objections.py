@@ -69,7 +69,9 @@ class Objections:
         if not self._strict or not (self._strict.objections or self.taken):
             return False
         former, oldest = self.taken, self._group.now() - _LASTS_S
-        self.taken = frozenset(address for address, seen_at in self._strict.objections.values() if seen_at > oldest)
+        self.taken = frozenset(
+            address for address, seen_at in self._strict.objections.values() if seen_at > oldest
+        )
         return self.taken != former
 
     def _rank(self) -> Rank:

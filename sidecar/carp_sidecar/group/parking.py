@@ -54,7 +54,11 @@ class Parking:
         """Whether this member serves as master. The groups of a sync group could part, and carp(4) waits only for its own interval."""
         engine = self._group.engine
         is_serving = engine.state is State.MASTER and self._group.ownership.state is Possession.HELD
-        return is_serving and engine.strict is not None and not (engine.demotions.fitness.is_unable or self._group.config.sync_group)
+        return (
+            is_serving
+            and engine.strict is not None
+            and not (engine.demotions.fitness.is_unable or self._group.config.sync_group)
+        )
 
     async def announce(self) -> bool:
         """Send the last adverts. Returns False if a backup has taken over because of them, or if this member cannot serve any more."""
@@ -64,7 +68,11 @@ class Parking:
         group.breaker.call(group.process)
         await asyncio.sleep(HANDOVER_LIMIT_S)
         if self.is_possible:
-            group.breaker.call(engine.reconfigure, replace(group.config, advertisement_interval_s=PARKED_S), group.now())
+            group.breaker.call(
+                engine.reconfigure,
+                replace(group.config, advertisement_interval_s=PARKED_S),
+                group.now(),
+            )
             group.breaker.call(group.process)
             await asyncio.sleep(HANDOVER_LIMIT_S / 4)  # for the repetition of that advert
         return self.is_possible
@@ -75,7 +83,12 @@ class Parking:
         services = group.services
         if group.plan and group.plan.device is not None:
             device = group.plan.device
-            services.netlink.submit([encode_address_add(device, ip_address(address), PARKED_S) for address in group.plan.addresses])
+            services.netlink.submit(
+                [
+                    encode_address_add(device, ip_address(address), PARKED_S)
+                    for address in group.plan.addresses
+                ]
+            )
         if group.wanted:
             services.fence.park(group.config.name, group.wanted.link.name)
         services.guardian.clear(group.config.name)
@@ -96,7 +109,9 @@ class Parking:
         """When the election has decided, remove what this member does not use as master."""
         group = self._group
         engine = group.engine
-        is_decided = group.ownership.state is Possession.HELD or engine.master is not None or engine.closed
+        is_decided = (
+            group.ownership.state is Possession.HELD or engine.master is not None or engine.closed
+        )
         if is_decided or group.now() >= self._pick_up_until:
             unused = [removal for removal in self._removals if not group.services.is_used(removal)]
             self._removals = ()

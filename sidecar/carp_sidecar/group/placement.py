@@ -43,7 +43,9 @@ _MASTER_MOVES_S = 2.0
 class Placement:
     """Where and how one group runs on this host."""
 
-    def __init__(self, group: GroupState, wire: Wire, addresses: Addresses, objections: Objections) -> None:
+    def __init__(
+        self, group: GroupState, wire: Wire, addresses: Addresses, objections: Objections
+    ) -> None:
         self.given = group.config
         """The settings as the user wrote them."""
         self.waiting_for = _LOOKING
@@ -66,8 +68,12 @@ class Placement:
     def lacks_link(self) -> bool:
         """Whether the interface is missing or has no carrier. A group that is about to start lacks nothing yet."""
         group = self._group
-        lacks_carrier = group.wanted is not None and not (group.wanted.link.running or group.config.ignore_carrier)
-        return group.engine.state is State.INIT and (self._has_started or self._has_waited or lacks_carrier)
+        lacks_carrier = group.wanted is not None and not (
+            group.wanted.link.running or group.config.ignore_carrier
+        )
+        return group.engine.state is State.INIT and (
+            self._has_started or self._has_waited or lacks_carrier
+        )
 
     @property
     def reported_link(self) -> Link | None:
@@ -114,7 +120,9 @@ class Placement:
         group = self._group
         if group.breaker.problem:
             return Missing(group.breaker.problem)
-        taken = frozenset(address for address in self._objections.taken if address in self.given.addresses)
+        taken = frozenset(
+            address for address in self._objections.taken if address in self.given.addresses
+        )
         group.config = without(self.mac_choice.apply(self.given), taken)
         links = group.services.netlink.snapshot
         if (card := links.named(self.given.interface or "")) and card.port_of is not None:
@@ -138,14 +146,18 @@ class Placement:
             self._wait_for(trouble)
             self._retry_later()
             return False
-        self._carriers = Carriers(self._group.services.loop, self._group.breaker.around(self._judge_links))
+        self._carriers = Carriers(
+            self._group.services.loop, self._group.breaker.around(self._judge_links)
+        )
         self.waiting_for = ""
         return True
 
     def leave(self, *, can_send: bool = True) -> None:
         """Hand over without waiting for a successor, and take back all that the host has for the group."""
         group = self._group
-        group.breaker.call(self._step_down, can_send=can_send)  # The rest has to happen also if the election is what fails.
+        group.breaker.call(
+            self._step_down, can_send=can_send
+        )  # The rest has to happen also if the election is what fails.
         if self._carriers:
             self._carriers.stop()
         group.wanted = group.plan = self._carriers = None
@@ -160,9 +172,13 @@ class Placement:
 
     def _step_down(self, *, can_send: bool) -> None:
         group, engine = self._group, self._group.engine
-        has_link = group.wanted and group.services.netlink.snapshot.get(group.wanted.advert_link.index)
+        has_link = group.wanted and group.services.netlink.snapshot.get(
+            group.wanted.advert_link.index
+        )
         if can_send and has_link and engine.state is State.MASTER:
-            group.breaker.call(engine.set_demotion, CARRIER, None, group.now())  # This sends a bow-out.
+            group.breaker.call(
+                engine.set_demotion, CARRIER, None, group.now()
+            )  # This sends a bow-out.
             group.process()
         engine.link_changed(False, group.now())
         for name in (CARRIER, HOST):
@@ -189,7 +205,9 @@ class Placement:
             self.reconcile()
 
         if not self._retry:
-            self._retry = self._group.services.loop.call_later(_RETRY_S, self._group.breaker.around(retry))
+            self._retry = self._group.services.loop.call_later(
+                _RETRY_S, self._group.breaker.around(retry)
+            )
 
     # ---- what the group needs on its interface ----------------------------------------------------------------
 
@@ -198,13 +216,19 @@ class Placement:
         group = self._group
         former = group.wanted
         group.wanted = wanted
-        auto_has_chosen_virtual = self.given.mac_address is MacAddress.AUTO and self.mac_choice.obstacle == ""
+        auto_has_chosen_virtual = (
+            self.given.mac_address is MacAddress.AUTO and self.mac_choice.obstacle == ""
+        )
         if wanted.mac_obstacle and auto_has_chosen_virtual:
             self.review_mac()  # The other MAC removes the obstacle, so the member must not hand over because of it.
             return
         had_lost_subnet = former and former.lost_subnet
-        if wanted.lost_subnet and not had_lost_subnet:  # Another route may still lead to the clients, or the address may return.
-            group.services.loop.call_later(_NETWORK_RESTART_S, group.breaker.around(self._routes.look))
+        if (
+            wanted.lost_subnet and not had_lost_subnet
+        ):  # Another route may still lead to the clients, or the address may return.
+            group.services.loop.call_later(
+                _NETWORK_RESTART_S, group.breaker.around(self._routes.look)
+            )
         if wanted.subnets:
             group.services.store.keep_subnets(self.given.name, wanted.link.name, wanted.subnets)
         for sentence in wanted.warnings:
@@ -214,11 +238,18 @@ class Placement:
             self._wire.interface.vhid_users.carrier_changed(wanted.link.running, group.now())
 
         # We return at the first step that takes a while. That step calls ``reconcile`` again when it has ended.
-        if group.config.mac_address is MacAddress.AUTO:  # After the choice, ``group.config`` names the chosen MAC.
+        if (
+            group.config.mac_address is MacAddress.AUTO
+        ):  # After the choice, ``group.config`` names the chosen MAC.
             self._choose_mac(wanted)
             return
-        multicasts_here = group.config.peers.mode is PeerMode.MULTICAST and wanted.link.index == wanted.advert_link.index
-        if self._wire.interface and multicasts_here:  # Our adverts can silence a VRRP router, so its silence proves nothing from now on.
+        multicasts_here = (
+            group.config.peers.mode is PeerMode.MULTICAST
+            and wanted.link.index == wanted.advert_link.index
+        )
+        if (
+            self._wire.interface and multicasts_here
+        ):  # Our adverts can silence a VRRP router, so its silence proves nothing from now on.
             self._wire.interface.vhid_users.set_sending(group.config.vhid, True, group.now())
         if self._device.is_busy:  # The picture may show a device that is half made, or about to go.
             return
@@ -254,7 +285,10 @@ class Placement:
         """A group that comes from the MAC of the interface keeps its plan meanwhile, so that a master answers all the time."""
         group = self._group
         if group.plan and group.plan.macvlan is not None:
-            group.log(logging.WARNING, f"{group.plan.device_name} was removed or altered; the sidecar makes it again")
+            group.log(
+                logging.WARNING,
+                f"{group.plan.device_name} was removed or altered; the sidecar makes it again",
+            )
             group.engine.addresses_failed(group.now())
             group.process()
             group.plan, self._planned_for = None, ()
@@ -264,7 +298,11 @@ class Placement:
     def _made(self, trouble: str) -> None:
         group = self._group
         self._sysctls.clear()
-        if trouble and self.given.mac_address is MacAddress.AUTO and (self._device.refusal or group.plan):
+        if (
+            trouble
+            and self.given.mac_address is MacAddress.AUTO
+            and (self._device.refusal or group.plan)
+        ):
             self.mac_choice.tested(self._device.refusal or trouble)
         elif trouble:
             group.engine.link_changed(False, group.now())
@@ -279,19 +317,33 @@ class Placement:
         if not interface:
             return
         links = group.services.netlink.snapshot
-        left = find_device(replace(group.config, mac_address=MacAddress.VIRTUAL), link, links, owner(group.services.state_dir))
-        if left and not self._device.is_busy:  # An earlier run has left it. It has to go if the choice is against it.
+        left = find_device(
+            replace(group.config, mac_address=MacAddress.VIRTUAL),
+            link,
+            links,
+            owner(group.services.state_dir),
+        )
+        if (
+            left and not self._device.is_busy
+        ):  # An earlier run has left it. It has to go if the choice is against it.
             self._device.use(left, link, self.reconcile)
         if link.running and not interface.vhid_users.has_listened(group.config.vhid, group.now()):
             interface.watch(self._wire.member, tuple(map(str, group.config.addresses)))
             self.mac_choice.listen(group.config, interface)
-        has_worked = left is not None or group.services.store.has_used_virtual_mac(group.config.name, link.name)
+        has_worked = left is not None or group.services.store.has_used_virtual_mac(
+            group.config.name, link.name
+        )
         self.mac_choice.test(group.config, interface, link, links, has_worked=has_worked)
 
     def test_mac_again(self, members: set[str]) -> None:
         """A member that was alone tests the network when another one appears, so that all members answer from the same MAC."""
         if self.given.mac_address is MacAddress.AUTO and self._wire.interface:
-            self.mac_choice.test_again(self._group.config, self._wire.interface, self._group.services.netlink.snapshot, members)
+            self.mac_choice.test_again(
+                self._group.config,
+                self._wire.interface,
+                self._group.services.netlink.snapshot,
+                members,
+            )
 
     def review_mac(self) -> None:
         """Move to the MAC that is right now."""
@@ -302,20 +354,32 @@ class Placement:
             return
         # An obstacle is a phrase against the virtual MAC. It is empty if there is none, and None while that is not known.
         obstacle = choice.judge(group.config, interface.vhid_users, group.now())
-        if obstacle in ("", UNVERIFIED):  # Nothing is known against the network, but the host may have an obstacle of its own.
+        if obstacle in (
+            "",
+            UNVERIFIED,
+        ):  # Nothing is known against the network, but the host may have an obstacle of its own.
             obstacle = self._mac_obstacle_of_host(group.wanted) or obstacle
         if obstacle == choice.obstacle:
             return
         if obstacle:
-            if not group.wanted.link.is_tunnel:  # A tunnel never has a virtual MAC, so that is no news.
-                group.log(logging.INFO, f"answers from the MAC of the interface, because {obstacle}")
+            if (
+                not group.wanted.link.is_tunnel
+            ):  # A tunnel never has a virtual MAC, so that is no news.
+                group.log(
+                    logging.INFO, f"answers from the MAC of the interface, because {obstacle}"
+                )
         elif choice.obstacle:
             situation = group.engine.state, group.ownership.state
-            is_at_rest = situation in ((State.MASTER, Possession.HELD), (State.BACKUP, Possession.FREE))
+            is_at_rest = situation in (
+                (State.MASTER, Possession.HELD),
+                (State.BACKUP, Possession.FREE),
+            )
             if not is_at_rest:
                 return  # This move is not urgent, so it waits for the end of a takeover.
             group.log(logging.INFO, "answers from the virtual MAC now")
-        if obstacle == UNVERIFIED:  # The master may still change its MAC, which this member has to know before it preempts.
+        if (
+            obstacle == UNVERIFIED
+        ):  # The master may still change its MAC, which this member has to know before it preempts.
             group.engine.restraint.patient_until = group.now() + _MASTER_MOVES_S
         choice.obstacle = obstacle
         self.reconcile()
@@ -324,12 +388,17 @@ class Placement:
         """Why clients would reach this host worse with the virtual MAC, although the network carries it."""
         group, services = self._group, self._group.services
         links = services.netlink.snapshot
-        answers_for_all = not (services.arp_sysctls.before(wanted.link).ignore or self._sysctls["ipv4/conf/all/arp_ignore"])
+        answers_for_all = not (
+            services.arp_sysctls.before(wanted.link).ignore
+            or self._sysctls["ipv4/conf/all/arp_ignore"]
+        )
         return (
             wanted.mac_obstacle
             or mac_obstacle(services.store.state, self._sysctls)
             or mac_clash(group.config, links, wanted.link)
-            or services.servers.obstacle(group.config, links, wanted.link, group.now(), answers_for_all=answers_for_all)
+            or services.servers.obstacle(
+                group.config, links, wanted.link, group.now(), answers_for_all=answers_for_all
+            )
         )
 
     # ---- carriers ---------------------------------------------------------------------------------------------
@@ -343,12 +412,18 @@ class Placement:
     def _waits_for_rules(self) -> bool:
         """A group with closed ports starts when they are closed. If nftables is blocked for long, serving matters more."""
         group = self._group
-        if self._has_started or group.config.host_ports is HostPorts.OPEN or not group.services.fence.is_writing(group.config.name):
+        if (
+            self._has_started
+            or group.config.host_ports is HostPorts.OPEN
+            or not group.services.fence.is_writing(group.config.name)
+        ):
             return False
         self._rules_due = self._rules_due or group.now() + _RULES_LIMIT_S
         if group.now() >= self._rules_due:
             return False
-        group.services.loop.call_later(_RULES_CHECK_S, group.services.idle_queue.call, group.breaker.around(self._judge_links))
+        group.services.loop.call_later(
+            _RULES_CHECK_S, group.services.idle_queue.call, group.breaker.around(self._judge_links)
+        )
         return True
 
     def _judge_links(self) -> None:
@@ -356,10 +431,20 @@ class Placement:
         group = self._group
         engine = group.engine
         wanted = group.wanted
-        if not (wanted and group.plan and self._carriers) or engine.closed or self._waits_for_rules():
+        if (
+            not (wanted and group.plan and self._carriers)
+            or engine.closed
+            or self._waits_for_rules()
+        ):
             return
         is_master = engine.state.holds_addresses
-        verdict = self._carriers.judge(group.config, wanted.link, wanted.advert_link, is_master=is_master, ask=self._wire.ask_first_address)
+        verdict = self._carriers.judge(
+            group.config,
+            wanted.link,
+            wanted.advert_link,
+            is_master=is_master,
+            ask=self._wire.ask_first_address,
+        )
         demotion = 0 if verdict.may_serve else None  # None takes the member out of the election.
         engine.set_demotion(CARRIER, demotion, group.now())
         if verdict.is_connected and not self._has_started:

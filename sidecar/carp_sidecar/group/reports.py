@@ -38,11 +38,18 @@ class Reports:
                 self._state_changed(effect)
             case PacketRejected():
                 group.statistics.reject(effect.reason, effect.source, group.now())
-                rejection = {"group": group.config.name, "reason": effect.reason, "source": effect.source, "detail": effect.detail}
+                rejection = {
+                    "group": group.config.name,
+                    "reason": effect.reason,
+                    "source": effect.source,
+                    "detail": effect.detail,
+                }
                 group.services.rejected.record(interface=self._interface(), **rejection)
             case SplitBrain():
                 group.statistics.split_brains += not effect.race
-                self._report("race" if effect.race else "split-brain", source=effect.source, won=effect.won)
+                self._report(
+                    "race" if effect.race else "split-brain", source=effect.source, won=effect.won
+                )
             case AddressConflict():
                 group.statistics.conflict(effect.owner, group.now())
                 self._report("address-conflict", mac=effect.owner)
@@ -75,7 +82,12 @@ class Reports:
         engine = self._group.engine
         self._group.statistics.transitions[change.reason.value] += 1
         master = engine.master and engine.master.source
-        fields = {"from": change.old.value, "to": change.new.value, "reason": change.reason.value, "master": master}
+        fields = {
+            "from": change.old.value,
+            "to": change.new.value,
+            "reason": change.reason.value,
+            "master": master,
+        }
         if change.new is State.MASTER:
             self.followed = ""
         if change.new is State.MASTER and change.old is State.BACKUP:
@@ -88,7 +100,10 @@ class Reports:
         engine, now = self._group.engine, self._group.now()
         if engine.predecessor is None:
             return {}
-        fields = {"predecessor": engine.predecessor.source, "silent_s": round(now - engine.predecessor.seen_at, 4)}
+        fields = {
+            "predecessor": engine.predecessor.source,
+            "silent_s": round(now - engine.predecessor.seen_at, 4),
+        }
         if engine.asked_since is not None:
             fields["asked_s"] = round(now - engine.asked_since, 4)
         return fields
@@ -99,5 +114,12 @@ class Reports:
 
     def _report(self, event: str, **fields: Any) -> None:
         group, config = self._group, self._group.config
-        change = {"event": event, "time": iso_time(), "group": config.name, "vhid": config.vhid, "interface": self._interface(), **fields}
+        change = {
+            "event": event,
+            "time": iso_time(),
+            "group": config.name,
+            "vhid": config.vhid,
+            "interface": self._interface(),
+            **fields,
+        }
         group.services.idle_queue.call(group.breaker.around(group.services.report, config, change))

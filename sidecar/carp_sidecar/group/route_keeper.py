@@ -44,18 +44,24 @@ class RouteKeeper:
         """The configuration has other routes now, and those that it had before are removed."""
         now = self._services.loop.time()
         self._due = now + _AGAIN_S
-        self._services.netlink.submit(plan.add, self._breaker.around(self._note, plan), expires=now + _AGAIN_S)
+        self._services.netlink.submit(
+            plan.add, self._breaker.around(self._note, plan), expires=now + _AGAIN_S
+        )
 
     def stop(self) -> None:
         """This member is not master any more, so it needs no routes."""
         self._serves, self.problem = False, ""
 
     def _note(self, plan: RoutePlan, errnos: Sequence[int]) -> None:
-        if not self._serves or {errno.ETIME, errno.ETIMEDOUT} & {*errnos}:  # without an answer, the next one counts
+        if not self._serves or {errno.ETIME, errno.ETIMEDOUT} & {
+            *errnos
+        }:  # without an answer, the next one counts
             return
         before, self.problem = self.problem, plan.problem(errnos)
         if self.problem and self.problem != before:
             sentence = f"{self.problem}. This master serves its addresses without it, and tries again every {_AGAIN_S:g} s"
             log_event(_log, logging.WARNING, sentence, group=self._group)
         elif before and not self.problem:
-            log_event(_log, logging.INFO, "all routes and rules are in place now", group=self._group)
+            log_event(
+                _log, logging.INFO, "all routes and rules are in place now", group=self._group
+            )

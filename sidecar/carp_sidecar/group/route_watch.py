@@ -39,7 +39,9 @@ class RouteWatch:
         if not is_in_doubt:
             self._conclude(lacks_route=False)
             return
-        version = lost.version if lost else 4  # Without a lost subnet, ``needs_route`` is only about IPv4.
+        version = (
+            lost.version if lost else 4
+        )  # Without a lost subnet, ``needs_route`` is only about IPv4.
         found: list[Subnet] = []
 
         def ask(_routes: object) -> None:
@@ -51,7 +53,9 @@ class RouteWatch:
             if is_on_same_interface:
                 # A lost subnet needs a route that leads there. For an interface that never had one, any route counts.
                 has_route = any(lost is None or destination.overlaps(lost) for destination in found)
-                self._conclude(lacks_route=not (has_route or error))  # A request that failed proves nothing.
+                self._conclude(
+                    lacks_route=not (has_route or error)
+                )  # A request that failed proves nothing.
 
         self._is_looking = True
         group.services.netlink.run(ask, group.breaker.around(answered))
@@ -59,7 +63,9 @@ class RouteWatch:
     def _look_at_default_route(self) -> None:
         """The kernel drops it when an interface goes down for a moment. A route that only a master has may belong to that role."""
         group, engine = self._group, self._group.engine
-        is_settled_backup = engine.state is State.BACKUP and group.now() - engine.since >= _SETTLED_S
+        is_settled_backup = (
+            engine.state is State.BACKUP and group.now() - engine.since >= _SETTLED_S
+        )
         is_expected = group.wanted is not None and group.wanted.link.name in self._had_default_route
         has_lost = False
         if not _brings_default_route(group) and (is_expected or is_settled_backup):

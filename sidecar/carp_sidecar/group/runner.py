@@ -54,7 +54,13 @@ _ASK_OTHERS_TICKS = range(40, 51)
 class GroupRunner:
     """Runs one group from ``start`` to ``close``. It begins when its interface exists."""
 
-    def __init__(self, config: GroupConfig, identity: Identity, services: HostServices, demotions: Mapping[str, int | None]) -> None:
+    def __init__(
+        self,
+        config: GroupConfig,
+        identity: Identity,
+        services: HostServices,
+        demotions: Mapping[str, int | None],
+    ) -> None:
         self._services, self._now = services, services.loop.time
         self.engine = Engine(config, identity.for_group(config.name), secrets.randbits)
         self.engine.since = self._now()
@@ -63,7 +69,12 @@ class GroupRunner:
         self.ownership = Ownership(self.engine)
         self.breaker = Breaker(services.loop, config.name, self._breaker_changed)
         group = self._group = GroupState(
-            services=services, engine=self.engine, ownership=self.ownership, breaker=self.breaker, process=self._process, config=config
+            services=services,
+            engine=self.engine,
+            ownership=self.ownership,
+            breaker=self.breaker,
+            process=self._process,
+            config=config,
         )
         self.statistics = group.statistics
         self._reports = Reports(group)
@@ -74,11 +85,17 @@ class GroupRunner:
         self.placement = Placement(group, self.wire, self.addresses, self._objections)
         self.succession = Succession(group)
         self.mismatches = Mismatches(group)
-        self.health = HealthChecker(services.netlink.snapshot, self.breaker.around(self._reports.health), self._health_changed)
+        self.health = HealthChecker(
+            services.netlink.snapshot,
+            self.breaker.around(self._reports.health),
+            self._health_changed,
+        )
         self.lowest_address = _lowest_address(config)
         self._synced: tuple[object, ...] = ()
         self.armed_for: float | None = None
-        self._ticks = secrets.randbelow(_CHECK_TICKS)  # Both are random, so that the groups of a host take turns.
+        self._ticks = secrets.randbelow(
+            _CHECK_TICKS
+        )  # Both are random, so that the groups of a host take turns.
         self._ask_others_after = secrets.choice(_ASK_OTHERS_TICKS)
         self._ticks_as_master = 0
         self._closed = asyncio.Event()
@@ -111,7 +128,9 @@ class GroupRunner:
 
     def link_at(self, index: int) -> Link | None:
         """The interface with this index, if the group uses it."""
-        return next((link for link in (self.link, self.advert_link) if link and link.index == index), None)
+        return next(
+            (link for link in (self.link, self.advert_link) if link and link.index == index), None
+        )
 
     # ---- from the user ----------------------------------------------------------------------------------------
 
@@ -129,7 +148,9 @@ class GroupRunner:
     def needs_restart(self, config: GroupConfig) -> bool:
         """Whether the group has to leave and start again with this configuration."""
         config = self.placement.mac_choice.apply(config)
-        has_to_move = self.breaker.call(moves, self._services.netlink.snapshot, self.link, self.config, config)
+        has_to_move = self.breaker.call(
+            moves, self._services.netlink.snapshot, self.link, self.config, config
+        )
         return has_to_move or _identity(config) != _identity(self.config)
 
     @contained
@@ -140,7 +161,9 @@ class GroupRunner:
         """
         self.placement.configure(config)
         self.mismatches.forget()
-        self.statistics.wrong_key = None  # If the new settings do not fit either, the next advert shows it.
+        self.statistics.wrong_key = (
+            None  # If the new settings do not fit either, the next advert shows it.
+        )
         self.lowest_address, self._synced = _lowest_address(config), ()
         if not config.sync_group:
             self.engine.set_demotion(SYNC_GROUP, 0, self._now())
@@ -156,7 +179,9 @@ class GroupRunner:
         if self.breaker.problem or self.engine.closed:
             self.placement.reconcile()
         else:
-            self.reconfigure(self.placement.given)  # The error may have interrupted a start or a reload.
+            self.reconfigure(
+                self.placement.given
+            )  # The error may have interrupted a start or a reload.
 
     def use_generation(self, generation: int) -> None:
         """Put the generation of the configuration into adverts, so that peers can report a difference."""
@@ -183,7 +208,10 @@ class GroupRunner:
         """Instead of ``close``: leave the addresses to the next sidecar of this host. Returns False if the group has to close after all."""
         if not await self.addresses.parking.announce():
             return False
-        self._group.log(logging.INFO, "no backup can serve, so the addresses stay for the next sidecar of this host")
+        self._group.log(
+            logging.INFO,
+            "no backup can serve, so the addresses stay for the next sidecar of this host",
+        )
         self.wire.close()
         self.breaker.call(self.addresses.parking.park)
         self._is_parked = True
@@ -224,7 +252,9 @@ class GroupRunner:
             self.placement.reconcile()
 
     def is_signed(self, payload: bytes, source: str, destination: str) -> bool:
-        return bool(self.breaker.call(self.engine.is_signed_untrusted, payload, source, destination))
+        return bool(
+            self.breaker.call(self.engine.is_signed_untrusted, payload, source, destination)
+        )
 
     @contained
     def mac_taken(self) -> None:
@@ -269,8 +299,12 @@ class GroupRunner:
         """The sockets of an interface are dead, although there may be one with the same index again."""
         self._objections.make(None)
         # A master whose adverts use another interface can still send its bow-out.
-        can_send = index is not None and self.advert_link is not None and self.advert_link.index != index
-        self.placement.leave(can_send=can_send)  # This reconciles a little later, when all groups have left those sockets.
+        can_send = (
+            index is not None and self.advert_link is not None and self.advert_link.index != index
+        )
+        self.placement.leave(
+            can_send=can_send
+        )  # This reconciles a little later, when all groups have left those sockets.
 
     @contained
     def device_changed(self, index: int, device: Link | None) -> None:
@@ -317,7 +351,9 @@ class GroupRunner:
         fitness = health_fitness(standings, amounts)
         new = {f"{_HEALTH}{name}": amount for name, amount in amounts.items()}
         for name, amount in (dict.fromkeys(former, 0) | new).items():
-            self.engine.set_demotion(name, amount, self._now(), Fitness.ABLE if amount == 0 else fitness)
+            self.engine.set_demotion(
+                name, amount, self._now(), Fitness.ABLE if amount == 0 else fitness
+            )
 
     # ---- from the clock ---------------------------------------------------------------------------------------
 
@@ -352,7 +388,9 @@ class GroupRunner:
             self.addresses.keep_device_down()
         self._ask_others(wanted.link)
         if self.placement.mac_choice.is_provisional:
-            self.placement.test_mac_again({*self.succession.peer_sources(), self._reports.followed} - {""})
+            self.placement.test_mac_again(
+                {*self.succession.peer_sources(), self._reports.followed} - {""}
+            )
         self.placement.review_mac()
 
     def _ask_others(self, link: Link) -> None:
@@ -384,7 +422,9 @@ class GroupRunner:
                 self.breaker.call(self._carry_out, effect)
             if not (packets := self.ownership.packets_to_send()):
                 break
-            self.breaker.call(self._send, packets)  # This may have effects, because a master that cannot send adverts steps down.
+            self.breaker.call(
+                self._send, packets
+            )  # This may have effects, because a master that cannot send adverts steps down.
         if self.addresses.parking.is_waiting:
             self.breaker.call(self.addresses.parking.review)
         urgency = Urgency.ADVERT if self.engine.state.holds_addresses else Urgency.ELECTION

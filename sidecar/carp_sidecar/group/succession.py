@@ -45,9 +45,13 @@ class Succession:
         if successor_id:
             await self._call(_CALLS, is_candidate)
         else:
-            await self._call(_CALLS_FOR_ANY, lambda peer: is_candidate(peer) and not self._obstacle_of(peer))
+            await self._call(
+                _CALLS_FOR_ANY, lambda peer: is_candidate(peer) and not self._obstacle_of(peer)
+            )
         obstacles = [self._obstacle_of(peer) for peer in self._peers() if is_candidate(peer)]
-        if successor_id and not obstacles and group.engine.state is State.MASTER:  # Any other backup would take over in its place.
+        if (
+            successor_id and not obstacles and group.engine.state is State.MASTER
+        ):  # Any other backup would take over in its place.
             return "that member does not answer, or is out of the election"
         return " and ".join(obstacles) if all(obstacles) else ""
 
@@ -63,7 +67,9 @@ class Succession:
 
     def _obstacle_of(self, peer: Peer) -> str:
         own = self._group.engine.demotions.fitness
-        return handover_obstacle(own, peer.fitness, peer.demotion, _name(peer), prepares=bool(self._group.config.prepare))
+        return handover_obstacle(
+            own, peer.fitness, peer.demotion, _name(peer), prepares=bool(self._group.config.prepare)
+        )
 
     async def _call(self, calls: int, is_wanted: Callable[[Peer], bool]) -> None:
         group, began = self._group, self._group.now()
@@ -83,7 +89,9 @@ class Succession:
 
     def peer_id(self, name: str) -> int | None:
         """The sender id of a member given by address or id."""
-        return _latest(peer for peer in self._peers() if name in (peer.source, f"{peer.sender_id:016x}"))
+        return _latest(
+            peer for peer in self._peers() if name in (peer.source, f"{peer.sender_id:016x}")
+        )
 
     def peer_with(self, advskew: int | None) -> int:
         """The sender id of the member with this rank; 0 if none is on record."""

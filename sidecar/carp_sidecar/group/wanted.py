@@ -140,17 +140,23 @@ def wanted_state(config: GroupConfig, host: Host, former: Wanted | None = None) 
     link = _interface(config, links, former)
     if isinstance(link, Missing):
         return link
-    advert_link = address_plan.choose_advert_interface(links, config, link, former.advert_link if former else None)
+    advert_link = address_plan.choose_advert_interface(
+        links, config, link, former.advert_link if former else None
+    )
     if isinstance(advert_link, Missing):
         return advert_link
     if own := _own_address(config, links, link):
-        return OwnAddress(f"{own} is the own address of this host; {_NO_HOSTS_ADDRESS}", own, advert_link)
+        return OwnAddress(
+            f"{own} is the own address of this host; {_NO_HOSTS_ADDRESS}", own, advert_link
+        )
     if reason := next(_reasons_to_wait(config, host, link, advert_link), ""):
         return Missing(reason)
     return _wanted_on(config, host, link, advert_link, former)
 
 
-def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, former: Wanted | None) -> Wanted:
+def _wanted_on(
+    config: GroupConfig, host: Host, link: Link, advert_link: Link, former: Wanted | None
+) -> Wanted:
     """The group can run on ``link``. This finds what it needs there, and the obstacles and notes."""
     links = host.links
     networks = _ipv4_networks(links, link)
@@ -171,7 +177,11 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
     # Linux answers ARP on every interface for every address of the host. Only the device with the addresses should.
     silent = [*address_plan.others_in_subnet(links, _neighbors(config, links), config, link.index)]
     if link.is_switch_port:
-        obstacles.append(_Obstacle(f"{link.name} is a port of Open vSwitch, which takes all its packets: name the bridge in `interface`"))
+        obstacles.append(
+            _Obstacle(
+                f"{link.name} is a port of Open vSwitch, which takes all its packets: name the bridge in `interface`"
+            )
+        )
         silent = []  # Only the bridge can answer for the addresses.
     if config.has_virtual_mac:
         silent.append(link)
@@ -190,7 +200,10 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
     on_link = {address.address for address in links.host_addresses(link.index)}
     families = [family for family in (4, 6) if _has(config, family)]
     former_network = former.network if former else None
-    silencing = (f"{setting} would silence a virtual MAC" for setting, _ in _against_virtual_mac(config, host, link))
+    silencing = (
+        f"{setting} would silence a virtual MAC"
+        for setting, _ in _against_virtual_mac(config, host, link)
+    )
     return Wanted(
         link=link,
         advert_link=advert_link,
@@ -198,7 +211,10 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
         device=device,
         routes=routes,
         silent=tuple(silent),
-        sources=tuple(address_plan.own_source(links, advert_link.index, family, virtual) for family in families),
+        sources=tuple(
+            address_plan.own_source(links, advert_link.index, family, virtual)
+            for family in families
+        ),
         needs_route=needs_route,
         is_router=_has(config, 6) and bool(host.sysctls[f"ipv6/conf/{link.name}/forwarding"]),
         demotion=_demotion(config, host, obstacles),
@@ -213,17 +229,28 @@ def _wanted_on(config: GroupConfig, host: Host, link: Link, advert_link: Link, f
     )
 
 
-def _notes(config: GroupConfig, host: Host, link: Link, advert_link: Link, networks: list[IPv4Network]) -> Iterator[str]:
+def _notes(
+    config: GroupConfig, host: Host, link: Link, advert_link: Link, networks: list[IPv4Network]
+) -> Iterator[str]:
     yield from _other_names(config, host.links, link, advert_link)
     yield from _broadcast_addresses(config, networks)
     yield from _network_addresses(config, networks)
-    yield from sorted(f"{taken} is the own address of another member, so it is left out; {_NO_HOSTS_ADDRESS}" for taken in host.taken)
+    yield from sorted(
+        f"{taken} is the own address of another member, so it is left out; {_NO_HOSTS_ADDRESS}"
+        for taken in host.taken
+    )
     yield from _strict_filter(config, host, link)
     yield from _proxy_arp(config, host, link)
 
 
 def _route_obstacles(
-    config: GroupConfig, host: Host, link: Link, lost: Subnet | None, networks: list[IPv4Network], *, unrouted: tuple[int, ...]
+    config: GroupConfig,
+    host: Host,
+    link: Link,
+    lost: Subnet | None,
+    networks: list[IPv4Network],
+    *,
+    unrouted: tuple[int, ...],
 ) -> Iterator[_Obstacle]:
     """Find the missing routes. ``unrouted`` are the address families without a subnet on ``link``.
 
@@ -242,14 +269,20 @@ def _route_obstacles(
         yield _Obstacle(message, blocked=())
 
 
-def _reasons_to_wait(config: GroupConfig, host: Host, link: Link, advert_link: Link) -> Iterator[str]:
+def _reasons_to_wait(
+    config: GroupConfig, host: Host, link: Link, advert_link: Link
+) -> Iterator[str]:
     broadcasts = [*_broadcast_addresses(config, _ipv4_networks(host.links, link))]
     if len(broadcasts) == len(config.addresses):
         yield broadcasts[0]
     if not _receives_adverts(config, host, advert_link):
         yield f"{advert_link.name} has no address at which the adverts of the peers could arrive; the group starts when it has one"
     # The device of a virtual MAC would keep the card from joining its bridge again, and the host would stay without a network.
-    if config.mac_address is MacAddress.VIRTUAL and link.index == host.former_port and not own_networks(config, host.links, link):
+    if (
+        config.mac_address is MacAddress.VIRTUAL
+        and link.index == host.former_port
+        and not own_networks(config, host.links, link)
+    ):
         yield f"{link.name} has left its bridge or bond; the group waits until it is back or has an address, or until a restart"
 
 
@@ -281,19 +314,31 @@ def _addresses_without_link(links: Links) -> Iterator[IPv4Address | IPv6Address]
 
 
 def _ipv4_networks(links: Links, link: Link) -> list[IPv4Network]:
-    return [subnet.network for subnet in address_plan.own_subnets(links, link) if isinstance(subnet.network, IPv4Network)]
+    return [
+        subnet.network
+        for subnet in address_plan.own_subnets(links, link)
+        if isinstance(subnet.network, IPv4Network)
+    ]
 
 
 def _no_route(link: Link, lost: Subnet | None, networks: list[IPv4Network]) -> str:
     is_bare = lost is None or (lost.version == 4 and not networks)
-    lacking = "no IPv4 address and no route" if is_bare else f"lost its address in {lost} and has no route there"
+    lacking = (
+        "no IPv4 address and no route"
+        if is_bare
+        else f"lost its address in {lost} and has no route there"
+    )
     return f"{link.name} has {lacking}, so as a master this host could not answer clients: add one"
 
 
 def _spares(config: GroupConfig, links: Links, link: Link, former: Wanted | None) -> frozenset[int]:
     """Of several interfaces in one subnet, a start chooses the first. The group may move to that one, but not to a later one."""
     if address_plan.subnet_of(links, link, config):
-        return frozenset(other.index for other in links.links_with_subnet_of(config.addresses[:1]) if other.index > link.index)
+        return frozenset(
+            other.index
+            for other in links.links_with_subnet_of(config.addresses[:1])
+            if other.index > link.index
+        )
     return former.spares if former else frozenset()
 
 
@@ -302,12 +347,24 @@ def without(config: GroupConfig, taken: frozenset[IPv4Address | IPv6Address]) ->
     if not taken or taken.issuperset(config.addresses):
         return config
     addresses = tuple(address for address in config.addresses if address not in taken)
-    return replace(config, addresses=addresses, subnets=tuple(subnet for subnet in config.subnets if subnet.ip not in taken))
+    return replace(
+        config,
+        addresses=addresses,
+        subnets=tuple(subnet for subnet in config.subnets if subnet.ip not in taken),
+    )
 
 
 def _may_bring_route(config: GroupConfig) -> bool:
     """Whether a master may have a route that a backup lacks. This excuses only an interface that has never had a subnet."""
-    return bool(config.subnets or config.routes or config.rules or config.network or config.hook or config.prepare or config.sync_group)
+    return bool(
+        config.subnets
+        or config.routes
+        or config.rules
+        or config.network
+        or config.hook
+        or config.prepare
+        or config.sync_group
+    )
 
 
 def mac_clash(config: GroupConfig, links: Links, link: Link) -> str:
@@ -338,7 +395,9 @@ def _own_address(config: GroupConfig, links: Links, link: Link) -> IPv4Address |
         if any(other.network == subnet.network for other in others):
             continue
         if subnet.version == 4:
-            was_added = any(earlier.version == 4 and earlier in routable_others for earlier in subnets[:place])
+            was_added = any(
+                earlier.version == 4 and earlier in routable_others for earlier in subnets[:place]
+            )
         else:
             was_added = subnet in config.subnets and bool(routable_others)
         if not was_added:
@@ -348,14 +407,23 @@ def _own_address(config: GroupConfig, links: Links, link: Link) -> IPv4Address |
 
 def _interface(config: GroupConfig, links: Links, former: Wanted | None) -> Link | Missing:
     current = former and links.get(former.link.index)
-    if former and current and not address_plan.has_moved(links, current, config, former.network, former.spares):
+    if (
+        former
+        and current
+        and not address_plan.has_moved(links, current, config, former.network, former.spares)
+    ):
         return address_plan.choose_interface(links, config, current)
     return address_plan.choose_interface(links, config)
 
 
 def _neighbors(config: GroupConfig, links: Links) -> list[Link]:
     """The few of perhaps thousands of links that may be connected to the segment of the group."""
-    return [*{link.index: link for link in (*links.links_with_subnet_of(config.addresses), *links.cards())}.values()]
+    return [
+        *{
+            link.index: link
+            for link in (*links.links_with_subnet_of(config.addresses), *links.cards())
+        }.values()
+    ]
 
 
 def _has(config: GroupConfig, family: int) -> bool:
@@ -364,14 +432,19 @@ def _has(config: GroupConfig, family: int) -> bool:
 
 def _other_names(config: GroupConfig, links: Links, link: Link, advert_link: Link) -> Iterator[str]:
     """Where the group uses another interface than its settings say."""
-    for field, name, used in (("interface", config.interface, link), ("advert_interface", config.advert_interface, advert_link)):
+    for field, name, used in (
+        ("interface", config.interface, link),
+        ("advert_interface", config.advert_interface, advert_link),
+    ):
         if name is None or name == used.name:
             continue
         if links.named(name):
             yield f"{name} is a port of {used.name}, so the group uses {used.name}; name that in `{field}`"
         else:
             yield f"{name} does not exist any more, and the group uses {used.name} only until a restart; name that in `{field}`"
-    if not (config.interface or config.interface_pattern or address_plan.subnet_of(links, link, config)):
+    if not (
+        config.interface or config.interface_pattern or address_plan.subnet_of(links, link, config)
+    ):
         lost = f"{link.name} has no address in the subnet of {config.addresses[0]} any more"
         yield f"{lost}, so the group uses it only until a restart; add one, or name the interface in `interface`"
 
@@ -399,7 +472,11 @@ def _widest(networks: list[IPv4Network]) -> Iterator[IPv4Network]:
 
 def _foreign_addresses(config: GroupConfig, links: Links, device: Link) -> Iterator[str]:
     """An address from DHCP or from a router comes with a default route, which ends when the group leaves this host."""
-    found = {address.address for address in links.host_addresses(device.index) if not address.address.startswith("fe80:")}
+    found = {
+        address.address
+        for address in links.host_addresses(device.index)
+        if not address.address.startswith("fe80:")
+    }
     if foreign := sorted(found.difference(map(str, config.addresses))):
         advice = "exclude carp* from programs that manage all interfaces, such as systemd-networkd"
         yield f"{device.name} has {', '.join(foreign)}, which the sidecar did not add, so routes of this host may use the device: {advice}"
@@ -428,9 +505,13 @@ def _arp_obstacles(config: GroupConfig, host: Host, link: Link) -> Iterator[str]
     if config.mac_address is MacAddress.VIRTUAL:  # Auto has not chosen yet, and will avoid these.
         found = _against_virtual_mac(config, host, link)
     else:
-        found = _arp_settings(config, host, link, {"all/arp_ignore": (_NEVER,), f"{link.name}/arp_ignore": (_NEVER,)})
+        found = _arp_settings(
+            config, host, link, {"all/arp_ignore": (_NEVER,), f"{link.name}/arp_ignore": (_NEVER,)}
+        )
     for setting, value in found:
-        advice = "set it to 0" if value == _NEVER else 'set it to 0, or use mac_address = "Interface"'
+        advice = (
+            "set it to 0" if value == _NEVER else 'set it to 0, or use mac_address = "Interface"'
+        )
         yield f"{setting} is {value}, so as a master this host would answer no ARP request: {advice}"
 
 
@@ -442,7 +523,9 @@ def _against_virtual_mac(config: GroupConfig, host: Host, link: Link) -> Iterato
     return _arp_settings(config, host, link, harmful)
 
 
-def _arp_settings(config: GroupConfig, host: Host, link: Link, harmful: Mapping[str, tuple[int, ...]]) -> Iterator[tuple[str, int]]:
+def _arp_settings(
+    config: GroupConfig, host: Host, link: Link, harmful: Mapping[str, tuple[int, ...]]
+) -> Iterator[tuple[str, int]]:
     """The kernel takes the higher of the values for a device and for "all", and the sidecar changes only those of devices."""
     if link.is_tunnel or not _has(config, 4):
         return
@@ -459,5 +542,7 @@ def _ipv6_obstacles(config: GroupConfig, host: Host, device: Link) -> Iterator[s
     disabled = host.sysctls[f"ipv6/conf/{device.name}/disable_ipv6"]
     if disabled:
         yield f"net.ipv6.conf.{device.name}.disable_ipv6 is {disabled}, {consequence}: set it to 0, also in net.ipv6.conf.default"
-    elif disabled is None and host.sysctls[f"ipv4/conf/{device.name}/forwarding"] is not None:  # else all of /proc/sys is hidden
+    elif (
+        disabled is None and host.sysctls[f"ipv4/conf/{device.name}/forwarding"] is not None
+    ):  # else all of /proc/sys is hidden
         yield f"the kernel has no IPv6 on {device.name}, {consequence}: boot without ipv6.disable=1, and use an MTU of at least 1280"

@@ -13,7 +13,12 @@ from carp_sidecar.kernel.links import Link
 from carp_sidecar.packets.announce import Announcer
 from carp_sidecar.packets.frames import AdvertHeader, unsolicited_neighbor_advert
 from carp_sidecar.packets.sockets import CannotListen
-from carp_sidecar.packets.templates import FrameTemplates, forwards_ipv6, make_templates, question_templates
+from carp_sidecar.packets.templates import (
+    FrameTemplates,
+    forwards_ipv6,
+    make_templates,
+    question_templates,
+)
 
 
 class Wire:
@@ -28,7 +33,11 @@ class Wire:
         self._encoded_for: tuple[object, ...] = ()
         self._lost_family: tuple[AdvertHeader, float] | None = None
         """The header for a family whose last address was removed, and until when it is still used."""
-        self._announcer = Announcer(group.services.loop, group.services.timers, group.breaker.around(self._send_announcement))
+        self._announcer = Announcer(
+            group.services.loop,
+            group.services.timers,
+            group.breaker.around(self._send_announcement),
+        )
         self._announced: set[str] = set()
         """The addresses that were announced since the kernel added them."""
 
@@ -47,7 +56,12 @@ class Wire:
             return str(error)
         vhid = self._group.config.vhid
         for used, interface in ((link, self.interface), (advert_link, self._advert_interface)):
-            if not interface.join(vhid, self.member, adverts=used.index == advert_link.index, addresses=used.index == link.index):
+            if not interface.join(
+                vhid,
+                self.member,
+                adverts=used.index == advert_link.index,
+                addresses=used.index == link.index,
+            ):
                 return f"VHID {vhid} is taken by another group on {used.name}; give each group there its own"
         return ""
 
@@ -74,7 +88,9 @@ class Wire:
             return False
         self._encoded_for = inputs
         former = self._templates
-        self._templates = make_templates(group.config, plan, wanted.link, wanted.advert_link, group.services.netlink.snapshot)
+        self._templates = make_templates(
+            group.config, plan, wanted.link, wanted.advert_link, group.services.netlink.snapshot
+        )
         group.engine.sources = self._templates.sources
         if not former or former.announcements.keys() != self._templates.announcements.keys():
             self.interface.watch(self.member, plan.addresses)
@@ -82,18 +98,28 @@ class Wire:
             self._follow_change(former, self._templates, self._advert_interface)
         return True
 
-    def _follow_change(self, former: FrameTemplates, current: FrameTemplates, advert_interface: Interface) -> None:
+    def _follow_change(
+        self, former: FrameTemplates, current: FrameTemplates, advert_interface: Interface
+    ) -> None:
         """Other hosts still know this member by its ``former`` frames."""
-        if header := former.lost_header(current):  # A BSD expects adverts in each family until its own list is changed too.
+        if header := former.lost_header(
+            current
+        ):  # A BSD expects adverts in each family until its own list is changed too.
             self._lost_family = header, self._group.now() + ROLLOUT_S
-        if former.sources[0] != self.source:  # That a host answered the former source does not show that it answers the new one.
+        if (
+            former.sources[0] != self.source
+        ):  # That a host answered the former source does not show that it answers the new one.
             advert_interface.questions_changed()
-        if former.is_router != current.is_router and self._announced:  # Neighbors have the router flag of the last announcement.
+        if (
+            former.is_router != current.is_router and self._announced
+        ):  # Neighbors have the router flag of the last announcement.
             self.announce_all()
 
     def encode_questions(self, advert_link: Link) -> None:
         """Instead of ``encode``, for a member that cannot become master."""
-        self._templates = question_templates(self._group.config, advert_link, self._group.services.netlink.snapshot)
+        self._templates = question_templates(
+            self._group.config, advert_link, self._group.services.netlink.snapshot
+        )
 
     # ---- adverts ----------------------------------------------------------------------------------------------
 
@@ -113,16 +139,22 @@ class Wire:
                 for peer in peers.addresses:
                     accepted |= sockets.send_unicast(packet, peer)
         else:
-            for frame in self._frames(self._templates, packets, master=self._group.engine.state is State.MASTER):
+            for frame in self._frames(
+                self._templates, packets, master=self._group.engine.state is State.MASTER
+            ):
                 accepted |= sockets.send(frame)
         if not accepted:
             return sockets.last_error or "no frame could be sent"
         self._group.statistics.sent += len(packets)
         return ""
 
-    def _frames(self, templates: FrameTemplates, packets: list[bytes], *, master: bool) -> list[bytes]:
+    def _frames(
+        self, templates: FrameTemplates, packets: list[bytes], *, master: bool
+    ) -> list[bytes]:
         if self._group.engine.strict or not packets:
-            return [frame for packet in packets for frame in templates.frames(packet, master=master)]
+            return [
+                frame for packet in packets for frame in templates.frames(packet, master=master)
+            ]
         frames = templates.frames_of_compatible(packets, master=master)
         if self._lost_family:
             # A BSD has a dead time for each family. So it would take over again and again until its own list is changed too.
@@ -132,7 +164,10 @@ class Wire:
 
     def bow_outs(self) -> list[tuple[str, bytes]]:
         """The last advert, signed in advance, for every peer or as multicast frames. The guardian sends it if this process is killed."""
-        packets, peers = self._group.engine.presigned_bow_outs(self._group.now()), self._group.config.peers
+        packets, peers = (
+            self._group.engine.presigned_bow_outs(self._group.now()),
+            self._group.config.peers,
+        )
         if peers.mode is PeerMode.UNICAST:
             return [(peer, packet) for packet in packets for peer in peers.addresses]
         if not self._templates:
@@ -144,7 +179,9 @@ class Wire:
     def ask_host(self, source: str) -> None:
         """Ask whether the host of a late master lives."""
         if self._advert_interface and self._templates:
-            self._advert_interface.ask_host(self.member, source, self._templates.source_towards(source))
+            self._advert_interface.ask_host(
+                self.member, source, self._templates.source_towards(source)
+            )
 
     def spread_death(self, dead: MasterDead) -> None:
         if self._advert_interface:
@@ -170,7 +207,9 @@ class Wire:
             return
         # Forwarding may have been turned on a moment ago. One announcement without the router flag ends the default route of clients.
         if forwards_ipv6(plan, wanted.link) != self._templates.is_router:
-            self._templates = make_templates(group.config, plan, wanted.link, wanted.advert_link, group.services.netlink.snapshot)
+            self._templates = make_templates(
+                group.config, plan, wanted.link, wanted.advert_link, group.services.netlink.snapshot
+            )
         frames = self._templates.announcements
         self._announcer.start(frames, frames.keys() - self._announced)
         self._announced = set(frames)
@@ -186,12 +225,20 @@ class Wire:
         """
         config, plan = self._group.config, self._group.plan
         virtual_mac = config.virtual_mac_address
-        if config.authentication.mode is Mode.STRICT or not (plan and self.interface and self._templates) or plan.mac == virtual_mac:
+        if (
+            config.authentication.mode is Mode.STRICT
+            or not (plan and self.interface and self._templates)
+            or plan.mac == virtual_mac
+        ):
             return
         for address in (one for one in plan.addresses if ":" in one):
             if successor_mac == virtual_mac:
                 router = self._templates.is_router
-                self._send_announcement(unsolicited_neighbor_advert(virtual_mac, address, router=router, sender_mac=plan.mac))
+                self._send_announcement(
+                    unsolicited_neighbor_advert(
+                        virtual_mac, address, router=router, sender_mac=plan.mac
+                    )
+                )
             else:
                 # Unicast adverts do not show from which MAC the successor serves. It sends its answer to a probe to all nodes.
                 self.interface.prober.ask_address(address)

@@ -78,5 +78,9 @@ class GuardianLink:
     def _write(self) -> None:
         self._writing = False
         hooks = filter(None, self._hooks.values())
-        if self._connection and not self._connection.orders.write(self._cleanups.values(), self._tables, hooks):
-            log.warning("too many groups for the guardian: if this process is killed, some addresses stay until their lifetime ends")
+        if self._connection and not self._connection.orders.write(
+            self._cleanups.values(), self._tables, hooks
+        ):
+            log.warning(
+                "too many groups for the guardian: if this process is killed, some addresses stay until their lifetime ends"
+            )

@@ -74,7 +74,16 @@ class Cleanup:
     ``rest``: netlink requests that take longer. They set devices down, after the addresses of all groups have been removed.
     """
 
-    __slots__ = ("addresses", "advert_interface", "bow_outs", "drop", "encoded", "handover", "interface", "rest")
+    __slots__ = (
+        "addresses",
+        "advert_interface",
+        "bow_outs",
+        "drop",
+        "encoded",
+        "handover",
+        "interface",
+        "rest",
+    )
 
     def __init__(
         self,
@@ -93,7 +102,9 @@ class Cleanup:
         self.addresses = addresses
         self.drop = drop
         self.rest = rest
-        self.encoded = marshal.dumps((interface, advert_interface, tuple(bow_outs), handover, tuple(addresses), drop, rest))
+        self.encoded = marshal.dumps(
+            (interface, advert_interface, tuple(bow_outs), handover, tuple(addresses), drop, rest)
+        )
         """Made once, because the orders are written again whenever any group changes."""
 
 
@@ -136,7 +147,8 @@ class Orders:
         start = 1 + (self._memory[0] & 1) * ORDERS_SIZE
         length = _LENGTH.unpack_from(self._memory, start)[0]
         try:
-            cleanups, tables, hooks = marshal.loads(self._memory[start + _LENGTH.size : start + _LENGTH.size + length])  # noqa: S302 - our own child wrote it
+            orders = self._memory[start + _LENGTH.size : start + _LENGTH.size + length]
+            cleanups, tables, hooks = marshal.loads(orders)  # noqa: S302 - our own child wrote it
             return [Cleanup(*marshal.loads(encoded)) for encoded in cleanups], tables, hooks  # noqa: S302
         except (EOFError, TypeError, ValueError):
             return [], b"", ()
@@ -180,7 +192,9 @@ def supervise() -> Connection:
         had_internal_error = code == os.EX_SOFTWARE
         failed_with_addresses = code > 0 and left > 0
         if not (was_killed or had_internal_error or failed_with_addresses):
-            sys.exit(code)  # whether it starts again is for systemd or the container runtime to decide
+            sys.exit(
+                code
+            )  # whether it starts again is for systemd or the container runtime to decide
         pause_s = _next_pause_s(pause_s, lived_s=time.monotonic() - started)
         how = f"was killed by signal {-code}" if was_killed else f"failed with exit code {code}"
         released = f"; the addresses of {left} group(s) were released" if left else ""
@@ -236,13 +250,17 @@ class _Sidecar:
         # unhandled until the next one. So each signal also writes a byte that ends the wait.
         signals, wakeup = socket.socketpair()
         with signals, wakeup:
-            readable = select.poll()  # select() refuses descriptors from 1024 on, and we may have inherited that many
+            readable = (
+                select.poll()
+            )  # select() refuses descriptors from 1024 on, and we may have inherited that many
             readable.register(lifeline, select.POLLIN)
             readable.register(signals, select.POLLIN)
             wakeup.setblocking(False)
             signal.set_wakeup_fd(wakeup.fileno(), warn_on_full_buffer=False)
             signal.pthread_sigmask(signal.SIG_UNBLOCK, _HANDLED)
-            while lifeline.fileno() not in dict(readable.poll()):  # no timeout: the guardian exists for this event
+            while lifeline.fileno() not in dict(
+                readable.poll()
+            ):  # no timeout: the guardian exists for this event
                 signals.recv(64)
             signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED)
             signal.set_wakeup_fd(-1)
@@ -295,7 +313,9 @@ def _clean_up(cleanups: list[Cleanup], tables: bytes, hooks: Sequence[int]) -> i
             with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as netfilter:
                 netfilter.send(tables)
     except OSError as error:
-        _say(f"cannot clean up ({error.strerror}). The kernel removes the addresses when their lifetime ends")
+        _say(
+            f"cannot clean up ({error.strerror}). The kernel removes the addresses when their lifetime ends"
+        )
     for group in hooks:
         with contextlib.suppress(OSError):  # it has ended, or belongs to another user
             os.killpg(group, signal.SIGKILL)
@@ -306,7 +326,11 @@ def _open_packets() -> socket.socket:
     """Sends frames, and receives what successors announce on all interfaces."""
     packets = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL))
     program = array.array("B", b"".join(struct.pack("=HBBI", *step) for step in _ANNOUNCEMENTS))
-    packets.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("@HP", len(_ANNOUNCEMENTS), program.buffer_info()[0]))
+    packets.setsockopt(
+        socket.SOL_SOCKET,
+        _SO_ATTACH_FILTER,
+        struct.pack("@HP", len(_ANNOUNCEMENTS), program.buffer_info()[0]),
+    )
     return packets
 
 
@@ -323,9 +347,13 @@ def _mute(packets: socket.socket, cleanup: Cleanup) -> None:
     """Answer packets to the addresses, but not ARP and neighbor discovery."""
     if cleanup.handover:
         mark, packet = cleanup.handover
-        with contextlib.suppress(OSError):  # the loopback interface is down, and so the fence is open
+        with contextlib.suppress(
+            OSError
+        ):  # the loopback interface is down, and so the fence is open
             frame = bytes(12) + struct.pack("!H", _ETH_P_IP) + packet
-            packets.sendmsg([frame], [(socket.SOL_SOCKET, _SO_MARK, struct.pack("=I", mark))], 0, ("lo", 0))
+            packets.sendmsg(
+                [frame], [(socket.SOL_SOCKET, _SO_MARK, struct.pack("=I", mark))], 0, ("lo", 0)
+            )
 
 
 def _bow_out(packets: socket.socket, cleanup: Cleanup) -> None:
@@ -336,7 +364,11 @@ def _bow_out(packets: socket.socket, cleanup: Cleanup) -> None:
                 continue
             family = socket.AF_INET6 if ":" in peer else socket.AF_INET
             with socket.socket(family, socket.SOCK_RAW, _CARP) as raw:
-                raw.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, socket.if_indextoname(cleanup.advert_interface).encode())
+                raw.setsockopt(
+                    socket.SOL_SOCKET,
+                    socket.SO_BINDTODEVICE,
+                    socket.if_indextoname(cleanup.advert_interface).encode(),
+                )
                 raw.sendto(packet, (peer, 0))
 
 
@@ -364,10 +396,14 @@ def _release(packets: socket.socket, netlink: socket.socket, cleanups: list[Clea
             if one.interface != index or address not in awaited[one]:
                 continue
             awaited[one].discard(address)
-            if not awaited[one]:  # Clients may still send packets here, so the addresses stay a moment longer.
+            if not awaited[
+                one
+            ]:  # Clients may still send packets here, so the addresses stay a moment longer.
                 linger_s = LINGER_S if one.handover else LINGER_UNFENCED_S
                 due[one] = min(moment, announced_at + linger_s)
-    for one in cleanups:  # These requests are slow, so they wait until no group has addresses any more.
+    for (
+        one
+    ) in cleanups:  # These requests are slow, so they wait until no group has addresses any more.
         _request(netlink, one.rest)
 
 
@@ -378,7 +414,9 @@ def _next_announcement(packets: socket.socket) -> tuple[int, bytes] | None:
         if kind == socket.PACKET_OUTGOING:
             return None
         return socket.if_nametoindex(interface), _announced(frame)
-    except OSError:  # The time is up, or the interface of the frame, such as that of a pod, is gone.
+    except (
+        OSError
+    ):  # The time is up, or the interface of the frame, such as that of a pod, is gone.
         return None
 
 

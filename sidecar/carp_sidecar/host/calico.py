@@ -99,12 +99,16 @@ def mac_obstacle(state: State, sysctls: Sysctls) -> str:
 class Signpost:
     """The signpost of one sidecar. It exists while Calico runs on this host and could find the address of a group."""
 
-    def __init__(self, netlink: Netlink, store: StateStore, owner: str, groups: Callable[[], Placed]) -> None:
+    def __init__(
+        self, netlink: Netlink, store: StateStore, owner: str, groups: Callable[[], Placed]
+    ) -> None:
         self._loop = asyncio.get_running_loop()
         self._netlink = netlink
         self._store = store
         self._groups = groups
-        self._alias = macvlan.DeviceAlias(owner, "(signpost for Calico)", macvlan.ArpSettings(0, 0)).alias
+        self._alias = macvlan.DeviceAlias(
+            owner, "(signpost for Calico)", macvlan.ArpSettings(0, 0)
+        ).alias
         self._calico_seen = self._loop.time()
         self._renew_at = self._retry_at = 0.0
         self._next_check: asyncio.TimerHandle | None = None
@@ -139,12 +143,16 @@ class Signpost:
 
         # The signpost is a macvlan, so it needs an interface below it. Without a ``parent``, this host should have no signpost.
         parent = _exposed_interface(links, self._groups()) if self._store.state.calico else None
-        if parent and mac_obstacle(self._store.state, Sysctls()):  # It shows all addresses as IPv6 ones, and a new device gets no IPv6.
+        if parent and mac_obstacle(
+            self._store.state, Sysctls()
+        ):  # It shows all addresses as IPv6 ones, and a new device gets no IPv6.
             self._warn_without_ipv6()
             parent = None
 
         device = links.get(self._index or 0)
-        if device and device.alias != self._alias:  # Another sidecar of this host may have taken the index.
+        if (
+            device and device.alias != self._alias
+        ):  # Another sidecar of this host may have taken the index.
             device = None
         if device and parent:
             self._show(device, _node_addresses(links, self._survey.places))
@@ -159,7 +167,9 @@ class Signpost:
         if self._loop.time() < self._survey_at:
             return
         self._survey_at = float("inf")
-        order_is_open = self._store.state.calico and any(index > 0xFF for index in _first_addresses(links))
+        order_is_open = self._store.state.calico and any(
+            index > 0xFF for index in _first_addresses(links)
+        )
         survey = partial(_take_survey, rules=not _has_calico_devices(links), order=order_is_open)
         self._loop.run_in_executor(None, survey).add_done_callback(self._surveyed)
 
@@ -170,11 +180,19 @@ class Signpost:
 
     def _warn_without_ipv6(self) -> None:
         """Auto has chosen the MAC of the interface, which helps an IPv4 address, but not an IPv6 one."""
-        groups = [group for group, _ in self._groups() if group.mac_address is MacAddress.VIRTUAL or _has_ipv6(group)]
+        groups = [
+            group
+            for group, _ in self._groups()
+            if group.mac_address is MacAddress.VIRTUAL or _has_ipv6(group)
+        ]
         if groups and not self._has_warned:
             self._has_warned = True
             problem = f"Calico can take an address of the group {groups[0].name} as that of this node, because new interfaces get no IPv6"
-            log_event(_log, logging.WARNING, f"{problem}; set net.ipv6.conf.default.disable_ipv6 to 0, or {_REMEDY}")
+            log_event(
+                _log,
+                logging.WARNING,
+                f"{problem}; set net.ipv6.conf.default.disable_ipv6 to 0, or {_REMEDY}",
+            )
 
     def _notice_calico(self, links: Links) -> None:
         state, now = self._store.state, self._loop.time()
@@ -186,7 +204,11 @@ class Signpost:
             self._store.save()
 
     def _show(self, device: Link, wanted: set[IPv6Interface]) -> None:
-        shown = {_as_ipv6(address) for address in self._netlink.snapshot.addresses(device.index) if address.family == 6}
+        shown = {
+            _as_ipv6(address)
+            for address in self._netlink.snapshot.addresses(device.index)
+            if address.family == 6
+        }
         if shown == wanted and self._loop.time() < self._renew_at:
             return
         self._renew_at = self._loop.time() + _RENEW_S
@@ -217,13 +239,18 @@ class Signpost:
 
 
 def _take_survey(*, rules: bool, order: bool) -> _Survey:
-    places = {index: place for place, (index, _) in enumerate(socket.if_nameindex())} if order else {}
+    places = (
+        {index: place for place, (index, _) in enumerate(socket.if_nameindex())} if order else {}
+    )
     return _Survey(rules and _has_calico_rules(), places)
 
 
 def _has_calico_rules() -> bool:
     """Calico writes them with nftables, or with either variant of iptables. A kernel may lack any of these."""
-    requests = nft.Table(nft.IPV4, "calico").find(), nft.Table(nft.IPV4, "raw").find_chain(_FELIX_CHAIN)
+    requests = (
+        nft.Table(nft.IPV4, "calico").find(),
+        nft.Table(nft.IPV4, "raw").find_chain(_FELIX_CHAIN),
+    )
     with contextlib.suppress(OSError), contextlib.closing(Netfilter()) as netfilter:
         if any(netfilter.finds(request) for request in requests):
             return True

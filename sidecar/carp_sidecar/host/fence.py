@@ -54,7 +54,9 @@ _ETH_P_IP = 0x0800
 class Fence:
     """``guard`` registers the addresses of a group before they are needed. The other methods follow what the group does with them."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, owner: str, on_change: Callable[[], None]) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, owner: str, on_change: Callable[[], None]
+    ) -> None:
         self.problem = "nftables has not answered yet"
         """Why there is no fence, a phrase. Empty if there is one."""
         self.rebuilt = 0
@@ -99,12 +101,16 @@ class Fence:
     def start(self) -> None:
         """Write the tables in place of those that an earlier process left, and keep them."""
         try:
-            self._loopback = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
+            self._loopback = socket.socket(
+                socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0
+            )
         except OSError as error:
             self._report(f"no packet socket can be opened ({error.strerror})")
         else:
             self._keeper = self._loop.create_task(self._keep_tables())
-            self._keeper.add_done_callback(lambda task: task.cancelled() or task.result())  # an exception would stay unnoticed
+            self._keeper.add_done_callback(
+                lambda task: task.cancelled() or task.result()
+            )  # an exception would stay unnoticed
 
     async def close(self, *, keep_tables: bool = False) -> None:
         """Remove the tables, unless another program keeps the kernel from that for too long. Parked addresses still need theirs."""
@@ -171,7 +177,9 @@ class Fence:
         if self._loopback:
             mark = (socket.SOL_SOCKET, _SO_MARK, struct.pack("=I", number))
             try:
-                self._loopback.sendmsg([self._tables.renewal(length_ms)], [mark], 0, ("lo", _ETH_P_IP))
+                self._loopback.sendmsg(
+                    [self._tables.renewal(length_ms)], [mark], 0, ("lo", _ETH_P_IP)
+                )
                 return True
             except OSError:
                 if not self.problem:  # else it is known
@@ -187,7 +195,9 @@ class Fence:
             await self._remove_old_tables()
             names = frozenset(self._groups)
             refusal = await self._write()
-            await self._exempt_from_host_ports(self._groups.values(), only_add=True)  # After a start, more groups may follow.
+            await self._exempt_from_host_ports(
+                self._groups.values(), only_add=True
+            )  # After a start, more groups may follow.
             self._tried = names
             in_place = await self._in_place()
             if self._is_open():  # else packets did not reach the tables any more
@@ -199,27 +209,45 @@ class Fence:
                 if not (await self._in_place() or await self._in_place(_ARRIVAL_S)):
                     self._note_removal()
                     break
-                await self._exempt_from_host_ports(self._groups.values())  # portmap makes its chains for the first pod with a hostPort.
+                await self._exempt_from_host_ports(
+                    self._groups.values()
+                )  # portmap makes its chains for the first pod with a hostPort.
 
     def _note_removal(self) -> None:
         self.rebuilt += 1
-        log_event(_log, logging.WARNING, f"another program removed or replaced the nftables tables {self.table}; writing them again")
+        log_event(
+            _log,
+            logging.WARNING,
+            f"another program removed or replaced the nftables tables {self.table}; writing them again",
+        )
 
-    async def _exempt_from_host_ports(self, groups: Iterable[FencedGroup], *, only_add: bool = False) -> None:
+    async def _exempt_from_host_ports(
+        self, groups: Iterable[FencedGroup], *, only_add: bool = False
+    ) -> None:
         """One failure may be a race with a program that removes the chain. Without nftables, ``problem`` has the cause."""
         closed = [address for group in groups if group.closed for address in group.addresses]
         try:
-            await self._loop.run_in_executor(self._thread, partial(self._exemptions.keep, closed, only_add=only_add))
+            await self._loop.run_in_executor(
+                self._thread, partial(self._exemptions.keep, closed, only_add=only_add)
+            )
             self._failed_exemptions = 0
         except OSError as error:
             self._failed_exemptions += 1
             if self._failed_exemptions == 2 and closed and not self.problem:
                 remedy = "exclude them with conditionsV4 and conditionsV6 of the CNI plugin portmap"
-                log_event(_log, logging.WARNING, f"hostPorts of pods cannot be closed at the virtual addresses ({error}); {remedy}")
+                log_event(
+                    _log,
+                    logging.WARNING,
+                    f"hostPorts of pods cannot be closed at the virtual addresses ({error}); {remedy}",
+                )
 
     async def _write_parked(self) -> None:
         if self._parked and not self.problem and (refusal := await self._exchange(*self._parked)):
-            log_event(_log, logging.WARNING, f"this host may answer beside the next master, because of nftables ({os.strerror(refusal)})")
+            log_event(
+                _log,
+                logging.WARNING,
+                f"this host may answer beside the next master, because of nftables ({os.strerror(refusal)})",
+            )
 
     async def _remove_old_tables(self) -> None:
         """The tables of a killed master of 211f64c drop the ARP replies for its addresses. Saved rules can bring them back."""
@@ -227,7 +255,11 @@ class Fence:
             return
         if refusal := await self._exchange(self._tables.remove_old):
             remedy = f"it may drop ARP replies, so run `nft delete table arp {self.table}`"
-            log_event(_log, logging.ERROR, f"a table of an earlier release cannot be removed ({os.strerror(refusal)}); {remedy}")
+            log_event(
+                _log,
+                logging.ERROR,
+                f"a table of an earlier release cannot be removed ({os.strerror(refusal)}); {remedy}",
+            )
 
     def _is_open(self) -> bool:
         return self._loopback is not None
@@ -255,9 +287,13 @@ class Fence:
         self._lengths = {group.lease_ms for group in groups.values()}
         self._written = frozenset(group.number for group in groups.values())
         self._edition = _NO_GROUP | int.from_bytes(os.urandom(3))
-        for name in masters - self._masters:  # the new tables do not know that these addresses were removed meanwhile
+        for name in (
+            masters - self._masters
+        ):  # the new tables do not know that these addresses were removed meanwhile
             self.release(name)
-        for name in self._masters - masters:  # these took over meanwhile, and have a backup's endless lease
+        for name in (
+            self._masters - masters
+        ):  # these took over meanwhile, and have a backup's endless lease
             self.renew(name)
 
         # A packet takes a lease with the new number. If that appears, these tables are in the kernel, and our packets reach them.
@@ -280,7 +316,9 @@ class Fence:
         """
         await asyncio.sleep(after_s)
         masters = {group.number for name, group in self._groups.items() if name in self._masters}
-        return not await self._exchange(*self._tables.find([self._edition, *self._written - masters]))
+        return not await self._exchange(
+            *self._tables.find([self._edition, *self._written - masters])
+        )
 
     async def _exchange(self, *requests: bytes) -> int:
         return await self._loop.run_in_executor(self._thread, _exchange, requests)
@@ -289,9 +327,17 @@ class Fence:
         if problem != self.problem:
             self.problem = problem
             if problem:
-                log_event(_log, logging.WARNING, f"{problem}; a master that hangs keeps its addresses until their lifetime ends")
+                log_event(
+                    _log,
+                    logging.WARNING,
+                    f"{problem}; a master that hangs keeps its addresses until their lifetime ends",
+                )
             else:
-                log_event(_log, logging.INFO, f"nftables silences a master that hangs, with the tables {self.table}")
+                log_event(
+                    _log,
+                    logging.INFO,
+                    f"nftables silences a master that hangs, with the tables {self.table}",
+                )
             self._on_change()
 
 
@@ -303,7 +349,9 @@ def _exchange(requests: Sequence[bytes]) -> int:
     """
     answers: list[int] = []
     try:
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETLINK_NETFILTER) as kernel:
+        with socket.socket(
+            socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETLINK_NETFILTER
+        ) as kernel:
             kernel.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
             widen(kernel, send=_SEND_BUFFER, receive=_SEND_BUFFER)
             for request in requests:

@@ -27,10 +27,15 @@ class HostPorts:
 
     def status(self) -> list[dict[str, Any]]:
         """``host_ports`` of the status document."""
-        return [{"port": one.port, "protocol": one.protocol, "legacy": one.is_legacy} for one in self._found]
+        return [
+            {"port": one.port, "protocol": one.protocol, "legacy": one.is_legacy}
+            for one in self._found
+        ]
 
     async def _follow(self) -> None:
         while True:
-            with contextlib.suppress(OSError):  # Another program may just be replacing the rules. The fence reports a lack of nftables.
+            with contextlib.suppress(
+                OSError
+            ):  # Another program may just be replacing the rules. The fence reports a lack of nftables.
                 self._found = await asyncio.to_thread(read_host_ports)
             await asyncio.sleep(_LOOK_S)

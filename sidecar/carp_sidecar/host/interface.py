@@ -16,7 +16,13 @@ from carp_protocol.messages import Origin
 from carp_protocol.rate_limit import Budgets
 from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.links import Link
-from carp_sidecar.packets.frames import ArpObjection, ArpRequest, Frame, ReceivedAdvert, mac_from_bytes
+from carp_sidecar.packets.frames import (
+    ArpObjection,
+    ArpRequest,
+    Frame,
+    ReceivedAdvert,
+    mac_from_bytes,
+)
 from carp_sidecar.packets.mac_test import ALONE, find_obstacle
 from carp_sidecar.packets.probe import Prober, Responder
 from carp_sidecar.packets.sockets import PacketSockets, join_solicited_nodes
@@ -73,7 +79,11 @@ class Interface:
     def join(self, vhid: int, member: Member, *, adverts: bool, addresses: bool) -> bool:
         """``member`` has its adverts here, or its addresses, or both. False if another group has that VHID for the same."""
         self.vhid_users.recognize(vhid, member.is_signed, self._loop.time())
-        tables = [table for table, is_used in ((self._members, adverts), (self._owners, addresses)) if is_used]
+        tables = [
+            table
+            for table, is_used in ((self._members, adverts), (self._owners, addresses))
+            if is_used
+        ]
         return all(table.setdefault(vhid, member) is member for table in tables)
 
     def members(self) -> list[Member]:
@@ -111,8 +121,12 @@ class Interface:
         ``own``: the IPv4 address of the interface.
         """
         if self._mac_test is None or (self._mac_test.done() and self._mac_test.result() == ALONE):
-            self._mac_test = self._loop.create_task(find_obstacle(self.sockets.name, own, self._responder))
-        self._mac_test.add_done_callback(lambda test: None if test.cancelled() else done(test.result()))
+            self._mac_test = self._loop.create_task(
+                find_obstacle(self.sockets.name, own, self._responder)
+            )
+        self._mac_test.add_done_callback(
+            lambda test: None if test.cancelled() else done(test.result())
+        )
 
     def watch(self, member: Member, addresses: Collection[str]) -> None:
         """Report to ``member`` each other host that answers for one of ``addresses``, or claims it.
@@ -165,12 +179,19 @@ class Interface:
             # The second byte is the VHID, or the VRID of VRRP. Packets for other groups are only recorded.
             vhid = frame.payload[1] if len(frame.payload) > 1 else 0
             member = self._members.get(vhid)
-            is_new = self.vhid_users.receive_untrusted(frame, self._loop.time(), member.is_signed if member else None)
+            is_new = self.vhid_users.receive_untrusted(
+                frame, self._loop.time(), member.is_signed if member else None
+            )
             if is_new and vhid in self._owners:
                 self._owners[vhid].mac_taken()
             if member:
                 own = frame.source in self._own_addresses()
-                member.receive_packet(frame.payload, Origin(frame.source, frame.destination, frame.ttl, own, mac_from_bytes(frame.mac)))
+                member.receive_packet(
+                    frame.payload,
+                    Origin(
+                        frame.source, frame.destination, frame.ttl, own, mac_from_bytes(frame.mac)
+                    ),
+                )
             return
         if isinstance(frame, ArpObjection):
             self._confirm(frame.address)

@@ -50,7 +50,9 @@ class RouteRecord:
     def _read(self) -> list[bytes]:
         try:
             requests = split(self._path.read_bytes())
-            return [request for request in requests if reports.kind_of(request) in (_DELROUTE, _DELRULE)]
+            return [
+                request for request in requests if reports.kind_of(request) in (_DELROUTE, _DELRULE)
+            ]
         except FileNotFoundError:
             return []
         except (OSError, ValueError, struct.error) as error:
@@ -68,7 +70,13 @@ class RouteRecord:
         content = b"".join(map(b"".join, self._removals.copy().values()))
         try:
             if content:
-                replace_file(self._path, content, mode=0o644, durable=False, own_draft=self._path.with_suffix(".new"))
+                replace_file(
+                    self._path,
+                    content,
+                    mode=0o644,
+                    durable=False,
+                    own_draft=self._path.with_suffix(".new"),
+                )
             else:
                 self._path.unlink(missing_ok=True)
         except OSError as error:

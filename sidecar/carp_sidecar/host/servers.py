@@ -50,7 +50,9 @@ _STRICT = 1  # a value of rp_filter
 class Servers:
     """One picture for all groups of the host. It reads the cheap parts when a group asks, at most every 3 s."""
 
-    def __init__(self, own_ports: Callable[[], Collection[int]] = tuple, survey: Survey | None = None) -> None:
+    def __init__(
+        self, own_ports: Callable[[], Collection[int]] = tuple, survey: Survey | None = None
+    ) -> None:
         self._own_ports = own_ports
         self._survey = survey or Survey()
         self._looked_at = self._seen_at = -math.inf
@@ -61,19 +63,25 @@ class Servers:
         self._remembered: dict[tuple[str, str, int], tuple[str, float]] = {}
         """The last result and its time, by its kind, the name of the group and the index of its interface."""
 
-    def obstacle(self, config: GroupConfig, links: Links, link: Link, now: float, *, answers_for_all: bool) -> str:
+    def obstacle(
+        self, config: GroupConfig, links: Links, link: Link, now: float, *, answers_for_all: bool
+    ) -> str:
         """Why the group must not use a virtual MAC on ``link``, a phrase; empty if it may.
 
         ``answers_for_all``: without kubecarp, ``link`` answers ARP for every address of the host.
         """
         if now >= self._looked_at + _LOOK_S:
             self._look(links, now)
-        serves_host_ports = config.host_ports is HostPorts.OPEN  # Otherwise no server of the host gets requests at these addresses.
+        serves_host_ports = (
+            config.host_ports is HostPorts.OPEN
+        )  # Otherwise no server of the host gets requests at these addresses.
         if serves_host_ports and (server := self._server_obstacle(config, links, link, now)):
             return f'{server}; if it does not serve these addresses, set mac_address = "Virtual"'
         if answers_for_all:  # A virtual MAC needs ``arp_ignore``, which would end that.
             for name, address in self._without_card:
-                if address not in config.addresses:  # A router may ask for one outside the subnet, too.
+                if (
+                    address not in config.addresses
+                ):  # A router may ask for one outside the subnet, too.
                     return f"{link.name} would stop answering ARP for {address}, which is on {name}"
         routed = _routed_versions(config, links, link)
         # The way back would be over the device of the virtual MAC, but packets for the host arrive on the interface.
@@ -96,22 +104,35 @@ class Servers:
             and (one.address.is_unspecified or one.address in config.addresses)
             and not (one.protocol == "UDP" and one.port in _NEVER_ASKED)
         ]
-        if server := self._remember(("server", config.name, link.index), min(bound, default=""), now):
+        if server := self._remember(
+            ("server", config.name, link.index), min(bound, default=""), now
+        ):
             return f"{server} is bound to {link.name}, as seen in the last ten minutes, and would miss requests to a virtual MAC"
-        if server := self._remember(("own address", config.name, link.index), self._server_at_own_address(config, links, link), now):
+        if server := self._remember(
+            ("own address", config.name, link.index),
+            self._server_at_own_address(config, links, link),
+            now,
+        ):
             return f"{server}, seen in the last ten minutes, may listen only on the addresses of {link.name}"
         return ""
 
     def _server_at_own_address(self, config: GroupConfig, links: Links, link: Link) -> str:
         """Name the first UDP server on an address of ``link``, in an address family of the group."""
         versions = {address.version for address in config.addresses}
-        own = {ip_address(one.address) for one in links.host_addresses(link.index) if one.family in versions}
+        own = {
+            ip_address(one.address)
+            for one in links.host_addresses(link.index)
+            if one.family in versions
+        }
         ports = [server.port for server in self._udp_servers if server.address in own]
         return f"the server at UDP port {min(ports)}" if ports else ""
 
     def _rules_that_miss(self, config: GroupConfig, link: Link, routed: Collection[int]) -> str:
         """The title of the first rules that name the interface and not the device. Packets leave by the device only on its routes."""
-        interface, device = patterns_of(link.name) | {link.index}, patterns_of(device_name(config.vhid, link.index))
+        interface, device = (
+            patterns_of(link.name) | {link.index},
+            patterns_of(device_name(config.vhid, link.index)),
+        )
         only_interface, only_device = interface - device, device - interface
         for rules in self._survey.rule_sets:
             is_served = any(address.version in rules.versions for address in config.addresses)
@@ -129,17 +150,29 @@ class Servers:
 
     def _look(self, links: Links, now: float) -> None:
         self._looked_at = now
-        self._remembered = {key: (found, at) for key, (found, at) in self._remembered.items() if now < at + _REMEMBERED_S}
+        self._remembered = {
+            key: (found, at)
+            for key, (found, at) in self._remembered.items()
+            if now < at + _REMEMBERED_S
+        }
         ignored_ports = _HARMLESS_PORTS.union(self._own_ports())
-        self._udp_servers = [server for server in _read_udp_servers() if server.port not in ignored_ports]
-        if server := self._first_udp_server(links):  # One that has gone is not cleared, because it counts until ``_seen_at`` is old.
+        self._udp_servers = [
+            server for server in _read_udp_servers() if server.port not in ignored_ports
+        ]
+        if server := self._first_udp_server(
+            links
+        ):  # One that has gone is not cleared, because it counts until ``_seen_at`` is old.
             self._server = server
             self._seen_at = now
         self._without_card = [*_addresses_without_card(links)]
 
     def _first_udp_server(self, links: Links) -> str:
         """A phrase that names it; empty if there is none. We know a VPN by its device, because its port may look like that of a client."""
-        servers = [f"the VPN of {link.name}" for link in links if link.kind in _VPN_KINDS and link.is_tunnel]
+        servers = [
+            f"the VPN of {link.name}"
+            for link in links
+            if link.kind in _VPN_KINDS and link.is_tunnel
+        ]
         ports = {server.port for server in self._udp_servers if server.address.is_unspecified}
         servers += [f"the server at UDP port {port}" for port in sorted(ports)]
         return servers[0] if servers else ""
@@ -151,7 +184,9 @@ def _addresses_without_card(links: Links) -> Iterator[tuple[str, IPv4Address]]:
         is_dummy = link.kind == "dummy" and link.name not in _OF_KUBERNETES
         if link.name != "lo" and not is_dummy:
             continue
-        addresses = [IPv4Address(own.address) for own in links.host_addresses(link.index) if own.family == 4]
+        addresses = [
+            IPv4Address(own.address) for own in links.host_addresses(link.index) if own.family == 4
+        ]
         for address in addresses:
             if not (address.is_loopback or address.is_link_local):
                 yield link.name, address
@@ -160,12 +195,19 @@ def _addresses_without_card(links: Links) -> Iterator[tuple[str, IPv4Address]]:
 def _routed_versions(config: GroupConfig, links: Links, link: Link) -> set[int]:
     """The IP versions in which the group brings routes for all packets of the host. With a virtual MAC, these use its device."""
     networks = [route.to for route in config.routes if route.interface in (None, link.name)]
-    networks += [one.network for one in config.subnets if not any(one.network.overlaps(own.network) for own in own_subnets(links, link))]
+    networks += [
+        one.network
+        for one in config.subnets
+        if not any(one.network.overlaps(own.network) for own in own_subnets(links, link))
+    ]
     return {network.version for network in networks}
 
 
 def _is_strict(link: Link) -> bool:
-    return max(read_sysctl(f"ipv4/conf/{name}/rp_filter") or 0 for name in ("all", link.name)) == _STRICT
+    return (
+        max(read_sysctl(f"ipv4/conf/{name}/rp_filter") or 0 for name in ("all", link.name))
+        == _STRICT
+    )
 
 
 def udp_ports(table: str) -> Iterator[int]:

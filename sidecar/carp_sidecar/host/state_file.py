@@ -88,7 +88,9 @@ class StateDir:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._lock = self._open_lock()
         except OSError as error:
-            raise StateDirInUse(f"state_dir {path} cannot be used: {error.strerror}; make it writable, or name another") from error
+            raise StateDirInUse(
+                f"state_dir {path} cannot be used: {error.strerror}; make it writable, or name another"
+            ) from error
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
@@ -142,11 +144,19 @@ class StateDir:
         except FileNotFoundError:
             return None
         except OSError as error:
-            log_event(_log, logging.ERROR, f"{place} cannot be read: {error.strerror}; this member starts with a new identity")
+            log_event(
+                _log,
+                logging.ERROR,
+                f"{place} cannot be read: {error.strerror}; this member starts with a new identity",
+            )
             return None
         except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
             kept = place.with_suffix(".corrupt")
-            log_event(_log, logging.ERROR, f"{place} is corrupt and kept as {kept}; this member starts with a new identity")
+            log_event(
+                _log,
+                logging.ERROR,
+                f"{place} is corrupt and kept as {kept}; this member starts with a new identity",
+            )
             try:
                 place.replace(kept)
             except OSError as error:
@@ -159,8 +169,13 @@ def _migrate(document: dict[str, Any], config: SidecarConfig) -> dict[str, Any]:
     document = {"subnets": {}, "parked": ()} | document
     if "members" not in document:
         return {"virtual_macs": {}, "old_metrics_port": False} | document
-    virtual_macs = {group.name: _ANY_INTERFACE for group in config.groups if "mac_address" not in group.written}
-    return document | {"virtual_macs": virtual_macs, "old_metrics_port": "metrics_address" not in config.written}
+    virtual_macs = {
+        group.name: _ANY_INTERFACE for group in config.groups if "mac_address" not in group.written
+    }
+    return document | {
+        "virtual_macs": virtual_macs,
+        "old_metrics_port": "metrics_address" not in config.written,
+    }
 
 
 def _decode(document: dict[str, Any]) -> State:
@@ -170,22 +185,41 @@ def _decode(document: dict[str, Any]) -> State:
     if not (_is_number(sender_id, 1, 2**64 - 1) and _is_number(epoch, 0, _EPOCH_LIMIT)):
         raise ValueError("identity")
 
-    demotions: dict[str, int | None] = dict(document["demotions"].items())  # ``items`` fails for a list, which ``dict`` might accept.
-    if not all(amount is None or _is_number(amount, 1, _MAX_DEMOTION) for amount in demotions.values()):
+    demotions: dict[str, int | None] = dict(
+        document["demotions"].items()
+    )  # ``items`` fails for a list, which ``dict`` might accept.
+    if not all(
+        amount is None or _is_number(amount, 1, _MAX_DEMOTION) for amount in demotions.values()
+    ):
         raise ValueError("demotions")
 
     virtual_macs = document["virtual_macs"]
     old_metrics_port = document["old_metrics_port"]
-    if type(old_metrics_port) is not bool or not all(type(interface) is str for interface in virtual_macs.values()):
+    if type(old_metrics_port) is not bool or not all(
+        type(interface) is str for interface in virtual_macs.values()
+    ):
         raise ValueError("defaults")
 
     subnets: dict[str, tuple[str, ...]] = {}
     for group, (interface, *kept) in document["subnets"].items():
-        networks = [str(ip_network(network)) for network in kept]  # A bad one fails here, and not when its group starts.
+        networks = [
+            str(ip_network(network)) for network in kept
+        ]  # A bad one fails here, and not when its group starts.
         subnets[group] = str(interface), *networks
-    calico = document.get("calico") is True  # Older formats lack it, and ``_migrate`` does not add it.
+    calico = (
+        document.get("calico") is True
+    )  # Older formats lack it, and ``_migrate`` does not add it.
     parked = tuple(map(str, document["parked"]))
-    return State(sender_id, epoch, demotions, virtual_macs, old_metrics_port, calico=calico, subnets=subnets, parked=parked)
+    return State(
+        sender_id,
+        epoch,
+        demotions,
+        virtual_macs,
+        old_metrics_port,
+        calico=calico,
+        subnets=subnets,
+        parked=parked,
+    )
 
 
 def _is_number(value: object, least: int, most: int) -> bool:
@@ -196,7 +230,9 @@ def _is_number(value: object, least: int, most: int) -> bool:
 class StateStore:
     """The state of the running sidecar. Loads it when made; ``close`` it last."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, state_dir: StateDir, config: SidecarConfig) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, state_dir: StateDir, config: SidecarConfig
+    ) -> None:
         self._loop = loop
         self._state_dir = state_dir
         self._thread = ThreadPoolExecutor(1, "state file")
@@ -209,7 +245,12 @@ class StateStore:
         """Save the state as it is now. Calls are carried out in order, so the last one wins."""
         self._has_unsaved_changes = False
         state = self.state
-        state = replace(state, demotions=dict(state.demotions), virtual_macs=dict(state.virtual_macs), subnets=dict(state.subnets))
+        state = replace(
+            state,
+            demotions=dict(state.demotions),
+            virtual_macs=dict(state.virtual_macs),
+            subnets=dict(state.subnets),
+        )
         self._saved = self._loop.run_in_executor(self._thread, self._state_dir.save, state)
 
     async def keep(self) -> str | None:
@@ -242,7 +283,9 @@ class StateStore:
         interface, *subnets = self.state.subnets.get(group, ("",))
         return interface, tuple(map(ip_network, subnets))
 
-    def keep_subnets(self, group: str, interface: str, subnets: Iterable[IPv4Network | IPv6Network]) -> None:
+    def keep_subnets(
+        self, group: str, interface: str, subnets: Iterable[IPv4Network | IPv6Network]
+    ) -> None:
         kept = interface, *map(str, subnets)
         if self.state.subnets.get(group) != kept:
             self.state.subnets[group] = kept
@@ -251,7 +294,9 @@ class StateStore:
     def forget_other_subnets(self, config: SidecarConfig) -> None:
         """Forget the subnets of groups that ``config`` does not have. ``save`` follows."""
         names = {group.name for group in config.groups}
-        self.state.subnets = {name: kept for name, kept in self.state.subnets.items() if name in names}
+        self.state.subnets = {
+            name: kept for name, kept in self.state.subnets.items() if name in names
+        }
 
     def forget_named_macs(self, config: SidecarConfig) -> None:
         """A group that names its MAC tests the network again if it returns to Auto. ``save`` follows."""

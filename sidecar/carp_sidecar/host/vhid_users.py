@@ -29,7 +29,11 @@ _PACKET_LIMIT = 256
 _VIRTUAL_MACS = bytes.fromhex("00005e0001")
 _ALL_ROUTERS = str(GROUP_IPV4)
 _NO_ADDRESS = ("0.0.0.0", "::")
-_VHID_AT, _ADVSKEW_AT, _ADVBASE_AT = 1, 2, 5  # bytes of the CARP header; VRRP has its number at the same place
+_VHID_AT, _ADVSKEW_AT, _ADVBASE_AT = (
+    1,
+    2,
+    5,
+)  # bytes of the CARP header; VRRP has its number at the same place
 
 IsSigned = Callable[[bytes, str, str], bool]
 """Whether a key of our group has signed the packet that has this source and destination."""
@@ -76,7 +80,9 @@ class VhidUsers:
 
     def listened_at(self, vhid: int) -> float:
         """From when a router with this number is on record, if there is one."""
-        return math.inf if self.listens_until is None else self._quiet_at.get(vhid, self.listens_until)
+        return (
+            math.inf if self.listens_until is None else self._quiet_at.get(vhid, self.listens_until)
+        )
 
     def has_listened(self, vhid: int, now: float) -> bool:
         return now >= self.listened_at(vhid)
@@ -86,7 +92,9 @@ class VhidUsers:
         if not self.has_listened(vhid, now):
             self._quiet_at[vhid] = math.inf if is_sending else now + LISTEN_S
 
-    def receive_untrusted(self, advert: ReceivedAdvert, now: float, is_signed: IsSigned | None = None) -> bool:
+    def receive_untrusted(
+        self, advert: ReceivedAdvert, now: float, is_signed: IsSigned | None = None
+    ) -> bool:
         """Returns whether the sender is a new user of a virtual MAC. ``is_signed`` is of our group with this number, if we have one."""
         protocol = _protocol_untrusted(advert)
         if not protocol:
@@ -95,7 +103,11 @@ class VhidUsers:
         vhid = packet[_VHID_AT]
         is_carp = protocol == "CARP"
         # This multicast may have silenced a keepalived with the same number, so listening that is under way begins again.
-        if is_carp and advert.destination == _ALL_ROUTERS and now < self.listened_at(vhid) < math.inf:
+        if (
+            is_carp
+            and advert.destination == _ALL_ROUTERS
+            and now < self.listened_at(vhid) < math.inf
+        ):
             self._quiet_at[vhid] = now + LISTEN_S
         if is_carp and advert.source in self._members[vhid]:
             return False
@@ -103,7 +115,9 @@ class VhidUsers:
         users = self._users[vhid]
         if is_carp and packet[_ADVSKEW_AT] == packet[_ADVBASE_AT] == BOW_OUT:
             # We forget all CARP senders of the number. Unless the group has ended, its next master advertises at once.
-            self._users[vhid] = {key: user for key, user in users.items() if user.protocol != protocol}
+            self._users[vhid] = {
+                key: user for key, user in users.items() if user.protocol != protocol
+            }
             return False
         sender = advert.source, advert.mac
         known = users.get(sender)
@@ -115,11 +129,23 @@ class VhidUsers:
 
         # A VRRP router may advertise from another MAC than the one that it answers from. Over IPv6, VRRP has other virtual MACs.
         is_vrrp_over_ipv4 = not is_carp and ":" not in advert.source
-        has_virtual_mac = is_vrrp_over_ipv4 or advert.mac == _VIRTUAL_MACS + packet[_VHID_AT : _VHID_AT + 1]
-        users[sender] = VhidUser(vhid, protocol, advert.source, has_virtual_mac, now, advert.destination, packet[:_PACKET_LIMIT])
+        has_virtual_mac = (
+            is_vrrp_over_ipv4 or advert.mac == _VIRTUAL_MACS + packet[_VHID_AT : _VHID_AT + 1]
+        )
+        users[sender] = VhidUser(
+            vhid,
+            protocol,
+            advert.source,
+            has_virtual_mac,
+            now,
+            advert.destination,
+            packet[:_PACKET_LIMIT],
+        )
         if len(users) > _MOST_USERS:
             # Senders without the virtual MAC go first, so that forged packets from other MACs cannot hide a router.
-            least_important = min(users, key=lambda key: (users[key].has_virtual_mac, users[key].seen_at))
+            least_important = min(
+                users, key=lambda key: (users[key].has_virtual_mac, users[key].seen_at)
+            )
             del users[least_important]
         return has_virtual_mac and not known
 
@@ -147,10 +173,16 @@ class VhidUsers:
         return [max(users, key=lambda user: user.seen_at) for users in by_number if users]
 
     def _strangers(self, vhid: int, now: float) -> list[VhidUser]:
-        return [user for user in self._users[vhid].values() if self._is_recent(user, now) and not self.is_member(user)]
+        return [
+            user
+            for user in self._users[vhid].values()
+            if self._is_recent(user, now) and not self.is_member(user)
+        ]
 
     def _is_recent(self, user: VhidUser, now: float) -> bool:
-        return now < user.seen_at + _FORGET_S or (user.protocol == "VRRP" and user.vhid in self._ours)
+        return now < user.seen_at + _FORGET_S or (
+            user.protocol == "VRRP" and user.vhid in self._ours
+        )
 
     def _add_member(self, vhid: int, source: str) -> None:
         if source not in _NO_ADDRESS and len(self._members[vhid]) < _MOST_MEMBERS:

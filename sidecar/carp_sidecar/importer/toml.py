@@ -25,7 +25,11 @@ def write_groups(groups: Iterable[Group]) -> str:
 
 def _section(group: Group) -> list[str]:
     comments = [f"# {comment}" for comment in group.comments]
-    return ["[[group]]", *comments, *(f"{key} = {_value(value)}" for key, value in group.document.items())]
+    return [
+        "[[group]]",
+        *comments,
+        *(f"{key} = {_value(value)}" for key, value in group.document.items()),
+    ]
 
 
 def _value(value: Any) -> str:
@@ -38,7 +42,9 @@ def _value(value: Any) -> str:
         case str():
             return _text(value)
         case _:
-            return json.dumps(value, ensure_ascii=False)  # TOML writes numbers, true and false as JSON does.
+            return json.dumps(
+                value, ensure_ascii=False
+            )  # TOML writes numbers, true and false as JSON does.
 
 
 def _list(values: list[Any]) -> str:
@@ -55,10 +61,14 @@ def _list(values: list[Any]) -> str:
 def _text(text: str) -> str:
     """The kind of string that a person reads best. Single quotes need no escapes, but they allow none either."""
     as_in_json = json.dumps(text, ensure_ascii=False)
-    if not text.replace("\n", "").isprintable():  # JSON escapes only some of the invisible characters.
+    if not text.replace(
+        "\n", ""
+    ).isprintable():  # JSON escapes only some of the invisible characters.
         return "".join(char if char.isprintable() else f"\\U{ord(char):08x}" for char in as_in_json)
     if "\n" in text:
         fits_in_single_quotes = "'''" not in text and not text.endswith("'")
-        return f"'''\n{text}'''" if fits_in_single_quotes else as_in_json  # TOML drops the first line break.
+        return (
+            f"'''\n{text}'''" if fits_in_single_quotes else as_in_json
+        )  # TOML drops the first line break.
     needs_escapes = '"' in text or "\\" in text
     return f"'{text}'" if needs_escapes and "'" not in text else as_in_json

@@ -26,7 +26,12 @@ class Check:
 def read_script(block: list[Statement], report: Report) -> Check | None:
     """None if it names no program that kubecarp can run; the report says why."""
     action: dict[str, Any] = {}
-    settings = {"period": "1s", "timeout": "", "success_threshold": 1, "failure_threshold": 1}  # These are keepalived's defaults.
+    settings = {
+        "period": "1s",
+        "timeout": "",
+        "success_threshold": 1,
+        "failure_threshold": 1,
+    }  # These are keepalived's defaults.
     weight: list[str] = []
     for statement in block:
         try:
@@ -38,7 +43,9 @@ def read_script(block: list[Statement], report: Report) -> Check | None:
                 case "timeout":
                     settings["timeout"] = values.seconds(statement.value, 0.01, _LONGEST_S)
                 case "rise" | "fall":
-                    name = "success_threshold" if statement.keyword == "rise" else "failure_threshold"
+                    name = (
+                        "success_threshold" if statement.keyword == "rise" else "failure_threshold"
+                    )
                     settings[name] = values.integer(statement.value, 1, _MOST)
                 case "weight":
                     weight = statement.words  # It is read later, because an instance that tracks the script may replace it.
@@ -73,9 +80,15 @@ def read_process(block: list[Statement], report: Report) -> Check | None:
                     if statement.keyword in ("delay", "terminate_delay"):
                         settings["failure_threshold"] = results
                 case "weight":
-                    weight = weight or statement.words  # keepalived ignores a second weight of a process.
+                    weight = (
+                        weight or statement.words
+                    )  # keepalived ignores a second weight of a process.
                 case _:
-                    report.leave(statement.line, statement.keyword, "Write a health check with exec and pgrep that counts the processes")
+                    report.leave(
+                        statement.line,
+                        statement.keyword,
+                        "Write a health check with exec and pgrep that counts the processes",
+                    )
         except ValueError as error:
             report.leave(statement.line, statement.keyword, str(error))
     return Check(action | _differing(settings), weight) if action else None

@@ -41,9 +41,13 @@ def convert(file: str, text: str, *, host: str, read_files: ReadFiles) -> tuple[
     """The new configuration, and what it leaves out. No IO. Raises NotKeepalived."""
     report = Report()
     unread: list[tuple[Line, str]] = []
-    lines = list(expand(file, text, host=host, read_files=read_files, unread=unread))  # This checks all limits before the slower steps.
+    lines = list(
+        expand(file, text, host=host, read_files=read_files, unread=unread)
+    )  # This checks all limits before the slower steps.
     if not any("vrrp_instance" in line.text for line in lines):
-        raise _why_no_instance(file, unread)  # The instances may be in a folder that could not be read.
+        raise _why_no_instance(
+            file, unread
+        )  # The instances may be in a folder that could not be read.
     for line, why in unread:
         report.leave(line, "include", why)
     statements, unmatched = parse(lines)
@@ -52,10 +56,14 @@ def convert(file: str, text: str, *, host: str, read_files: ReadFiles) -> tuple[
     for line, why in odd:
         report.leave(line, "statement", why)
     for line in unmatched:
-        report.leave(line, "brace", "It has no partner, so keepalived may read this file in another way")
+        report.leave(
+            line, "brace", "It has no partner, so keepalived may read this file in another way"
+        )
     groups = translate(statements, report)
     if not groups:
-        raise _why_no_instance(file, odd)  # An invisible character may have made another word of the keyword.
+        raise _why_no_instance(
+            file, odd
+        )  # An invisible character may have made another word of the keyword.
     return _HEAD.format(file=printable(file)) + write_groups(groups), report
 
 
@@ -78,13 +86,18 @@ def import_text(text: str, arguments: Namespace) -> int:
     toml, report = convert(arguments.file, text, host=host, read_files=_read_files)
     write_configuration(toml, arguments.output)
     remarks = [f"kubecarp does not need: {', '.join(report.unneeded)}"] if report.unneeded else []
-    remarks += [tie_remark(name, "priority", priority) for name, priority in report.default_priorities.items()]
+    remarks += [
+        tie_remark(name, "priority", priority)
+        for name, priority in report.default_priorities.items()
+    ]
     return write_list(report.left, remarks)
 
 
 def _read_files(pattern: str) -> Iterator[tuple[str, str]]:
     paths = [path for path in sorted(glob.glob(pattern)) if Path(path).is_file()]  # noqa: PTH207  the pattern may be absolute
     if not paths:  # To glob, a folder that is missing or forbidden looks like an empty one.
-        folder = next((parent for parent in Path(pattern).parents if not glob.has_magic(str(parent))), Path())
+        folder = next(
+            (parent for parent in Path(pattern).parents if not glob.has_magic(str(parent))), Path()
+        )
         os.scandir(folder).close()
     return ((path, read_text(path, MAX_CHARACTERS)) for path in paths)

@@ -15,7 +15,10 @@ def complete(instance: Instance) -> None:
         instance.report.default_priorities[instance.name] = instance.priority
     if instance.version == 2 and instance.interval_s % 1:
         instance.interval_s = max(1, int(instance.interval_s + 0.5))
-        instance.leave("advert_int", f"keepalived rounds it to {instance.interval_s} s in VRRP 2. You may shorten advertisement_interval")
+        instance.leave(
+            "advert_int",
+            f"keepalived rounds it to {instance.interval_s} s in VRRP 2. You may shorten advertisement_interval",
+        )
     _complete_preemption(instance)
     _complete_accept(instance)
     _track_needed_links(instance)
@@ -26,7 +29,9 @@ def complete(instance: Instance) -> None:
 def _complete_preemption(instance: Instance) -> None:
     """``state MASTER`` cancels ``nopreempt`` and ``preempt_delay``. So this first finds out whether keepalived accepts that state."""
     is_owner = instance.priority == OWNER
-    if instance.is_strict or "state" not in instance.lines:  # Then the rule of VRRP applies: only the owner starts as master.
+    if (
+        instance.is_strict or "state" not in instance.lines
+    ):  # Then the rule of VRRP applies: only the owner starts as master.
         instance.starts_as_master = is_owner
     elif instance.has_ah and instance.version == 2 and not is_owner:
         # keepalived does not accept ``state MASTER`` together with AH, which only version 2 of VRRP has.
@@ -34,12 +39,20 @@ def _complete_preemption(instance: Instance) -> None:
 
     if not instance.preempts and (instance.starts_as_master or is_owner):
         instance.preempts = True
-        instance.leave("nopreempt", "keepalived ignores it with state MASTER or priority 255, so the group preempts. You may disable that")
-    if not instance.preempts:  # A delay means nothing then, so the user loses nothing and gets no report.
+        instance.leave(
+            "nopreempt",
+            "keepalived ignores it with state MASTER or priority 255, so the group preempts. You may disable that",
+        )
+    if (
+        not instance.preempts
+    ):  # A delay means nothing then, so the user loses nothing and gets no report.
         instance.preemption_delay_s = 0
     if instance.preemption_delay_s and (instance.starts_as_master or instance.is_strict):
         instance.preemption_delay_s = 0
-        instance.leave("preempt_delay", "keepalived ignores it if it starts as master or is strict, so it is left out. You may add a delay")
+        instance.leave(
+            "preempt_delay",
+            "keepalived ignores it if it starts as master or is strict, so it is left out. You may add a delay",
+        )
 
 
 def _complete_accept(instance: Instance) -> None:
@@ -50,7 +63,8 @@ def _complete_accept(instance: Instance) -> None:
     elif instance.accepts and instance.is_strict and instance.version == 2:
         instance.accepts = False
         instance.leave(
-            "accept", "keepalived ignores it in strict mode with VRRP 2, so the ports are closed. To open them, remove host_ports"
+            "accept",
+            "keepalived ignores it in strict mode with VRRP 2, so the ports are closed. To open them, remove host_ports",
         )
 
 
@@ -69,17 +83,35 @@ def _track_needed_links(instance: Instance) -> None:
 def _report_peers(instance: Instance) -> None:
     """Report addresses at which the members cannot reach each other."""
     if set(instance.peers) == {instance.source}:
-        instance.leave("unicast_peer", "The only peer is this host, so the group uses multicast. Write the other hosts into `peers`")
+        instance.leave(
+            "unicast_peer",
+            "The only peer is this host, so the group uses multicast. Write the other hosts into `peers`",
+        )
     virtual = {str(address.value.ip) for address in instance.addresses.values()}
-    for keyword, addresses in (("unicast_src_ip", [instance.source]), ("unicast_peer", instance.peers)):
+    for keyword, addresses in (
+        ("unicast_src_ip", [instance.source]),
+        ("unicast_peer", instance.peers),
+    ):
         for address in virtual.intersection(addresses):
-            instance.leave(keyword, f"{address} is a virtual address, which a backup does not have. Use the own address of each host")
+            instance.leave(
+                keyword,
+                f"{address} is a virtual address, which a backup does not have. Use the own address of each host",
+            )
 
 
 def _report_unusable(instance: Instance) -> None:
     if "virtual_router_id" not in instance.lines:
-        instance.leave("virtual_router_id", "There is none, so keepalived does not run this instance. Check the new VHID")
+        instance.leave(
+            "virtual_router_id",
+            "There is none, so keepalived does not run this instance. Check the new VHID",
+        )
     if "interface" not in instance.lines:
-        instance.leave("interface", "There is none, so kubecarp chooses one by the addresses. Name it if that is not the right one")
+        instance.leave(
+            "interface",
+            "There is none, so kubecarp chooses one by the addresses. Name it if that is not the right one",
+        )
     if instance.is_strict and instance.peers:
-        instance.leave("unicast_peer", "keepalived refuses it in strict mode, but the group runs. Check whether it should")
+        instance.leave(
+            "unicast_peer",
+            "keepalived refuses it in strict mode, but the group runs. Check whether it should",
+        )

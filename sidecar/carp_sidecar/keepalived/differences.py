@@ -30,7 +30,9 @@ _MONITORING = "Use the metrics at http://127.0.0.1:10112/metrics, or the control
 _STREAM = "`carp-sidecar watch -o json` prints each change as a line"
 _UNIT = "Write it as ExecStartPre= or ExecStopPost= into a drop-in of carp-sidecar.service"
 _DELAY = "The sidecar starts at once. Add ExecStartPre=sleep to a drop-in of carp-sidecar.service if it has to wait"
-_SILENCE = "kubecarp has no such count. If a backup has to wait longer, raise advertisement_interval"
+_SILENCE = (
+    "kubecarp has no such count. If a backup has to wait longer, raise advertisement_interval"
+)
 _MULTICAST = "kubecarp sends to 224.0.0.18 and ff02::12. Make sure that no other group or router on the network has this VHID"
 _REFRESH = "A master announces its addresses once a minute. If the network needs more, run arping from a timer"
 _HARMLESS = {

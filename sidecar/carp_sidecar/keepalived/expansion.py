@@ -21,14 +21,23 @@ MAX_CHARACTERS = 8 * 1024 * 1024
 _MAX_DEPTH = 20
 """Of blocks, and of definitions and includes inside one another. One that contains itself has no end."""
 _MAX_LINE = 4096
-_LIMITS = {"characters": MAX_CHARACTERS, "lines": 100_000, "braces": 100_000, "replacements": 40_000, "includes": 2000}
+_LIMITS = {
+    "characters": MAX_CHARACTERS,
+    "lines": 100_000,
+    "braces": 100_000,
+    "replacements": 40_000,
+    "includes": 2000,
+}
 """Of all files together, with everything that they expand to. A router with 255 instances has about 5000 lines."""
 _CONTROL = re.compile(r"[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 _TEMPLATE = re.compile(r"\{\{|\{%|<%|\$\{\w+:?-")
 _QUOTED = re.compile(r'"(?:\\.|[^"\\])*"?')
 _COMMENT = re.compile(rf"({_QUOTED.pattern})|\\([#!])|(\\.)|[#!].*")
 _DEFINITION = re.compile(r"\$([A-Za-z_]\w*)=[ \t]*(.*)", re.ASCII)
-_USE = re.compile(r"\$(?:\{(?P<braced>[A-Za-z_]\w*)(?P<words>(?:[ \t]+\w+)*)\}|(?P<plain>[A-Za-z_]\w*)(?=[ \t,)]|$))", re.ASCII)
+_USE = re.compile(
+    r"\$(?:\{(?P<braced>[A-Za-z_]\w*)(?P<words>(?:[ \t]+\w+)*)\}|(?P<plain>[A-Za-z_]\w*)(?=[ \t,)]|$))",
+    re.ASCII,
+)
 _CONDITION = re.compile(r"@(\^?)(\S*)(?:[ \t]+(.*)|$)")
 _SEQUENCE = re.compile(r"~SEQ(x?)[ \t]*\([ \t]*(\w+)[ \t]*,([^)]*)\)[ \t]*(.*)", re.ASCII)
 _LIST = re.compile(r"~LST[ \t]*\([ \t]*(\{[^}]*\}|\w+)[ \t]*,([^)]*)\)[ \t]*(.*)", re.ASCII)
@@ -42,7 +51,9 @@ class NotKeepalived(ConfigError):
         super().__init__([Problem(place, message)])
 
 
-def expand(file: str, text: str, *, host: str, read_files: ReadFiles, unread: list[tuple[Line, str]]) -> Iterator[Line]:
+def expand(
+    file: str, text: str, *, host: str, read_files: ReadFiles, unread: list[tuple[Line, str]]
+) -> Iterator[Line]:
     """The lines that keepalived sees on ``host`` (its option ``--config-id``). Raises NotKeepalived.
 
     Each include whose folder cannot be read is added to ``unread``, with a sentence. keepalived may well find files there.
@@ -68,7 +79,10 @@ class _Expansion:
         for number, raw in enumerate(text.split("\n"), 1):
             line = Line(file, number, _without_comment(raw.rstrip("\r")))
             if not raw.isprintable() and _CONTROL.search(raw):
-                raise NotKeepalived(line.place, "has control characters, so this is not a configuration of keepalived")
+                raise NotKeepalived(
+                    line.place,
+                    "has control characters, so this is not a configuration of keepalived",
+                )
             if unfinished is not None:  # the next line of a definition
                 unfinished.append(line.text.rstrip("\\").rstrip())
                 unfinished = unfinished if line.text.endswith("\\") else None
@@ -80,10 +94,18 @@ class _Expansion:
     def _line(self, line: Line, depth: int) -> Iterator[Line]:
         """What one line becomes."""
         if depth > _MAX_DEPTH:
-            raise NotKeepalived(line.place, f"definitions and includes nest more than {_MAX_DEPTH} deep; look for one that contains itself")
+            raise NotKeepalived(
+                line.place,
+                f"definitions and includes nest more than {_MAX_DEPTH} deep; look for one that contains itself",
+            )
         if len(line.text) > _MAX_LINE:
-            raise NotKeepalived(line.place, f"the line has more than {_MAX_LINE} characters; move long commands into a script")
-        if "$" not in line.text and not line.text.startswith(("@", "~", "include")):  # Most lines stay as they are.
+            raise NotKeepalived(
+                line.place,
+                f"the line has more than {_MAX_LINE} characters; move long commands into a script",
+            )
+        if "$" not in line.text and not line.text.startswith(
+            ("@", "~", "include")
+        ):  # Most lines stay as they are.
             if line.text:
                 yield self._checked(line)
             return
@@ -122,17 +144,25 @@ class _Expansion:
             self._spend(line, "braces", line.text.count("{") + line.text.count("}"))
             bare = _QUOTED.sub("", line.text)
             if _TEMPLATE.search(bare):
-                raise NotKeepalived(line.place, "this is a template; import the file that is made from it, which keepalived reads")
+                raise NotKeepalived(
+                    line.place,
+                    "this is a template; import the file that is made from it, which keepalived reads",
+                )
             self._open_blocks += bare.count("{") - bare.count("}")
             if self._open_blocks > _MAX_DEPTH:
-                raise NotKeepalived(line.place, f"more than {_MAX_DEPTH} blocks are open; close each with }}")
+                raise NotKeepalived(
+                    line.place, f"more than {_MAX_DEPTH} blocks are open; close each with }}"
+                )
         return line
 
     def _spend(self, line: Line, unit: str, amount: int = 1) -> None:
         self._left[unit] -= amount
         if self._left[unit] < 0:
             advice = "look for a definition that contains itself, or import it in parts"
-            raise NotKeepalived(line.place, f"the configuration has or expands to more than {_LIMITS[unit]} {unit}; {advice}")
+            raise NotKeepalived(
+                line.place,
+                f"the configuration has or expands to more than {_LIMITS[unit]} {unit}; {advice}",
+            )
 
     def _replace(self, line: Line, text: str) -> None:
         """Count one use of $, @ or ~, which results in ``text``."""
@@ -162,10 +192,15 @@ class _Expansion:
             for braced, single in re.findall(r"\{([^}]*)\}|([^,{}]+)", found[2]):
                 values = [value.strip() for value in (braced.split(",") if braced else [single])]
                 if any(values):
-                    self._definitions |= {name: [value] for name, value in zip_longest(names, values[: len(names)], fillvalue="")}
+                    self._definitions |= {
+                        name: [value]
+                        for name, value in zip_longest(names, values[: len(names)], fillvalue="")
+                    }
                     yield found[3]
         else:
-            raise NotKeepalived(line.place, "write ~SEQ(NAME, FIRST, LAST) or ~LST(NAME, VALUE, VALUE)")
+            raise NotKeepalived(
+                line.place, "write ~SEQ(NAME, FIRST, LAST) or ~LST(NAME, VALUE, VALUE)"
+            )
 
     def _substituted(self, line: Line, text: str) -> str:
         """The text with the values of all definitions that have one line."""
@@ -182,13 +217,18 @@ class _Expansion:
     def _include(self, line: Line, pattern: str, depth: int) -> Iterator[Line]:
         folder = posixpath.dirname(line.file)
         if "{" in pattern:
-            raise NotKeepalived(line.place, "the import cannot expand braces in a pattern; write one include for each alternative")
+            raise NotKeepalived(
+                line.place,
+                "the import cannot expand braces in a pattern; write one include for each alternative",
+            )
         try:
             files = self._read_files(posixpath.join(glob.escape(folder), pattern))
         except OSError as error:
             files = []
             advice = "If keepalived finds files there, run the import as root on its host"
-            self._unread.append((line, f"{error.filename} cannot be read: {error.strerror}. {advice}"))
+            self._unread.append(
+                (line, f"{error.filename} cannot be read: {error.strerror}. {advice}")
+            )
         has_files = False
         for file, text in files:
             has_files = True
@@ -197,7 +237,10 @@ class _Expansion:
         if not has_files:
             self._spend(line, "includes")
             if not glob.has_magic(pattern):
-                raise NotKeepalived(line.place, f"{pattern} cannot be read; copy it to the same place beside this file")
+                raise NotKeepalived(
+                    line.place,
+                    f"{pattern} cannot be read; copy it to the same place beside this file",
+                )
         self._definitions["_PWD"] = [posixpath.abspath(folder)]
 
 
@@ -208,7 +251,9 @@ def _without_comment(text: str) -> str:
         return ""
     if '"' not in text and "\\" not in text:
         return text.partition("#")[0].partition("!")[0].rstrip(" \t")
-    if len(text) > _MAX_LINE or ("#" not in text and "!" not in text):  # The caller refuses a line that is too long.
+    if len(text) > _MAX_LINE or (
+        "#" not in text and "!" not in text
+    ):  # The caller refuses a line that is too long.
         return text
     return _COMMENT.sub(lambda found: found[1] or found[2] or found[3] or "", text).strip(" \t")
 
@@ -221,4 +266,6 @@ def _numbers(line: Line, text: str) -> range:
         step = first[1] if len(first) == 2 else (1 if start <= last else -1)
         return range(start, last + (1 if step > 0 else -1), step)
     except ValueError:
-        raise NotKeepalived(line.place, "~SEQ needs one to three numbers, and a step that is not 0") from None
+        raise NotKeepalived(
+            line.place, "~SEQ needs one to three numbers, and a step that is not 0"
+        ) from None

@@ -48,7 +48,9 @@ class Maker:
         self._names: dict[str, int] = {}
         self._sync_names: dict[str, int] = {}
         sync_groups = sorted({instance.sync_group for instance in instances} - {""})
-        self._sync_groups = {name: _different(_name(name), self._sync_names) for name in sync_groups}
+        self._sync_groups = {
+            name: _different(_name(name), self._sync_names) for name in sync_groups
+        }
         self._vhids = {instance.vhid for instance in instances}
         """Those of the file. A new one differs from all of them, because groups may share a network."""
         self._used: set[tuple[str, int]] = set()
@@ -59,21 +61,31 @@ class Maker:
         if not instance.has_addresses:
             why = "There is none, and a group needs one. If a script moves an address at a cloud provider, write this address"
             instance.report.leave(instance.line, "virtual_ipaddress", why)
-        parts = list(self._parts(instance)) or [_Part(instance.interface, [])]  # The user can add the address to an empty group.
+        parts = list(self._parts(instance)) or [
+            _Part(instance.interface, [])
+        ]  # The user can add the address to an empty group.
         first = parts[0]
         for route in instance.routes:
             part = next((part for part in parts if part.carries(route)), first)
-            is_on_own_interface = route.interface == part.interface  # That is the default for a route of a group.
+            is_on_own_interface = (
+                route.interface == part.interface
+            )  # That is the default for a route of a group.
             part.routes.append(replace(route, interface=None) if is_on_own_interface else route)
         sync_group = self._sync_groups.get(instance.sync_group, "")
-        if not sync_group and len(parts) > 1:  # keepalived moves all addresses of an instance together.
+        if (
+            not sync_group and len(parts) > 1
+        ):  # keepalived moves all addresses of an instance together.
             sync_group = _different(_name(instance.name), self._sync_names)
         for part in parts:
             group = self._group(instance, part, is_first=part is first)
-            group.document |= _filled(sync_group=sync_group, routes=[str(route) for route in part.routes])
+            group.document |= _filled(
+                sync_group=sync_group, routes=[str(route) for route in part.routes]
+            )
             if part is first:
                 checks = _with_different_names(instance.health_checks)
-                group.document |= _filled(rules=instance.rules, health_checks=checks, hook=_hook(instance))
+                group.document |= _filled(
+                    rules=instance.rules, health_checks=checks, hook=_hook(instance)
+                )
             yield group
 
     def _parts(self, instance: Instance) -> Iterator[_Part]:
@@ -81,7 +93,11 @@ class Maker:
         by_interface: dict[str, list[Address]] = {instance.interface: []}
         for address in instance.addresses.values():
             if (owner := self._owners.setdefault(address.value.ip, instance.name)) != instance.name:
-                instance.report.leave(instance.line, "virtual_ipaddress", f"{address.value.ip} belongs to {owner} too, and stays there")
+                instance.report.leave(
+                    instance.line,
+                    "virtual_ipaddress",
+                    f"{address.value.ip} belongs to {owner} too, and stays there",
+                )
             else:
                 by_interface.setdefault(address.interface, []).append(address)
         for interface, addresses in by_interface.items():
@@ -92,16 +108,29 @@ class Maker:
         vhid, comments = instance.vhid if is_first else 0, []
         if not vhid or (part.interface, vhid) in self._used:
             vhid = self._new_vhid(instance)
-            comments.append(f"VHID {vhid} is new. Choose another one if the network uses it already.")
+            comments.append(
+                f"VHID {vhid} is new. Choose another one if the network uses it already."
+            )
         self._used.add((part.interface, vhid))
         has_virtual_mac = instance.has_virtual_mac and part.interface == instance.interface
         if has_virtual_mac:
-            comments.append('While keepalived runs on this host, write "Interface" instead of "Virtual".')
+            comments.append(
+                'While keepalived runs on this host, write "Interface" instead of "Virtual".'
+            )
         document = {
-            "name": _different(_name(instance.name if is_first else f"{instance.name}-{part.interface}"), self._names),
+            "name": _different(
+                _name(instance.name if is_first else f"{instance.name}-{part.interface}"),
+                self._names,
+            ),
             "vhid": vhid,
-            **_filled(interface=part.interface, advert_interface=instance.interface if instance.interface != part.interface else ""),
-            "addresses": [str(one.value if one.value.network.num_addresses > 1 else one.value.ip) for one in part.addresses],
+            **_filled(
+                interface=part.interface,
+                advert_interface=instance.interface if instance.interface != part.interface else "",
+            ),
+            "addresses": [
+                str(one.value if one.value.network.num_addresses > 1 else one.value.ip)
+                for one in part.addresses
+            ],
         }
         return Group(document | _settings(instance, has_virtual_mac=has_virtual_mac), comments)
 
@@ -111,13 +140,19 @@ class Maker:
             if vhid not in self._vhids:
                 self._vhids.add(vhid)
                 return vhid
-        raise NotKeepalived(instance.line.place, f"the file needs more than {_LAST_VHID} VHIDs; import it in parts")
+        raise NotKeepalived(
+            instance.line.place, f"the file needs more than {_LAST_VHID} VHIDs; import it in parts"
+        )
 
 
 def _settings(instance: Instance, *, has_virtual_mac: bool) -> dict[str, Any]:
     """What all groups of an instance have in common. Defaults of keepalived are written out if kubecarp has others."""
     peers = [peer for peer in dict.fromkeys(instance.peers) if peer != instance.source]
-    delay = {"delay": format_duration_s(instance.preemption_delay_s)} if instance.preemption_delay_s else {}
+    delay = (
+        {"delay": format_duration_s(instance.preemption_delay_s)}
+        if instance.preemption_delay_s
+        else {}
+    )
     return {
         "priority": instance.priority,
         "advertisement_interval": format_duration_s(instance.interval_s),
@@ -138,7 +173,9 @@ def _filled(**entries: Any) -> dict[str, Any]:
 def _hook(instance: Instance) -> list[str]:
     hook = scripts.hook(instance.commands) if instance.commands else []
     if any(len(word) > _MAX_TEXT for word in hook):
-        instance.report.leave(instance.line, "notify", "The commands are too long for a hook. Let a script run them")
+        instance.report.leave(
+            instance.line, "notify", "The commands are too long for a hook. Let a script run them"
+        )
         return []
     return hook
 

@@ -90,7 +90,10 @@ class Instance:
                 if reader := _READERS.get(statement.keyword):
                     reader(self, statement)
                     if statement.block and reader is not _read_authentication:
-                        self.leave(statement.keyword, "It has no block in keepalived, so the lines in its braces are left out")
+                        self.leave(
+                            statement.keyword,
+                            "It has no block in keepalived, so the lines in its braces are left out",
+                        )
                 elif reader := _ENTRY_READERS.get(statement.keyword):
                     self._read_entries(statement, reader)
                 else:
@@ -101,7 +104,9 @@ class Instance:
     def _read_entries(self, statement: Statement, reader: "_Reader") -> None:
         """Take every line of a block. One that cannot be read does not affect the others."""
         if statement.value:
-            self.leave(statement.keyword, "The words after it are left out. Write them between braces")
+            self.leave(
+                statement.keyword, "The words after it are left out. Write them between braces"
+            )
         for entry in statement.block:
             try:
                 reader(self, entry)
@@ -209,7 +214,9 @@ def _read_peer(instance: Instance, entry: Statement) -> None:
     _check_family(instance, peer)
     instance.peers.append(peer)
     if entry.value:
-        raise ValueError("The words after the address are left out. A peer has no limits of TTL, and each needs a line of its own")
+        raise ValueError(
+            "The words after the address are left out. A peer has no limits of TTL, and each needs a line of its own"
+        )
 
 
 def _read_advertised_address(instance: Instance, entry: Statement) -> None:
@@ -225,11 +232,17 @@ def _read_address(instance: Instance, entry: Statement) -> None:
         address = address._replace(interface=instance.interface)
     known = instance.addresses.setdefault(address.value.ip, address).interface
     if known != address.interface:
-        raise ValueError(f"{address.value.ip} is on {known} too, and stays there. Choose another address for {address.interface}")
+        raise ValueError(
+            f"{address.value.ip} is on {known} too, and stays there. Choose another address for {address.interface}"
+        )
     if "label" in address.options:
         instance.report.ignore("label")
-    if lost := [option for option in address.options if not _is_harmless(instance, address, option)]:
-        raise ValueError(f"The group has {address.value.ip} without {', '.join(lost)}. Check whether you rely on that")
+    if lost := [
+        option for option in address.options if not _is_harmless(instance, address, option)
+    ]:
+        raise ValueError(
+            f"The group has {address.value.ip} without {', '.join(lost)}. Check whether you rely on that"
+        )
 
 
 def _is_harmless(instance: Instance, address: values.Address, option: str) -> bool:
@@ -255,7 +268,9 @@ def _read_route(instance: Instance, entry: Statement) -> None:
     if route.interface and "no_track" not in entry.words:
         instance.needed_links[values.interface(route.interface)] = entry.line
     if {"proto", "protocol", "append"} & set(entry.words):
-        raise ValueError("The group has this route with proto 112 and without append. Check whether you rely on the old values")
+        raise ValueError(
+            "The group has this route with proto 112 and without append. Check whether you rely on the old values"
+        )
 
 
 def _read_rule(instance: Instance, entry: Statement) -> None:
@@ -273,7 +288,12 @@ def _read_rule(instance: Instance, entry: Statement) -> None:
 
 def link_track(line: Line, interface: str, weight: int = 0) -> Track:
     """The track of an interface."""
-    return Track(line, "track_interface", {"name": f"link-{interface}", "link": {"interface": interface}}, weight)
+    return Track(
+        line,
+        "track_interface",
+        {"name": f"link-{interface}", "link": {"interface": interface}},
+        weight,
+    )
 
 
 def _read_link(instance: Instance, entry: Statement) -> None:
@@ -287,9 +307,16 @@ def _read_link(instance: Instance, entry: Statement) -> None:
 def _read_check(keyword: str, instance: Instance, entry: Statement) -> None:
     check = instance.checks.get((keyword, entry.keyword))
     if check is None:
-        raise ValueError(f"{entry.keyword} is left out. keepalived needs a valid definition of it above this line")
+        raise ValueError(
+            f"{entry.keyword} is left out. keepalived needs a valid definition of it above this line"
+        )
     check.is_tracked = True
-    track = Track(entry.line, keyword, {"name": entry.keyword, **check.document}, values.weight(entry.words[1:], check.weight))
+    track = Track(
+        entry.line,
+        keyword,
+        {"name": entry.keyword, **check.document},
+        values.weight(entry.words[1:], check.weight),
+    )
     instance.tracks.setdefault(track.key, track)
 
 

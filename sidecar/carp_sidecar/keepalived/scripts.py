@@ -42,7 +42,9 @@ def command(statement: Statement, report: Report) -> list[str]:
         text, *rest = statement.shell_words()[1:] or [""]
         words = shlex.split(text)
     except ValueError:
-        raise ValueError("A quote is not closed, or a backslash is at the end, so keepalived ignores the command") from None
+        raise ValueError(
+            "A quote is not closed, or a backslash is at the end, so keepalived ignores the command"
+        ) from None
     if not words or not words[0] or words[0].startswith("-"):
         raise ValueError("names no program")
 
@@ -50,20 +52,34 @@ def command(statement: Statement, report: Report) -> list[str]:
         report.leave(statement.line, statement.keyword, why)
 
     if rest and statement.keyword == "script":
-        leave("keepalived ignores arguments outside the quotes, so they are left out. To use them, put the whole command in quotes")
+        leave(
+            "keepalived ignores arguments outside the quotes, so they are left out. To use them, put the whole command in quotes"
+        )
     elif set(rest) - {"root"}:
-        leave("The words after the command name a user, but the sidecar runs scripts as root. Arguments belong inside the quotes")
+        leave(
+            "The words after the command name a user, but the sidecar runs scripts as root. Arguments belong inside the quotes"
+        )
     if "\\" in statement.text:
-        leave("Versions of keepalived differ in what a backslash means. Check the command in the new file")
+        leave(
+            "Versions of keepalived differ in what a backslash means. Check the command in the new file"
+        )
     has_shell_syntax = _SHELL.search(_QUOTED.sub("", text))
-    if has_shell_syntax and not _TCP.fullmatch(text):  # A test of /dev/tcp becomes a check with tcp_socket, which needs no shell.
-        leave("keepalived 2 starts no shell, so characters such as | and > are arguments. If you need a shell, write /bin/sh -c '...'")
+    if has_shell_syntax and not _TCP.fullmatch(
+        text
+    ):  # A test of /dev/tcp becomes a check with tcp_socket, which needs no shell.
+        leave(
+            "keepalived 2 starts no shell, so characters such as | and > are arguments. If you need a shell, write /bin/sh -c '...'"
+        )
     # ``action`` replaces the usual tests with signal 0, so only a signal that remains in the check is a problem.
     runs = action(words) if statement.keyword == "script" else words
     if _SIGNAL.search(str(runs)):
-        leave("Under systemd, the sidecar cannot signal the processes of other users. Use pgrep or systemctl")
+        leave(
+            "Under systemd, the sidecar cannot signal the processes of other users. Use pgrep or systemctl"
+        )
     if hidden := _hidden_folder(words):
-        leave(f"Under systemd, the sidecar does not see {hidden}. Move what the command needs from there, for example to /usr/local/bin")
+        leave(
+            f"Under systemd, the sidecar does not see {hidden}. Move what the command needs from there, for example to /usr/local/bin"
+        )
     return words
 
 
@@ -75,7 +91,9 @@ def _hidden_folder(words: Sequence[str]) -> str:
 def check_user(name: str) -> None:
     """Raises ValueError if a script runs as another user than root."""
     if name != "root":
-        raise ValueError(f"The sidecar runs scripts as root with few capabilities, not as {name}. Let only root change them")
+        raise ValueError(
+            f"The sidecar runs scripts as root with few capabilities, not as {name}. Let only root change them"
+        )
 
 
 def action(words: list[str]) -> dict[str, Any]:
@@ -104,7 +122,10 @@ def process_runs(name: str) -> dict[str, Any]:
 
 def hook(commands: Mapping[str, Sequence[list[str]]]) -> list[str]:
     """A hook that runs the commands of each of keepalived's events."""
-    scripts = {pattern: "\n    ".join(map(_shell_line, commands.get(event, ()))) or ":" for event, pattern in _EVENTS.items()}
+    scripts = {
+        pattern: "\n    ".join(map(_shell_line, commands.get(event, ()))) or ":"
+        for event, pattern in _EVENTS.items()
+    }
     cases = "".join(f"  {pattern}) {script} ;;\n" for pattern, script in scripts.items())
     return ["/bin/sh", "-c", f"case $4-$5-$6 in\n{cases}esac", "hook"]
 

@@ -9,7 +9,9 @@ from dataclasses import dataclass, field
 
 from carp_sidecar.keepalived.expansion import Line
 
-_WORD = re.compile(r"""(?P<brace>[{}])|"(?P<quoted>[^"]*)"?|(?P<plain>(?:\$\{\w*\}|'[^']*'|[^ \t"{}])+)""")
+_WORD = re.compile(
+    r"""(?P<brace>[{}])|"(?P<quoted>[^"]*)"?|(?P<plain>(?:\$\{\w*\}|'[^']*'|[^ \t"{}])+)"""
+)
 
 
 @dataclass(slots=True)
@@ -55,7 +57,9 @@ def parse(lines: Iterable[Line]) -> tuple[list[Statement], list[Line]]:
         statement = None  # A statement ends with its line, or at a brace.
         start = 0
         for word in _WORD.finditer(line.text):
-            if word["brace"] == "{":  # The block belongs to the statement before it, which may be on an earlier line.
+            if (
+                word["brace"] == "{"
+            ):  # The block belongs to the statement before it, which may be on an earlier line.
                 siblings = open_blocks[-1].block
                 if not siblings:  # There is none. A placeholder takes the block, so that its closing brace closes no other.
                     unmatched.append(line)

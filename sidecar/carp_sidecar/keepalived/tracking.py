@@ -12,7 +12,11 @@ from carp_sidecar.keepalived.instance import OWNER, Instance, Track
 
 def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: bool) -> None:
     """Set the health checks, and the priority that the instance has while they pass. ``shared``: the tracks of its sync group."""
-    tracks = [track for track in instance.tracks.values() if _counts(instance, track, allows_weights=allows_weights)]
+    tracks = [
+        track
+        for track in instance.tracks.values()
+        if _counts(instance, track, allows_weights=allows_weights)
+    ]
     tracks = _merged(instance, tracks, shared)
     # A positive weight counts while its check passes, and a negative one while it fails. So a failure always costs its absolute value.
     total = instance.priority + sum(max(0, track.weight) for track in tracks)
@@ -28,7 +32,9 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
             instance.report.leave(track.line, track.keyword, why)
         # The groups of a sync group share their demotions, so one of them runs the checks of all.
         if not is_shared or instance.is_first_member:
-            demotion = cost or "Exclude"  # Without a weight, the instance fails together with the check.
+            demotion = (
+                cost or "Exclude"
+            )  # Without a weight, the instance fails together with the check.
             instance.health_checks.append(track.check | {"demotion": demotion})
 
 
@@ -51,7 +57,11 @@ def _merged(instance: Instance, own: list[Track], shared: list[Track]) -> list[T
         if track.key not in tracks or tracks[track.key].weight:
             tracks[track.key] = track
     # A group always watches its own interface.
-    return [track for track in tracks.values() if track.check.get("link") != {"interface": instance.interface}]
+    return [
+        track
+        for track in tracks.values()
+        if track.check.get("link") != {"interface": instance.interface}
+    ]
 
 
 def _difference(instance: Instance, failed_priority: int, *, is_shared: bool) -> str:

@@ -16,7 +16,10 @@ from carp_sidecar.keepalived.statements import Statement
 from carp_sidecar.keepalived.tracking import apply_tracks
 
 _DEFAULTS = {"vrrp_strict": "strict_mode", "vrrp_version": "version"}
-_CHECKS = {"vrrp_script": ("track_script", read_script), "vrrp_track_process": ("track_process", read_process)}
+_CHECKS = {
+    "vrrp_script": ("track_script", read_script),
+    "vrrp_track_process": ("track_process", read_process),
+}
 
 
 @dataclass
@@ -35,8 +38,17 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
     names = {statement.value for statement in statements if statement.keyword == "vrrp_instance"}
     # Whether a statement needs a report can depend on later ones, so the report learns these two facts first.
     report.balances_load = any(statement.keyword == "virtual_server" for statement in statements)
-    report.sends_mail = any(entry.keyword == "notification_email" and entry.block for statement in statements for entry in statement.block)
-    global_entries = [entry for statement in statements if statement.keyword == "global_defs" for entry in statement.block]
+    report.sends_mail = any(
+        entry.keyword == "notification_email" and entry.block
+        for statement in statements
+        for entry in statement.block
+    )
+    global_entries = [
+        entry
+        for statement in statements
+        if statement.keyword == "global_defs"
+        for entry in statement.block
+    ]
     defaults = _read_global(global_entries, report)
     # The order matters, because a block can track only the checks that are defined above it.
     for statement in _without_repeated(statements, report):
@@ -77,7 +89,11 @@ def _without_repeated(statements: Sequence[Statement], report: Report) -> Iterat
     for statement in statements:
         key = statement.keyword, statement.value
         if key in seen and statement.keyword in ("vrrp_instance", "vrrp_sync_group", *_CHECKS):
-            report.leave(statement.line, statement.keyword, f"{statement.value} exists already, so keepalived ignores this one")
+            report.leave(
+                statement.line,
+                statement.keyword,
+                f"{statement.value} exists already, so keepalived ignores this one",
+            )
         else:
             seen.add(key)
             yield statement
@@ -88,7 +104,9 @@ def _read_global(entries: list[Statement], report: Report) -> list[Statement]:
     defaults = {}
     for entry in entries:
         if entry.keyword in _DEFAULTS:
-            defaults[entry.keyword] = Statement(entry.line, [_DEFAULTS[entry.keyword], *entry.words[1:]])
+            defaults[entry.keyword] = Statement(
+                entry.line, [_DEFAULTS[entry.keyword], *entry.words[1:]]
+            )
         elif entry.keyword == "script_user":
             try:
                 scripts.check_user(entry.value)
@@ -112,7 +130,9 @@ def _read_sync_group(statement: Statement, shared: Instance, instances: set[str]
     sync_group, report = _SyncGroup(shared, []), shared.report
     for entry in statement.block:
         if entry.keyword == "group" and sync_group.members:
-            report.leave(entry.line, "group", "keepalived reads only the first list, so this one is left out")
+            report.leave(
+                entry.line, "group", "keepalived reads only the first list, so this one is left out"
+            )
         elif entry.keyword == "group":
             sync_group.members += entry.entries()
         elif entry.keyword in ("sync_group_tracking_weight", "global_tracking"):
@@ -120,7 +140,9 @@ def _read_sync_group(statement: Statement, shared: Instance, instances: set[str]
         elif entry.keyword in instances:
             sync_group.members += entry.words
             report.leave(
-                entry.line, "vrrp_sync_group", "keepalived 2 ignores a member outside of group { }, but here it counts. Check that"
+                entry.line,
+                "vrrp_sync_group",
+                "keepalived 2 ignores a member outside of group { }, but here it counts. Check that",
             )
         elif entry.keyword.startswith(("notify", "track_")):
             shared.read([entry])
@@ -134,25 +156,41 @@ def _join(sync_group: _SyncGroup, alone: dict[str, Instance]) -> None:
     shared = sync_group.shared
     members = [alone.pop(name) for name in sync_group.members if name in alone]
     if not members:
-        shared.leave("vrrp_sync_group", "has no vrrp_instance of its own in this file, so keepalived ignores it")
+        shared.leave(
+            "vrrp_sync_group",
+            "has no vrrp_instance of its own in this file, so keepalived ignores it",
+        )
         return
     if len(members) < len(sync_group.members):
-        shared.leave("vrrp_sync_group", "A member does not exist or is in a vrrp_sync_group already, so keepalived ignores it here")
+        shared.leave(
+            "vrrp_sync_group",
+            "A member does not exist or is in a vrrp_sync_group already, so keepalived ignores it here",
+        )
     tracks = list(shared.tracks.values())
-    if any(member.priority == OWNER for member in members):  # The priority of an owner is fixed, so keepalived clears the weights.
+    if any(
+        member.priority == OWNER for member in members
+    ):  # The priority of an owner is fixed, so keepalived clears the weights.
         tracks = [track._replace(weight=0) for track in tracks]
     first = members[0]
     first.is_first_member = True
     for member in members:
         member.sync_group = shared.name or first.name
         apply_tracks(member, tracks, allows_weights=sync_group.allows_weights)
-        _add_commands(member, member, "INSTANCE", member.priority)  # Its scripts get its own priority, not the common one below.
+        _add_commands(
+            member, member, "INSTANCE", member.priority
+        )  # Its scripts get its own priority, not the common one below.
         if member.priority != first.priority:
             why = f"is {first.priority} now, as in {first.name}, because instances of a vrrp_sync_group have to prefer one host"
             member.leave("priority", why)
             member.priority = first.priority
-        if (member.preempts, member.preemption_delay_s) != (first.preempts, first.preemption_delay_s):
-            member.leave("vrrp_instance", f"It preempts in another way than {first.name}. Give both groups the same preemption")
+        if (member.preempts, member.preemption_delay_s) != (
+            first.preempts,
+            first.preemption_delay_s,
+        ):
+            member.leave(
+                "vrrp_instance",
+                f"It preempts in another way than {first.name}. Give both groups the same preemption",
+            )
     _add_commands(first, shared, "GROUP", 0)
 
 
@@ -172,20 +210,27 @@ def _add_commands(instance: Instance, source: Instance, kind: str, priority: int
 def _report_other_calls(instance: Instance, source: Instance, priority: int) -> None:
     """Where the hook calls the scripts of ``source`` in another way than keepalived does."""
     demotions = {check["demotion"] for check in instance.health_checks}
-    has_other_links = any(address.interface != instance.interface for address in instance.addresses.values())
+    has_other_links = any(
+        address.interface != instance.interface for address in instance.addresses.values()
+    )
     fails_with_others = "Exclude" in demotions or instance.sync_group or has_other_links
     if fails_with_others:
-        why = (
-            "If a check or another interface fails, keepalived reports FAULT, but the hook reports BACKUP. Let the scripts treat both alike"
-        )
+        why = "If a check or another interface fails, keepalived reports FAULT, but the hook reports BACKUP. Let the scripts treat both alike"
         if "notify" in source.notifies:
             source.leave("notify", why)
-        if source.notifies.get("notify_fault") != source.notifies.get("notify_backup"):  # With the same command, no user would notice.
+        if source.notifies.get("notify_fault") != source.notifies.get(
+            "notify_backup"
+        ):  # With the same command, no user would notice.
             keyword = "notify_fault" if "notify_fault" in source.notifies else "notify_backup"
             source.leave(keyword, why)
-    has_weights = bool(demotions - {"Exclude"})  # These change the priority in keepalived. That of a sync group is always 0.
+    has_weights = bool(
+        demotions - {"Exclude"}
+    )  # These change the priority in keepalived. That of a sync group is always 0.
     if "notify" in source.notifies and source is instance and has_weights:
-        source.leave("notify", f"Its last argument is always {priority}, also while a check fails. Check whether the script uses it")
+        source.leave(
+            "notify",
+            f"Its last argument is always {priority}, also while a check fails. Check whether the script uses it",
+        )
 
 
 def _without_single(groups: list[Group]) -> list[Group]:

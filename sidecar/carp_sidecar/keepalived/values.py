@@ -1,6 +1,17 @@
 """Addresses, routes, numbers and weights as keepalived writes them. Each function raises ValueError with a sentence. No IO."""
 
-__all__ = ["Address", "integer", "interface", "number", "read_address", "read_peer", "read_route", "read_rule", "seconds", "weight"]
+__all__ = [
+    "Address",
+    "integer",
+    "interface",
+    "number",
+    "read_address",
+    "read_peer",
+    "read_route",
+    "read_rule",
+    "seconds",
+    "weight",
+]
 
 import re
 from collections.abc import Sequence
@@ -63,7 +74,9 @@ def read_address(words: Sequence[str], default_interface: str) -> Address:
     except ValueError:
         raise ValueError(f"{words[0]!r} is not an address") from None
     if not _ADDRESS.fullmatch(words[0]):  # Python accepts more than keepalived does.
-        raise ValueError(f"keepalived reads neither a netmask nor a zone in {words[0]!r}. Write the length of the prefix, such as /24")
+        raise ValueError(
+            f"keepalived reads neither a netmask nor a zone in {words[0]!r}. Write the length of the prefix, such as /24"
+        )
     options = {}
     rest = list(words[1:])
     while rest:
@@ -74,7 +87,9 @@ def read_address(words: Sequence[str], default_interface: str) -> Address:
             options[word] = ""
         else:
             raise ValueError(f"{value.ip}: {word!r} has no counterpart")
-    if options.pop("noprefixroute", None) is not None:  # An address of a group brings a route only if it has a prefix length.
+    if (
+        options.pop("noprefixroute", None) is not None
+    ):  # An address of a group brings a route only if it has a prefix length.
         value = ip_interface(value.ip)
     device = interface(options.pop("dev")) if "dev" in options else default_interface
     if value.ip.is_multicast or value.ip.is_unspecified or value.ip.is_loopback:
@@ -97,11 +112,15 @@ def read_route(words: Sequence[str]) -> Route:
     """``src A to B gw C``, and everything that ``ip route`` knows."""
     rest = list(words)
     device = []
-    if "dev" in rest:  # An interface may have a name such as gw or nat, so it is set aside until the keywords are translated.
+    if (
+        "dev" in rest
+    ):  # An interface may have a name such as gw or nat, so it is set aside until the keywords are translated.
         at = rest.index("dev")
         device = rest[at : at + 2]
         del rest[at : at + 2]
-    if "inet6" in rest and "default" in rest:  # The word inet6 is dropped below, so the destination has to show the IP version.
+    if (
+        "inet6" in rest and "default" in rest
+    ):  # The word inet6 is dropped below, so the destination has to show the IP version.
         rest[rest.index("default")] = "::/0"
     # A route of a group has none of these flags. The caller acts on no_track, and reports append.
     rest = [_OTHER_WORDS.get(word, word) for word in rest if word not in _ROUTE_FLAGS]
@@ -109,14 +128,22 @@ def read_route(words: Sequence[str]) -> Route:
         raise ValueError(f"A group has no {strange} routes. Add this one in a hook")
     if "or" in rest or "nexthop" in rest:
         raise ValueError("A route of a group has one gateway. Keep the best one")
-    if rest[:1] == ["src"]:  # keepalived allows the source first, but a route of a group begins with its destination.
+    if rest[:1] == [
+        "src"
+    ]:  # keepalived allows the source first, but a route of a group begins with its destination.
         rest = rest[2:] + rest[:2]
     return parse_route(" ".join(rest + device))
 
 
 def read_rule(words: Sequence[str]) -> Rule:
     """The words of ``ip rule``."""
-    rule = parse_rule(" ".join({"preference": "priority"}.get(word, word) for word in words if word not in ("no_track", "inet6")))
+    rule = parse_rule(
+        " ".join(
+            {"preference": "priority"}.get(word, word)
+            for word in words
+            if word not in ("no_track", "inet6")
+        )
+    )
     if "inet6" in words and not (rule.source or rule.to):
         raise ValueError("A rule of a group has the family of its addresses. Add from ::/0")
     return rule
@@ -125,10 +152,14 @@ def read_rule(words: Sequence[str]) -> Rule:
 def weight(words: Sequence[str], default: Sequence[str] = ()) -> int:
     """The number in ``weight -20``. ``default``: the same statement in the definition of the check."""
     if "reverse" in (words[2:] or default[2:]):
-        raise ValueError("kubecarp cannot prefer a host because a check fails. Let the check return the opposite result")
+        raise ValueError(
+            "kubecarp cannot prefer a host because a check fails. Let the check return the opposite result"
+        )
     match words or default:
         case []:
             return 0
         case ["weight", amount] | ["weight", amount, "noreverse"]:
             return integer(amount, -_LARGEST_WEIGHT, _LARGEST_WEIGHT)
-    raise ValueError("Write one name on each line, and after it nothing or a weight, such as weight -20")
+    raise ValueError(
+        "Write one name on each line, and after it nothing or a weight, such as weight -20"
+    )

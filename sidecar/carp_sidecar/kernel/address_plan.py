@@ -27,15 +27,37 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from ipaddress import IPv4Address, IPv4Interface, IPv4Network, IPv6Address, IPv6Interface, IPv6Network, ip_address, ip_interface
+from ipaddress import (
+    IPv4Address,
+    IPv4Interface,
+    IPv4Network,
+    IPv6Address,
+    IPv6Interface,
+    IPv6Network,
+    ip_address,
+    ip_interface,
+)
 
 from carp_protocol.config import GroupConfig, HostPorts, MacAddress, PeerMode
 from carp_protocol.routes import Route
 from carp_protocol.timing import timing_of
 from carp_sidecar.kernel.links import Address, Link, Links
-from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias, device_name, interface_of, is_ours, owner
+from carp_sidecar.kernel.macvlan import (
+    ArpSettings,
+    DeviceAlias,
+    device_name,
+    interface_of,
+    is_ours,
+    owner,
+)
 from carp_sidecar.kernel.nft import FencedGroup
-from carp_sidecar.kernel.requests import FENCED_LIFETIME_S, encode_address_add, encode_address_del, encode_link_down, encode_link_up
+from carp_sidecar.kernel.requests import (
+    FENCED_LIFETIME_S,
+    encode_address_add,
+    encode_address_del,
+    encode_link_down,
+    encode_link_up,
+)
 from carp_sidecar.kernel.route_requests import NO_ROUTES, RoutePlan, plan_routes, reply_table
 
 _VIRTUAL_MACS = "00:00:5e:00:01:"
@@ -87,7 +109,9 @@ class AddressPlan:
         return self.device if self.device != self.parent else None
 
 
-def plan_addresses(group: GroupConfig, parent: Link, snapshot: Links, mark: DeviceAlias) -> AddressPlan:
+def plan_addresses(
+    group: GroupConfig, parent: Link, snapshot: Links, mark: DeviceAlias
+) -> AddressPlan:
     """The plan of a group on ``parent``, with the macvlan that has this ``mark``, if there is one."""
     name = device_name(group.vhid, parent.index) if group.has_virtual_mac else parent.name
     mac = group.virtual_mac_address if group.has_virtual_mac else parent.mac
@@ -131,7 +155,9 @@ def _fenced_group(group: GroupConfig, parent: Link, device: str) -> FencedGroup:
     addresses = tuple(ip.packed for ip in group.addresses)
     lease_ms = round(timing_of(group).lease_s() * 1000) if group.may_be_fenced else 0
     is_closed = group.host_ports is HostPorts.CLOSED
-    return FencedGroup(number, device, addresses, lease_ms, is_closed, reply_mark=reply_table(group, parent))
+    return FencedGroup(
+        number, device, addresses, lease_ms, is_closed, reply_mark=reply_table(group, parent)
+    )
 
 
 def routes_of(group: GroupConfig, device: int, parent: Link, snapshot: Links) -> RoutePlan:
@@ -159,7 +185,9 @@ def find_device(group: GroupConfig, parent: Link, snapshot: Links, own: str) -> 
 def refusal(plan: AddressPlan, errnos: Sequence[int]) -> str:
     """Which part of ``plan.take`` the kernel refused first, as a sentence with a remedy if there is one; empty if none."""
     asked = [*[plan.device_name] * (len(plan.take) - len(plan.addresses)), *plan.addresses]
-    what, number = next(((one, number) for one, number in zip(asked, errnos, strict=True) if number), ("", 0))
+    what, number = next(
+        ((one, number) for one, number in zip(asked, errnos, strict=True) if number), ("", 0)
+    )
     if not number:
         return ""
     remedy = ""
@@ -176,7 +204,11 @@ def held(snapshot: Links, plan: AddressPlan) -> frozenset[str]:
     device = snapshot.get(plan.device) if plan.device is not None else None
     if device is None or not device.up:
         return frozenset()
-    return frozenset(address for address in plan.addresses if snapshot.address(device.index, address, 128 if ":" in address else 32))
+    return frozenset(
+        address
+        for address in plan.addresses
+        if snapshot.address(device.index, address, 128 if ":" in address else 32)
+    )
 
 
 def _host_prefix(address: Address) -> int:
@@ -217,7 +249,12 @@ def sweep(
     pairs = list(wanted)
     own = owner(state_dir)
     fitting = {
-        (device_name(group.vhid, parent.index), parent.below_macvlans, group.virtual_mac_address, group.name)
+        (
+            device_name(group.vhid, parent.index),
+            parent.below_macvlans,
+            group.virtual_mac_address,
+            group.name,
+        )
         for group, parent in pairs
         if group.has_virtual_mac
     }
@@ -235,25 +272,34 @@ def sweep(
         addresses += removals
         if (link.name, link.parent, link.mac, mark.group) not in fitting:
             unused.append(link.index)
-            notes.append(f"{link.name}: removed, because an earlier run of the sidecar left it behind")
+            notes.append(
+                f"{link.name}: removed, because an earlier run of the sidecar left it behind"
+            )
             if (below := interface_of(link)) is not None:
                 parents[below] = mark.before
             continue
         kept.append(link)
-        has_parked = any(removal in parked for removal in removals)  # These answer only while their device is up.
+        has_parked = any(
+            removal in parked for removal in removals
+        )  # These answer only while their device is up.
         if link.up and not has_parked:
             up.append(link.index)
             notes.append(f"{link.name}: set down, because an earlier run of the sidecar left it up")
     for link, item in _left_on_interfaces(snapshot, pairs, was_fenced, parked):
         addresses.append(_delete(item))
-        notes.append(f"{item.address}: removed from {link.name}, because an earlier run of the sidecar left it behind")
+        notes.append(
+            f"{item.address}: removed from {link.name}, because an earlier run of the sidecar left it behind"
+        )
     addresses += _route_removals(snapshot, pairs)
     not_parked = tuple(removal for removal in addresses if removal not in parked)
     return Sweep(not_parked, tuple(unused), tuple(up), tuple(notes), parents, tuple(kept))
 
 
 def _left_on_interfaces(
-    snapshot: Links, wanted: Iterable[tuple[GroupConfig, Link]], was_fenced: Callable[[str], bool], parked: Collection[bytes]
+    snapshot: Links,
+    wanted: Iterable[tuple[GroupConfig, Link]],
+    was_fenced: Callable[[str], bool],
+    parked: Collection[bytes],
 ) -> Iterator[tuple[Link, Address]]:
     """The addresses of an earlier run that are on no device of a virtual MAC. Others there may belong to another sidecar."""
     expected = {(parent.index, str(ip)) for group, parent in wanted for ip in group.addresses}
@@ -275,12 +321,20 @@ def _route_removals(snapshot: Links, wanted: Iterable[tuple[GroupConfig, Link]])
             yield from routes_of(group, macvlan.index, parent, snapshot).drop
 
 
-def parked_removals(snapshot: Links, state_dir: str, group: GroupConfig, parent: Link) -> tuple[bytes, ...]:
+def parked_removals(
+    snapshot: Links, state_dir: str, group: GroupConfig, parent: Link
+) -> tuple[bytes, ...]:
     """The requests that remove the addresses and routes that an earlier run has parked for a group. Empty if they have expired."""
-    macvlan = find_device(replace(group, mac_address=MacAddress.VIRTUAL), parent, snapshot, owner(state_dir))
+    macvlan = find_device(
+        replace(group, mac_address=MacAddress.VIRTUAL), parent, snapshot, owner(state_dir)
+    )
     wanted = {str(address) for address in group.addresses}
     for device in [parent, macvlan] if macvlan and group.has_virtual_mac else [parent]:
-        if addresses := [_delete(item) for item in snapshot.addresses(device.index) if item.ours and item.address in wanted]:
+        if addresses := [
+            _delete(item)
+            for item in snapshot.addresses(device.index)
+            if item.ours and item.address in wanted
+        ]:
             return (*routes_of(group, device.index, parent, snapshot).drop, *addresses)
     return ()
 
@@ -289,7 +343,9 @@ def _delete(item: Address) -> bytes:
     return encode_address_del(item.index, ip_address(item.address))
 
 
-def choose_interface(snapshot: Links, group: GroupConfig, current: Link | None = None) -> Link | Missing:
+def choose_interface(
+    snapshot: Links, group: GroupConfig, current: Link | None = None
+) -> Link | Missing:
     """The interface of a group, if the group can run there. ``current``: it runs on this one, and has no reason to look for another."""
     found = current or _find_interface(snapshot, group)
     if isinstance(found, Missing):
@@ -309,24 +365,42 @@ def _above_ports(snapshot: Links, link: Link) -> Link:
 def _unusable(link: Link, group: GroupConfig, field: str) -> Missing | None:
     """Why ``link``, which ``field`` of the configuration names, cannot carry the group; None if it can."""
     if link.kind == "vrf":
-        return Missing(f"{link.name} is a VRF, which reaches no other member itself; name an interface that belongs to it in `{field}`")
+        return Missing(
+            f"{link.name} is a VRF, which reaches no other member itself; name an interface that belongs to it in `{field}`"
+        )
     if link.is_tunnel:
-        needed = ['list the other members in `peers` with mode = "Unicast"'] if group.peers.mode is PeerMode.MULTICAST else []
-        needed += ['set mac_address = "Interface"'] if (group.mac_address, field) == (MacAddress.VIRTUAL, "interface") else []
+        needed = (
+            ['list the other members in `peers` with mode = "Unicast"']
+            if group.peers.mode is PeerMode.MULTICAST
+            else []
+        )
+        needed += (
+            ['set mac_address = "Interface"']
+            if (group.mac_address, field) == (MacAddress.VIRTUAL, "interface")
+            else []
+        )
         advice = f"{' and '.join(needed)}, or name another interface"
-        return Missing(f"{link.name} is a tunnel and has no MAC address: {advice}") if needed else None
+        return (
+            Missing(f"{link.name} is a tunnel and has no MAC address: {advice}") if needed else None
+        )
     if not _is_ethernet(link):
-        return Missing(f"{link.name} is not an Ethernet interface, so a group cannot run on it; name another one in `{field}`")
+        return Missing(
+            f"{link.name} is not an Ethernet interface, so a group cannot run on it; name another one in `{field}`"
+        )
     return None
 
 
-def choose_advert_interface(snapshot: Links, group: GroupConfig, link: Link, current: Link | None = None) -> Link | Missing:
+def choose_advert_interface(
+    snapshot: Links, group: GroupConfig, link: Link, current: Link | None = None
+) -> Link | Missing:
     """Where the adverts of a group are sent that has its addresses on ``link``. ``current`` is kept if it was renamed."""
     if group.advert_interface is None:
         return link
     found = snapshot.named(group.advert_interface) or (current and snapshot.get(current.index))
     if found is None:
-        return Missing(f"interface {group.advert_interface} does not exist yet; the group needs it for its adverts")
+        return Missing(
+            f"interface {group.advert_interface} does not exist yet; the group needs it for its adverts"
+        )
     found = _above_ports(snapshot, found)
     return _unusable(found, group, "advert_interface") or found
 
@@ -336,25 +410,38 @@ def _find_interface(snapshot: Links, group: GroupConfig) -> Link | Missing:
     first = group.addresses[0]
     if group.interface is not None:
         link = snapshot.named(group.interface)
-        return link or Missing(f"interface {group.interface} does not exist yet; the group starts when it does")
+        return link or Missing(
+            f"interface {group.interface} does not exist yet; the group starts when it does"
+        )
     if group.interface_pattern is None:
         best = _by_subnet(snapshot, snapshot.links_with_subnet_of([first]), first)
-        return best or Missing(f"no interface has an address in the subnet of {first} yet; add one, or name the interface in `interface`")
+        return best or Missing(
+            f"no interface has an address in the subnet of {first} yet; add one, or name the interface in `interface`"
+        )
     allowed = _matching(snapshot, group.interface_pattern)
     if not allowed:
-        return Missing(f"no interface has a name that {group.interface_pattern} matches yet; the group starts when one does")
+        return Missing(
+            f"no interface has a name that {group.interface_pattern} matches yet; the group starts when one does"
+        )
     return _by_subnet(snapshot, allowed, first) or allowed[0]
 
 
 def _matching(snapshot: Links, pattern: str) -> list[Link]:
     """The interfaces that a pattern allows, the best first. A port stands for its bridge or bond."""
     matching = [link for link in snapshot if _may_carry(link) and re.search(pattern, link.name)]
-    return [_above_ports(snapshot, link) for link in sorted(matching, key=lambda link: (link.is_tunnel, link.name))]
+    return [
+        _above_ports(snapshot, link)
+        for link in sorted(matching, key=lambda link: (link.is_tunnel, link.name))
+    ]
 
 
 def moves(snapshot: Links, link: Link | None, former: GroupConfig, group: GroupConfig) -> bool:
     """Whether the group would use another interface than ``link``. Another name for the same one moves nothing."""
-    if (group.interface, group.interface_pattern, group.addresses) == (former.interface, former.interface_pattern, former.addresses):
+    if (group.interface, group.interface_pattern, group.addresses) == (
+        former.interface,
+        former.interface_pattern,
+        former.addresses,
+    ):
         return False
     found = choose_interface(snapshot, group)
     return link is None or isinstance(found, Missing) or found.index != link.index
@@ -362,12 +449,20 @@ def moves(snapshot: Links, link: Link | None, former: GroupConfig, group: GroupC
 
 def subnet_of(snapshot: Links, link: Link, group: GroupConfig) -> IPv4Network | IPv6Network | None:
     """The smallest subnet of the interface that has the first address of the group."""
-    found = [subnet.network for subnet in own_subnets(snapshot, link) if group.addresses[0] in subnet.network]
+    found = [
+        subnet.network
+        for subnet in own_subnets(snapshot, link)
+        if group.addresses[0] in subnet.network
+    ]
     return max(found, key=lambda network: network.prefixlen, default=None)
 
 
 def has_moved(
-    snapshot: Links, link: Link, group: GroupConfig, network: IPv4Network | IPv6Network | None, spares: Collection[int] = ()
+    snapshot: Links,
+    link: Link,
+    group: GroupConfig,
+    network: IPv4Network | IPv6Network | None,
+    spares: Collection[int] = (),
 ) -> bool:
     """Whether the name, the pattern or the subnet of a group that runs on ``link`` leads to another interface now.
 
@@ -375,7 +470,9 @@ def has_moved(
     ``spares``: the indices of interfaces that had the subnet beside ``link``, as Wi-Fi does beside a cable. It has not moved to those.
     """
     if group.interface is not None:
-        named = snapshot.named(group.interface)  # If no interface has the name, ours was renamed, and the group stays on it.
+        named = snapshot.named(
+            group.interface
+        )  # If no interface has the name, ours was renamed, and the group stays on it.
         return named is not None and _above_ports(snapshot, named).index != link.index
     if subnet_of(snapshot, link, group):
         if link.running:
@@ -396,7 +493,9 @@ def has_moved(
         return False
     there = subnet_of(snapshot, found, group)
     is_same_subnet = there is not None and network in (None, there)
-    is_spare = found.index in spares and not link.is_switch_port  # A port of Open vSwitch cannot serve, so any other is better.
+    is_spare = (
+        found.index in spares and not link.is_switch_port
+    )  # A port of Open vSwitch cannot serve, so any other is better.
     return is_same_subnet and not is_spare
 
 
@@ -407,16 +506,29 @@ def _is_ethernet(link: Link) -> bool:
 
 def _may_carry(link: Link) -> bool:
     """Whether a pattern may choose it: neither a device with a virtual MAC nor the loopback."""
-    return (_is_ethernet(link) or link.is_tunnel) and link.mac != _LOOPBACK_MAC and not link.mac.startswith(_VIRTUAL_MACS)
+    return (
+        (_is_ethernet(link) or link.is_tunnel)
+        and link.mac != _LOOPBACK_MAC
+        and not link.mac.startswith(_VIRTUAL_MACS)
+    )
 
 
-def _by_subnet(snapshot: Links, links: Iterable[Link], first: IPv4Address | IPv6Address) -> Link | None:
+def _by_subnet(
+    snapshot: Links, links: Iterable[Link], first: IPv4Address | IPv6Address
+) -> Link | None:
     """The interface with the longest subnet that holds the address. Of equal ones, one that has a carrier."""
-    found = [(subnet.network.prefixlen, link) for link in links for subnet in own_subnets(snapshot, link) if first in subnet.network]
+    found = [
+        (subnet.network.prefixlen, link)
+        for link in links
+        for subnet in own_subnets(snapshot, link)
+        if first in subnet.network
+    ]
     return max(found, key=lambda pair: (pair[0], pair[1].running))[1] if found else None
 
 
-def own_subnets(snapshot: Links, link: Link, families: Collection[int] = (4, 6)) -> Iterator[IPv4Interface | IPv6Interface]:
+def own_subnets(
+    snapshot: Links, link: Link, families: Collection[int] = (4, 6)
+) -> Iterator[IPv4Interface | IPv6Interface]:
     """The addresses of this host on an interface that come with a subnet; those of groups never do."""
     if link.mac == _LOOPBACK_MAC or is_ours(link):
         return
@@ -425,7 +537,9 @@ def own_subnets(snapshot: Links, link: Link, families: Collection[int] = (4, 6))
             yield _parse_subnet((item.address, item.prefix))
 
 
-def others_in_subnet(snapshot: Links, links: Iterable[Link], group: GroupConfig, holder: int) -> Iterator[Link]:
+def others_in_subnet(
+    snapshot: Links, links: Iterable[Link], group: GroupConfig, holder: int
+) -> Iterator[Link]:
     """Those of ``links`` that may be connected to the same segment as the interface ``holder`` on which the group runs.
 
     They have a subnet with an address of the group, or they are network cards without an address. Linux answers ARP on every interface for
@@ -438,7 +552,9 @@ def others_in_subnet(snapshot: Links, links: Iterable[Link], group: GroupConfig,
         if link.index == holder:
             continue
         subnets = [*own_subnets(snapshot, link, (4,))]
-        is_card = not link.kind and link.mac != _LOOPBACK_MAC  # Only hardware and the loopback interface have no kind.
+        is_card = (
+            not link.kind and link.mac != _LOOPBACK_MAC
+        )  # Only hardware and the loopback interface have no kind.
         is_bare_card = is_card and not subnets
         if is_bare_card or any(ip in subnet.network for subnet in subnets for ip in addresses):
             yield link
@@ -446,9 +562,18 @@ def others_in_subnet(snapshot: Links, links: Iterable[Link], group: GroupConfig,
 
 def own_source(snapshot: Links, index: int, family: int, vips: Collection[str] = ()) -> str | None:
     """The host's own address for adverts on an interface, never a VIP; IPv6 prefers link-local."""
-    own = [item for item in snapshot.host_addresses(index) if item.family == family and item.address not in vips]
+    own = [
+        item
+        for item in snapshot.host_addresses(index)
+        if item.family == family and item.address not in vips
+    ]
     usable = [item for item in own if item.usable]
     if not usable:
         return None
-    usable.sort(key=lambda item: (item.secondary, family == 6 and not ip_address(item.address).is_link_local))
+    usable.sort(
+        key=lambda item: (
+            item.secondary,
+            family == 6 and not ip_address(item.address).is_link_local,
+        )
+    )
     return usable[0].address

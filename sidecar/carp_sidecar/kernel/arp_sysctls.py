@@ -56,7 +56,9 @@ class ArpSysctls:
         if not self._users.get(index) or seen == _NEEDED:
             return ()
         pairs = zip(seen, _NEEDED, self._before[index], strict=True)
-        self._before[index] = ArpSettings(*(known if now == needed else now for now, needed, known in pairs))
+        self._before[index] = ArpSettings(
+            *(known if now == needed else now for now, needed, known in pairs)
+        )
         return (_request(index, _NEEDED),)
 
     def yield_back(self, group: str, keep: Collection[int] = ()) -> None:
@@ -71,17 +73,27 @@ class ArpSysctls:
         A mark with other values is from a sidecar that started just after our last macvlan had gone, and mistook our settings for those
         of the host. It notices the request, corrects itself, and sets again what it needs.
         """
-        idle = {index: before for index, before in self._before.items() if not self._users.get(index)}
+        idle = {
+            index: before for index, before in self._before.items() if not self._users.get(index)
+        }
         for index in idle:
             del self._before[index]
         return tuple(
-            _request(index, before) for index, before in idle.items() if before not in [mark.before for mark in self._marks_on(index)]
+            _request(index, before)
+            for index, before in idle.items()
+            if before not in [mark.before for mark in self._marks_on(index)]
         )
 
     def _marks_on(self, index: int) -> list[DeviceAlias]:
-        marks = (DeviceAlias.read(link.alias) for link in self._snapshot if link.kind == "macvlan" and interface_of(link) == index)
+        marks = (
+            DeviceAlias.read(link.alias)
+            for link in self._snapshot
+            if link.kind == "macvlan" and interface_of(link) == index
+        )
         return [mark for mark in marks if mark]
 
 
 def _request(index: int, settings: ArpSettings) -> bytes:
-    return encode_device_sysctls(index, {Sysctl.ARP_IGNORE: settings.ignore, Sysctl.ARP_ANNOUNCE: settings.announce})
+    return encode_device_sysctls(
+        index, {Sysctl.ARP_IGNORE: settings.ignore, Sysctl.ARP_ANNOUNCE: settings.announce}
+    )

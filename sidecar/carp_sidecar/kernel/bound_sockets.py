@@ -36,8 +36,14 @@ def bound_sockets() -> list[BoundSocket]:
         for name, (protocol, states) in _WAITING.items():
             for family, size in _ADDRESS_SIZES.items():
                 with contextlib.suppress(FileNotFoundError):  # The kernel cannot list this kind.
-                    for answer in kernel.dump(request(_BY_FAMILY, DUMP, _REQUEST.pack(family, protocol, states)), skip=0):
+                    for answer in kernel.dump(
+                        request(_BY_FAMILY, DUMP, _REQUEST.pack(family, protocol, states)), skip=0
+                    ):
                         port, address, index = _ANSWER.unpack_from(answer)
                         if index:
-                            found.add(BoundSocket(index, name, ip_address(address[:size]), int.from_bytes(port)))
+                            found.add(
+                                BoundSocket(
+                                    index, name, ip_address(address[:size]), int.from_bytes(port)
+                                )
+                            )
     return [*found]

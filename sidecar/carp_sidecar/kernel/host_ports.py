@@ -20,10 +20,14 @@ from carp_sidecar.kernel.nft_portmap import IPTABLES_CHAIN, NFTABLES_CHAIN, Chai
 
 _PROTOCOLS = {6: "TCP", 17: "UDP", 132: "SCTP"}
 _MATCH_NAME, _MATCH_INFO = 1, 3  # attributes of an expression that holds a match of iptables
-_MULTIPORT = struct.Struct("=xB15H")  # linux/netfilter/xt_multiport.h: how many ports there are, and the ports
+_MULTIPORT = struct.Struct(
+    "=xB15H"
+)  # linux/netfilter/xt_multiport.h: how many ports there are, and the ports
 
 # linux/netfilter/x_tables.h, linux/netfilter_ipv4/ip_tables.h, linux/netfilter_ipv6/ip6_tables.h
-_EXTENSION = struct.Struct("=H29sx")  # the size and the name of a match or a target, which its data follow
+_EXTENSION = struct.Struct(
+    "=H29sx"
+)  # the size and the name of a match or a target, which its data follow
 _RULES = {nft.IPV4: struct.Struct("=80xHxB4xHH20x"), nft.IPV6: struct.Struct("=128xH2xB7xHH24x")}
 """The protocol, the flags for negations, where the target begins, and where the next rule does. The matches follow."""
 _NOT_DESTINATION = 0x10
@@ -42,7 +46,9 @@ def read_host_ports() -> list[HostPort]:
     found: set[HostPort] = set()
     with contextlib.closing(Netfilter()) as netfilter:
         for family in (nft.IPV4, nft.IPV6):
-            found.update(_of_legacy_table(family, legacy_table(family, "nat", _LARGEST_TABLE_BYTES)))
+            found.update(
+                _of_legacy_table(family, legacy_table(family, "nat", _LARGEST_TABLE_BYTES))
+            )
             for chain in (Chain(family, *IPTABLES_CHAIN), Chain(family, *NFTABLES_CHAIN)):
                 for rule in chain.rules(netfilter) or ():
                     found.update(_of_rule(rule))
@@ -111,7 +117,9 @@ def _multiport(data: bytes) -> list[int]:
 
 
 def _host_ports(protocol: int, ports: list[int], *, is_legacy: bool) -> list[HostPort]:
-    return [HostPort(_PROTOCOLS[protocol], port, is_legacy) for port in ports if protocol in _PROTOCOLS]
+    return [
+        HostPort(_PROTOCOLS[protocol], port, is_legacy) for port in ports if protocol in _PROTOCOLS
+    ]
 
 
 def _text(field: bytes) -> bytes:

@@ -177,7 +177,9 @@ class Links:
         """The devices on which the host has a subnet with one of these addresses, by index."""
         found = set[int]()
         for (family, size), subnets in self._subnets.items():
-            for first in {int(address) & -size for address in addresses if address.version == family}:
+            for first in {
+                int(address) & -size for address in addresses if address.version == family
+            }:
                 found.update(own.index for own in subnets.get(first, ()))
         return [self._links[index] for index in sorted(found) if index in self._links]
 
@@ -201,7 +203,12 @@ class Links:
         if known is None:
             return Change(ChangeKind.LINK_NEW, link.index, link)
         if known.running != link.running:
-            return Change(ChangeKind.LINK_UP if link.running else ChangeKind.LINK_DOWN, link.index, link, former=known)
+            return Change(
+                ChangeKind.LINK_UP if link.running else ChangeKind.LINK_DOWN,
+                link.index,
+                link,
+                former=known,
+            )
         return Change(ChangeKind.LINK_CHANGED, link.index, link, former=known)
 
     def drop_link(self, index: int) -> Change | None:
@@ -236,7 +243,9 @@ class Links:
             del held[key]  # The kernel lists a promoted address after the other primary ones.
         held[key] = address
         if known is None and address.family == 6 and not address.ours:
-            self._addresses[address.index] = {key: address} | held  # It lists a new IPv6 address before the older ones.
+            self._addresses[address.index] = {
+                key: address
+            } | held  # It lists a new IPv6 address before the older ones.
 
         # The host's own addresses and their subnets are kept apart too, because there may be thousands of ours.
         if known is not None:
@@ -246,9 +255,13 @@ class Links:
         else:
             self._host_addresses.setdefault(address.index, {})[key] = address
             self._note_subnet(address)
-        if known is not None and known.flags == address.flags:  # The kernel also reports a new lifetime, which changes nothing for us.
+        if (
+            known is not None and known.flags == address.flags
+        ):  # The kernel also reports a new lifetime, which changes nothing for us.
             return None
-        return Change(ChangeKind.ADDRESS_ADDED, address.index, self._links.get(address.index), address)
+        return Change(
+            ChangeKind.ADDRESS_ADDED, address.index, self._links.get(address.index), address
+        )
 
     def drop_address(self, address: Address) -> Change | None:
         """Remove an address."""
@@ -257,12 +270,16 @@ class Links:
             return None
         self._host_addresses.get(address.index, {}).pop((address.address, address.prefix), None)
         self._forget_subnet(known)
-        return Change(ChangeKind.ADDRESS_REMOVED, address.index, self._links.get(address.index), known)
+        return Change(
+            ChangeKind.ADDRESS_REMOVED, address.index, self._links.get(address.index), known
+        )
 
     def _note_subnet(self, address: Address) -> None:
         if not address.is_single:
             subnet = address.subnet
-            self._subnets.setdefault((address.family, subnet.stop - subnet.start), {}).setdefault(subnet.start, set()).add(address)
+            self._subnets.setdefault((address.family, subnet.stop - subnet.start), {}).setdefault(
+                subnet.start, set()
+            ).add(address)
 
     def _forget_subnet(self, address: Address) -> None:
         if not (address.is_single or address.ours):
@@ -280,7 +297,11 @@ class Links:
         held = {(item.index, item.address, item.prefix) for item in addresses}
         known = [item for of_link in self._addresses.values() for item in of_link.values()]
         # Addresses go before their links, because ``drop_link`` would remove them without a change for each.
-        changes = [self.drop_address(item) for item in known if (item.index, item.address, item.prefix) not in held]
+        changes = [
+            self.drop_address(item)
+            for item in known
+            if (item.index, item.address, item.prefix) not in held
+        ]
         changes += [self.drop_link(index) for index in list(self._links) if index not in found]
         changes += [self.put_link(link) for link in links]
         changes += [self.put_address(item) for item in addresses]

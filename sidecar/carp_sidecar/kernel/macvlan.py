@@ -39,7 +39,9 @@ SYSCTLS = {Sysctl.ARP_IGNORE: 1, Sysctl.ARP_ANNOUNCE: 2, Sysctl.ARP_FILTER: 0, S
 them. 2 on the device overrules a 1 for "all"."""
 
 _NAME_LIMIT = 15  # bytes
-_OWNER_LIMIT = 127  # bytes: with the name of a group, at most 63, below the 255 of the kernel's IFALIASZ
+_OWNER_LIMIT = (
+    127  # bytes: with the name of a group, at most 63, below the 255 of the kernel's IFALIASZ
+)
 _PATTERN = re.compile(re.escape(_ALIAS_PREFIX) + r"(.*):(\d+),(\d+):([^:]*)")
 _QUEUE_LENGTH = 999
 """Any value but the default of 1000. If a device is down, the kernel reports its new alias only together with a new queue length."""
@@ -68,7 +70,9 @@ class DeviceAlias(NamedTuple):
     @property
     def alias(self) -> str:
         """As it is written on the device: ``kubecarp:/var/lib/kubecarp:0,0:intranet``."""
-        return f"{_ALIAS_PREFIX}{self.owner}:{self.before.ignore},{self.before.announce}:{self.group}"
+        return (
+            f"{_ALIAS_PREFIX}{self.owner}:{self.before.ignore},{self.before.announce}:{self.group}"
+        )
 
     @classmethod
     def read(cls, alias: str) -> Self | None:
@@ -108,11 +112,21 @@ def make(routes: IPRoute, parent: Link, name: str, mac: str, alias: str) -> None
 
     In private mode, a macvlan that is up would swallow every broadcast of another host with the same MAC, adverts included.
     """
-    wanted = {"kind": "macvlan", "macvlan_mode": "bridge", "ifname": name, "link": parent.index, "address": mac}
+    wanted = {
+        "kind": "macvlan",
+        "macvlan_mode": "bridge",
+        "ifname": name,
+        "link": parent.index,
+        "address": mac,
+    }
     try:
         routes.link("add", **wanted)
     except NetlinkError as error:
-        if error.code != errno.EEXIST or not (found := _find(routes, name)) or not _is_own(found, parent, mac, alias):
+        if (
+            error.code != errno.EEXIST
+            or not (found := _find(routes, name))
+            or not _is_own(found, parent, mac, alias)
+        ):
             raise
         remove(found.index, routes)
         routes.link("add", **wanted)
@@ -120,7 +134,9 @@ def make(routes: IPRoute, parent: Link, name: str, mac: str, alias: str) -> None
     try:
         routes.link("set", ifname=name, af_spec=_NO_IPV6_ADDRESS)
     except NetlinkError as error:
-        if error.code != errno.EAFNOSUPPORT:  # The kernel runs without IPv6, or the MTU is too small for it.
+        if (
+            error.code != errno.EAFNOSUPPORT
+        ):  # The kernel runs without IPv6, or the MTU is too small for it.
             raise
     routes.link("set", ifname=name, ifalias=alias, txqlen=_QUEUE_LENGTH, **vrf)
 
@@ -136,7 +152,15 @@ def make_signpost(index: int, parent: Link, alias: str, routes: IPRoute) -> None
     No group has VHID 0. The name of a device ends with the interface whose ARP settings it needs. This one needs none, so it names itself.
     """
     name = device_name(0, index)
-    routes.link("add", kind="macvlan", macvlan_mode="source", index=index, ifname=name, link=parent.index, address="00:00:5e:00:01:00")
+    routes.link(
+        "add",
+        kind="macvlan",
+        macvlan_mode="source",
+        index=index,
+        ifname=name,
+        link=parent.index,
+        address="00:00:5e:00:01:00",
+    )
     routes.link("set", index=index, ifalias=alias, txqlen=_QUEUE_LENGTH)
 
 
@@ -161,4 +185,8 @@ def _is_own(device: Link, parent: Link, mac: str, alias: str) -> bool:
     """A sidecar that was killed between the two steps has left a device without a mark. One of the same group may be in another VRF."""
     found, wanted = DeviceAlias.read(device.alias), DeviceAlias.read(alias)
     is_marked = found is not None and wanted is not None and found.is_of(wanted)
-    return (is_marked or not device.alias) and (device.kind, device.parent, device.mac) == ("macvlan", parent.below_macvlans, mac)
+    return (is_marked or not device.alias) and (device.kind, device.parent, device.mac) == (
+        "macvlan",
+        parent.below_macvlans,
+        mac,
+    )

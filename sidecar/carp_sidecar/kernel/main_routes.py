@@ -30,18 +30,28 @@ def lacks_ipv4_route(interface: str) -> bool:
     table = _main_table()
     if not 0 < len(table) < _LIMIT:
         return False
-    return not any(route[_NAME] == os.fsencode(interface) or route[_MASK] == _ZERO for route in _rows(table))
+    return not any(
+        route[_NAME] == os.fsencode(interface) or route[_MASK] == _ZERO for route in _rows(table)
+    )
 
 
 def default_interfaces() -> set[str]:
     """Those with an IPv4 default route in the main table. The kernel lists these among the first routes, so this is cheap on any host."""
-    return {os.fsdecode(route[_NAME]) for route in _rows(_main_table(_FIRST_ROUTES)) if route[_MASK] == _ZERO}
+    return {
+        os.fsdecode(route[_NAME])
+        for route in _rows(_main_table(_FIRST_ROUTES))
+        if route[_MASK] == _ZERO
+    }
 
 
 def default_gateway(interface: str) -> str | None:
     """The IPv4 router of the first default route over this interface."""
     for route in _rows(_main_table()):
-        if route[_NAME] == os.fsencode(interface) and route[_MASK] == _ZERO and route[_GATEWAY] != _ZERO:
+        if (
+            route[_NAME] == os.fsencode(interface)
+            and route[_MASK] == _ZERO
+            and route[_GATEWAY] != _ZERO
+        ):
             return socket.inet_ntoa(struct.pack("=I", int(route[_GATEWAY], 16)))
     return None
 
@@ -65,14 +75,22 @@ def destinations_over(index: int, version: int) -> Iterator[IPv4Network | IPv6Ne
     The kernel filters by interface. pyroute2 would decode every route of the host for that.
     """
     family = socket.AF_INET if version == 4 else socket.AF_INET6
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE) as kernel:
+    with socket.socket(
+        socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE
+    ) as kernel:
         kernel.settimeout(_ANSWER_S)
         kernel.setsockopt(_SOL_NETLINK, _NETLINK_GET_STRICT_CHK, 1)
-        kernel.send(request(_GETROUTE, DUMP, _ROUTE.pack(family) + attribute(_RTA_OIF, struct.pack("=I", index))))
+        kernel.send(
+            request(
+                _GETROUTE, DUMP, _ROUTE.pack(family) + attribute(_RTA_OIF, struct.pack("=I", index))
+            )
+        )
         for _ in range(_MOST_DATAGRAMS):
             for message in split(kernel.recv(_DATAGRAM)):
                 if kind_of(message) != _NEWROUTE:
                     return
                 if destination := destination_of(message):
                     yield destination
-    yield ip_network("0.0.0.0/0" if version == 4 else "::/0")  # An interface with hundreds of routes is taken to have the right one.
+    yield ip_network(
+        "0.0.0.0/0" if version == 4 else "::/0"
+    )  # An interface with hundreds of routes is taken to have the right one.

@@ -23,7 +23,14 @@ from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from pyroute2 import IPRoute, NetlinkError
-from pyroute2.netlink import NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, rtnl
+from pyroute2.netlink import (
+    NLM_F_DUMP,
+    NLM_F_DUMP_INTR,
+    NLM_F_REQUEST,
+    NLMSG_DONE,
+    NLMSG_ERROR,
+    rtnl,
+)
 from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
@@ -58,7 +65,9 @@ _ATTEMPTS = 5
 
 _SOL_NETLINK, _NETLINK_CAP_ACK = 270, 10  # acknowledgements without a copy of the request
 _SKIP_STATISTICS = 8  # RTEXT_FILTER_SKIP_STATS
-_GROUPS = rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR | 1 << 23  # RTNLGRP_IPV4_NETCONF
+_GROUPS = (
+    rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR | 1 << 23
+)  # RTNLGRP_IPV4_NETCONF
 
 _T = TypeVar("_T")
 
@@ -81,7 +90,9 @@ class _Batch(NamedTuple):
 class Netlink:
     """One per process. All methods are for the thread of the event loop, and every callback runs there."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, on_change: Callable[[Change], None] = lambda _: None) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, on_change: Callable[[Change], None] = lambda _: None
+    ) -> None:
         self.snapshot = Links()
         """Links and addresses, kept current from ``start`` on."""
         self.on_change = on_change
@@ -111,11 +122,15 @@ class Netlink:
         try:
             self._monitor = _open_monitor()
         except OSError as error:
-            raise NetlinkFailed(f"netlink cannot be opened ({error.strerror}): run as root or with NET_ADMIN") from None
+            raise NetlinkFailed(
+                f"netlink cannot be opened ({error.strerror}): run as root or with NET_ADMIN"
+            ) from None
         self._wakeup, self._work = socket.socketpair()
         self._thread.start()
         if not await self.catch_up(_START_TIMEOUT_S):
-            raise NetlinkFailed(f"the kernel did not list its links within {_START_TIMEOUT_S:.0f} s")
+            raise NetlinkFailed(
+                f"the kernel did not list its links within {_START_TIMEOUT_S:.0f} s"
+            )
 
     async def catch_up(self, timeout_s: float) -> bool:
         """Wait until the table shows everything that the kernel has reported so far. False: the kernel does not answer in time."""
@@ -129,13 +144,22 @@ class Netlink:
             return False
         return True
 
-    def submit(self, batch: Sequence[bytes], done: Callable[[list[int]], None] | None = None, *, expires: float | None = None) -> None:
+    def submit(
+        self,
+        batch: Sequence[bytes],
+        done: Callable[[list[int]], None] | None = None,
+        *,
+        expires: float | None = None,
+    ) -> None:
         """Carry out encoded requests at once and in order. ``done`` gets an errno for each of them; 0 is success.
 
         What has not begun at ``expires`` (loop time) is not carried out, and its errnos are ETIME.
         """
         if len(self._urgent) >= _QUEUE_LIMIT:
-            log.error("the kernel has not answered %d netlink requests: a change was not made", _QUEUE_LIMIT)
+            log.error(
+                "the kernel has not answered %d netlink requests: a change was not made",
+                _QUEUE_LIMIT,
+            )
             if done:
                 self._loop.call_soon(done, [errno.ENOBUFS] * len(batch))
         elif batch:
@@ -183,7 +207,9 @@ class Netlink:
 
     def _wake_now(self) -> None:
         self._waking = False
-        with contextlib.suppress(BlockingIOError):  # many bytes wait already, because the thread waits for the kernel
+        with contextlib.suppress(
+            BlockingIOError
+        ):  # many bytes wait already, because the thread waits for the kernel
             if self._wakeup:
                 self._wakeup.send(b"\0", socket.MSG_DONTWAIT)
 
@@ -230,7 +256,10 @@ class Netlink:
             except reports.UNREADABLE as error:
                 self.unreadable += 1
                 if self.unreadable == 1:
-                    log.warning("skipped an unreadable message of the kernel (%r); further ones are only counted; please report it", error)
+                    log.warning(
+                        "skipped an unreadable message of the kernel (%r); further ones are only counted; please report it",
+                        error,
+                    )
                 continue
             if found is not None:
                 yield found
@@ -240,7 +269,11 @@ class Netlink:
         if kind in (reports.NEWADDR, reports.DELADDR):
             if not (address := reports.address_of(message)):
                 return None
-            return table.put_address(address) if kind == reports.NEWADDR else table.drop_address(address)
+            return (
+                table.put_address(address)
+                if kind == reports.NEWADDR
+                else table.drop_address(address)
+            )
         if kind not in (reports.NEWLINK, reports.DELLINK):
             index = reports.settings_index_of(message)
             return Change(ChangeKind.SETTINGS_CHANGED, index, table.get(index))
@@ -249,7 +282,9 @@ class Netlink:
         if kind == reports.DELLINK:
             return table.drop_link(link.index)
         known = table.get(link.index)
-        if known and macvlan.is_ours(known):  # It stays the device of its group, even if another program overwrites the mark.
+        if known and macvlan.is_ours(
+            known
+        ):  # It stays the device of its group, even if another program overwrites the mark.
             link = replace(link, name=known.name, alias=known.alias)
         return table.put_link(link)
 
@@ -289,7 +324,9 @@ class Netlink:
         late = [batch for batch in batches if batch.expires is not None and now > batch.expires]
 
         # All requests leave together, and their errnos come back in the same order. Each batch takes as many as it has requests.
-        errnos = iter(channel.exchange([request for batch in in_time for request in batch.requests]))
+        errnos = iter(
+            channel.exchange([request for batch in in_time for request in batch.requests])
+        )
         answers = [(batch.done, [next(errnos) for _ in batch.requests]) for batch in in_time]
         answers += [(batch.done, [errno.ETIME] * len(batch.requests)) for batch in late]
         callbacks = [partial(self._answer, done, result) for done, result in answers if done]
@@ -314,7 +351,10 @@ class Netlink:
         except BlockingIOError:
             return False
         except OSError as error:
-            log.info("reports of the kernel were lost (%s), so all links and addresses are read again", error.strerror)
+            log.info(
+                "reports of the kernel were lost (%s), so all links and addresses are read again",
+                error.strerror,
+            )
             self._read_all(channel)
             return True
         if sender == 0:  # other programs may send to us; port 0 is the kernel
@@ -330,11 +370,17 @@ class Netlink:
         while True:
             self._discard_reports()
             try:
-                links, addresses = _list(ifinfmsg(), rtnl.RTM_GETLINK), _list(ifaddrmsg(), rtnl.RTM_GETADDR)
+                links, addresses = (
+                    _list(ifinfmsg(), rtnl.RTM_GETLINK),
+                    _list(ifaddrmsg(), rtnl.RTM_GETADDR),
+                )
             except OSError as error:
                 if self._stopping:
                     return
-                log.warning("the kernel did not list its links and addresses (%s); asking again", error.strerror or error)
+                log.warning(
+                    "the kernel did not list its links and addresses (%s); asking again",
+                    error.strerror or error,
+                )
                 if self._urgent:
                     self._send(channel)
                 time.sleep(_PAUSE_S)
@@ -343,9 +389,16 @@ class Netlink:
             if (links.complete and addresses.complete) or attempts == _ATTEMPTS:
                 break
         found = list(self._decode(links, reports.link_of, channel))
-        self._pass_on(self._news, partial(self._replace, found, list(self._decode(addresses, reports.address_of, channel))))
+        self._pass_on(
+            self._news,
+            partial(
+                self._replace, found, list(self._decode(addresses, reports.address_of, channel))
+            ),
+        )
 
-    def _decode(self, listed: "_List", read: Callable[[bytes], _T | None], channel: "_Channel") -> Iterator[_T]:
+    def _decode(
+        self, listed: "_List", read: Callable[[bytes], _T | None], channel: "_Channel"
+    ) -> Iterator[_T]:
         """The entries of a list. There may be thousands, so urgent requests are sent in between."""
         for data in listed.datagrams:
             yield from self._readable(data, read)
@@ -365,7 +418,9 @@ class Netlink:
     def _pass_on(self, queue: deque[Callable[[], None]], *items: Callable[[], None]) -> None:
         """Let the thread of the loop take ``items``."""
         queue.extend(items)
-        if 0 < len(self._answers) + len(self._news) <= len(items):  # there was nothing, so the loop does not look
+        if (
+            0 < len(self._answers) + len(self._news) <= len(items)
+        ):  # there was nothing, so the loop does not look
             with contextlib.suppress(RuntimeError):  # the loop was closed
                 self._loop.call_soon_threadsafe(self._take_next)
 
@@ -383,10 +438,17 @@ def _list(request: Any, kind: int) -> _List:
     The answer is decoded afterwards, because on a busy node something always changes while a thousand links are decoded.
     """
     request["attrs"] = [("IFLA_EXT_MASK", _SKIP_STATISTICS)] if kind == rtnl.RTM_GETLINK else []
-    request["header"] = {"type": kind, "flags": NLM_F_REQUEST | NLM_F_DUMP, "pid": 0, "sequence_number": 1}
+    request["header"] = {
+        "type": kind,
+        "flags": NLM_F_REQUEST | NLM_F_DUMP,
+        "pid": 0,
+        "sequence_number": 1,
+    }
     request.encode()
     datagrams, complete = list[bytes](), True
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE) as kernel:
+    with socket.socket(
+        socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE
+    ) as kernel:
         kernel.settimeout(_ANSWER_TIMEOUT_S)
         kernel.send(request.data)
         while True:
@@ -396,7 +458,9 @@ def _list(request: Any, kind: int) -> _List:
                     complete = False
                 if message.kind in (NLMSG_DONE, NLMSG_ERROR):
                     if message.errno:
-                        raise OSError(message.errno, "the kernel did not list all its links or addresses")
+                        raise OSError(
+                            message.errno, "the kernel did not list all its links or addresses"
+                        )
                     return _List(datagrams, complete)
 
 
@@ -407,11 +471,15 @@ class _Channel:
         self._socket: socket.socket | None = self._open()
 
     def _open(self) -> socket.socket:
-        channel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
+        channel = socket.socket(
+            socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE
+        )
         channel.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
         widen(channel, receive=_RECEIVE_BUFFER, send=_SEND_BUFFER)
         # The kernel's own timeout: Python's would add a poll to each read.
-        channel.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("@ll", _ANSWER_TIMEOUT_S, 0))
+        channel.setsockopt(
+            socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("@ll", _ANSWER_TIMEOUT_S, 0)
+        )
         channel.bind((0, 0))
         return channel
 
@@ -426,12 +494,17 @@ class _Channel:
         answers: list[int] = []
         for start in range(0, len(batch), _SEND_LIMIT):
             answers += self._exchange_once(batch[start : start + _SEND_LIMIT])
-        return [requests.remaining_errno(request, error) if error else 0 for request, error in zip(batch, answers, strict=True)]
+        return [
+            requests.remaining_errno(request, error) if error else 0
+            for request, error in zip(batch, answers, strict=True)
+        ]
 
     def _exchange_once(self, batch: Sequence[bytes]) -> list[int]:
         errnos: dict[int, int] = {}
         last = len(batch) - 1
-        unanswered = 0  # if the kernel does not mention a request before the last one, it has succeeded
+        unanswered = (
+            0  # if the kernel does not mention a request before the last one, it has succeeded
+        )
         try:
             self._socket = self._socket or self._open()
             self._socket.sendto(requests.numbered(batch), (0, 0))
@@ -440,7 +513,9 @@ class _Channel:
                 if sender == 0:
                     errnos |= acknowledgements(data)
         except OSError as error:
-            unanswered = errno.ETIMEDOUT if error.errno == errno.EAGAIN else error.errno or errno.EIO
+            unanswered = (
+                errno.ETIMEDOUT if error.errno == errno.EAGAIN else error.errno or errno.EIO
+            )
             self.close()  # or a late acknowledgement would be taken for that of a later request
         return [errnos.get(place, unanswered) for place in range(len(batch))]
 

@@ -70,12 +70,18 @@ _ICMPX_PORT = 1  # the code of the second one
 _TABLE_USERDATA = 6
 _DYNSET_SET_NAME, _DYNSET_OP, _DYNSET_SREG_KEY, _DYNSET_TIMEOUT = 1, 3, 4, 6
 _REJECT_TYPE, _REJECT_ICMP_CODE = 1, 2
-_VALUES_IN_HOST_ORDER = struct.pack("=BBI", 1, 4, 1)  # NFTNL_UDATA_SET_DATABYTEORDER, so that "nft list" shows marks correctly
+_VALUES_IN_HOST_ORDER = struct.pack(
+    "=BBI", 1, 4, 1
+)  # NFTNL_UDATA_SET_DATABYTEORDER, so that "nft list" shows marks correctly
 
 _ETHERTYPE_ARP = b"\x08\x06"
 _ARP_SENDER_AT, _ARP_TARGET_AT = 14, 24
 _ICMP, _TCP, _ICMPV6 = b"\x01", b"\x06", b"\x3a"
-_ROUTER_ADVERTISEMENT, _SOLICITATION, _NEIGHBOR_ADVERTISEMENT = b"\x86", b"\x87", b"\x88"  # RFC 4861, 4.2 to 4.4
+_ROUTER_ADVERTISEMENT, _SOLICITATION, _NEIGHBOR_ADVERTISEMENT = (
+    b"\x86",
+    b"\x87",
+    b"\x88",
+)  # RFC 4861, 4.2 to 4.4
 _NEIGHBOR_TARGET_AT = 8
 _LISTENER_REPORT = b"\x8f"  # RFC 3810, 5.2
 _ALL_NODES = IPv6Address("ff02::1").packed
@@ -107,8 +113,12 @@ class _Ip(NamedTuple):
         return f"groups{self.version}"
 
 
-_IPV4 = _Ip(4, nft.ADDRESS4, b"\x08\x00", nft.IPV4, source_at=12, destination_at=16, ct_destination=20)
-_IPV6 = _Ip(6, nft.ADDRESS6, b"\x86\xdd", nft.IPV6, source_at=8, destination_at=24, ct_destination=22)
+_IPV4 = _Ip(
+    4, nft.ADDRESS4, b"\x08\x00", nft.IPV4, source_at=12, destination_at=16, ct_destination=20
+)
+_IPV6 = _Ip(
+    6, nft.ADDRESS6, b"\x86\xdd", nft.IPV6, source_at=8, destination_at=24, ct_destination=22
+)
 
 
 class FencedGroup(NamedTuple):
@@ -175,7 +185,11 @@ class Tables:
         leases = []
         for group in groups:
             lease_ends = group.lease_ms and group.number in masters
-            leases.append(nft.element(_mark(group.number), lasts_ms=group.lease_ms if lease_ends else _ENDLESS_MS))
+            leases.append(
+                nft.element(
+                    _mark(group.number), lasts_ms=group.lease_ms if lease_ends else _ENDLESS_MS
+                )
+            )
         made = [message for table in self._both for message in self._table(table, groups, leases)]
         return nft.transaction([*self._removals, *made])
 
@@ -195,9 +209,19 @@ class Tables:
             messages.append(self._netdev.rule(chain, _is_arp(), is_sender, is_target, hand_over))
         for address in _IPV6.of(group.addresses):
             is_to_all = nft.match(_IPV6.destination(), _ALL_NODES)
-            is_target = nft.match(nft.payload(nft.TRANSPORT_HEADER, _NEIGHBOR_TARGET_AT, len(address)), address)
+            is_target = nft.match(
+                nft.payload(nft.TRANSPORT_HEADER, _NEIGHBOR_TARGET_AT, len(address)), address
+            )
             # icmpv6 type nd-neighbor-advert ip6 daddr ff02::1 @th,64,128 ADDRESS update ...
-            messages.append(self._inet.rule(chain, _is_icmpv6(self._inet, _NEIGHBOR_ADVERTISEMENT), is_to_all, is_target, hand_over))
+            messages.append(
+                self._inet.rule(
+                    chain,
+                    _is_icmpv6(self._inet, _NEIGHBOR_ADVERTISEMENT),
+                    is_to_all,
+                    is_target,
+                    hand_over,
+                )
+            )
         return nft.transaction(messages)
 
     def find(self, numbers: Iterable[int]) -> list[bytes]:
@@ -215,14 +239,33 @@ class Tables:
 
         Its checksum is wrong. If the tables are gone, the kernel drops it without a word in the log.
         """
-        return _RENEWAL.pack(0x45, 0, _RENEWAL.size, 0, 0, 1, PROTOCOL_CARP, 0, b"\x7f\0\0\x01", self._loopback, length_ms)
+        return _RENEWAL.pack(
+            0x45,
+            0,
+            _RENEWAL.size,
+            0,
+            0,
+            1,
+            PROTOCOL_CARP,
+            0,
+            b"\x7f\0\0\x01",
+            self._loopback,
+            length_ms,
+        )
 
     def _encode(self, group: FencedGroup) -> dict[nft.Table, _Part]:
         chain = _chain(group.number)
-        elements = {ip: [nft.element(address, chain=chain) for address in ip.of(group.addresses)] for ip in (_IPV4, _IPV6)}
-        return {table: _Part(b"".join(_check(table, group.number)), elements) for table in self._both}
+        elements = {
+            ip: [nft.element(address, chain=chain) for address in ip.of(group.addresses)]
+            for ip in (_IPV4, _IPV6)
+        }
+        return {
+            table: _Part(b"".join(_check(table, group.number)), elements) for table in self._both
+        }
 
-    def _table(self, table: nft.Table, groups: Sequence[FencedGroup], leases: Sequence[bytes]) -> Iterator[bytes]:
+    def _table(
+        self, table: nft.Table, groups: Sequence[FencedGroup], leases: Sequence[bytes]
+    ) -> Iterator[bytes]:
         """The kernel needs each set and chain before the rule or element that names it."""
         yield _request(table, _NEWTABLE, nft.CREATE, self._comment)
         for name in ("lease", "handover"):
@@ -232,10 +275,16 @@ class Tables:
         yield from self._renewals(table, sorted({group.lease_ms for group in groups} - {0}))
         parts = [self._parts[group][table] for group in groups]
         yield from (part.chain for part in parts)
-        yield from _rules_of_netdev(table, groups) if table == self._netdev else _rules_of_inet(table, groups)
+        yield from (
+            _rules_of_netdev(table, groups)
+            if table == self._netdev
+            else _rules_of_inet(table, groups)
+        )
         yield from table.elements("lease", leases)
         for ip in (_IPV4, _IPV6):
-            yield from table.elements(ip.groups, [element for part in parts for element in part.elements[ip]])
+            yield from table.elements(
+                ip.groups, [element for part in parts for element in part.elements[ip]]
+            )
 
     def _renewals(self, table: nft.Table, lengths_ms: Sequence[int]) -> Iterator[bytes]:
         """What a packet on the loopback interface changes. The table that sees it last drops it."""
@@ -245,15 +294,28 @@ class Tables:
         changes = {OPEN: (_ENDLESS_MS, answer), HANDOVER: (_HANDOVER_MS, be_silent)}
         changes |= {length_ms: (length_ms, answer) for length_ms in lengths_ms}
         for length_ms, (lasts_ms, change) in changes.items():
-            has_length = nft.match(nft.payload(nft.TRANSPORT_HEADER, 0, 4), struct.pack("!I", length_ms))
+            has_length = nft.match(
+                nft.payload(nft.TRANSPORT_HEADER, 0, 4), struct.pack("!I", length_ms)
+            )
             # @th,0,32 0x1f4 update @lease { meta mark timeout 500ms } delete @handover { meta mark }
-            yield table.rule("renewals", has_length, nft.meta(nft.META_MARK), _change("lease", _UPDATE, lasts_ms), change)
+            yield table.rule(
+                "renewals",
+                has_length,
+                nft.meta(nft.META_MARK),
+                _change("lease", _UPDATE, lasts_ms),
+                change,
+            )
         if table == self._inet:
             # drop
             yield table.rule("renewals", nft.verdict(nft.DROP))
         yield _at_ingress(table, "loopback", "lo")
         # ip daddr 127.X.Y.Z goto renewals
-        yield table.rule("loopback", _is_ip(table, _IPV4), nft.match(_IPV4.destination(), self._loopback), nft.goto("renewals"))
+        yield table.rule(
+            "loopback",
+            _is_ip(table, _IPV4),
+            nft.match(_IPV4.destination(), self._loopback),
+            nft.goto("renewals"),
+        )
 
 
 # ---- chains ---------------------------------------------------------------------------------------------------
@@ -267,7 +329,9 @@ def _check(table: nft.Table, number: int) -> Iterator[bytes]:
     yield table.rule(chain, _constant(number), nft.lookup("lease", inverted=True), _drop())
     # meta protocol arp meta mark & NUMBER | NUMBER == @handover counter drop
     # icmpv6 type >= nd-neighbor-solicit meta mark & NUMBER | NUMBER == @handover counter drop
-    is_about_neighbors = _is_arp() if table.family == nft.NETDEV else _is_icmpv6(table, _SOLICITATION, _AT_LEAST)
+    is_about_neighbors = (
+        _is_arp() if table.family == nft.NETDEV else _is_icmpv6(table, _SOLICITATION, _AT_LEAST)
+    )
     yield table.rule(chain, is_about_neighbors, _constant(number), nft.lookup("handover"), _drop())
 
 
@@ -293,7 +357,12 @@ def _rules_of_netdev(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterato
 def _rules_of_inet(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
     """The rules for replies and for closed ports switch connection tracking on, so we write them only if a group needs them."""
     yield from _output(table)
-    if marks := {address: group.reply_mark for group in groups if group.reply_mark for address in group.addresses}:
+    if marks := {
+        address: group.reply_mark
+        for group in groups
+        if group.reply_mark
+        for address in group.addresses
+    }:
         yield from _replies(table, marks)
     if closed := [address for group in groups if group.closed for address in group.addresses]:
         yield from _input(table, closed)
@@ -302,12 +371,19 @@ def _rules_of_inet(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[
 def _output(table: nft.Table) -> Iterator[bytes]:
     yield table.base_chain("sent", nft.LOCAL_OUT, _RAW)
     # oifname "lo" accept
-    yield table.rule("sent", nft.match(nft.meta(_META_OIFNAME), b"lo".ljust(16, b"\0")), nft.verdict(nft.ACCEPT))
+    yield table.rule(
+        "sent", nft.match(nft.meta(_META_OIFNAME), b"lo".ljust(16, b"\0")), nft.verdict(nft.ACCEPT)
+    )
     for ip in (_IPV4, _IPV6):
         # ip saddr vmap @groups4
         yield table.rule("sent", _is_ip(table, ip), ip.source(), _to_group(ip))
     # icmpv6 type mld2-listener-report oifname "carp*" counter drop
-    yield table.rule("sent", _is_icmpv6(table, _LISTENER_REPORT), nft.match(nft.meta(_META_OIFNAME), DEVICE_PREFIX.encode()), _drop())
+    yield table.rule(
+        "sent",
+        _is_icmpv6(table, _LISTENER_REPORT),
+        nft.match(nft.meta(_META_OIFNAME), DEVICE_PREFIX.encode()),
+        _drop(),
+    )
 
 
 def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
@@ -334,15 +410,21 @@ def _replies(table: nft.Table, marks: dict[bytes, int]) -> Iterator[bytes]:
     """Marks the replies in connections to these addresses, also if kube-proxy has redirected them to a pod or to this host."""
     yield table.base_chain("replies-of-pods", nft.PRE_ROUTING, _AFTER_MANGLE)
     yield table.base_chain("replies-of-host", nft.LOCAL_OUT, _AFTER_MANGLE, kind="route")
-    set_mark = nft.expression("meta", nft.number(nft.META_KEY, nft.META_MARK), nft.number(nft.META_SREG, nft.REGISTER))
+    set_mark = nft.expression(
+        "meta", nft.number(nft.META_KEY, nft.META_MARK), nft.number(nft.META_SREG, nft.REGISTER)
+    )
     for ip in (_IPV4, _IPV6):
         name = f"marks{ip.version}"
         yield _map_to_marks(table, name, ip.address)
-        yield from table.elements(name, [nft.element(address, _mark(marks[address])) for address in ip.of(marks)])
+        yield from table.elements(
+            name, [nft.element(address, _mark(marks[address])) for address in ip.of(marks)]
+        )
         asked_address = nft.ct(ip.ct_destination, original=True)
         for chain in ("replies-of-pods", "replies-of-host"):
             # ct direction reply meta mark set ct original ip daddr map @marks4
-            yield table.rule(chain, _is_reply(), asked_address, nft.lookup(name, into=nft.REGISTER), set_mark)
+            yield table.rule(
+                chain, _is_reply(), asked_address, nft.lookup(name, into=nft.REGISTER), set_mark
+            )
 
 
 # ---- messages -------------------------------------------------------------------------------------------------
@@ -368,7 +450,9 @@ def _map_to_marks(table: nft.Table, name: str, key: nft.Type) -> bytes:
     }
     attributes = [nft.number(kind, value) for kind, value in numbers.items()]
     byte_order = nft.attribute(nft.SET_USERDATA, _VALUES_IN_HOST_ORDER)
-    return _request(table, _NEWSET, nft.CREATE, nft.text(nft.SET_NAME, name), *attributes, byte_order)
+    return _request(
+        table, _NEWSET, nft.CREATE, nft.text(nft.SET_NAME, name), *attributes, byte_order
+    )
 
 
 def _at_ingress(table: nft.Table, chain: str, device: str) -> bytes:
@@ -406,7 +490,11 @@ def _has_protocol(protocol: bytes) -> bytes:
 
 def _is_icmpv6(table: nft.Table, kind: bytes, comparison: int = nft.EQUAL) -> bytes:
     """Go on only with ICMPv6 messages of this type, or from this type on."""
-    return _is_ip(table, _IPV6) + _has_protocol(_ICMPV6) + nft.match(nft.payload(nft.TRANSPORT_HEADER, 0, 1), kind, comparison)
+    return (
+        _is_ip(table, _IPV6)
+        + _has_protocol(_ICMPV6)
+        + nft.match(nft.payload(nft.TRANSPORT_HEADER, 0, 1), kind, comparison)
+    )
 
 
 def _is_reply() -> bytes:
@@ -426,7 +514,9 @@ def _change(name: str, operation: int, lasts_ms: int = 0) -> bytes:
     """Update or delete the element of a set whose key is in the register."""
     lasts = nft.attribute(_DYNSET_TIMEOUT, struct.pack("!Q", lasts_ms)) if lasts_ms else b""
     key = nft.number(_DYNSET_SREG_KEY, nft.REGISTER)
-    return nft.expression("dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, lasts)
+    return nft.expression(
+        "dynset", nft.text(_DYNSET_SET_NAME, name), nft.number(_DYNSET_OP, operation), key, lasts
+    )
 
 
 def _drop() -> bytes:
@@ -435,5 +525,9 @@ def _drop() -> bytes:
 
 def _refuse(kind: int) -> bytes:
     """The client gets "connection refused" at once. The kernel limits how many ICMP errors it sends, so TCP clients get a reset instead."""
-    reject = nft.expression("reject", nft.number(_REJECT_TYPE, kind), nft.attribute(_REJECT_ICMP_CODE, bytes([_ICMPX_PORT])))
+    reject = nft.expression(
+        "reject",
+        nft.number(_REJECT_TYPE, kind),
+        nft.attribute(_REJECT_ICMP_CODE, bytes([_ICMPX_PORT])),
+    )
     return nft.expression("counter") + reject

@@ -51,10 +51,21 @@ class Chain(NamedTuple):
         return netfilter.ask(self.about_rules(_GETRULE, nft.DUMP))
 
     def about_rules(self, kind: int, flags: int, *more: bytes) -> bytes:
-        return nft.message(kind, flags, self.family, nft.text(nft.TABLE_NAME, self.table), nft.text(nft.RULE_CHAIN, self.name), *more)
+        return nft.message(
+            kind,
+            flags,
+            self.family,
+            nft.text(nft.TABLE_NAME, self.table),
+            nft.text(nft.RULE_CHAIN, self.name),
+            *more,
+        )
 
 
-_CHAINS = [Chain(family, *names) for family in (nft.IPV4, nft.IPV6) for names in (IPTABLES_CHAIN, NFTABLES_CHAIN, _HOST_IP_CHAIN)]
+_CHAINS = [
+    Chain(family, *names)
+    for family in (nft.IPV4, nft.IPV6)
+    for names in (IPTABLES_CHAIN, NFTABLES_CHAIN, _HOST_IP_CHAIN)
+]
 
 
 class Exemptions:
@@ -86,7 +97,9 @@ class Exemptions:
                 netfilter.commit(changes)
         self._may_exist = only_add or any(networks.values())
 
-    def _compare(self, chain: Chain, rules: list[bytes], wanted: _Networks) -> tuple[list[bytes], list[bytes]]:
+    def _compare(
+        self, chain: Chain, rules: list[bytes], wanted: _Networks
+    ) -> tuple[list[bytes], list[bytes]]:
         """The requests that remove unwanted rules, and those that add the missing ones."""
         missing = dict(wanted)
         removals = []
@@ -104,13 +117,23 @@ class Exemptions:
         destination = nft.payload(nft.NETWORK_HEADER, _DESTINATION_AT[chain.family], len(address))
         is_ours = nft.match(nft.masked(destination, network.netmask.packed), address)
         # ip daddr 192.0.2.16/28 counter return comment "kubecarp-dbb834f8 closes 192.0.2.16/28"
-        expressions = nft.nested(nft.RULE_EXPRESSIONS, is_ours, nft.expression("counter"), nft.verdict(_RETURN))
+        expressions = nft.nested(
+            nft.RULE_EXPRESSIONS, is_ours, nft.expression("counter"), nft.verdict(_RETURN)
+        )
         comment = f"{self._prefix}{network}\0".encode()
-        return chain.about_rules(_NEWRULE, nft.CREATE, expressions, nft.attribute(_RULE_USERDATA, bytes([0, len(comment)]) + comment))
+        return chain.about_rules(
+            _NEWRULE,
+            nft.CREATE,
+            expressions,
+            nft.attribute(_RULE_USERDATA, bytes([0, len(comment)]) + comment),
+        )
 
 
 def _networks(addresses: set[bytes]) -> dict[int, _Networks]:
     """By family. Each new connection to the node passes all rules, so the neighboring addresses of a pool share one."""
     ipv4 = collapse_addresses(IPv4Network(address) for address in addresses if len(address) == 4)
     ipv6 = collapse_addresses(IPv6Network(address) for address in addresses if len(address) == 16)
-    return {nft.IPV4: {str(network): network for network in ipv4}, nft.IPV6: {str(network): network for network in ipv6}}
+    return {
+        nft.IPV4: {str(network): network for network in ipv4},
+        nft.IPV6: {str(network): network for network in ipv6},
+    }

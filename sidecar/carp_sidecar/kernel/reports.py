@@ -38,7 +38,14 @@ _NUMBER = struct.Struct("=i")
 _NETCONF_SIZE, _NETCONFA_IFINDEX = 20, 1  # linux/netconf.h
 
 # linux/if_link.h
-_IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_LINK, _IFLA_MASTER, _IFLA_WIRELESS = 1, 3, 4, 5, 10, 11
+_IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_LINK, _IFLA_MASTER, _IFLA_WIRELESS = (
+    1,
+    3,
+    4,
+    5,
+    10,
+    11,
+)
 _IFLA_LINKINFO, _IFLA_IFALIAS, _IFLA_AF_SPEC = 18, 20, 26
 _IFLA_INFO_KIND, _IFLA_INFO_SLAVE_KIND, _IFLA_INET_CONF = 1, 4, 1
 _PORTS = ("bridge", "bond", "team")
@@ -65,13 +72,18 @@ def link_of(message: bytes) -> Link | None:
     if _IFLA_WIRELESS in found:
         return None
     kinds = _nested(found, _IFLA_LINKINFO)
-    master, kind_of_port = _number(found, _IFLA_MASTER), _text(kinds.get(_IFLA_INFO_SLAVE_KIND, b""))
+    master, kind_of_port = (
+        _number(found, _IFLA_MASTER),
+        _text(kinds.get(_IFLA_INFO_SLAVE_KIND, b"")),
+    )
     settings = _nested(_nested(found, _IFLA_AF_SPEC), socket.AF_INET).get(_IFLA_INET_CONF, b"")
     return Link(
         index=index,
         name=_text(found[_IFLA_IFNAME]),
         mac=found.get(_IFLA_ADDRESS, b"").hex(":"),
-        mtu=_NUMBER.unpack(found[_IFLA_MTU])[0],  # Every whole description has it, so a partial one never replaces what we know.
+        mtu=_NUMBER.unpack(found[_IFLA_MTU])[
+            0
+        ],  # Every whole description has it, so a partial one never replaces what we know.
         kind=_text(kinds.get(_IFLA_INFO_KIND, b"")),
         alias=_text(found.get(_IFLA_IFALIAS, b"")),
         parent=_number(found, _IFLA_LINK),
@@ -111,7 +123,9 @@ def destination_of(message: bytes) -> IPv4Network | IPv6Network | None:
     if kind != _RTN_UNICAST or protocol == PROTOCOL_CARP:
         return None
     anywhere = bytes(4 if family == socket.AF_INET else 16)
-    return ip_network((_attributes(message, _ROUTE.size).get(_RTA_DST, anywhere), prefix), strict=False)
+    return ip_network(
+        (_attributes(message, _ROUTE.size).get(_RTA_DST, anywhere), prefix), strict=False
+    )
 
 
 def settings_index_of(message: bytes) -> int:

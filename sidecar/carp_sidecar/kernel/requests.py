@@ -80,7 +80,9 @@ def _address_body(index: int, address: IPv4Address | IPv6Address, prefix: int) -
     return header + attribute(_IFA_LOCAL, address.packed) + attribute(_IFA_ADDRESS, address.packed)
 
 
-def encode_address_add(index: int, address: IPv4Address | IPv6Address, lifetime_s: int = LIFETIME_S) -> bytes:
+def encode_address_add(
+    index: int, address: IPv4Address | IPv6Address, lifetime_s: int = LIFETIME_S
+) -> bytes:
     """Adds ``address`` to a device as a host address that ends after ``lifetime_s``, or renews it."""
     flags = _IFA_F_NOPREFIXROUTE | (_IFA_F_NODAD if address.version == 6 else 0)
     return _add(_address_body(index, address, address.max_prefixlen), flags, lifetime_s)
@@ -90,7 +92,9 @@ def _add(address_body: bytes, flags: int, lifetime_s: int) -> bytes:
     body = (
         address_body
         + attribute(_IFA_FLAGS, struct.pack("=I", flags))
-        + attribute(_IFA_CACHEINFO, struct.pack("=IIII", 0, lifetime_s, 0, 0))  # preferred 0: never chosen as a source
+        + attribute(
+            _IFA_CACHEINFO, struct.pack("=IIII", 0, lifetime_s, 0, 0)
+        )  # preferred 0: never chosen as a source
         + attribute(_IFA_PROTO, struct.pack("=B", PROTOCOL_CARP))
     )
     return _message(_NEWADDR, REPLACE | CREATE, body)
@@ -103,7 +107,11 @@ def encode_address_del(index: int, address: IPv4Address | IPv6Address) -> bytes:
 
 def encode_tentative_add(index: int, address: IPv6Interface, lifetime_s: int) -> bytes:
     """Adds or renews an address that the kernel lists, but does not use while the device is down."""
-    return _add(_address_body(index, address.ip, address.network.prefixlen), _IFA_F_NOPREFIXROUTE, lifetime_s)
+    return _add(
+        _address_body(index, address.ip, address.network.prefixlen),
+        _IFA_F_NOPREFIXROUTE,
+        lifetime_s,
+    )
 
 
 def encode_tentative_del(index: int, address: IPv6Interface) -> bytes:
@@ -123,7 +131,9 @@ def encode_link_down(index: int) -> bytes:
 
 def encode_link_mtu(index: int, mtu: int) -> bytes:
     """Sets the MTU of a device."""
-    return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + attribute(_IFLA_MTU, struct.pack("=I", mtu)))
+    return _message(
+        _NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + attribute(_IFLA_MTU, struct.pack("=I", mtu))
+    )
 
 
 def encode_device_sysctls(index: int, settings: Mapping[Sysctl, int]) -> bytes:

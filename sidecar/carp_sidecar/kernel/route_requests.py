@@ -63,14 +63,27 @@ class RoutePlan:
 
     def problem(self, errnos: Sequence[int]) -> str:
         """Which route or rule is missing after the kernel has answered ``add``, as a sentence. Empty if none is."""
-        name, number = next(((name, number) for name, number in zip(self.names, errnos, strict=True) if number), ("", 0))
-        return f"the kernel refused the {name}: {os.strerror(number)}{_REMEDIES.get(number, '')}" if number else self.missing
+        name, number = next(
+            ((name, number) for name, number in zip(self.names, errnos, strict=True) if number),
+            ("", 0),
+        )
+        return (
+            f"the kernel refused the {name}: {os.strerror(number)}{_REMEDIES.get(number, '')}"
+            if number
+            else self.missing
+        )
 
 
 NO_ROUTES = RoutePlan()
 
 
-def plan_routes(group: GroupConfig, device: int, parent: Link, snapshot: Links, own: Collection[IPv4Network | IPv6Network]) -> RoutePlan:
+def plan_routes(
+    group: GroupConfig,
+    device: int,
+    parent: Link,
+    snapshot: Links,
+    own: Collection[IPv4Network | IPv6Network],
+) -> RoutePlan:
     """The requests for a group that has its addresses on ``device``: the interface ``parent``, or a macvlan on it.
 
     ``own``: the subnets in which ``parent`` has an address of the host. An address of the group brings no route to them.
@@ -86,7 +99,10 @@ def plan_routes(group: GroupConfig, device: int, parent: Link, snapshot: Links, 
             index = link.index
             on_link = route.on_link
         else:
-            missing = missing or f"the route {route} is missing, because there is no interface {route.interface}"
+            missing = (
+                missing
+                or f"the route {route} is missing, because there is no interface {route.interface}"
+            )
             continue
         pairs.append(_encode_route(route, index, on_link))
         names.append(f"route {route}")
@@ -96,7 +112,10 @@ def plan_routes(group: GroupConfig, device: int, parent: Link, snapshot: Links, 
     for version, rule in _reply_rules(group, parent):
         # A reply takes a route of the main table, unless that is the default route. Only then it gets to the table of the group.
         main_first = replace(rule, table=MAIN_TABLE, priority=RULE_PRIORITY - 1)
-        pairs += [_encode_rule(main_first, version, without_default=True), _encode_rule(rule, version)]
+        pairs += [
+            _encode_rule(main_first, version, without_default=True),
+            _encode_rule(rule, version),
+        ]
         names += [f"rule {main_first}", f"rule {rule}"]
     additions = tuple(add for add, _ in pairs)
     removals = tuple(drop for _, drop in reversed(pairs))
@@ -130,10 +149,17 @@ def _reply_rules(group: GroupConfig, parent: Link) -> Iterator[tuple[int, Rule]]
 
 def _is_behind_parent(route: Route, own: Collection[IPv4Network | IPv6Network]) -> bool:
     """Whether the kernel refuses the route on a macvlan, because the host reaches the IPv6 gateway on the interface below."""
-    return route.to.version == 6 and route.via is not None and not route.via.is_link_local and any(route.via in one for one in own)
+    return (
+        route.to.version == 6
+        and route.via is not None
+        and not route.via.is_link_local
+        and any(route.via in one for one in own)
+    )
 
 
-def _subnet_routes(group: GroupConfig, own: Collection[IPv4Network | IPv6Network]) -> Iterator[Route]:
+def _subnet_routes(
+    group: GroupConfig, own: Collection[IPv4Network | IPv6Network]
+) -> Iterator[Route]:
     """Of several addresses in one subnet, the first is the source."""
     sources = {subnet.network: subnet.ip for subnet in reversed(group.subnets)}
     for network, source in sources.items():
@@ -150,7 +176,12 @@ def _encode_route(route: Route, index: int, on_link: bool) -> tuple[bytes, bytes
     version = route.to.version
     default_metric = _BEST_METRIC if version == 6 else None
     flags = _ON_LINK if route.via and on_link else 0
-    fields = {"dst_len": route.to.prefixlen, "proto": PROTOCOL_CARP, "type": _UNICAST, "flags": flags}
+    fields = {
+        "dst_len": route.to.prefixlen,
+        "proto": PROTOCOL_CARP,
+        "type": _UNICAST,
+        "flags": flags,
+    }
     attributes = {  # One with the value None is left out.
         "RTA_DST": str(route.to.network_address) if route.to.prefixlen else None,
         "RTA_GATEWAY": str(route.via) if route.via else None,
@@ -160,8 +191,18 @@ def _encode_route(route: Route, index: int, on_link: bool) -> tuple[bytes, bytes
     }
     scope = _UNIVERSE if route.via or version == 6 else _LINK  # ``ip route add`` chooses the same.
     # With neither NLM_F_EXCL nor NLM_F_REPLACE, the new route comes before those that exist.
-    add = _encode(rtmsg(), RTM_NEWROUTE, NLM_F_CREATE, version, route.table, fields | {"scope": scope}, attributes)
-    drop = _encode(rtmsg(), RTM_DELROUTE, 0, version, route.table, fields | {"scope": _ANY_SCOPE}, attributes)
+    add = _encode(
+        rtmsg(),
+        RTM_NEWROUTE,
+        NLM_F_CREATE,
+        version,
+        route.table,
+        fields | {"scope": scope},
+        attributes,
+    )
+    drop = _encode(
+        rtmsg(), RTM_DELROUTE, 0, version, route.table, fields | {"scope": _ANY_SCOPE}, attributes
+    )
     return add, drop
 
 
@@ -182,17 +223,34 @@ def _encode_rule(rule: Rule, version: int, *, without_default: bool = False) -> 
         "FRA_SUPPRESS_PREFIXLEN": 0 if without_default else None,
         "FRA_PROTOCOL": PROTOCOL_CARP,
     }
-    add = _encode(fibmsg(), RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, version, rule.table, fields, attributes)
+    add = _encode(
+        fibmsg(), RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, version, rule.table, fields, attributes
+    )
     return add, _encode(fibmsg(), RTM_DELRULE, 0, version, rule.table, fields, attributes)
 
 
 def _encode(
-    message: Any, kind: int, flags: int, version: int, table: int, fields: Mapping[str, int], attributes: Mapping[str, str | int | None]
+    message: Any,
+    kind: int,
+    flags: int,
+    version: int,
+    table: int,
+    fields: Mapping[str, int],
+    attributes: Mapping[str, str | int | None],
 ) -> bytes:
-    for name, value in {"family": _FAMILIES[version], "table": table if table <= _LAST_SHORT_TABLE else 0, **fields}.items():
+    for name, value in {
+        "family": _FAMILIES[version],
+        "table": table if table <= _LAST_SHORT_TABLE else 0,
+        **fields,
+    }.items():
         message[name] = value
     given = [(name, value) for name, value in attributes.items() if value is not None]
     message["attrs"] = [*given, (f"{message.prefix}TABLE", table)]
-    message["header"] = {"type": kind, "flags": NLM_F_REQUEST | NLM_F_ACK | flags, "pid": 0, "sequence_number": 0}
+    message["header"] = {
+        "type": kind,
+        "flags": NLM_F_REQUEST | NLM_F_ACK | flags,
+        "pid": 0,
+        "sequence_number": 0,
+    }
     message.encode()
     return bytes(message.data)

@@ -51,9 +51,14 @@ _VERSIONS = {socket.AF_INET: 4, socket.AF_INET6: 6}
 
 def policy_rules() -> list[RuleSet]:
     """``oif`` does not count, because it concerns only sockets that are bound to an interface."""
-    found = {int(family): RuleSet(f"a policy rule for IPv{version}", (version,)) for family, version in _VERSIONS.items()}
+    found = {
+        int(family): RuleSet(f"a policy rule for IPv{version}", (version,))
+        for family, version in _VERSIONS.items()
+    }
     with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
-        for rule in kernel.dump(request(_GETRULE, DUMP, _RULE_HEADER.pack(socket.AF_UNSPEC)), skip=0):
+        for rule in kernel.dump(
+            request(_GETRULE, DUMP, _RULE_HEADER.pack(socket.AF_UNSPEC)), skip=0
+        ):
             name = dict(attributes(rule[_RULE_HEADER.size :])).get(_FRA_IIFNAME)
             if name and rule[0] in found:
                 found[rule[0]].incoming.add(name)
@@ -67,7 +72,9 @@ _FAMILIES = {nft.INET: ("inet", (4, 6)), nft.IPV4: ("ip", (4,)), nft.IPV6: ("ip6
 """The families netdev and bridge see a packet before the device of a virtual MAC takes it."""
 _OUR_TABLES = "kubecarp-"
 _IIF, _OIF, _IIFNAME, _OIFNAME = 4, 5, 6, 7  # keys of the expression meta
-_MAY_LOAD_INTERFACE = re.compile(b"|".join(re.escape(nft.number(nft.META_KEY, key)) for key in (_IIF, _OIF, _IIFNAME, _OIFNAME)))
+_MAY_LOAD_INTERFACE = re.compile(
+    b"|".join(re.escape(nft.number(nft.META_KEY, key)) for key in (_IIF, _OIF, _IIFNAME, _OIFNAME))
+)
 """Hardly any rule of kube-proxy has these bytes, so its thousands need no decoding."""
 _GENERATION_ID = 1
 _INTERVAL_END = 1
@@ -95,7 +102,10 @@ class Nftables:
             (answer,) = kernel.ask(nft.message(_GETGEN, nft.ACK, socket.AF_UNSPEC))
             generation = dict(attributes(answer))[_GENERATION_ID]
             if generation != self._generation:
-                self._found = [_rule_set(kernel, table, tests) for table, tests in _tests_by_table(kernel).items()]
+                self._found = [
+                    _rule_set(kernel, table, tests)
+                    for table, tests in _tests_by_table(kernel).items()
+                ]
                 self._generation = generation
         return self._found
 
@@ -117,31 +127,48 @@ def _tests(expressions: bytes) -> Iterator[tuple[int, bytes | _Lookup]]:
     for _, item in attributes(expressions):
         expression = dict(attributes(item))
         name, data = expression[nft.EXPR_NAME], dict(attributes(expression.get(nft.EXPR_DATA, b"")))
-        if name == b"meta\0" and nft.META_DREG in data and _IIF <= (key := int.from_bytes(data[nft.META_KEY])) <= _OIFNAME:
+        if (
+            name == b"meta\0"
+            and nft.META_DREG in data
+            and _IIF <= (key := int.from_bytes(data[nft.META_KEY])) <= _OIFNAME
+        ):
             loaded[key] = _position(data[nft.META_DREG])
         elif name == b"cmp\0":
             yield from ((key, _value(data[nft.CMP_DATA])) for key in loaded)
             loaded = {}
         elif name == b"lookup\0":
             start = _position(data[nft.LOOKUP_SREG])
-            yield from ((key, _Lookup(_text(data[nft.LOOKUP_SET]), position - start)) for key, position in loaded.items())
+            yield from (
+                (key, _Lookup(_text(data[nft.LOOKUP_SET]), position - start))
+                for key, position in loaded.items()
+            )
             loaded = {}
 
 
 def _position(register: bytes) -> int:
     """Registers of 16 bytes and of 4 bytes are two ways to count the same memory."""
     number = int.from_bytes(register)
-    return 16 * (number - nft.REGISTER) if number < _FIRST_SMALL_REGISTER else 4 * (number - _FIRST_SMALL_REGISTER)
+    return (
+        16 * (number - nft.REGISTER)
+        if number < _FIRST_SMALL_REGISTER
+        else 4 * (number - _FIRST_SMALL_REGISTER)
+    )
 
 
-def _rule_set(kernel: Netfilter, table: nft.Table, tests: set[tuple[int, bytes | _Lookup]]) -> RuleSet:
+def _rule_set(
+    kernel: Netfilter, table: nft.Table, tests: set[tuple[int, bytes | _Lookup]]
+) -> RuleSet:
     family, versions = _FAMILIES[table.family]
     rules = RuleSet(f"the nftables table {family} {table.name}", versions)
     for key, test in tests:
         patterns = rules.incoming if key in (_IIF, _IIFNAME) else rules.outgoing
         size = _INDEX.size if key in (_IIF, _OIF) else _NAME_SIZE
         for value in _keys(kernel, table, test, size) if isinstance(test, _Lookup) else [test]:
-            patterns.add(_INDEX.unpack(value.ljust(size, b"\0")[:size])[0] if key in (_IIF, _OIF) else _name_pattern(value))
+            patterns.add(
+                _INDEX.unpack(value.ljust(size, b"\0")[:size])[0]
+                if key in (_IIF, _OIF)
+                else _name_pattern(value)
+            )
     return rules
 
 
@@ -149,17 +176,25 @@ def _keys(kernel: Netfilter, table: nft.Table, lookup: _Lookup, size: int) -> It
     """The interfaces in a set. It stores "eth*" as a range that begins at "eth", so in a set with ranges each name is a beginning."""
     try:
         answers = kernel.dump(table.list_elements(lookup.name))
-        lists = [dict(attributes(answer)).get(nft.SET_ELEM_LIST_ELEMENTS, b"") for answer in answers]
-    except FileNotFoundError:  # Another program has just removed the set, so the next look reads everything again.
+        lists = [
+            dict(attributes(answer)).get(nft.SET_ELEM_LIST_ELEMENTS, b"") for answer in answers
+        ]
+    except (
+        FileNotFoundError
+    ):  # Another program has just removed the set, so the next look reads everything again.
         return
     elements = [dict(attributes(item)) for items in lists for _, item in attributes(items)]
     # The end of a range is an element of its own, or, if the key has several parts, a second key in the element of its start.
     starts = [element for element in elements if not _is_end_of_range(element)]
-    has_ranges = len(starts) < len(elements) or any(nft.SET_ELEM_KEY_END in element for element in starts)
+    has_ranges = len(starts) < len(elements) or any(
+        nft.SET_ELEM_KEY_END in element for element in starts
+    )
     for element in starts:
         whole_key = _value(element.get(nft.SET_ELEM_KEY, b""))
         interface = whole_key[lookup.offset : lookup.offset + size]
-        yield interface.rstrip(b"\0") if has_ranges else interface  # Without its final zero byte, a ``Pattern`` is a beginning.
+        yield (
+            interface.rstrip(b"\0") if has_ranges else interface
+        )  # Without its final zero byte, a ``Pattern`` is a beginning.
 
 
 def _is_end_of_range(element: dict[int, bytes]) -> bool:
@@ -194,7 +229,9 @@ _LARGEST_TABLE = 4 << 20
 
 def legacy_iptables() -> list[RuleSet]:
     """One for each table that exists."""
-    return [_legacy_rule_set(family, name) for family in _LEGACY for name in legacy_table_names(family)]
+    return [
+        _legacy_rule_set(family, name) for family in _LEGACY for name in legacy_table_names(family)
+    ]
 
 
 def _legacy_rule_set(family: socket.AddressFamily, name: str) -> RuleSet:
@@ -202,7 +239,9 @@ def _legacy_rule_set(family: socket.AddressFamily, name: str) -> RuleSet:
     rules = RuleSet(f"the table {name} of {legacy.program}", (_VERSIONS[family],))
     table, place = legacy_table(family, name, _LARGEST_TABLE), 0
     while place < len(table):
-        incoming, outgoing, incoming_mask, outgoing_mask, length = legacy.entry.unpack_from(table, place)
+        incoming, outgoing, incoming_mask, outgoing_mask, length = legacy.entry.unpack_from(
+            table, place
+        )
         rules.incoming.add(incoming[: incoming_mask.count(0xFF)])
         rules.outgoing.add(outgoing[: outgoing_mask.count(0xFF)])
         place += max(length, legacy.entry.size)

@@ -3,7 +3,16 @@
 A filter is a list of instructions. ``_when`` puts a condition before some of them, so that no jump has to be counted by hand.
 """
 
-__all__ = ["attach", "doctor_filter", "drop_all", "frame_filter", "kernel_change_filter", "receive_mac", "reply_filter", "tunnel_filter"]
+__all__ = [
+    "attach",
+    "doctor_filter",
+    "drop_all",
+    "frame_filter",
+    "kernel_change_filter",
+    "receive_mac",
+    "reply_filter",
+    "tunnel_filter",
+]
 
 import array
 import socket
@@ -27,7 +36,9 @@ _LOAD_WORD, _LOAD_HALF, _LOAD_BYTE = 0x20, 0x28, 0x30
 _LOAD_WORD_AT_X = 0x40
 _X_LOAD_NUMBER, _X_LOAD_MEMORY, _STORE, _A_TO_X = 0x01, 0x61, 0x02, 0x07
 _JUMP, _IF_EQUAL, _IF_EQUAL_X, _IF_ANY_BIT, _RETURN = 0x05, 0x15, 0x1D, 0x45, 0x06
-_NETLINK_ATTRIBUTE = 0xFFFFF000 + 12  # SKF_AD_OFF + SKF_AD_NLATTR: A = offset of the attribute of type X at or after A
+_NETLINK_ATTRIBUTE = (
+    0xFFFFF000 + 12
+)  # SKF_AD_OFF + SKF_AD_NLATTR: A = offset of the attribute of type X at or after A
 _VLAN_TAG = 0xFFFFF000 + 44  # SKF_AD_OFF + SKF_AD_VLAN_TAG
 
 _REACH = 255  # instructions that a conditional jump passes at most
@@ -42,7 +53,9 @@ def attach(target: socket.socket, program: _Program) -> None:
     """Attach a filter, or replace the one that is there."""
     instructions = array.array("B", b"".join(program))
     address, _ = instructions.buffer_info()
-    target.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("@HP", len(program), address))
+    target.setsockopt(
+        socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("@HP", len(program), address)
+    )
 
 
 def receive_mac(packets: socket.socket, index: int, mac: bytes) -> None:
@@ -84,7 +97,11 @@ def _when_bytes(place: int, data: bytes, then: _Program) -> _Program:
     if not data:
         return then
     size, code = (4, _LOAD_WORD) if len(data) >= 4 else (2, _LOAD_HALF)
-    return _when(_do(code, place), int.from_bytes(data[:size], "big"), _when_bytes(place + size, data[size:], then))
+    return _when(
+        _do(code, place),
+        int.from_bytes(data[:size], "big"),
+        _when_bytes(place + size, data[size:], then),
+    )
 
 
 def _any_of(place: int, version: int, addresses: Collection[str]) -> _Program:
@@ -92,10 +109,16 @@ def _any_of(place: int, version: int, addresses: Collection[str]) -> _Program:
 
     ``Interface`` compares the rest. The kernel turns a load into a dozen instructions of its own, so there is one for all addresses.
     """
-    packed = [address.packed for address in map(ip_address, addresses) if address.version == version]
+    packed = [
+        address.packed for address in map(ip_address, addresses) if address.version == version
+    ]
     if not packed:
         return []
-    compare = [step for one in packed for step in (_do(_IF_EQUAL, int.from_bytes(one[-4:], "big"), 0, 1), _KEEP)]
+    compare = [
+        step
+        for one in packed
+        for step in (_do(_IF_EQUAL, int.from_bytes(one[-4:], "big"), 0, 1), _KEEP)
+    ]
     return [_do(_LOAD_WORD, place + len(packed[0]) - 4), *compare]
 
 
@@ -103,7 +126,15 @@ def doctor_filter(port: int) -> _Program:
     """Lets ARP, adverts, datagrams to ``port`` and the packets of spanning tree pass."""
     return [
         *_when(_half(12), 0x0806, [_KEEP]),
-        *_when(_half(12), 0x0800, [*_when(_byte(23), 112, [_KEEP]), *_when(_byte(23), 17, _when(_half(36), port, [_KEEP])), _DROP]),
+        *_when(
+            _half(12),
+            0x0800,
+            [
+                *_when(_byte(23), 112, [_KEEP]),
+                *_when(_byte(23), 17, _when(_half(36), port, [_KEEP])),
+                _DROP,
+            ],
+        ),
         *_when(_half(12), 0x86DD, [*_when(_byte(20), 112, [_KEEP]), _DROP]),
         *_when(_half(14), 0x4242, [_KEEP]),
         _DROP,
@@ -122,18 +153,45 @@ def frame_filter(mac: bytes, addresses: Collection[str]) -> _Program:
     announcement passes, because the kernel limits the length of a filter.
     """
     few = len(addresses) <= _MOST_ADDRESSES
-    ipv4_advert = [*_when(_half(20), 0x1FFF, [_DROP], _IF_ANY_BIT), _KEEP]  # a later fragment has no CARP header
+    ipv4_advert = [
+        *_when(_half(20), 0x1FFF, [_DROP], _IF_ANY_BIT),
+        _KEEP,
+    ]  # a later fragment has no CARP header
     reply = _when(_half(20), 2, _when_bytes(0, mac, [_KEEP]))
-    announcement = [_do(_LOAD_WORD, 28), _do(_A_TO_X), _do(_LOAD_WORD, 38), _do(_IF_EQUAL_X, 0, 0, 1), _KEEP]  # the sender asks for itself
-    neighbor_advert = [*_when_bytes(0, mac, [_KEEP]), *_any_of(62, 6, addresses), _DROP] if few else [_KEEP]
+    announcement = [
+        _do(_LOAD_WORD, 28),
+        _do(_A_TO_X),
+        _do(_LOAD_WORD, 38),
+        _do(_IF_EQUAL_X, 0, 0, 1),
+        _KEEP,
+    ]  # the sender asks for itself
+    neighbor_advert = (
+        [*_when_bytes(0, mac, [_KEEP]), *_any_of(62, 6, addresses), _DROP] if few else [_KEEP]
+    )
     arp_probe = _when(_half(12), 0x0806, _when_bytes(28, bytes(4), [_KEEP]))
     solicitation = _when(_half(12), 0x86DD, _when(_byte(20), 58, _when(_byte(54), 135, [_KEEP])))
     return [
-        *_when(_do(_LOAD_WORD, _VLAN_TAG), 0x0FFF, [_DROP], _IF_ANY_BIT),  # VLAN 0 only carries a priority
-        *_when_bytes(6, mac, [*arp_probe, *solicitation]),  # our own questions, if the switch sends them back
+        *_when(
+            _do(_LOAD_WORD, _VLAN_TAG), 0x0FFF, [_DROP], _IF_ANY_BIT
+        ),  # VLAN 0 only carries a priority
+        *_when_bytes(
+            6, mac, [*arp_probe, *solicitation]
+        ),  # our own questions, if the switch sends them back
         *_when(_half(12), 0x0800, [*_when(_byte(23), 112, ipv4_advert), _DROP]),
-        *_when(_half(12), 0x0806, [*reply, *(_any_of(28, 4, addresses) if few else announcement), _DROP]),
-        *_when(_half(12), 0x86DD, [*_when(_byte(20), 112, [_KEEP]), *_when(_byte(20), 58, _when(_byte(54), 136, neighbor_advert)), _DROP]),
+        *_when(
+            _half(12),
+            0x0806,
+            [*reply, *(_any_of(28, 4, addresses) if few else announcement), _DROP],
+        ),
+        *_when(
+            _half(12),
+            0x86DD,
+            [
+                *_when(_byte(20), 112, [_KEEP]),
+                *_when(_byte(20), 58, _when(_byte(54), 136, neighbor_advert)),
+                _DROP,
+            ],
+        ),
         _DROP,
     ]
 
@@ -141,7 +199,11 @@ def frame_filter(mac: bytes, addresses: Collection[str]) -> _Program:
 def tunnel_filter() -> _Program:
     """Lets adverts pass that come without an Ethernet header."""
     version_6 = 0x20  # the bit of the first byte that IPv4 has not
-    return [*_when(_byte(0), version_6, [*_when(_byte(6), 112, [_KEEP]), _DROP], _IF_ANY_BIT), *_when(_byte(9), 112, [_KEEP]), _DROP]
+    return [
+        *_when(_byte(0), version_6, [*_when(_byte(6), 112, [_KEEP]), _DROP], _IF_ANY_BIT),
+        *_when(_byte(9), 112, [_KEEP]),
+        _DROP,
+    ]
 
 
 def _as_loaded(layout: str, value: int) -> int:
@@ -155,16 +217,31 @@ def kernel_change_filter(*lifetimes_s: int) -> _Program:
     A renewed address was changed later than it was created. A sidecar renews hundreds of them twice a second.
     """
     created, changed = _do(_LOAD_WORD_AT_X, 12), _do(_LOAD_WORD_AT_X, 16)
-    is_new = [created, _do(_STORE), changed, _do(_X_LOAD_MEMORY), _do(_IF_EQUAL_X, 0, 0, 1), _KEEP, _DROP]
+    is_new = [
+        created,
+        _do(_STORE),
+        changed,
+        _do(_X_LOAD_MEMORY),
+        _do(_IF_EQUAL_X, 0, 0, 1),
+        _KEEP,
+        _DROP,
+    ]
     address = [
         _do(_X_LOAD_NUMBER, 6),  # IFA_CACHEINFO: preferred, valid, created, changed
         _do(_LOAD_NUMBER, 24),
         *_when(_do(_LOAD_WORD, _NETLINK_ATTRIBUTE), 0, [_KEEP]),
         _do(_A_TO_X),
-        *(step for one in lifetimes_s for step in _when(_do(_LOAD_WORD_AT_X, 8), _as_loaded("=I", one), is_new)),
+        *(
+            step
+            for one in lifetimes_s
+            for step in _when(_do(_LOAD_WORD_AT_X, 8), _as_loaded("=I", one), is_new)
+        ),
         _KEEP,
     ]
-    link = [*_when(_byte(16), socket.AF_UNSPEC, [_KEEP]), _DROP]  # AF_BRIDGE: a port joins or leaves a bridge
+    link = [
+        *_when(_byte(16), socket.AF_UNSPEC, [_KEEP]),
+        _DROP,
+    ]  # AF_BRIDGE: a port joins or leaves a bridge
     kind = _half(4)
     return [
         *_when(kind, _as_loaded("=H", 20), address),  # RTM_NEWADDR

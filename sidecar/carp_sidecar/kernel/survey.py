@@ -51,7 +51,12 @@ class Survey:
         self._rules = [_Source(read) for read in (policy_rules, Nftables().read, legacy_iptables)]
         ended = Event()
         weakref.finalize(self, ended.set)
-        Thread(target=_keep_looking, args=([self._sockets, *self._rules], ended), name="survey", daemon=True).start()
+        Thread(
+            target=_keep_looking,
+            args=([self._sockets, *self._rules], ended),
+            name="survey",
+            daemon=True,
+        ).start()
 
     @property
     def sockets(self) -> Sequence[BoundSocket]:

@@ -19,7 +19,9 @@ _REFRESH_S = 60.0
 class Announcer:
     """Sends the announcements of one group while it is master."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, timers: Timers, send: Callable[[bytes], bool]) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, timers: Timers, send: Callable[[bytes], bool]
+    ) -> None:
         self.armed_for: float | None = None
         self._loop = loop
         self._timers = timers
@@ -60,4 +62,8 @@ class Announcer:
             self._refresh_at = now + _REFRESH_S
         self._step = max(self._step + 1, bisect(_BURST_S, now - self._since - _OVERDUE_S))
         burst = self._step < len(_BURST_S)
-        self._timers.set(self, self._since + _BURST_S[self._step] if burst else self._refresh_at, Urgency.REPETITION)
+        self._timers.set(
+            self,
+            self._since + _BURST_S[self._step] if burst else self._refresh_at,
+            Urgency.REPETITION,
+        )

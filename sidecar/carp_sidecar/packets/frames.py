@@ -34,7 +34,12 @@ __all__ = [
 import struct
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from socket import AF_INET, AF_INET6, inet_ntop, inet_pton  # pure functions, ten times faster than ipaddress
+from socket import (
+    AF_INET,
+    AF_INET6,
+    inet_ntop,
+    inet_pton,
+)  # pure functions, ten times faster than ipaddress
 from typing import NamedTuple
 
 from carp_protocol.errors import BadPacket
@@ -113,7 +118,10 @@ class NeighborAdvert(NamedTuple):
     mac: str
 
 
-_ARP_KINDS: dict[int, type[ArpReply | ArpRequest]] = {_ARP_REQUEST: ArpRequest, _ARP_REPLY: ArpReply}
+_ARP_KINDS: dict[int, type[ArpReply | ArpRequest]] = {
+    _ARP_REQUEST: ArpRequest,
+    _ARP_REPLY: ArpReply,
+}
 Frame = ReceivedAdvert | ArpReply | ArpRequest | NeighborAdvert
 
 
@@ -141,10 +149,14 @@ class AdvertHeader:
         """By length of the payload, of which a group has one or two."""
         if isinstance(address, IPv4Address):
             self._destination = GROUP_IPV4.packed
-            self._link_head = _ETHERNET.pack(GROUP_MAC_IPV4, mac_to_bytes(source_mac), _ETHERTYPE_IPV4)
+            self._link_head = _ETHERNET.pack(
+                GROUP_MAC_IPV4, mac_to_bytes(source_mac), _ETHERTYPE_IPV4
+            )
         else:
             self._destination = GROUP_IPV6.packed
-            self._link_head = _ETHERNET.pack(GROUP_MAC_IPV6, mac_to_bytes(source_mac), _ETHERTYPE_IPV6)
+            self._link_head = _ETHERNET.pack(
+                GROUP_MAC_IPV6, mac_to_bytes(source_mac), _ETHERTYPE_IPV6
+            )
 
     def frame(self, payload: bytes) -> bytes:
         """A whole frame around ``payload``."""
@@ -162,21 +174,37 @@ class AdvertHeader:
         return _IPV4.pack(*fields, checksum(_IPV4.pack(*fields, 0, *ends)), *ends)
 
 
-def ipv4_frame(macs: tuple[bytes, bytes], source: str, destination: str, protocol: int, payload: bytes) -> bytes:
+def ipv4_frame(
+    macs: tuple[bytes, bytes], source: str, destination: str, protocol: int, payload: bytes
+) -> bytes:
     """Any IPv4 packet that is not fragmented. ``macs`` are destination and source."""
     ends = IPv4Address(source).packed, IPv4Address(destination).packed
     fields = (0x45, 0, _IPV4.size + len(payload), 0, DONT_FRAGMENT, HOP_LIMIT, protocol)
-    return _ETHERNET.pack(*macs, _ETHERTYPE_IPV4) + _IPV4.pack(*fields, checksum(_IPV4.pack(*fields, 0, *ends)), *ends) + payload
+    return (
+        _ETHERNET.pack(*macs, _ETHERTYPE_IPV4)
+        + _IPV4.pack(*fields, checksum(_IPV4.pack(*fields, 0, *ends)), *ends)
+        + payload
+    )
 
 
 def _arp(operation: int, source_mac: str, sender: str, target: str, destination_mac: str) -> bytes:
     mac = mac_to_bytes(source_mac)
     return _ETHERNET.pack(mac_to_bytes(destination_mac), mac, _ETHERTYPE_ARP) + _ARP.pack(
-        1, _ETHERTYPE_IPV4, 6, 4, operation, mac, inet_pton(AF_INET, sender), bytes(6), inet_pton(AF_INET, target)
+        1,
+        _ETHERTYPE_IPV4,
+        6,
+        4,
+        operation,
+        mac,
+        inet_pton(AF_INET, sender),
+        bytes(6),
+        inet_pton(AF_INET, target),
     )
 
 
-def arp_request(sender_mac: str, sender: str, target: str, destination_mac: str = BROADCAST_MAC) -> bytes:
+def arp_request(
+    sender_mac: str, sender: str, target: str, destination_mac: str = BROADCAST_MAC
+) -> bytes:
     """Asks which host has ``target``. With 0.0.0.0 as ``sender``, it claims no address (RFC 5227)."""
     return _arp(_ARP_REQUEST, sender_mac, sender, target, destination_mac)
 
@@ -191,34 +219,56 @@ def gratuitous_arp_reply(mac: str, address: str) -> bytes:
     return _arp(_ARP_REPLY, mac, address, address, BROADCAST_MAC)
 
 
-def _icmpv6_frame(macs: tuple[bytes, bytes], source: IPv6Address, destination: IPv6Address, body: bytes) -> bytes:
+def _icmpv6_frame(
+    macs: tuple[bytes, bytes], source: IPv6Address, destination: IPv6Address, body: bytes
+) -> bytes:
     """``macs`` are destination and source; ``body`` holds a zero checksum in bytes 2 and 3."""
     pseudo_header = source.packed + destination.packed + struct.pack("!I3xB", len(body), _ICMPV6)
     body = body[:2] + checksum(pseudo_header + body).to_bytes(2, "big") + body[4:]
-    header = _IPV6.pack(0x6000_0000, len(body), _ICMPV6, HOP_LIMIT, source.packed, destination.packed)
+    header = _IPV6.pack(
+        0x6000_0000, len(body), _ICMPV6, HOP_LIMIT, source.packed, destination.packed
+    )
     return _ETHERNET.pack(*macs, _ETHERTYPE_IPV6) + header + body
 
 
-def neighbor_solicitation(sender_mac: str, sender: str, target: str, destination_mac: str | None = None) -> bytes:
+def neighbor_solicitation(
+    sender_mac: str, sender: str, target: str, destination_mac: str | None = None
+) -> bytes:
     """Asks all hosts which one has ``target``, or only the host with ``destination_mac``. With :: as ``sender``, it claims no address."""
     source, wanted = IPv6Address(sender), IPv6Address(target)
     body = struct.pack("!BBHI16s", _SOLICITATION, 0, 0, 0, wanted.packed)
     if not source.is_unspecified:
         body += struct.pack("!BB6s", _SOURCE_LINK_ADDRESS, 1, mac_to_bytes(sender_mac))
     if destination_mac is not None:
-        return _icmpv6_frame((mac_to_bytes(destination_mac), mac_to_bytes(sender_mac)), source, wanted, body)
+        return _icmpv6_frame(
+            (mac_to_bytes(destination_mac), mac_to_bytes(sender_mac)), source, wanted, body
+        )
     group = IPv6Address(IPv6Address("ff02::1:ff00:0").packed[:13] + wanted.packed[13:])
-    return _icmpv6_frame((b"\x33\x33" + group.packed[12:], mac_to_bytes(sender_mac)), source, group, body)
+    return _icmpv6_frame(
+        (b"\x33\x33" + group.packed[12:], mac_to_bytes(sender_mac)), source, group, body
+    )
 
 
-def unsolicited_neighbor_advert(mac: str, address: str, *, router: bool, sender_mac: str = "") -> bytes:
+def unsolicited_neighbor_advert(
+    mac: str, address: str, *, router: bool, sender_mac: str = ""
+) -> bytes:
     """Announces to all nodes that ``address`` is at ``mac``. They replace what they have in their caches.
 
     ``sender_mac``: our own, if ``mac`` is that of another host. Otherwise switches would send its traffic here.
     """
     target = IPv6Address(address)
     flags = _NA_OVERRIDE | (_NA_ROUTER if router else 0)
-    body = struct.pack("!BBHB3x16sBB6s", _ADVERTISEMENT, 0, 0, flags, target.packed, _TARGET_LINK_ADDRESS, 1, mac_to_bytes(mac))
+    body = struct.pack(
+        "!BBHB3x16sBB6s",
+        _ADVERTISEMENT,
+        0,
+        0,
+        flags,
+        target.packed,
+        _TARGET_LINK_ADDRESS,
+        1,
+        mac_to_bytes(mac),
+    )
     return _icmpv6_frame((ALL_NODES_MAC, mac_to_bytes(sender_mac or mac)), target, ALL_NODES, body)
 
 
@@ -255,7 +305,9 @@ class _Ipv4Header(NamedTuple):
 @lru_cache(_KNOWN_HEADERS)
 def _ipv4_header_untrusted(header: bytes) -> _Ipv4Header:
     """The meaning of a header with its options; the adverts of one sender all have the same bytes (see ``AdvertHeader``)."""
-    first, _, total_length, _, fragment, ttl, protocol, _, source, destination = _IPV4.unpack_from(header)
+    first, _, total_length, _, fragment, ttl, protocol, _, source, destination = _IPV4.unpack_from(
+        header
+    )
     length = (first & 0x0F) * 4
     if first >> 4 != 4 or length < _IPV4.size:
         raise BadPacket("bad-ip-header", f"first byte {first:#04x}")
@@ -269,7 +321,9 @@ def _ipv4_header_untrusted(header: bytes) -> _Ipv4Header:
         raise BadPacket("fragment")
     if protocol != PROTOCOL_CARP:
         raise BadPacket("unexpected-frame", f"IPv4 protocol {protocol}")
-    return _Ipv4Header(inet_ntop(AF_INET, source), inet_ntop(AF_INET, destination), ttl, length, total_length)
+    return _Ipv4Header(
+        inet_ntop(AF_INET, source), inet_ntop(AF_INET, destination), ttl, length, total_length
+    )
 
 
 def _decode_ipv4_untrusted(packet: bytes, source_mac: bytes) -> ReceivedAdvert:
@@ -289,22 +343,36 @@ def _decode_ipv6_untrusted(packet: bytes, source_mac: bytes) -> ReceivedAdvert |
     if first >> 28 != 6:
         raise BadPacket("bad-ip-header", f"version {first >> 28}")
     if _IPV6.size + length > len(packet):
-        raise BadPacket("truncated", f"payload length {length}, received {len(packet) - _IPV6.size}")
+        raise BadPacket(
+            "truncated", f"payload length {length}, received {len(packet) - _IPV6.size}"
+        )
     payload = packet[_IPV6.size : _IPV6.size + length]
     if next_header == _ICMPV6:
-        return _decode_neighbor_advert_untrusted(payload, hop_limit, source + destination, source_mac)
+        return _decode_neighbor_advert_untrusted(
+            payload, hop_limit, source + destination, source_mac
+        )
     if next_header != PROTOCOL_CARP:
         raise BadPacket("unexpected-frame", f"IPv6 next header {next_header}")
-    return ReceivedAdvert(inet_ntop(AF_INET6, source), inet_ntop(AF_INET6, destination), hop_limit, payload, source_mac)
+    return ReceivedAdvert(
+        inet_ntop(AF_INET6, source),
+        inet_ntop(AF_INET6, destination),
+        hop_limit,
+        payload,
+        source_mac,
+    )
 
 
-def _decode_neighbor_advert_untrusted(body: bytes, hop_limit: int, ends: bytes, source_mac: bytes) -> NeighborAdvert:
+def _decode_neighbor_advert_untrusted(
+    body: bytes, hop_limit: int, ends: bytes, source_mac: bytes
+) -> NeighborAdvert:
     """``ends``: source and destination of the IPv6 header, which the checksum covers."""
     if len(body) < _NA_OPTIONS_AT:
         raise BadPacket("truncated", f"neighbor advertisement of {len(body)} bytes")
     if body[0] != _ADVERTISEMENT or body[1] != 0:
         raise BadPacket("unexpected-frame", f"ICMPv6 type {body[0]} code {body[1]}")
-    if hop_limit != HOP_LIMIT:  # With less, it has passed a router, so it is not from this segment (RFC 4861, 7.1.2).
+    if (
+        hop_limit != HOP_LIMIT
+    ):  # With less, it has passed a router, so it is not from this segment (RFC 4861, 7.1.2).
         raise BadPacket("bad-neighbor-advert", f"hop limit {hop_limit}")
     pseudo_header = ends + struct.pack("!I3xB", len(body), _ICMPV6)
     if checksum(pseudo_header + body) != 0:
@@ -312,20 +380,28 @@ def _decode_neighbor_advert_untrusted(body: bytes, hop_limit: int, ends: bytes, 
 
     mac = source_mac  # An answer to a unicast solicitation may lack the option with the MAC.
     place = _NA_OPTIONS_AT
-    while place < len(body):  # An option has a byte for its type, a byte for its length, and its value.
+    while place < len(
+        body
+    ):  # An option has a byte for its type, a byte for its length, and its value.
         length = body[place + 1] * _OPTION_UNIT if place + 1 < len(body) else 0
-        if length == 0 or place + length > len(body):  # With the length 0, this loop would never end.
+        if length == 0 or place + length > len(
+            body
+        ):  # With the length 0, this loop would never end.
             raise BadPacket("bad-neighbor-advert", "option length")
         if body[place] == _TARGET_LINK_ADDRESS and length == _OPTION_UNIT:
             mac = body[place + 2 : place + _OPTION_UNIT]
         place += length
-    return NeighborAdvert(inet_ntop(AF_INET6, body[_NA_TARGET_AT:_NA_OPTIONS_AT]), mac_from_bytes(mac))
+    return NeighborAdvert(
+        inet_ntop(AF_INET6, body[_NA_TARGET_AT:_NA_OPTIONS_AT]), mac_from_bytes(mac)
+    )
 
 
 def _decode_arp_untrusted(packet: bytes, destination_mac: bytes) -> ArpReply | ArpRequest:
     if len(packet) < _ARP.size:
         raise BadPacket("truncated", f"ARP of {len(packet)} bytes")
-    hardware, protocol, mac_length, address_length, operation, mac, sender, target_mac, target = _ARP.unpack_from(packet)
+    hardware, protocol, mac_length, address_length, operation, mac, sender, target_mac, target = (
+        _ARP.unpack_from(packet)
+    )
     if (hardware, protocol, mac_length, address_length) != (1, _ETHERTYPE_IPV4, 6, 4):
         raise BadPacket("bad-arp", "not Ethernet and IPv4")
     kind = _ARP_KINDS.get(operation)

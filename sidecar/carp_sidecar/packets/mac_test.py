@@ -43,7 +43,9 @@ async def find_obstacle(interface: str, own: str, responder: Responder) -> str:
     """
     if not responder.port:
         return "virtual MACs cannot be tested without probe_port"
-    mac = b"\x02\x00\x5e" + secrets.token_bytes(3)  # hosts that test at the same time need different ones
+    mac = b"\x02\x00\x5e" + secrets.token_bytes(
+        3
+    )  # hosts that test at the same time need different ones
     try:
         frames = _open_frames(interface, mac)
     except OSError as error:
@@ -54,10 +56,14 @@ async def find_obstacle(interface: str, own: str, responder: Responder) -> str:
     except OSError as error:  # the interface has just been removed
         return f"virtual MACs cannot be tested here ({error.strerror})"
     finally:
-        Thread(target=frames.close).start()  # the kernel takes up to 16 ms, and a master must not wait
+        Thread(
+            target=frames.close
+        ).start()  # the kernel takes up to 16 ms, and a master must not wait
 
 
-async def _ask_members(interface: str, own: str, responder: Responder, frames: socket.socket, mac: bytes) -> str:
+async def _ask_members(
+    interface: str, own: str, responder: Responder, frames: socket.socket, mac: bytes
+) -> str:
     members: set[str] = set()
     has_found = asyncio.Event()
 
@@ -70,7 +76,11 @@ async def _ask_members(interface: str, own: str, responder: Responder, frames: s
         if not await _repeat_until(has_found, search):
             return ALONE
         # The questions get rounds of their own, so that a member that is found late has the time to answer. More may join meanwhile.
-        return "" if await _any_answers(members, frames, mac, search) else _NOT_CARRIED.format(min(members))
+        return (
+            ""
+            if await _any_answers(members, frames, mac, search)
+            else _NOT_CARRIED.format(min(members))
+        )
 
 
 async def _ask_gateway(interface: str, frames: socket.socket, mac: bytes) -> str:
@@ -79,10 +89,16 @@ async def _ask_gateway(interface: str, frames: socket.socket, mac: bytes) -> str
         return ""
     own_mac = frames.getsockname()[4]
     attach(frames, reply_filter(own_mac))
-    return _NOT_CARRIED.format(f"the gateway {gateway}") if await _any_answers({gateway}, frames, own_mac) else ""
+    return (
+        _NOT_CARRIED.format(f"the gateway {gateway}")
+        if await _any_answers({gateway}, frames, own_mac)
+        else ""
+    )
 
 
-async def _any_answers(hosts: set[str], frames: socket.socket, mac: bytes, search: Callable[[], None] = lambda: None) -> bool:
+async def _any_answers(
+    hosts: set[str], frames: socket.socket, mac: bytes, search: Callable[[], None] = lambda: None
+) -> bool:
     """Whether one of ``hosts`` answers a question from ``mac``. ``search`` may add hosts for the next round."""
     has_answered = asyncio.Event()
 
@@ -123,13 +139,18 @@ def _is_answer(reply: bytes, hosts: set[str], mac: bytes) -> bool:
     if len(reply) < _TARGET.stop:
         return False
     sender = socket.inet_ntoa(reply[_SENDER])
-    answers_a_probe = socket.inet_ntoa(reply[_TARGET]) in (_NO_ADDRESS, sender)  # Some hosts repeat their own address there.
+    answers_a_probe = socket.inet_ntoa(reply[_TARGET]) in (
+        _NO_ADDRESS,
+        sender,
+    )  # Some hosts repeat their own address there.
     return reply.startswith(mac) and sender in hosts and answers_a_probe
 
 
 def _open_frames(interface: str, mac: bytes) -> socket.socket:
     """A socket that sends frames, and receives ARP replies to ``mac``."""
-    opened = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
+    opened = socket.socket(
+        socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0
+    )
     try:
         attach(opened, reply_filter(mac))
         opened.bind((interface, _ETH_P_ARP))

@@ -37,6 +37,9 @@ async def look_up(host: str) -> list[str]:
 def _ask_resolver(host: str) -> list[str] | OSError | UnicodeError:
     """The error is a result, because asyncio logs exceptions that no task waits for any more."""
     try:
-        return [str(address[0]) for *_, address in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
+        return [
+            str(address[0])
+            for *_, address in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        ]
     except (OSError, UnicodeError) as error:
         return error

@@ -17,7 +17,10 @@ _SOL_RAW = 255  # linux/socket.h
 _FILTER = 1  # ICMP_FILTER in linux/icmp.h, ICMPV6_FILTER in linux/icmpv6.h: a bit for each type that is not received
 _ONLY_REPLIES = {
     socket.AF_INET: (_SOL_RAW, struct.pack("=I", 0xFFFFFFFF ^ 1)),  # type 0
-    socket.AF_INET6: (socket.IPPROTO_ICMPV6, struct.pack("=8I", *(0xFFFFFFFF ^ (2 if word == 4 else 0) for word in range(8)))),  # type 129
+    socket.AF_INET6: (
+        socket.IPPROTO_ICMPV6,
+        struct.pack("=8I", *(0xFFFFFFFF ^ (2 if word == 4 else 0) for word in range(8))),
+    ),  # type 129
 }
 _LONGEST = 256  # bytes; an answer has at most 84
 _TOKEN_LENGTH = 16
@@ -31,7 +34,9 @@ async def ping(host: str, interface: str = "") -> None:
     loop = asyncio.get_running_loop()
     family, address = await _resolve(host)
     token = secrets.token_bytes(_TOKEN_LENGTH)
-    with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, _PROTOCOL[family]) as asking:
+    with socket.socket(
+        family, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, _PROTOCOL[family]
+    ) as asking:
         level, only_replies = _ONLY_REPLIES[family]
         asking.setsockopt(level, _FILTER, only_replies)
         if interface:
@@ -41,13 +46,17 @@ async def ping(host: str, interface: str = "") -> None:
         while True:
             if (await loop.sock_recv(asking, _LONGEST)).endswith(token):
                 return
-            await asyncio.sleep(0)  # the answer to another program; a flood of them must not delay the adverts
+            await asyncio.sleep(
+                0
+            )  # the answer to another program; a flood of them must not delay the adverts
 
 
 async def _resolve(host: str) -> tuple[socket.AddressFamily, tuple[object, ...]]:
     """The first address of the host."""
     first, *_ = await look_up(host)
-    family, _, _, _, address = socket.getaddrinfo(first, None, type=socket.SOCK_RAW, flags=socket.AI_NUMERICHOST)[0]
+    family, _, _, _, address = socket.getaddrinfo(
+        first, None, type=socket.SOCK_RAW, flags=socket.AI_NUMERICHOST
+    )[0]
     return family, address
 
 

@@ -34,7 +34,9 @@ _PAUSE_S = 0.002
 """This many questions are answered at once. Any host may ask, and this limits what a flood of questions costs to a third of a core."""
 _MAX_TARGETS = 64
 """How many masters can be late at the same time. The one that was asked first is forgotten."""
-_RECEIVE_BUFFER = 1 << 20  # bytes: a host with hundreds of interfaces looks for members on all of them at once
+_RECEIVE_BUFFER = (
+    1 << 20
+)  # bytes: a host with hundreds of interfaces looks for members on all of them at once
 _REOPEN_S = 10.0
 """Between attempts at a port that another program has."""
 _RETIRED_S = 600.0
@@ -49,7 +51,14 @@ OnAnswer = Callable[[ProbeAnswer, str], None]
 class _Target:
     """One host that is asked."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, source: str, port: int, index: int, on_answer: OnAnswer) -> None:
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        source: str,
+        port: int,
+        index: int,
+        on_answer: OnAnswer,
+    ) -> None:
         self._loop = loop
         self._source = source
         self._on_probe_answer = on_answer
@@ -57,9 +66,13 @@ class _Target:
         self.mac: str | None = None
         self.asked_at = 0.0
         family = socket.AF_INET6 if ":" in source else socket.AF_INET
-        self._socket = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
+        self._socket = socket.socket(
+            family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
+        )
         address = (source, port, 0, index) if family == socket.AF_INET6 else (source, port)
-        with contextlib.suppress(OSError):  # without a route it never answers, and its silence does not count
+        with contextlib.suppress(
+            OSError
+        ):  # without a route it never answers, and its silence does not count
             self._socket.connect(address)
         loop.add_reader(self._socket, self._read)
 
@@ -89,7 +102,13 @@ class _Target:
 class Prober:
     """Questions that leave through one interface; every answer goes to ``on_answer(answer, source)``."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, sockets: PacketSockets, port: int, on_answer: OnAnswer) -> None:
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        sockets: PacketSockets,
+        port: int,
+        on_answer: OnAnswer,
+    ) -> None:
         self._loop = loop
         self._sockets = sockets
         self.port = port
@@ -132,8 +151,12 @@ class Prober:
 
     def _new_target(self, source: str) -> _Target:
         if len(self._targets) >= _MAX_TARGETS:
-            self._targets.pop(min(self._targets, key=lambda known: self._targets[known].asked_at)).close()
-        self._targets[source] = _Target(self._loop, source, self.port, self._sockets.index, self._on_probe_answer)
+            self._targets.pop(
+                min(self._targets, key=lambda known: self._targets[known].asked_at)
+            ).close()
+        self._targets[source] = _Target(
+            self._loop, source, self.port, self._sockets.index, self._on_probe_answer
+        )
         return self._targets[source]
 
     def close(self) -> None:
@@ -156,7 +179,9 @@ class Responder:
             self._open((socket.AF_INET, socket.AF_INET6), again=False)
 
     @contextlib.contextmanager
-    def finder(self, index: int, own: str, on_found: Callable[[str], None]) -> Iterator[Callable[[], None]]:
+    def finder(
+        self, index: int, own: str, on_found: Callable[[str], None]
+    ) -> Iterator[Callable[[], None]]:
         """Gives a function that asks all sidecars on the interface ``index``, from its address ``own``.
 
         ``on_found`` gets the address of each that answers. Question and answer go from port to port, so that firewalls let them pass.
@@ -164,11 +189,20 @@ class Responder:
         token = secrets.token_bytes(8)
 
         def ask() -> None:
-            place = socket.IPPROTO_IP, _IP_PKTINFO, _V4_ANY_ADDRESS.pack(index, socket.inet_aton(own), bytes(4))
+            place = (
+                socket.IPPROTO_IP,
+                _IP_PKTINFO,
+                _V4_ANY_ADDRESS.pack(index, socket.inet_aton(own), bytes(4)),
+            )
             for opened in self._sockets:
                 if opened.family == socket.AF_INET:
                     with contextlib.suppress(OSError):  # the interface may have no carrier yet
-                        opened.sendmsg([_DATAGRAM.pack(_MAGIC, _QUESTION, token)], [place], 0, ("255.255.255.255", self.port))
+                        opened.sendmsg(
+                            [_DATAGRAM.pack(_MAGIC, _QUESTION, token)],
+                            [place],
+                            0,
+                            ("255.255.255.255", self.port),
+                        )
 
         self._finders[token] = lambda source: None if source == own else on_found(source)
         try:
@@ -180,22 +214,38 @@ class Responder:
         taken = []
         for family in families:
             try:
-                opened = close_early(_open(family, self.port))  # "port unreachable" tells backups that this process is dead
+                opened = close_early(
+                    _open(family, self.port)
+                )  # "port unreachable" tells backups that this process is dead
             except OSError as error:
                 if error.errno == errno.EADDRINUSE:
                     taken.append(family)
                 else:
-                    sentence = f"UDP port {self.port} cannot be opened: {error.strerror}; {_CONSEQUENCE}"
-                    log_event(_log, logging.WARNING if family == socket.AF_INET else logging.INFO, sentence)
+                    sentence = (
+                        f"UDP port {self.port} cannot be opened: {error.strerror}; {_CONSEQUENCE}"
+                    )
+                    log_event(
+                        _log,
+                        logging.WARNING if family == socket.AF_INET else logging.INFO,
+                        sentence,
+                    )
                 continue
             self._sockets.append(opened)
             self._loop.add_reader(opened, self._read, opened)
         if taken and not again:
             remedy = "give each sidecar of this host its own probe_port, the same on every host"
-            log_event(_log, logging.WARNING, f"UDP port {self.port} is used by another program: {remedy}. Until then {_CONSEQUENCE}")
+            log_event(
+                _log,
+                logging.WARNING,
+                f"UDP port {self.port} is used by another program: {remedy}. Until then {_CONSEQUENCE}",
+            )
         elif again and not taken:
             log_event(_log, logging.INFO, f"UDP port {self.port} is open now")
-        self._reopen = self._loop.call_later(_REOPEN_S, lambda: self._open(taken, again=True)) if taken else None
+        self._reopen = (
+            self._loop.call_later(_REOPEN_S, lambda: self._open(taken, again=True))
+            if taken
+            else None
+        )
 
     def _read(self, opened: socket.socket) -> None:
         for _ in range(_DRAIN_LIMIT):
@@ -211,7 +261,12 @@ class Responder:
                     self._finders[token](sender[0])
             elif magic == _MAGIC and kind == _QUESTION:
                 with contextlib.suppress(OSError):
-                    opened.sendmsg([_DATAGRAM.pack(_MAGIC, _ANSWER, token)], _from_same_address(ancillary), 0, sender)
+                    opened.sendmsg(
+                        [_DATAGRAM.pack(_MAGIC, _ANSWER, token)],
+                        _from_same_address(ancillary),
+                        0,
+                        sender,
+                    )
         self._loop.remove_reader(opened)
         self._loop.call_later(_PAUSE_S, self._resume, opened)
 

@@ -22,7 +22,13 @@ from pathlib import Path
 
 from carp_common.kernel.socket_buffers import widen
 from carp_protocol.errors import BadPacket, CarpError
-from carp_sidecar.kernel.socket_options import attach, drop_all, frame_filter, receive_mac, tunnel_filter
+from carp_sidecar.kernel.socket_options import (
+    attach,
+    drop_all,
+    frame_filter,
+    receive_mac,
+    tunnel_filter,
+)
 from carp_sidecar.packets.frames import (
     GROUP_IPV4,
     GROUP_IPV6,
@@ -64,7 +70,10 @@ _FILES_PER_INTERFACE = 5
 _OTHER_FILES = 192
 """These stay free for clients, health checks and hooks."""
 _MORE_FILES = "raise the hard limit of open files (LimitNOFILE in systemd), or use fewer interfaces"
-_REMEDIES = {errno.EMFILE: _MORE_FILES, errno.ENODEV: "it was just removed or renamed, or it needs a name in UTF-8"}
+_REMEDIES = {
+    errno.EMFILE: _MORE_FILES,
+    errno.ENODEV: "it was just removed or renamed, or it needs a name in UTF-8",
+}
 
 GROUP_MACS = GROUP_MAC_IPV4, GROUP_MAC_IPV6
 
@@ -99,22 +108,39 @@ class PacketSockets:
         self._on_gone: Callable[[], None] = lambda: None
         with contextlib.ExitStack() as undo:
             try:
-                self._packets = undo.enter_context(_open_packets(name, index, self._filter(()), GROUP_MACS if mac else ()))
-                self._raw = {version: undo.enter_context(_open_raw(version, name)) for version in _families()}
+                self._packets = undo.enter_context(
+                    _open_packets(name, index, self._filter(()), GROUP_MACS if mac else ())
+                )
+                self._raw = {
+                    version: undo.enter_context(_open_raw(version, name)) for version in _families()
+                }
             except OSError as error:
                 remedy = _REMEDIES.get(error.errno or 0, "NET_RAW and NET_ADMIN are needed")
-                raise CannotListen(f"interface {name} cannot be listened to ({error.strerror}): {remedy}") from None
+                raise CannotListen(
+                    f"interface {name} cannot be listened to ({error.strerror}): {remedy}"
+                ) from None
             undo.pop_all()
         if mac:
             for version, raw in self._raw.items():
                 _join_group(raw, version, name, index)
 
-    def start(self, loop: asyncio.AbstractEventLoop, on_frame: OnFrame, on_rejected: OnRejected, on_gone: Callable[[], None]) -> None:
+    def start(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        on_frame: OnFrame,
+        on_rejected: OnRejected,
+        on_gone: Callable[[], None],
+    ) -> None:
         """Hands every frame that passes the filter to ``on_frame``, or the reason why it was rejected to ``on_rejected``.
 
         ``on_gone`` is called if the interface was removed. One that returns with the same index needs new sockets.
         """
-        self._loop, self._on_frame, self._on_rejected, self._on_gone = loop, on_frame, on_rejected, on_gone
+        self._loop, self._on_frame, self._on_rejected, self._on_gone = (
+            loop,
+            on_frame,
+            on_rejected,
+            on_gone,
+        )
         loop.add_reader(self._packets, self._read)
 
     def use_mac(self, mac: str, addresses: Collection[str]) -> None:
@@ -173,11 +199,25 @@ class PacketSockets:
         try:
             if target.version == 4:
                 origin = IPv4Address(source).packed if source else bytes(4)
-                raw.sendmsg([payload], [(socket.IPPROTO_IP, _IP_PKTINFO, struct.pack("=i4s4x", self.index, origin))], 0, (address, 0))
+                raw.sendmsg(
+                    [payload],
+                    [(socket.IPPROTO_IP, _IP_PKTINFO, struct.pack("=i4s4x", self.index, origin))],
+                    0,
+                    (address, 0),
+                )
             else:
                 origin = IPv6Address(source).packed if source else bytes(16)
-                extra = (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, struct.pack("=16si", origin, self.index))
-                raw.sendmsg([payload], [extra], 0, (address, 0, 0, self.index if target.is_link_local else 0))
+                extra = (
+                    socket.IPPROTO_IPV6,
+                    socket.IPV6_PKTINFO,
+                    struct.pack("=16si", origin, self.index),
+                )
+                raw.sendmsg(
+                    [payload],
+                    [extra],
+                    0,
+                    (address, 0, 0, self.index if target.is_link_local else 0),
+                )
         except OSError as error:
             self._count(error)
             return False
@@ -190,7 +230,12 @@ class PacketSockets:
         self.last_error = os.strerror(error.errno or 0)
         self.errors[name] += 1
         if self.errors[name] == 1:
-            log.warning("%s: %s (%s); further ones are only counted", self.name, os.strerror(error.errno or 0), name)
+            log.warning(
+                "%s: %s (%s); further ones are only counted",
+                self.name,
+                os.strerror(error.errno or 0),
+                name,
+            )
 
     def close(self) -> None:
         """Leaves the groups and closes everything."""
@@ -210,7 +255,9 @@ def check_room(name: str, others: int) -> None:
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     most = max(1, (limit - _OTHER_FILES) // _FILES_PER_INTERFACE)
     if others >= most:
-        raise CannotListen(f"interface {name} does not fit, because {limit} open files are enough for {most} interfaces: {_MORE_FILES}")
+        raise CannotListen(
+            f"interface {name} does not fit, because {limit} open files are enough for {most} interfaces: {_MORE_FILES}"
+        )
 
 
 def _ignore(_: object) -> None:
@@ -221,9 +268,13 @@ def _families() -> list[int]:
     return [4, 6] if Path("/proc/net/if_inet6").exists() else [4]
 
 
-def _open_packets(name: str, index: int, program: Sequence[bytes], macs: Sequence[bytes]) -> socket.socket:
+def _open_packets(
+    name: str, index: int, program: Sequence[bytes], macs: Sequence[bytes]
+) -> socket.socket:
     # Protocol 0 receives nothing until bind: no frame can slip in before the filter is attached.
-    packets = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
+    packets = socket.socket(
+        socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0
+    )
     try:
         attach(packets, program)
         widen(packets, receive=_RECEIVE_BUFFER)
@@ -241,7 +292,9 @@ def _open_packets(name: str, index: int, program: Sequence[bytes], macs: Sequenc
 def _open_raw(version: int, name: str) -> socket.socket:
     """Sends unicast adverts. It receives none, but because it exists, the kernel does not answer "protocol unreachable"."""
     family = socket.AF_INET if version == 4 else socket.AF_INET6
-    raw = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, PROTOCOL_CARP)
+    raw = socket.socket(
+        family, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, PROTOCOL_CARP
+    )
     try:
         attach(raw, drop_all())
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, name.encode())
@@ -263,9 +316,17 @@ def _join_group(member: socket.socket, version: int, name: str, index: int) -> N
     """Join CARP's multicast group. Without IGMP and MLD reports, switches that snoop withhold adverts."""
     try:
         if version == 4:
-            member.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, struct.pack("=4s4si", GROUP_IPV4.packed, bytes(4), index))
+            member.setsockopt(
+                socket.IPPROTO_IP,
+                socket.IP_ADD_MEMBERSHIP,
+                struct.pack("=4s4si", GROUP_IPV4.packed, bytes(4), index),
+            )
         else:
-            member.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, struct.pack("=16si", GROUP_IPV6.packed, index))
+            member.setsockopt(
+                socket.IPPROTO_IPV6,
+                socket.IPV6_JOIN_GROUP,
+                struct.pack("=16si", GROUP_IPV6.packed, index),
+            )
     except OSError as error:
         log.info("%s: the IPv%d group of CARP was not joined (%s)", name, version, error.strerror)
 
@@ -276,13 +337,24 @@ def join_solicited_nodes(name: str, index: int, addresses: Collection[str]) -> s
     The host reports them with the interface's own MAC. The device with the virtual MAC cannot do that: when its sidecar is dead, the
     kernel would go on, and switches would send the packets for the new master to the old one.
     """
-    groups = {_SOLICITED_NODE + IPv6Address(address).packed[-3:] for address in addresses if ":" in address}
+    groups = {
+        _SOLICITED_NODE + IPv6Address(address).packed[-3:]
+        for address in addresses
+        if ":" in address
+    }
     if not groups or 6 not in _families():
         return None
     member = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
     for group in groups:
         try:
-            member.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, struct.pack("=16si", group, index))
+            member.setsockopt(
+                socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, struct.pack("=16si", group, index)
+            )
         except OSError as error:
-            log.info("%s: the multicast group %s was not joined (%s)", name, IPv6Address(group), error.strerror)
+            log.info(
+                "%s: the multicast group %s was not joined (%s)",
+                name,
+                IPv6Address(group),
+                error.strerror,
+            )
     return member

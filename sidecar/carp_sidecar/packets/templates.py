@@ -9,7 +9,12 @@ from carp_protocol.config import GroupConfig, Mode
 from carp_sidecar.kernel.address_plan import AddressPlan, own_source
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.sysctls import read_sysctl
-from carp_sidecar.packets.frames import AdvertHeader, gratuitous_arp_reply, gratuitous_arp_request, unsolicited_neighbor_advert
+from carp_sidecar.packets.frames import (
+    AdvertHeader,
+    gratuitous_arp_reply,
+    gratuitous_arp_request,
+    unsolicited_neighbor_advert,
+)
 
 _UNSPECIFIED = {4: "0.0.0.0", 6: "::"}
 
@@ -45,22 +50,35 @@ class FrameTemplates:
     def source_towards(self, peer: str) -> str:
         """The source of a question to ``peer``."""
         version = 6 if ":" in peer else 4
-        return next((source for source in self.sources if (":" in source) == (version == 6)), _UNSPECIFIED[version])
+        return next(
+            (source for source in self.sources if (":" in source) == (version == 6)),
+            _UNSPECIFIED[version],
+        )
 
 
-def make_templates(config: GroupConfig, plan: AddressPlan, link: Link, advert_link: Link, snapshot: Links) -> FrameTemplates:
+def make_templates(
+    config: GroupConfig, plan: AddressPlan, link: Link, advert_link: Link, snapshot: Links
+) -> FrameTemplates:
     """Encode everything ``plan`` needs on ``link``, which has the addresses, and ``advert_link``, which may be the same."""
     versions = dict.fromkeys(address.version for address in config.addresses)
     if config.authentication.mode is Mode.STRICT:
-        versions = {config.addresses[0].version: None}  # one advert says it all; carp(4) wants one in each family
+        versions = {
+            config.addresses[0].version: None
+        }  # one advert says it all; carp(4) wants one in each family
     vips = set(plan.addresses)
-    sources = [own_source(snapshot, advert_link.index, version, vips) or _UNSPECIFIED[version] for version in versions]
+    sources = [
+        own_source(snapshot, advert_link.index, version, vips) or _UNSPECIFIED[version]
+        for version in versions
+    ]
     is_router = forwards_ipv6(plan, link)
     return FrameTemplates(
         sources,
         _announcements(plan, router=is_router),
         is_router,
-        [AdvertHeader(plan.mac if advert_link.index == link.index else advert_link.mac, source) for source in sources],
+        [
+            AdvertHeader(plan.mac if advert_link.index == link.index else advert_link.mac, source)
+            for source in sources
+        ],
         [AdvertHeader(advert_link.mac, source) for source in sources],
     )
 
@@ -83,4 +101,6 @@ def _announcements(plan: AddressPlan, *, router: bool) -> dict[str, list[bytes]]
 
 def forwards_ipv6(plan: AddressPlan, link: Link) -> bool:
     """Whether the group has an IPv6 address, and the host is a router on ``link`` at this moment."""
-    return any(":" in address for address in plan.addresses) and bool(read_sysctl(f"ipv6/conf/{link.name}/forwarding"))
+    return any(":" in address for address in plan.addresses) and bool(
+        read_sysctl(f"ipv6/conf/{link.name}/forwarding")
+    )

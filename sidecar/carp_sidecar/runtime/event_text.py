@@ -62,7 +62,9 @@ def describe_change(change: Mapping[str, Any]) -> str:
             return f"interface is {change['state']}"
         case "interfaces":
             return f"this host has {_describe_interfaces(change['interfaces']) or 'no interface with a subnet'}"
-        case other:  # ``watch`` may be of an older version than the sidecar, which knows more events.
+        case (
+            other
+        ):  # ``watch`` may be of an older version than the sidecar, which knows more events.
             return str(other)
 
 
@@ -81,7 +83,11 @@ def _describe_interfaces(interfaces: Sequence[Mapping[str, Any]]) -> str:
 
 def _describe_config(change: Mapping[str, Any]) -> str:
     problems = change["problems"]
-    name = f"configuration generation {change['generation']}" if change["generation"] else "the new configuration"
+    name = (
+        f"configuration generation {change['generation']}"
+        if change["generation"]
+        else "the new configuration"
+    )
     if problems and change.get("runs"):
         return f"{name} is in use, but not all of it: {'; '.join(map(str, problems))}"
     if problems:

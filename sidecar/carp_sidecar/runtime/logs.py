@@ -21,7 +21,12 @@ _SUMMARY_INTERVAL_S = 60.0
 _REJECTED_KEYS = 1024
 """How many pairs of group and reason are counted. This limits the memory that forged packets can use."""
 
-_COLOURS = {logging.WARNING: "\x1b[33m", logging.ERROR: "\x1b[31m", logging.CRITICAL: "\x1b[31m", logging.DEBUG: "\x1b[2m"}
+_COLOURS = {
+    logging.WARNING: "\x1b[33m",
+    logging.ERROR: "\x1b[31m",
+    logging.CRITICAL: "\x1b[31m",
+    logging.DEBUG: "\x1b[2m",
+}
 _RESET = "\x1b[0m"
 _QUOTED = frozenset(' "=')
 """Characters that make a value of the text format need quotes."""
@@ -35,7 +40,11 @@ def log_change(logger: logging.Logger, change: Mapping[str, Any]) -> None:
         or bool(change.get("problems"))
         or change.get("state") in {"down", "missing"}
     )
-    fields = {name: value for name, value in change.items() if name not in {"problems", "message", "interfaces"}}
+    fields = {
+        name: value
+        for name, value in change.items()
+        if name not in {"problems", "message", "interfaces"}
+    }
     log_event(logger, logging.WARNING if loud else logging.INFO, describe_change(change), **fields)
 
 
@@ -70,17 +79,25 @@ class _TextFormatter(logging.Formatter):
         if error := _error(record, full=False):
             fields["error"] = error
         pairs = " ".join(f"{name}={_value(value)}" for name, value in fields.items())
-        when = datetime.fromtimestamp(record.created, UTC).astimezone().isoformat(sep=" ", timespec="milliseconds")[:23]
+        when = (
+            datetime.fromtimestamp(record.created, UTC)
+            .astimezone()
+            .isoformat(sep=" ", timespec="milliseconds")[:23]
+        )
         line = printable(f"{when} {record.levelname:<7} {sentence}{'  ' if pairs else ''}{pairs}")
         if self._tracebacks and error:
-            line += "".join(f"\n{printable(part)}" for part in _error(record, full=True).split("\n"))
+            line += "".join(
+                f"\n{printable(part)}" for part in _error(record, full=True).split("\n")
+            )
         colour = _COLOURS.get(record.levelno) if self._colour else None
         return f"{colour}{line}{_RESET}" if colour else line
 
 
 def _value(value: object) -> str:
     text = str(value)
-    return json.dumps(text, ensure_ascii=False) if not text or not _QUOTED.isdisjoint(text) else text
+    return (
+        json.dumps(text, ensure_ascii=False) if not text or not _QUOTED.isdisjoint(text) else text
+    )
 
 
 def configure(log_format: str, level: str, *, stream: TextIO | None = None) -> Logs:
@@ -117,12 +134,22 @@ class _Rejected:
 class RejectedPackets:
     """Logs rejected packets without following a flood: the first at once, then a count once a minute."""
 
-    def __init__(self, logger: logging.Logger, *, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, logger: logging.Logger, *, clock: Callable[[], float] = time.monotonic
+    ) -> None:
         self._logger = logger
         self._clock = clock
         self._seen: dict[tuple[str, str], _Rejected] = {}
 
-    def record(self, *, group: str, reason: str, source: str, detail: str = "", interface: str | None = None) -> None:
+    def record(
+        self,
+        *,
+        group: str,
+        reason: str,
+        source: str,
+        detail: str = "",
+        interface: str | None = None,
+    ) -> None:
         """One packet was rejected."""
         if reason in _QUIET_REASONS:
             self._logger.debug("%s: packet of %s rejected: %s %s", group, source, reason, detail)
@@ -134,7 +161,9 @@ class RejectedPackets:
             entry = self._seen.get(key)
         if entry is None:
             self._seen[key] = _Rejected(self._clock())
-            self._log("packet rejected", *key, interface=interface, source=source, detail=detail or None)
+            self._log(
+                "packet rejected", *key, interface=interface, source=source, detail=detail or None
+            )
             return
         entry.count += 1
         self._summarise(key, entry)
@@ -150,10 +179,14 @@ class RejectedPackets:
         if elapsed_s < _SUMMARY_INTERVAL_S:
             return
         if entry.count:
-            self._log(f"{entry.count} more packets rejected in {elapsed_s:.0f} s", *key, count=entry.count)
+            self._log(
+                f"{entry.count} more packets rejected in {elapsed_s:.0f} s", *key, count=entry.count
+            )
             entry.since, entry.count = now, 0
         elif forget:
             del self._seen[key]
 
     def _log(self, sentence: str, group: str, reason: str, **fields: Any) -> None:
-        log_event(self._logger, logging.WARNING, sentence, group=group or None, reason=reason, **fields)
+        log_event(
+            self._logger, logging.WARNING, sentence, group=group or None, reason=reason, **fields
+        )

@@ -51,7 +51,9 @@ class Measurements:
     loop_lateness: Histogram = field(default_factory=lambda: Histogram(_LATENESS_BUCKETS_S))
     takeover: dict[str, Histogram] = field(default_factory=dict)
     """By group."""
-    steps: dict[str, Histogram] = field(default_factory=lambda: {step: Histogram(_TAKEOVER_BUCKETS_S) for step in get_args(Step)})
+    steps: dict[str, Histogram] = field(
+        default_factory=lambda: {step: Histogram(_TAKEOVER_BUCKETS_S) for step in get_args(Step)}
+    )
     """Of the takeovers of all groups."""
 
     def observe_lateness(self, seconds: float) -> None:

@@ -24,7 +24,9 @@ def give_to_group(path: Path, group: int) -> None:
         os.chown(path, -1, group, follow_symlinks=False)
     except PermissionError as error:
         sentence = "add it to the groups of this process (supplementalGroups of the pod, or setpriv --groups)"
-        raise CannotShare(f"{path} cannot be given to group {group}: {error.strerror}; {sentence}") from error
+        raise CannotShare(
+            f"{path} cannot be given to group {group}: {error.strerror}; {sentence}"
+        ) from error
 
 
 def share_folder(folder: Path, group: int, mode: int) -> None:
@@ -41,8 +43,12 @@ def share_folder(folder: Path, group: int, mode: int) -> None:
                 folder.chmod(mode)
         found = folder.stat()
     except OSError as error:
-        raise CannotShare(f"{folder} cannot be made: {error.strerror}; let this user write to {folder.parent}") from error
+        raise CannotShare(
+            f"{folder} cannot be made: {error.strerror}; let this user write to {folder.parent}"
+        ) from error
     given = found.st_mode >> 3 if found.st_gid == group else found.st_mode
     if mode >> 3 & 0o7 & ~given:
         sentence = f"run: chgrp {group} {shell_word(folder)} && chmod {mode:o} {shell_word(folder)}"
-        raise CannotShare(f"{folder} exists, but what group {group} may do there is too little; {sentence}")
+        raise CannotShare(
+            f"{folder} exists, but what group {group} may do there is too little; {sentence}"
+        )

@@ -1,6 +1,15 @@
 """What the systemd unit keeps from the sidecar and from the programs that it starts. No IO."""
 
-__all__ = ["HOMES", "SHIPPED", "SYSTEM", "TEMPORARY", "Sandbox", "folder_around", "paths_in", "read_sandbox"]
+__all__ = [
+    "HOMES",
+    "SHIPPED",
+    "SYSTEM",
+    "TEMPORARY",
+    "Sandbox",
+    "folder_around",
+    "paths_in",
+    "read_sandbox",
+]
 
 import posixpath
 import re
@@ -67,23 +76,47 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
         hidden += HOMES
     if properties.get("PrivateTmp") == "yes":
         hidden += TEMPORARY
-    read_only = [*_READ_ONLY.get(properties.get("ProtectSystem", ""), ()), *_targets(properties, "ReadOnlyPaths", "BindReadOnlyPaths")]
+    read_only = [
+        *_READ_ONLY.get(properties.get("ProtectSystem", ""), ()),
+        *_targets(properties, "ReadOnlyPaths", "BindReadOnlyPaths"),
+    ]
     if properties.get("ProtectHome") == "read-only":
         read_only += HOMES
     writable = [_SHARED_MEMORY, *_targets(properties, "ReadWritePaths")]
     if properties.get("ProtectSystem") == "strict":  # It leaves these to ProtectHome.
         writable += HOMES
-    made = [f"{parent}/{name.partition(':')[0]}" for setting, parent in _PARENTS.items() for name in _entries(properties, setting)]
+    made = [
+        f"{parent}/{name.partition(':')[0]}"
+        for setting, parent in _PARENTS.items()
+        for name in _entries(properties, setting)
+    ]
     made += _targets(properties, "BindPaths")
-    required = [entry.lstrip("+") for entry in _entries(properties, "ReadWritePaths", "ReadOnlyPaths") if not entry.startswith("-")]
+    required = [
+        entry.lstrip("+")
+        for entry in _entries(properties, "ReadWritePaths", "ReadOnlyPaths")
+        if not entry.startswith("-")
+    ]
     mounts = _targets(properties, "BindPaths", "BindReadOnlyPaths")
     is_root = properties.get("User", "") in ("", "root")
     may_read_everything = "cap_dac_" in properties.get("CapabilityBoundingSet", "")
-    has_other_groups = properties.get("Group", "") not in ("", "root") or bool(properties.get("SupplementaryGroups"))
-    working_folder = properties.get("WorkingDirectory", "").removeprefix("!")  # The mark says that it may be missing.
-    variables = {name: value for name, _, value in (word.partition("=") for word in properties.get("Environment", "").split())}
+    has_other_groups = properties.get("Group", "") not in ("", "root") or bool(
+        properties.get("SupplementaryGroups")
+    )
+    working_folder = properties.get("WorkingDirectory", "").removeprefix(
+        "!"
+    )  # The mark says that it may be missing.
+    variables = {
+        name: value
+        for name, _, value in (
+            word.partition("=") for word in properties.get("Environment", "").split()
+        )
+    }
     return Sandbox(
-        tuple(folder for folder in hidden if not any(folder_around(mount, [folder]) for mount in mounts)),
+        tuple(
+            folder
+            for folder in hidden
+            if not any(folder_around(mount, [folder]) for mount in mounts)
+        ),
         tuple(read_only),
         obeys_permissions=is_root and not may_read_everything and not has_other_groups,
         working_folder=working_folder if working_folder.startswith("/") else "/",
@@ -105,7 +138,11 @@ def _targets(properties: Mapping[str, str], *settings: str) -> list[str]:
 
 def folder_around(path: str, folders: Iterable[str]) -> str:
     """The innermost of ``folders`` that has the path in it; empty if none has."""
-    return max((folder for folder in folders if PurePosixPath(path).is_relative_to(folder)), key=len, default="")
+    return max(
+        (folder for folder in folders if PurePosixPath(path).is_relative_to(folder)),
+        key=len,
+        default="",
+    )
 
 
 def _expand_home(line: str) -> str:
@@ -115,5 +152,12 @@ def _expand_home(line: str) -> str:
 
 def paths_in(words: Iterable[str]) -> list[str]:
     """The paths from the root that the words of a command name, without ``..`` and doubled slashes."""
-    expanded = [_expand_home(word) if _SHELL_OPTION.fullmatch(before) else word for before, word in pairwise(["", *words])]
-    return [posixpath.normpath("/" + path.lstrip("/")) for word in expanded for path in _PATH.findall(word)]
+    expanded = [
+        _expand_home(word) if _SHELL_OPTION.fullmatch(before) else word
+        for before, word in pairwise(["", *words])
+    ]
+    return [
+        posixpath.normpath("/" + path.lstrip("/"))
+        for word in expanded
+        for path in _PATH.findall(word)
+    ]

@@ -20,7 +20,9 @@ _MESSAGE_LENGTH = 200
 """Characters of the last output line that reach a log or a status."""
 _LAST_S = 1.0
 """How long we wait for a killed program. It does not end if it hangs in the kernel, for a disk or a file server that is gone."""
-_NOT_INHERITED = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES"})
+_NOT_INHERITED = frozenset(
+    {"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES"}
+)
 """With these variables, systemd would mistake the child for the sidecar."""
 _LAUNCHER = ("/bin/sh", "-c", 'exec "$@"', "sh")
 """Python waits until the kernel has loaded the program, which never happens if its file server is gone. So we start a shell, and the
@@ -75,7 +77,9 @@ class _Tail:
 
 
 def _environment(extra: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in os.environ.items() if name not in _NOT_INHERITED} | dict(extra)
+    return {name: value for name, value in os.environ.items() if name not in _NOT_INHERITED} | dict(
+        extra
+    )
 
 
 async def run_program(
@@ -92,9 +96,15 @@ async def run_program(
     """
     command = tuple(argv)
     former = _undead.pop(command, None)
-    if former and former.returncode is None:  # Each further run would hang at the same place, and they would pile up.
+    if (
+        former and former.returncode is None
+    ):  # Each further run would hang at the same place, and they would pile up.
         _undead[command] = former
-        return Outcome(None, "", "not started again, because it was killed and has not ended; something that it uses hangs")
+        return Outcome(
+            None,
+            "",
+            "not started again, because it was killed and has not ended; something that it uses hangs",
+        )
     try:
         tail = _Tail()
     except OSError as error:
@@ -137,7 +147,11 @@ async def run_program(
 
 
 def _not_started(argv: Sequence[str], error: Exception) -> Outcome:
-    return Outcome(None, "", f"{argv[0]} cannot be started by {_LAUNCHER[0]}: {getattr(error, 'strerror', None) or error}")
+    return Outcome(
+        None,
+        "",
+        f"{argv[0]} cannot be started by {_LAUNCHER[0]}: {getattr(error, 'strerror', None) or error}",
+    )
 
 
 def _kill_group(pid: int) -> None:

@@ -72,7 +72,9 @@ class Owner(Protocol):
 class Timers:
     """Calls its owners at their deadlines. A deadline that was replaced stays in the heap, and is skipped when it comes up."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, is_kernel_behind: Callable[[], bool] = lambda: False) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, is_kernel_behind: Callable[[], bool] = lambda: False
+    ) -> None:
         """While the kernel is behind, only masters are called. Further takeovers would time out, and undoing them is still more work."""
         self._loop, self._is_kernel_behind = loop, is_kernel_behind
         self._heaps: list[list[tuple[float, int, Owner]]] = [[] for _ in Urgency]
@@ -177,7 +179,9 @@ class IdleQueue:
                 self._loop.call_soon(self._work)
 
 
-def in_slices(loop: asyncio.AbstractEventLoop, function: Callable[..., _T], *arguments: object) -> _T:
+def in_slices(
+    loop: asyncio.AbstractEventLoop, function: Callable[..., _T], *arguments: object
+) -> _T:
     """Call ``function`` in this thread, which is not that of the loop, and let it compute for one slice in each turn of the loop.
 
     A thread alone does not protect the loop. The loop hands Python's interpreter over with each packet that it sends, and on a busy host

@@ -82,14 +82,20 @@ class FakeApi:
 
     # ---- what happens to the object ---------------------------------------------------------------------------
 
-    def set_node(self, *groups: Mapping[str, Any], uid: str = "uid-1", status: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    def set_node(
+        self, *groups: Mapping[str, Any], uid: str = "uid-1", status: Mapping[str, Any] | None = None
+    ) -> dict[str, Any]:
         """Create the CarpNode, or change its spec."""
         with self._lock:
             before = self.node if self.node and self.node["metadata"]["uid"] == uid else None
             generation = before["metadata"]["generation"] + 1 if before else 1
             metadata = {"name": NODE, "uid": uid, "generation": generation}
             kept = status if status is not None else before["status"] if before else {}
-            self.node = {"metadata": metadata, "spec": {"groups": list(groups), "keys": seal_keys(NODE, self.keys)}, "status": dict(kept)}
+            self.node = {
+                "metadata": metadata,
+                "spec": {"groups": list(groups), "keys": seal_keys(NODE, self.keys)},
+                "status": dict(kept),
+            }
             self._publish("MODIFIED" if before else "ADDED")
             return self.node
 
@@ -131,7 +137,9 @@ class FakeApi:
         if path == NODES:
             with self._lock:
                 items = [self.node] if self.node else []
-                return answer(json.dumps({"metadata": {"resourceVersion": str(self._version)}, "items": items}).encode())
+                return answer(
+                    json.dumps({"metadata": {"resourceVersion": str(self._version)}, "items": items}).encode()
+                )
         if path == f"{NODES}/{NODE}/status":
             return self._patch(json.loads(request.body))
         return answer(b'{"message":"not found"}', 404)

@@ -30,17 +30,23 @@ class _Daemon(FakeDaemon):
         if self._config.exists():
             document = json.loads(self._config.read_bytes())
             self.files.append(document)
-            self.document["groups"] = [group_status(one["name"], vhid=one["vhid"], version=one["version"]) for one in document["group"]]
+            self.document["groups"] = [
+                group_status(one["name"], vhid=one["vhid"], version=one["version"]) for one in document["group"]
+            ]
             self.document["config"]["generation"] = document["generation"]
         else:
             self.document["config"]["generation"] = 0
-        self.document["config"]["loaded"] = write_time(self._config.stat().st_mtime + 0.002 if self._config.exists() else 0.0)
+        self.document["config"]["loaded"] = write_time(
+            self._config.stat().st_mtime + 0.002 if self._config.exists() else 0.0
+        )
 
     async def reload(self) -> list[str]:
         self.calls.append(("reload",))
         if not self.problems:
             self.load()
-        self.publish({"event": "config", "generation": self.document["config"]["generation"], "problems": self.problems})
+        self.publish(
+            {"event": "config", "generation": self.document["config"]["generation"], "problems": self.problems}
+        )
         return self.problems
 
 

@@ -77,7 +77,9 @@ class World:
         return self.sidecar.daemon.calls.count(("reload",))
 
     def wait_running(self, generation: int) -> dict[str, Any]:
-        return self.api.wait_report(lambda report: report.get("observedGeneration") == generation, f"generation {generation} runs")
+        return self.api.wait_report(
+            lambda report: report.get("observedGeneration") == generation, f"generation {generation} runs"
+        )
 
     def wait_at_rest(self) -> None:
         """Until no request is under way. The server has a report before the agent has its answer, or even its watch."""
@@ -142,7 +144,9 @@ def test_a_change_is_followed(world: World) -> None:
     assert entry(report)["version"] == "v2"
     assert world.document["group"][0]["advskew"] == 0
     world.api.keys["uid-intranet", "key-2"] = "22" * 32
-    world.api.set_node(group(authentication={"mode": "Strict", "owner": "uid-intranet", "sign": "key-1", "accept": ["key-2"]}))
+    world.api.set_node(
+        group(authentication={"mode": "Strict", "owner": "uid-intranet", "sign": "key-1", "accept": ["key-2"]})
+    )
     world.wait_running(3)
     assert world.document["group"][0]["authentication"]["accept_keys"] == ["22" * 32]
 
@@ -221,7 +225,9 @@ def test_a_group_whose_key_is_missing_waits_alone(world: World) -> None:
     assert [one["name"] for one in world.document["group"]] == ["intranet"]
     world.api.keys["uid-uplink", "key-1"] = "33" * 32
     world.api.set_node(group(version="v2"), group("uplink", vhid=2))
-    world.api.wait_report(lambda one: "problems" not in one and [group["name"] for group in one["groups"]] == ["intranet", "uplink"])
+    world.api.wait_report(
+        lambda one: "problems" not in one and [group["name"] for group in one["groups"]] == ["intranet", "uplink"]
+    )
 
 
 def test_a_refused_configuration_keeps_the_old_one_in_the_file_too(world: World) -> None:
@@ -350,7 +356,9 @@ def test_an_outage_is_never_taken_for_a_deletion(world: World) -> None:
 
 
 def test_a_node_without_an_object_runs_nothing(world: World) -> None:
-    world.sidecar.config.write_text(json.dumps({"generation": 4, "group": [{"name": "old", "version": "v0", "vhid": 9}]}))
+    world.sidecar.config.write_text(
+        json.dumps({"generation": 4, "group": [{"name": "old", "version": "v0", "vhid": 9}]})
+    )
     world.sidecar.stop()
     world.sidecar.start()
     world.start_agent(gone_after_s=0.1)

@@ -26,7 +26,9 @@ def line(kind: str, content: object = OBJECT) -> bytes:
 
 
 def test_list_with_the_object() -> None:
-    node, version = parse_list_untrusted(json.dumps({"metadata": {"resourceVersion": "9"}, "items": [OBJECT]}).encode(), "a")
+    node, version = parse_list_untrusted(
+        json.dumps({"metadata": {"resourceVersion": "9"}, "items": [OBJECT]}).encode(), "a"
+    )
     assert node is not None
     assert (version, node.version, node.groups, node.status) == ("9", ("u", 3), [{"name": "x"}], {"problems": []})
 

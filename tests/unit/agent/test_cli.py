@@ -60,7 +60,11 @@ def test_in_a_pod_the_environment_says_everything(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "fd00:10:96::1")
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", "6443")
     found = cli._options(build_parser().parse_args(["run"]))
-    assert (found.server.host, found.server.port, found.server.host_header) == ("fd00:10:96::1", 6443, "[fd00:10:96::1]:6443")
+    assert (found.server.host, found.server.port, found.server.host_header) == (
+        "fd00:10:96::1",
+        6443,
+        "[fd00:10:96::1]:6443",
+    )
     assert (found.settings.node, found.settings.control_socket) == ("router-002", "")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.96.0.1")
     assert cli._options(build_parser().parse_args(["run"])).server.host == "10.96.0.1"
@@ -95,7 +99,8 @@ def test_an_address_that_is_none_is_said(capsys: pytest.CaptureFixture[str]) -> 
 
 
 @pytest.mark.parametrize(
-    "argv", [["--gone-after", "-1"], ["--gone-after", "soon"], ["--sidecar-probe-port", "70000"], ["--log-level", "loud"]]
+    "argv",
+    [["--gone-after", "-1"], ["--gone-after", "soon"], ["--sidecar-probe-port", "70000"], ["--log-level", "loud"]],
 )
 def test_values_that_are_none(argv: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as done:
@@ -107,7 +112,14 @@ def test_values_that_are_none(argv: list[str], capsys: pytest.CaptureFixture[str
 def test_a_signal_ends_it(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("t")
     argv = ["run", "--node", "a", "--server", "https://127.0.0.1:1", "--token-file", str(tmp_path / "token")]
-    argv += ["--ca-file", str(tmp_path / "ca"), "--config", str(tmp_path / "c.json"), "--control-socket", str(tmp_path / "none")]
+    argv += [
+        "--ca-file",
+        str(tmp_path / "ca"),
+        "--config",
+        str(tmp_path / "c.json"),
+        "--control-socket",
+        str(tmp_path / "none"),
+    ]
     with subprocess.Popen(
         [sys.executable, "-m", "carp_agent", *argv, "--metrics-address", ""],
         env={"PYTHONPATH": str(SOURCES), "PATH": os.environ["PATH"]},
@@ -144,5 +156,21 @@ def test_the_old_option_namespace_is_accepted_and_reported(monkeypatch, capfd):
     monkeypatch.setattr(Agent, "run", lambda _agent: 0)
     monkeypatch.setattr(signal, "signal", lambda *_: None)
     monkeypatch.setattr(gc, "freeze", lambda: None)
-    assert main(["run", "--node", "a", "--server", "https://x", *FILES, "--metrics-address", "", "--namespace", "kubecarp-system"]) == 0
+    assert (
+        main(
+            [
+                "run",
+                "--node",
+                "a",
+                "--server",
+                "https://x",
+                *FILES,
+                "--metrics-address",
+                "",
+                "--namespace",
+                "kubecarp-system",
+            ]
+        )
+        == 0
+    )
     assert "--namespace is old and has no effect" in capfd.readouterr().out

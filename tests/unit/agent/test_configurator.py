@@ -25,7 +25,9 @@ class World:
     def __init__(self, folder: Path, sidecar: FakeSidecar) -> None:
         self.sidecar, self.path = sidecar, folder / "sidecar.json"
         write_private_key(self.path)
-        self.configurator = Configurator(Settings("a", metrics_address="", probe_port=0), str(self.path), str(sidecar.socket_path))
+        self.configurator = Configurator(
+            Settings("a", metrics_address="", probe_port=0), str(self.path), str(sidecar.socket_path)
+        )
 
     @property
     def running(self) -> dict[str, Any]:
@@ -76,7 +78,9 @@ def test_a_folder_that_comes_later(world: World, tmp_path: Path) -> None:
     assert "does not exist; the sidecar makes it when it starts" in outcome.problems[0]
     folder.mkdir()
     outcome = configurator.apply(node(group()), None)
-    assert outcome.problems == ("group[intranet]: the operator has not sent the key of the group to this node yet",), "a new key pair"
+    assert outcome.problems == ("group[intranet]: the operator has not sent the key of the group to this node yet",), (
+        "a new key pair"
+    )
     public_key = configurator.key_chain.public_key
     keys = seal_keys("a", KEYS, public_key)
     assert configurator.apply(CarpNode("a", "uid", 2, {"groups": [group()], "keys": keys}, {}), None).problems == ()

@@ -39,4 +39,6 @@ def test_the_metrics_have_the_share_of_each_node():
     stats.detour = {"active": True, "spread": [{"addresses": ["192.0.2.1"], "nodes": nodes}]}
     lines = [line for line in page("/metrics", stats, 0)[1].splitlines() if line.startswith("carp_agent_detour_share")]
     shares = {"a": 0.75, "b": 0.25, "c": 0.0}
-    assert lines == [f'carp_agent_detour_share{{address="192.0.2.1",member="{name}"}} {share}' for name, share in shares.items()]
+    assert lines == [
+        f'carp_agent_detour_share{{address="192.0.2.1",member="{name}"}} {share}' for name, share in shares.items()
+    ]

@@ -15,7 +15,11 @@ from carp_protocol.key_case import camel, snake
 from unit.agent.fake_api import group
 
 SETTINGS = Settings("router-003", metrics_address="127.0.0.1:10112", probe_port=9112)
-KEYS = {("uid-intranet", "key-1"): "11" * 32, ("uid-intranet", "key-2"): "22" * 32, ("uid-intranet", "word"): "swordfish"}
+KEYS = {
+    ("uid-intranet", "key-1"): "11" * 32,
+    ("uid-intranet", "key-2"): "22" * 32,
+    ("uid-intranet", "word"): "swordfish",
+}
 NAMES = st.from_regex(r"[a-z]{1,6}(_[a-l][a-z]{1,5}){0,3}(_mac)?", fullmatch=True)
 """An acronym comes last, as in every name there is."""
 
@@ -32,7 +36,9 @@ def rendered(*groups: dict[str, Any]) -> dict[str, Any]:
 
 def refusal(fields: dict[str, Any], keys: dict[KeyName, str] = KEYS) -> str:
     """Why a group is refused; the one beside it is not."""
-    document, refused = render_untrusted(node(group(**fields), group("other")), keys | {("uid-other", "key-1"): "33" * 32}, SETTINGS)
+    document, refused = render_untrusted(
+        node(group(**fields), group("other")), keys | {("uid-other", "key-1"): "33" * 32}, SETTINGS
+    )
     assert [one["name"] for one in document["group"]] == ["other"]
     return refused.pop("intranet")
 
@@ -55,10 +61,21 @@ def test_everything_arrives_at_the_sidecar() -> None:
     )
     full["authentication"] |= {"accept": ["key-2"]}
     config = read_document(rendered(full), load_key=lambda _path: b"")
-    assert (config.node, config.generation, config.metrics_address, config.probe_port) == ("router-003", 7, "127.0.0.1:10112", 9112)
+    assert (config.node, config.generation, config.metrics_address, config.probe_port) == (
+        "router-003",
+        7,
+        "127.0.0.1:10112",
+        9112,
+    )
     assert config.log_format == "json"
     (one,) = config.groups
-    assert (one.name, one.vhid, one.advskew, one.advertisement_interval_s, one.mac_address) == ("intranet", 1, 100, 0.2, MacAddress.VIRTUAL)
+    assert (one.name, one.vhid, one.advskew, one.advertisement_interval_s, one.mac_address) == (
+        "intranet",
+        1,
+        100,
+        0.2,
+        MacAddress.VIRTUAL,
+    )
     assert (one.preemption.enabled, one.preemption.delay_s, one.peers.addresses) == (True, 5.0, ("10.77.0.2",))
     assert (one.detection, one.demotion, one.authentication.mode) == (Detection.DEAD_TIME, 100, Mode.STRICT)
     assert (one.authentication.key, one.authentication.accept) == (b"\x11" * 32, (b"\x22" * 32,))
@@ -69,9 +86,15 @@ def test_everything_arrives_at_the_sidecar() -> None:
 
 def test_compatible() -> None:
     wanted = {"mode": "Compatible", "dialect": "OpenBSD", "owner": "uid-intranet", "sign": "word"}
-    config = read_document(rendered(group(authentication=wanted, advertisementInterval="1s")), load_key=lambda _path: b"")
+    config = read_document(
+        rendered(group(authentication=wanted, advertisementInterval="1s")), load_key=lambda _path: b""
+    )
     authentication = config.groups[0].authentication
-    assert (authentication.mode, authentication.dialect, authentication.key) == (Mode.COMPATIBLE, Dialect.OPENBSD, b"swordfish")
+    assert (authentication.mode, authentication.dialect, authentication.key) == (
+        Mode.COMPATIBLE,
+        Dialect.OPENBSD,
+        b"swordfish",
+    )
 
 
 def test_without_a_node_nothing_runs() -> None:
@@ -115,17 +138,28 @@ def test_too_deep() -> None:
 
 
 @given(
-    st.recursive(st.integers() | st.text(max_size=5), lambda inner: st.lists(inner, max_size=3) | st.dictionaries(NAMES, inner, max_size=3))
+    st.recursive(
+        st.integers() | st.text(max_size=5),
+        lambda inner: st.lists(inner, max_size=3) | st.dictionaries(NAMES, inner, max_size=3),
+    )
 )
 @pytest.mark.slow
 def test_spelling_there_and_back(document: object) -> None:
     assert snake(camel(document)) == document
-    assert (camel(document), snake(camel(document))) == (config_writer.camel(document), config_writer.snake(camel(document)))
+    assert (camel(document), snake(camel(document))) == (
+        config_writer.camel(document),
+        config_writer.snake(camel(document)),
+    )
 
 
 @pytest.mark.parametrize(
     "kubernetes, file",
-    [("macAddress", "mac_address"), ("httpGet", "http_get"), ("interfacePattern", "interface_pattern"), ("vhid", "vhid")],
+    [
+        ("macAddress", "mac_address"),
+        ("httpGet", "http_get"),
+        ("interfacePattern", "interface_pattern"),
+        ("vhid", "vhid"),
+    ],
 )
 def test_spelling(kubernetes: str, file: str) -> None:
     assert (snake({kubernetes: 1}), camel({file: 1})) == ({file: 1}, {kubernetes: 1})

@@ -82,7 +82,9 @@ def test_served_over_http(stats: Stats, log: Log) -> None:
     assert ask(bound, b"GET /readyz HTTP/1.1\r\n\r\n")[0] == "HTTP/1.0 503 Service Unavailable"
 
 
-def test_an_address_that_is_taken_is_tried_again(stats: Stats, log: Log, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_address_that_is_taken_is_tried_again(
+    stats: Stats, log: Log, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(endpoints, "_BIND_RETRY_S", 0.02)
     taken = socket.create_server(("127.0.0.1", 0))
     server = Endpoints(f"127.0.0.1:{taken.getsockname()[1]}", stats, log)

@@ -34,7 +34,9 @@ def test_once() -> None:
     assert len(memory.results["intranet"]["message"]) == 1024
 
 
-@pytest.mark.parametrize("age_s, refusal", [(0, ""), (119, ""), (121, "121 s old by"), (-119, ""), (-121, "121 s ahead of")])
+@pytest.mark.parametrize(
+    "age_s, refusal", [(0, ""), (119, ""), (121, "121 s old by"), (-119, ""), (-121, "121 s ahead of")]
+)
 def test_age(age_s: float, refusal: str) -> None:
     """Whoever asked learns that the clocks differ."""
     memory = Handovers()
@@ -58,7 +60,9 @@ def test_what_an_agent_before_did_is_in_the_status() -> None:
     assert memory.results == {"intranet": done}
 
 
-@pytest.mark.parametrize("groups", [7, [7], [{"name": 7, "handover": {"id": "a1"}}], [{"name": "intranet", "handover": {"id": 7}}]])
+@pytest.mark.parametrize(
+    "groups", [7, [7], [{"name": 7, "handover": {"id": "a1"}}], [{"name": "intranet", "handover": {"id": 7}}]]
+)
 def test_whatever_somebody_wrote_into_the_status(groups: object) -> None:
     memory = Handovers()
     memory.learn_untrusted(node({"groups": groups}))
@@ -66,7 +70,8 @@ def test_whatever_somebody_wrote_into_the_status(groups: object) -> None:
 
 
 @pytest.mark.parametrize(
-    "request_", [{"id": 7}, {"to": 7}, {"requestedAt": 7}, {"requestedAt": "yesterday"}, {"requestedAt": "2027-01-15T08:00:00"}]
+    "request_",
+    [{"id": 7}, {"to": 7}, {"requestedAt": 7}, {"requestedAt": "yesterday"}, {"requestedAt": "2027-01-15T08:00:00"}],
 )
 def test_what_is_no_request(request_: dict[str, Any]) -> None:
     assert Handovers().next_untrusted(node(**request_), RUNNING, NOW) is None

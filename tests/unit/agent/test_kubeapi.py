@@ -16,7 +16,17 @@ from carp_agent.errors import ApiError, TooLong, UsageError
 from carp_agent.kubeapi import Connection, Contact, Server, _phrase
 from carp_common.logs import Log
 from lab.pki import Authority
-from unit.agent.tls_server import DEADLINE_S, Handler, Request, TlsServer, answer, chunk, chunked, read_request, wait_for
+from unit.agent.tls_server import (
+    DEADLINE_S,
+    Handler,
+    Request,
+    TlsServer,
+    answer,
+    chunk,
+    chunked,
+    read_request,
+    wait_for,
+)
 
 TOKEN = "secret-token"
 
@@ -81,7 +91,9 @@ def test_a_kept_connection_carries_many_requests(tmp_path: Path) -> None:
     with TlsServer(handle) as server:
         client = Client(server, tmp_path)
         assert client.get("/one") == {"a": 1}
-        client.connection.request("PATCH", "/two?x=1", [{"ä": 1}], media_type="application/json-patch+json", accept="a/b")
+        client.connection.request(
+            "PATCH", "/two?x=1", [{"ä": 1}], media_type="application/json-patch+json", accept="a/b"
+        )
         client.close()
     assert [number for number, _ in seen] == [0, 0]
     first, second = (request for _, request in seen)
@@ -174,7 +186,9 @@ def test_an_outage_is_told_once_and_its_end_once(tmp_path: Path) -> None:
         assert client.contact.counts() == {("get", 200): 2, ("get", 0): 3}
 
 
-@pytest.mark.parametrize("client", [replying(answer(b'{"message":"try\\nlater"}', 429, Retry_After="7"))], indirect=True)
+@pytest.mark.parametrize(
+    "client", [replying(answer(b'{"message":"try\\nlater"}', 429, Retry_After="7"))], indirect=True
+)
 def test_a_refusal_has_status_sentence_and_delay(client: Client) -> None:
     with pytest.raises(ApiError, match="HTTP status 429: try later") as refused:
         client.get()
@@ -302,7 +316,17 @@ def test_a_line_without_end(client: Client) -> None:
 
 @pytest.mark.parametrize(
     "url",
-    ["http://x:1", "https://", "https://x:99999", "https://u@x y", "x:443", "https://[::1", "https://a:b:c", "https://.x", "https://ä"],
+    [
+        "http://x:1",
+        "https://",
+        "https://x:99999",
+        "https://u@x y",
+        "x:443",
+        "https://[::1",
+        "https://a:b:c",
+        "https://.x",
+        "https://ä",
+    ],
 )
 def test_what_is_no_server(url: str) -> None:
     with pytest.raises(UsageError, match="https://HOST:PORT"):

@@ -85,7 +85,11 @@ def test_what_is_wrong_is_told() -> None:
         interface=None,
         interface_state="missing",
         master=None,
-        demotion={"total": 128, "excluded": True, "reasons": [{"name": "health/web", "amount": 128}, {"name": "manual", "amount": None}]},
+        demotion={
+            "total": 128,
+            "excluded": True,
+            "reasons": [{"name": "health/web", "amount": 128}, {"name": "manual", "amount": None}],
+        },
         health_checks=[
             {"name": "web", "passing": False, "message": "HTTP status 500", "consecutive": 3},
             {"name": "db", "passing": None, "message": "not checked yet", "consecutive": 0},
@@ -94,7 +98,9 @@ def test_what_is_wrong_is_told() -> None:
         fence={"wanted": "Required", "active": "Lifetime", "reason": "the kernel refuses nftables rules"},
         warnings=["no interface has the subnet of 172.27.27.13"],
     )
-    status = build(status_document(group), problems=["x" * 2000, "b"], handovers={"intranet": {"id": "a", "result": "Started"}})
+    status = build(
+        status_document(group), problems=["x" * 2000, "b"], handovers={"intranet": {"id": "a", "result": "Started"}}
+    )
     entry = only(status)
     assert "interface" not in entry
     assert "master" not in entry
@@ -120,7 +126,9 @@ VOLATILE = st.fixed_dictionaries(
             {"sent": st.integers(0), "received": st.integers(0), "rejected": st.just({"bad-digest": 2, "vrrp": 9})}
         ),
         "takeover_s": st.none() | st.floats(0, 1),
-        "peers": st.lists(st.fixed_dictionaries({"source": st.text(max_size=3), "seen_s_ago": st.floats(0, 9)}), max_size=2),
+        "peers": st.lists(
+            st.fixed_dictionaries({"source": st.text(max_size=3), "seen_s_ago": st.floats(0, 9)}), max_size=2
+        ),
     }
 )
 
@@ -129,7 +137,8 @@ VOLATILE = st.fixed_dictionaries(
 @pytest.mark.slow
 def test_the_same_state_of_affairs_gives_the_same_report(state: str, first: Entry, second: Entry) -> None:
     documents = [
-        status_document(group_status(state=state, **volatile), loop_lateness_s=volatile["since_s"]) for volatile in (first, second)
+        status_document(group_status(state=state, **volatile), loop_lateness_s=volatile["since_s"])
+        for volatile in (first, second)
     ]
     previous: Entry = {}
     reports = []
@@ -145,7 +154,9 @@ def test_since_is_new_after_a_transition_or_a_restart_of_the_sidecar() -> None:
     assert only(again)["since"] == "2026-03-01T12:00:00Z"
     flapped = build(status_document(group_status(since="2026-03-01T12:07:00Z", transitions=3)), before)
     assert only(flapped)["since"] == "2026-03-01T12:07:00Z"
-    restarted = build(status_document(group_status(since="2026-03-01T12:08:00Z"), started="2026-03-01T12:07:59Z"), before)
+    restarted = build(
+        status_document(group_status(since="2026-03-01T12:08:00Z"), started="2026-03-01T12:07:59Z"), before
+    )
     assert only(restarted)["since"] == "2026-03-01T12:08:00Z"
 
 
@@ -159,7 +170,9 @@ def test_only_addresses_that_a_master_misses_are_told(state: str, missing: list[
 
 def test_without_a_sidecar_nobody_is_master() -> None:
     before = build(
-        status_document(group_status(state="MASTER", version="abc", addresses=[{"address": "172.27.27.13", "held": False}])),
+        status_document(
+            group_status(state="MASTER", version="abc", addresses=[{"address": "172.27.27.13", "held": False}])
+        ),
     )
     gone = build(None, before)
     assert gone["sidecar"] == {"running": False}
@@ -190,7 +203,8 @@ def test_whatever_somebody_wrote_into_the_status(previous: Entry) -> None:
 
 
 @pytest.mark.parametrize(
-    "broken", [{"state": "CONFUSED"}, {"demotion": None}, {"addresses": [{}]}, {"transitions": "many"}, {"interface_state": 7}]
+    "broken",
+    [{"state": "CONFUSED"}, {"demotion": None}, {"addresses": [{}]}, {"transitions": "many"}, {"interface_state": 7}],
 )
 def test_a_status_that_cannot_be_read(broken: Entry) -> None:
     with pytest.raises(BadAnswer, match="the status of the sidecar cannot be read"):
@@ -201,8 +215,18 @@ def test_the_operator_reads_what_the_agent_writes() -> None:
     status = build(status_document(group_status(state="MASTER", version="abc")), generation=4, problems=["p"])
     node = read_carp_node({"metadata": {"name": "a", "generation": 4}, "spec": {}, "status": status})
     report = node.groups["intranet"]
-    assert (node.observed_generation, node.sidecar_running, node.problems, node.interfaces[0].name) == (4, True, ("p",), "vmx0")
-    assert (report.version, report.state, report.master_source, report.interface_state) == ("abc", "Master", "172.27.27.2", "Up")
+    assert (node.observed_generation, node.sidecar_running, node.problems, node.interfaces[0].name) == (
+        4,
+        True,
+        ("p",),
+        "vmx0",
+    )
+    assert (report.version, report.state, report.master_source, report.interface_state) == (
+        "abc",
+        "Master",
+        "172.27.27.2",
+        "Up",
+    )
 
 
 def test_every_field_is_in_the_schema() -> None:
@@ -217,7 +241,9 @@ def test_every_field_is_in_the_schema() -> None:
     )
     handovers = {"intranet": {"id": "a", "result": "Refused", "message": "m"}}
     status = build(status_document(group), generation=4, problems=["p"], handovers=handovers)
-    assert {"authenticationFailed", "addressConflict", "healthChecks", "warnings", "handover", "version"} <= only(status).keys()
+    assert {"authenticationFailed", "addressConflict", "healthChecks", "warnings", "handover", "version"} <= only(
+        status
+    ).keys()
     assert not list(unknown(status, schema))
 
 
@@ -242,7 +268,8 @@ def test_a_warning_in_every_group_leaves_room_for_the_spec_in_etcd():
 
 
 @pytest.mark.parametrize(
-    "fitness, mode, shown", [("able", "Strict", None), ("failing", "Strict", "Failing"), ("failing", "Compatible", None)]
+    "fitness, mode, shown",
+    [("able", "Strict", None), ("failing", "Strict", "Failing"), ("failing", "Compatible", None)],
 )
 def test_the_fitness_is_reported_where_it_counts(fitness, mode, shown):
     assert only(build(status_document(group_status() | {"fitness": fitness, "mode": mode}))).get("fitness") == shown

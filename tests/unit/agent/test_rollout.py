@@ -99,7 +99,9 @@ def test_gone_is_only_what_stays_gone(programme: Rollout) -> None:
 
 
 def test_what_runs_is_told_only_of_this_object(programme: Rollout) -> None:
-    assert programme.running_generation({"generation": 1}) == 1, "after a start of the agent, what runs is believed to be of it"
+    assert programme.running_generation({"generation": 1}) == 1, (
+        "after a start of the agent, what runs is believed to be of it"
+    )
     assert programme.running_generation({"generation": 0}) == 0
     assert programme.running_generation({"generation": 9}) == 0, "of an object before this one"
     assert programme.running_generation({"generation": True}) == 0

@@ -38,7 +38,9 @@ class Listener:
 @pytest.fixture
 def fake(tmp_path: Path) -> Iterator[FakeSidecar]:
     with FakeSidecar(tmp_path) as made:
-        made.config.write_text(json.dumps({"generation": 1, "group": [{"name": "intranet", "version": "v1", "vhid": 1}]}))
+        made.config.write_text(
+            json.dumps({"generation": 1, "group": [{"name": "intranet", "version": "v1", "vhid": 1}]})
+        )
         made.start()
         yield made
 
@@ -74,7 +76,9 @@ def test_no_sidecar(tmp_path: Path) -> None:
         sidecar.reload("/" + "x" * 200)
 
 
-def test_a_change_is_told_without_a_poll(fake: FakeSidecar, listener: Listener, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_change_is_told_without_a_poll(
+    fake: FakeSidecar, listener: Listener, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("carp_agent.poll_schedule._POLL_S", 600)
     monkeypatch.setattr("carp_agent.poll_schedule._LONGEST_POLL_S", 600)
     listener.start()
@@ -96,7 +100,9 @@ def test_many_changes_are_few_updates_and_the_last_one_is_told(fake: FakeSidecar
 
     wait_for(last)
     took_s = time.monotonic() - began
-    assert len(listener.updates) <= 1 + 3 + 1 + took_s, "three at once, then one a second, however long the machine takes"
+    assert len(listener.updates) <= 1 + 3 + 1 + took_s, (
+        "three at once, then one a second, however long the machine takes"
+    )
 
 
 def test_a_restart_is_told_and_a_mere_break_is_not(fake: FakeSidecar, listener: Listener) -> None:

@@ -33,14 +33,22 @@ class Api:
         if error := self.error:
             self.failures += 1
             raise error
-        objects = {"services": [*self.others, service("web", self.address, clusterIPs=["10.96.0.9"])], "endpointslices": self.slices}
+        objects = {
+            "services": [*self.others, service("web", self.address, clusterIPs=["10.96.0.9"])],
+            "endpointslices": self.slices,
+        }
         objects["nodes"] = self.nodes
         items, query = objects.get(urlsplit(url).path.rpartition("/")[2], []), parse_qs(urlsplit(url).query)
         start = int(query.get("continue", ["0"])[0])
         end = start + int(query["limit"][0])
         if len(items[start:end]) > self.most:
             raise TooLong("the answer is too long")
-        return json.dumps({"items": items[start:end], "metadata": {"resourceVersion": "1", "continue": str(end) if items[end:] else ""}})
+        return json.dumps(
+            {
+                "items": items[start:end],
+                "metadata": {"resourceVersion": "1", "continue": str(end) if items[end:] else ""},
+            }
+        )
 
     def stream(self, url, silence_s):
         return [b'{"type": "ERROR", "object": {"code": 410}}']
@@ -177,7 +185,9 @@ def test_the_detour_forgets_the_pods_while_no_agent_writes_the_view(tmp_path, mo
 
 def test_the_detour_keeps_the_ring_while_the_agent_is_refused(tmp_path):
     detour = loop.Loop(tmp_path, [], Log())
-    view = View("a", (Host("b", ("10.0.0.2",)),), (Frontend("default/web", bytes([192, 0, 2, 1]), 6, 80, ()),), ("192.0.2.1",))
+    view = View(
+        "a", (Host("b", ("10.0.0.2",)),), (Frontend("default/web", bytes([192, 0, 2, 1]), 6, 80, ()),), ("192.0.2.1",)
+    )
     for written in (view, View("a", problem="forbidden")):
         view_file.files.replace(tmp_path / VIEW_FILE, encode(written))
         detour._read_view()

@@ -115,7 +115,8 @@ def test_a_watch_that_breaks_goes_on_where_it_was(api: FakeApi, followed: Follow
     wait_for(lambda: followed.watcher._version == "777")
     api.server.hang_up()
     wait_for(
-        lambda: api.asked(f"GET {NODES}?watch=1&fieldSelector=metadata.name%3D{NODE}&resourceVersion=777"), "a watch from the bookmark"
+        lambda: api.asked(f"GET {NODES}?watch=1&fieldSelector=metadata.name%3D{NODE}&resourceVersion=777"),
+        "a watch from the bookmark",
     )
     assert len(api.asked(f"GET {NODES}?fieldSelector")) == 1
 
@@ -169,9 +170,12 @@ def test_an_outage_says_nothing_about_the_object(api: FakeApi, followed: Followe
 
 
 @pytest.mark.parametrize(
-    "status, body", [(403, b'{"message":"forbidden"}'), (404, b"404 page not found"), (500, b""), (200, b"[]"), (200, b'{"items":{}}')]
+    "status, body",
+    [(403, b'{"message":"forbidden"}'), (404, b"404 page not found"), (500, b""), (200, b"[]"), (200, b'{"items":{}}')],
 )
-def test_a_refused_list_says_nothing_about_the_object(api: FakeApi, followed: Followed, status: int, body: bytes) -> None:
+def test_a_refused_list_says_nothing_about_the_object(
+    api: FakeApi, followed: Followed, status: int, body: bytes
+) -> None:
     api.trouble["GET "] = (status, body)
     followed.start()
     wait_for(lambda: len(api.requests) > 3)

@@ -85,7 +85,11 @@ def chunk(data: bytes) -> bytes:
 
 def chunked(*pieces: bytes, end: bool = True) -> bytes:
     """A whole answer in chunks, or the beginning of one."""
-    return b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"".join(map(chunk, pieces)) + (b"0\r\n\r\n" if end else b"")
+    return (
+        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+        + b"".join(map(chunk, pieces))
+        + (b"0\r\n\r\n" if end else b"")
+    )
 
 
 class TlsServer:
@@ -116,7 +120,9 @@ class TlsServer:
         self.start()
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         self.stop()
         if error is None:
             assert not self.errors, self.errors

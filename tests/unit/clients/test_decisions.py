@@ -22,7 +22,12 @@ def connection(client, port=40000):
     return address.packed + (VIP4 if address.version == 4 else VIP6).packed + port.to_bytes(2) + (80).to_bytes(2)
 
 
-V4, V6, POD, LOCAL6 = connection("192.0.2.200"), connection("2001:db8::200"), connection("192.0.2.201"), connection(VIP6)
+V4, V6, POD, LOCAL6 = (
+    connection("192.0.2.200"),
+    connection("2001:db8::200"),
+    connection("192.0.2.201"),
+    connection(VIP6),
+)
 
 
 class JumpingLoop(asyncio.SelectorEventLoop):
@@ -99,7 +104,9 @@ class Member:
         self.group.review()
 
     def follow(self, master, *, has_handed_over=False):
-        self.role = self.role._replace(is_master=False, has_addresses=False, master=master.address, has_handed_over=has_handed_over)
+        self.role = self.role._replace(
+            is_master=False, has_addresses=False, master=master.address, has_handed_over=has_handed_over
+        )
         self.group.review()
 
     @property
@@ -123,7 +130,9 @@ class Member:
 
     def tickle(self, records, scope, *, with_syn):
         self.tickles += [(key, numbers, with_syn) for key, numbers in records]
-        asyncio.get_running_loop().call_soon(self.group.observe, [(key, CLOSED) for key, _ in records if key not in self.deaf])
+        asyncio.get_running_loop().call_soon(
+            self.group.observe, [(key, CLOSED) for key, _ in records if key not in self.deaf]
+        )
 
     def lacks(self, addresses):
         return [] if self.role.has_addresses else list(addresses)

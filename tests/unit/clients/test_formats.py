@@ -42,7 +42,9 @@ def test_the_largest_message_fits_into_a_frame():
     assert stream.parse_header_untrusted(frame[: stream.HEADER_SIZE]).size == len(frame) - stream.HEADER_SIZE
 
 
-@pytest.mark.parametrize("other", [{"key": b"other"}, {"nonces": b"1" * 32}, {"channel": 2}, {"vhid": 2}, {"from_master": False}], ids=str)
+@pytest.mark.parametrize(
+    "other", [{"key": b"other"}, {"nonces": b"1" * 32}, {"channel": 2}, {"vhid": 2}, {"from_master": False}], ids=str
+)
 def test_a_frame_opens_only_where_it_belongs(other):
     with pytest.raises(BadStream):
         cipher(**other).open_untrusted(sealed(cipher(), Message(Kind.LEFT)))
@@ -90,7 +92,11 @@ def test_the_end_of_an_unknown_connection_is_not_passed_on():
 
 
 def document(**fields):
-    return {"group": [{"name": "web", "vhid": 1, "addresses": ["192.0.2.10"], "authentication": {"key": "9f" * 32}} | fields]}
+    return {
+        "group": [
+            {"name": "web", "vhid": 1, "addresses": ["192.0.2.10"], "authentication": {"key": "9f" * 32}} | fields
+        ]
+    }
 
 
 @pytest.mark.parametrize(

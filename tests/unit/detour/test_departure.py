@@ -24,7 +24,14 @@ class Api:
 
 @pytest.mark.parametrize(
     "answer, stays",
-    [(b'{"metadata": {}}', True), (b'{"metadata": {"deletionTimestamp": ""}}', False), (b"[", True), (403, False), (404, False), (0, True)],
+    [
+        (b'{"metadata": {}}', True),
+        (b'{"metadata": {"deletionTimestamp": ""}}', False),
+        (b"[", True),
+        (403, False),
+        (404, False),
+        (0, True),
+    ],
 )
 def test_the_rules_stay_unless_the_daemon_set_or_the_right_to_it_is_gone(tmp_path, answer, stays):
     departure = Departure(str(tmp_path), "system/agent", lambda: Api(answer), Log("error"))
@@ -40,7 +47,9 @@ def test_the_rules_stay_unless_the_daemon_set_or_the_right_to_it_is_gone(tmp_pat
 )
 def test_an_upgrade_that_switches_the_detour_off_still_replaces_the_sidecar(tmp_path, answer, report):
     (beside_configuration := tmp_path / "agent").mkdir()
-    departure = Departure(str(tmp_path), "system/agent", lambda: Api(answer), Log("error"), sidecar_folder=str(beside_configuration))
+    departure = Departure(
+        str(tmp_path), "system/agent", lambda: Api(answer), Log("error"), sidecar_folder=str(beside_configuration)
+    )
     departure.withdraw()
     assert (beside_configuration / "departure").read_text() == "running\n"
     departure.report()

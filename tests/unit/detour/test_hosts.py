@@ -54,7 +54,9 @@ def test_a_dead_host_is_avoided_at_once_and_certain_in_time_without_any_help(nam
     assert network.hosts.findings.silences == Silences({"b"}, {"b"})
     assert not network.hosts.findings.verdicts.certain
     assert network.run(0.3) == {"b": "Dead"}
-    assert network.hosts.findings.verdicts == Verdicts(set(names[1:]), {"b"}, {"b"}, silences=Silences({"b"}, {"b"}, {"b"}))
+    assert network.hosts.findings.verdicts == Verdicts(
+        set(names[1:]), {"b"}, {"b"}, silences=Silences({"b"}, {"b"}, {"b"})
+    )
 
 
 @pytest.mark.parametrize("phase_s", [0.0, 0.1, 0.2])
@@ -98,7 +100,10 @@ def test_a_node_that_loses_most_others_suspects_itself():
 def test_hosts_that_die_together_are_given_up_after_the_same_time_as_one():
     network = Network("bc")
     network.run(2.9, off="bc")
-    assert (network.hosts.findings.verdicts.out_of_reach, network.hosts.findings.verdicts.given_up) == ({"b", "c"}, set())
+    assert (network.hosts.findings.verdicts.out_of_reach, network.hosts.findings.verdicts.given_up) == (
+        {"b", "c"},
+        set(),
+    )
     network.run(0.5)
     assert network.hosts.findings.verdicts.given_up == {"b", "c"}
     network.run(0.5, off="c")
@@ -152,7 +157,14 @@ def test_a_host_that_has_started_again_is_used_once_its_former_pods_are_dropped(
 
 @pytest.mark.parametrize(
     "silent_s, lacked_rules, lacks_rules, avoided_s",
-    [(0.5, "", "", 0.3), (2, "", "", 0.3), (40, "", "", 0.3), (5, "b", "b", 0.3), (0.5, "", "b", 0.3), (5, "", "b", 60)],
+    [
+        (0.5, "", "", 0.3),
+        (2, "", "", 0.3),
+        (40, "", "", 0.3),
+        (5, "b", "b", 0.3),
+        (0.5, "", "b", 0.3),
+        (5, "", "b", 60),
+    ],
 )
 def test_only_a_host_that_has_lost_its_rules_is_avoided_for_long(silent_s, lacked_rules, lacks_rules, avoided_s):
     network = Network()

@@ -13,7 +13,10 @@ from carp_detour.plan.verdicts import Answers, Silences, Trials, Verdicts
 WEB, MAIL, SECOND_CARD, ROUTED = "10.0.0.100", "10.0.0.101", "10.1.0.102", "192.0.2.103"
 B, C = "10.0.0.2", "10.0.0.3"
 HOSTS = Host("a", ("10.0.0.1",)), Host("b", (B,)), Host("c", (C,))
-SUBNETS = tuple(Subnet(own.packed, own.network.prefixlen) for own in map(ip_interface, ("10.0.0.9/24", "10.0.0.1/24", "10.1.0.1/24")))
+SUBNETS = tuple(
+    Subnet(own.packed, own.network.prefixlen)
+    for own in map(ip_interface, ("10.0.0.9/24", "10.0.0.1/24", "10.1.0.1/24"))
+)
 VIEW = View("a", HOSTS, addresses=(WEB, MAIL, SECOND_CARD, ROUTED), subnets=SUBNETS)
 MISSING, OVERDUE, EXPIRED = (Silences(*[frozenset("b")] * stages) for stages in (1, 2, 3))
 ENDED = Silences(ended=frozenset("b"))
@@ -36,7 +39,9 @@ def spread(pods="abc"):
 
 
 def claimants(ring):
-    return {str(ip_address(address)): [str(ip_address(node)) for node in nodes] for address, nodes in ring.claimants.items()}
+    return {
+        str(ip_address(address)): [str(ip_address(node)) for node in nodes] for address, nodes in ring.claimants.items()
+    }
 
 
 def test_a_packet_goes_only_to_nodes_that_claim_its_address_and_have_passed_the_trial_for_its_network():
@@ -44,20 +49,32 @@ def test_a_packet_goes_only_to_nodes_that_claim_its_address_and_have_passed_the_
     assert claimants(ring_of(VIEW, verdicts(claim(), claim()), 4)) == {}
     assert claimants(ring_of(VIEW, verdicts(everything, claim(WEB)), 4)) == {WEB: [B, C], MAIL: [B]}
     on_second_card = {"10.1.0.1": Trials(frozenset([B]))}
-    assert claimants(ring_of(VIEW, verdicts(everything, reached=(), other_networks=on_second_card), 4)) == {SECOND_CARD: [B]}
+    assert claimants(ring_of(VIEW, verdicts(everything, reached=(), other_networks=on_second_card), 4)) == {
+        SECOND_CARD: [B]
+    }
 
 
 def test_version_0_2_0_and_the_successors_of_a_pod_may_have_any_connection():
     assert claimants(ring_of(VIEW, verdicts(claims.EVERYTHING), 4)) == {WEB: [B], MAIL: [B]}
-    assert claimants(ring_of(VIEW, verdicts(claim(), reached=(), filtered={C}), 4, is_last=True)) == {WEB: [B], MAIL: [B]}
+    assert claimants(ring_of(VIEW, verdicts(claim(), reached=(), filtered={C}), 4, is_last=True)) == {
+        WEB: [B],
+        MAIL: [B],
+    }
 
 
 def test_each_ip_version_has_a_ring_of_the_first_own_addresses():
-    hosts = Host("a", ("10.0.0.10", "fd00::1", "10.1.0.1")), Host("b", (WEB, "10.0.0.9")), Host("c", ("fd00::3", "10.0.0.11"))
+    hosts = (
+        Host("a", ("10.0.0.10", "fd00::1", "10.1.0.1")),
+        Host("b", (WEB, "10.0.0.9")),
+        Host("c", ("fd00::3", "10.0.0.11")),
+    )
     answers = Answers(claims={address: claim() for host in hosts for address in host.addresses})
 
     def neighbors(node):
-        rings = (ring_of(View(node, hosts, addresses=(WEB, "fd00::100")), Verdicts(answers=answers), size) for size in (4, 16))
+        rings = (
+            ring_of(View(node, hosts, addresses=(WEB, "fd00::100")), Verdicts(answers=answers), size)
+            for size in (4, 16)
+        )
         return [str(ip_address(ring.neighbor)) for ring in rings if ring]
 
     assert list(map(neighbors, "abcd")) == [["10.0.0.11", "fd00::3"], ["10.0.0.10"], ["10.0.0.9", "fd00::1"], []]
@@ -79,7 +96,9 @@ def test_each_ip_version_has_a_ring_of_the_first_own_addresses():
         (spread()._replace(addresses=(WEB, "10.0.2.100")), True, MISSING, True, True),  # Both have the same bit.
     ],
 )
-def test_clients_wait_only_for_a_stall_and_for_the_owner_of_their_slot(view, is_master, silences, is_claimant, is_awaited):
+def test_clients_wait_only_for_a_stall_and_for_the_owner_of_their_slot(
+    view, is_master, silences, is_claimant, is_awaited
+):
     ring = ring_of(view, verdicts(claim(WEB, is_master=is_master), silences=silences), 4)
     assert (WEB in claimants(ring), packed(WEB) in ring.awaited) == (is_claimant, is_awaited)
 
@@ -92,7 +111,9 @@ def test_clients_wait_without_a_limit_only_while_no_pod_could_answer_them(dead, 
 
 @pytest.mark.parametrize("view, woken", [(VIEW, [False, True, False]), (spread(), [False, False, True])])
 def test_clients_are_woken_once_when_their_node_is_given_up(view, woken):
-    rings = [ring_of(view, verdicts(claim(WEB), silences=silences), 4) for silences in (None, MISSING, OVERDUE, EXPIRED)]
+    rings = [
+        ring_of(view, verdicts(claim(WEB), silences=silences), 4) for silences in (None, MISSING, OVERDUE, EXPIRED)
+    ]
     assert [bool(cut) for cut in map(cut_off, rings, rings[1:])] == woken
     assert not cut_off(rings[0], ring_of(view, verdicts(claim()), 4)), "a claim that ends loses no connection"
 
@@ -123,7 +144,12 @@ def calls_after(view, of_b):
 
 @pytest.mark.parametrize(
     "view, of_b, sources",
-    [(VIEW, claim(), []), (VIEW, claim(WEB, ROUTED), [""]), (VIEW, claim(SECOND_CARD), ["10.1.0.1"]), (spread(), claim(), [""])],
+    [
+        (VIEW, claim(), []),
+        (VIEW, claim(WEB, ROUTED), [""]),
+        (VIEW, claim(SECOND_CARD), ["10.1.0.1"]),
+        (spread(), claim(), [""]),
+    ],
 )
 def test_only_a_node_that_may_get_packets_is_tried(view, of_b, sources):
     assert calls_after(view, of_b).step(0) == [Call(B, TRIAL, source) for source in sources]

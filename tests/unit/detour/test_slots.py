@@ -70,12 +70,16 @@ def test_the_master_serves_alone_where_the_ring_cannot_follow(others, node, word
 
 def test_a_node_that_is_out_of_reach_is_not_blamed_for_its_version():
     verdicts = Verdicts(answers=Answers(frozenset(["10.0.0.2"])))
-    share = share_out(Offer(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts)
+    share = share_out(
+        Offer(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts
+    )
     assert share == (("a",), (("b", "Avoided"), ("c", "NoDetour")), "")
 
 
 def test_a_node_that_answers_again_gets_no_slots_while_its_pods_may_not_run():
     answering = frozenset(["10.0.0.2", "10.0.0.3"])
     verdicts = Verdicts(alive=frozenset("bc"), returning=frozenset("b"), answers=Answers(answering, answering))
-    share = share_out(Offer(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts)
+    share = share_out(
+        Offer(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts
+    )
     assert share == (("a", "c"), (("b", "Avoided"),), "")

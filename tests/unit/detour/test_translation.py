@@ -27,11 +27,16 @@ def zoned(pod, zone):
 def view(*pods, more=(), **spec):
     slices = [read_slice_untrusted("a", body) for body in (endpoint_slice("web", *pods), *more)]
     read = read_service_untrusted(service("web", VIP, "2001:db8::1", **{"clusterIPs": [CLUSTER_IP]} | spec))
-    return decode_untrusted(encode(View("a", frontends=tuple(frontends("default/web", read, slices, "a", slices[0].own_zone)))))
+    return decode_untrusted(
+        encode(View("a", frontends=tuple(frontends("default/web", read, slices, "a", slices[0].own_zone))))
+    )
 
 
 def translated(plan):
-    return {str(ip_address(frontend.address)): "".join(pod.host for pod in frontend.endpoints) for frontend in plan.translated}
+    return {
+        str(ip_address(frontend.address)): "".join(pod.host for pod in frontend.endpoints)
+        for frontend in plan.translated
+    }
 
 
 @pytest.mark.parametrize(
@@ -76,14 +81,23 @@ def test_what_is_left_to_kube_proxy_keeps_its_connections(pods, spec, reason, ot
 
 
 def test_ports_go_by_name_and_pods_and_ranges_by_family():
-    more = endpoint_slice("web", C, port=9090), endpoint_slice("web", B, port_name="admin"), endpoint_slice("web", endpoint("fd00::1", "b"))
+    more = (
+        endpoint_slice("web", C, port=9090),
+        endpoint_slice("web", B, port_name="admin"),
+        endpoint_slice("web", endpoint("fd00::1", "b")),
+    )
     listed = view(A, more=more, clusterIPs=[CLUSTER_IP, "fd96::9"], loadBalancerSourceRanges=[" 10.1.2.3/8"]).frontends
-    assert [[(pod.host, pod.port) for pod in frontend.endpoints] for frontend in listed[2:]] == [[("a", 8080), ("c", 9090)], [("b", 8080)]]
+    assert [[(pod.host, pod.port) for pod in frontend.endpoints] for frontend in listed[2:]] == [
+        [("a", 8080), ("c", 9090)],
+        [("b", 8080)],
+    ]
     assert [list(map(str, frontend.sources)) for frontend in listed] == [[], [], ["10.0.0.0/8"], []]
 
 
 def test_what_only_looks_like_another_type_of_address_opens_nothing():
-    assert list(map(str, view(A, loadBalancerSourceRanges=["::ffff:10.0.0.0/104"]).frontends[1].sources)) == ["10.0.0.0/8"]
+    assert list(map(str, view(A, loadBalancerSourceRanges=["::ffff:10.0.0.0/104"]).frontends[1].sources)) == [
+        "10.0.0.0/8"
+    ]
     with pytest.raises(ValueError, match="ignores names"):
         read_slice_untrusted("a", endpoint_slice("web", C) | {"addressType": "FQDN"})
 
@@ -132,7 +146,9 @@ def test_only_the_silent_clients_of_the_kubernetes_api_are_woken():
         pytest.param("bc", OVERDUE, {}, True, id="another node has taken over"),
         pytest.param("ba", OVERDUE, {}, True, id="this node has taken over"),
         pytest.param("b", OVERDUE, {}, False, id="no takeover"),
-        pytest.param("ba", DEAD._replace(silences=Silences({"b", "c"}, {"b", "c"})), {}, False, id="this node is cut off"),
+        pytest.param(
+            "ba", DEAD._replace(silences=Silences({"b", "c"}, {"b", "c"})), {}, False, id="this node is cut off"
+        ),
         pytest.param("c", OVERDUE, {}, False, id="it was no master"),
         pytest.param("bc", DEAD._replace(silences=Silences(DEAD.dead)), {}, False, id="a stall"),
         pytest.param("bc", OVERDUE, {"spread": (Spread(("192.0.2.7",), ()),)}, False, id="not spread"),
@@ -141,10 +157,16 @@ def test_only_the_silent_clients_of_the_kubernetes_api_are_woken():
 )
 def test_the_pods_of_a_replaced_master_of_a_spread_address_are_reset_early(masters, verdicts, changes, is_reset):
     hosts = tuple(Host(name, (f"10.1.0.{number}",)) for number, name in enumerate("abc", 1))
-    spread = view(A, B, C)._replace(hosts=hosts, addresses=(VIP,), spread=(Spread((VIP,), tuple("abc")),))._replace(**changes)
+    spread = (
+        view(A, B, C)
+        ._replace(hosts=hosts, addresses=(VIP,), spread=(Spread((VIP,), tuple("abc")),))
+        ._replace(**changes)
+    )
     held = {host.name: frozenset([packed(VIP)] if host.name in masters else ()) for host in hosts}
     claimed = {host.addresses[0]: claims.of_addresses((), held[host.name]) for host in hosts[1:]}
-    plan = Planner().plan(spread, verdicts._replace(alive=frozenset("c"), answers=Answers(claims=claimed)), 0, held["a"])
+    plan = Planner().plan(
+        spread, verdicts._replace(alive=frozenset("c"), answers=Answers(claims=claimed)), 0, held["a"]
+    )
     assert [target.frontend[0] for target in plan.reset] == ([packed(VIP)] if is_reset else [])
 
 
@@ -178,7 +200,8 @@ def test_only_changed_lines_are_parsed_and_kept():
 
 
 @pytest.mark.parametrize(
-    "good, bad, sentence", [(b"8080", b"80800", "not a port"), (b"10.0.0.1", b"fd00::1", "fd00::1"), (b"sources", b"x", "sources")]
+    "good, bad, sentence",
+    [(b"8080", b"80800", "not a port"), (b"10.0.0.1", b"fd00::1", "fd00::1"), (b"sources", b"x", "sources")],
 )
 def test_a_damaged_file_is_refused(good, bad, sentence):
     with pytest.raises(ValueError, match=sentence):

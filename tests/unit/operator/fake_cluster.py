@@ -117,20 +117,36 @@ class FakeApi:
             return self._parts_of_kubecarp(path), 1
         if fields or labels:
             return self.request("GET", path, query={"fieldSelector": fields, "labelSelector": labels})["items"], 1
-        found = [copy.deepcopy(body) for place, body in sorted(self.objects.items()) if place.rpartition("/")[0] == path]
+        found = [
+            copy.deepcopy(body) for place, body in sorted(self.objects.items()) if place.rpartition("/")[0] == path
+        ]
         return found, 1
 
     def _parts_of_kubecarp(self, path: str) -> Sequence[Json]:
         """In one namespace, or in all if the path names none."""
-        folders = {place: place.rpartition("/")[0] for place, body in self.objects.items() if "namespace" in body["metadata"]}
-        return [self.objects[place] for place, folder in folders.items() if path in (folder, re.sub("/namespaces/[^/]+", "", folder))]
+        folders = {
+            place: place.rpartition("/")[0] for place, body in self.objects.items() if "namespace" in body["metadata"]
+        }
+        return [
+            self.objects[place]
+            for place, folder in folders.items()
+            if path in (folder, re.sub("/namespaces/[^/]+", "", folder))
+        ]
 
     def request(
-        self, method: str, path: str, body: Mapping[str, Any] | None = None, *, kind: str = "json", query: Mapping[str, str] | None = None
+        self,
+        method: str,
+        path: str,
+        body: Mapping[str, Any] | None = None,
+        *,
+        kind: str = "json",
+        query: Mapping[str, str] | None = None,
     ) -> Any:
         self._check(path)
         if method == "GET" and path == paths.pods("kubecarp-system"):
-            return {"items": [{"metadata": {"name": f"agent-{node}"}, "spec": {"nodeName": node}} for node in self.logs]}
+            return {
+                "items": [{"metadata": {"name": f"agent-{node}"}, "spec": {"nodeName": node}} for node in self.logs]
+            }
         if method == "GET" and path == f"{paths.namespaces()}/kubecarp-system" and self.has_namespace:
             return {"kind": "Namespace"}
         if method == "GET" and query:
@@ -167,7 +183,10 @@ class FakeApi:
             annotations.pop(key, None)
             if value is not None:
                 annotations[key] = value
-        metadata["managedFields"] = [{"manager": "kubelet"}, {"manager": manager, "time": format_time(self.server_time)}]
+        metadata["managedFields"] = [
+            {"manager": "kubelet"},
+            {"manager": manager, "time": format_time(self.server_time)},
+        ]
         self.written.append((path, dict(body)))
         self.changed(path, self.objects[path])
         return copy.deepcopy(self.objects[path])
@@ -224,7 +243,9 @@ def ago(seconds: float) -> str:
     return format_time(NOW - seconds)
 
 
-def node(name: str, *, ready: bool = True, cordoned: bool = False, maintenance: bool = False, address: str = "") -> Json:
+def node(
+    name: str, *, ready: bool = True, cordoned: bool = False, maintenance: bool = False, address: str = ""
+) -> Json:
     annotations = {"kubecarp.io/maintenance": "true"} if maintenance else {}
     status: Json = {"conditions": [{"type": "Ready", "status": str(ready)}]}
     if address:
@@ -241,7 +262,10 @@ def member(name: str, state: str = "Backup", **fields: Any) -> Json:
 
 def members(master: str = "node-a", **fields: Json) -> tuple[Json, ...]:
     """Three members, the best first; ``fields`` of each by its name with an underscore."""
-    states = {name: {"state": "Master" if name == master else "Backup"} | fields.get(name.replace("-", "_"), {}) for name in NODES}
+    states = {
+        name: {"state": "Master" if name == master else "Backup"} | fields.get(name.replace("-", "_"), {})
+        for name in NODES
+    }
     return tuple(member(name, priority=255 - 16 * place, **states[name]) for place, name in enumerate(NODES))
 
 
@@ -292,22 +316,51 @@ def entry(name: str, *, sign: str = "key-1", accept: tuple[str, ...] = (), versi
     authentication: Json = {"mode": "Strict", "secretName": f"kubecarp-key-{name}", "sign": sign}
     if accept:
         authentication["accept"] = list(accept)
-    return {"name": name, "vhid": 1, "addresses": ["10.0.0.5"], "version": version, "authentication": authentication} | fields
+    return {
+        "name": name,
+        "vhid": 1,
+        "addresses": ["10.0.0.5"],
+        "version": version,
+        "authentication": authentication,
+    } | fields
 
 
 def report(name: str, state: str = "Backup", *, version: str = "v1", since: float = 3600, **fields: Any) -> Json:
     """A group in a CarpNode's status."""
-    return {"name": name, "version": version, "state": state, "since": ago(since), "interface": "eth0", "interfaceState": "Up"} | fields
+    return {
+        "name": name,
+        "version": version,
+        "state": state,
+        "since": ago(since),
+        "interface": "eth0",
+        "interfaceState": "Up",
+    } | fields
 
 
 def carp_node(
-    name: str, *reports: Json, entries: tuple[Json, ...] = (), running: bool = True, reported: bool = True, problems: tuple[str, ...] = ()
+    name: str,
+    *reports: Json,
+    entries: tuple[Json, ...] = (),
+    running: bool = True,
+    reported: bool = True,
+    problems: tuple[str, ...] = (),
 ) -> Json:
     status: Json = {}
     if reported:
-        status = {"observedGeneration": 1, "sidecar": {"running": running}, "problems": list(problems), "groups": list(reports)}
+        status = {
+            "observedGeneration": 1,
+            "sidecar": {"running": running},
+            "problems": list(problems),
+            "groups": list(reports),
+        }
     metadata = {"name": name, "generation": 1}
-    return {"apiVersion": _OURS, "kind": "CarpNode", "metadata": metadata, "spec": {"groups": list(entries)}, "status": status}
+    return {
+        "apiVersion": _OURS,
+        "kind": "CarpNode",
+        "metadata": metadata,
+        "spec": {"groups": list(entries)},
+        "status": status,
+    }
 
 
 def service(name: str, *addresses: str, waiting: str = "") -> Json:
@@ -326,8 +379,17 @@ def lease(*, silent_s: float = 3.0) -> Json:
 
 def silent_operator() -> list[Json]:
     """Its Deployment is there, but it has not renewed its Lease for four minutes."""
-    metadata = {"name": "kubecarp-operator", "namespace": "kubecarp-system", "labels": {"app.kubernetes.io/part-of": "kubecarp"}}
-    deployment = {"kind": "Deployment", "metadata": metadata, "spec": {"replicas": 1}, "status": {"replicas": 1, "readyReplicas": 1}}
+    metadata = {
+        "name": "kubecarp-operator",
+        "namespace": "kubecarp-system",
+        "labels": {"app.kubernetes.io/part-of": "kubecarp"},
+    }
+    deployment = {
+        "kind": "Deployment",
+        "metadata": metadata,
+        "spec": {"replicas": 1},
+        "status": {"replicas": 1, "readyReplicas": 1},
+    }
     return [deployment, lease(silent_s=240)]
 
 

@@ -20,13 +20,23 @@ NET, OTHER = "10.77.0.0/24", "10.78.0.0/24"
 OLD, NEW = "2026-01-01T00:00:00Z", "2026-02-01T00:00:00Z"
 
 
-def claim(one: CarpGroup, *networks: str, vhid: int | None = None, addresses: tuple[str, ...] = (), where: tuple[str, ...] = ()) -> Claim:
+def claim(
+    one: CarpGroup,
+    *networks: str,
+    vhid: int | None = None,
+    addresses: tuple[str, ...] = (),
+    where: tuple[str, ...] = (),
+) -> Claim:
     """Of a group; ``vhid``, ``addresses`` and ``where``: what it runs with already."""
     return Claim(one, frozenset(networks or (NET,)), Running(vhid, frozenset(addresses), frozenset(where)))
 
 
 def run(
-    *claims: Claim, own: Mapping[str, str] | None = None, refused: Mapping[str, Refusal] | None = None, first: int = 1, last: int = 255
+    *claims: Claim,
+    own: Mapping[str, str] | None = None,
+    refused: Mapping[str, Refusal] | None = None,
+    first: int = 1,
+    last: int = 255,
 ) -> dict[str, Any]:
     return allocate(claims, own or {}, Supply(range(first, last + 1)), refused or {})
 
@@ -63,10 +73,18 @@ def test_a_number_that_a_node_receives_on_the_network_is_not_given_out_and_not_t
 
 def test_the_first_free_vhid() -> None:
     given_by_user = claim(group("b", "10.77.0.2", vhid=1))
-    outcome = run(claim(group("a", "10.77.0.1")), given_by_user, claim(group("c", "10.77.0.3")), claim(group("d", "10.77.0.4"), OTHER))
+    outcome = run(
+        claim(group("a", "10.77.0.1")),
+        given_by_user,
+        claim(group("c", "10.77.0.3")),
+        claim(group("d", "10.77.0.4"), OTHER),
+    )
     assert outcome == {
         "a": 1,
-        "b": Refusal(Reason.VHID_CONFLICT, f"VHID 1 belongs to CarpGroup a on {NET}; create it again without vhid to get a free one"),
+        "b": Refusal(
+            Reason.VHID_CONFLICT,
+            f"VHID 1 belongs to CarpGroup a on {NET}; create it again without vhid to get a free one",
+        ),
         "c": 2,
         "d": 1,
     }
@@ -85,7 +103,8 @@ def test_two_that_share_one_network_of_several_conflict_there() -> None:
     )
     assert (outcome["a"], outcome["c"]) == (7, 7)
     assert outcome["b"] == Refusal(
-        Reason.VHID_CONFLICT, "VHID 7 belongs to CarpGroup a on fd77::/64; create it again without vhid to get a free one"
+        Reason.VHID_CONFLICT,
+        "VHID 7 belongs to CarpGroup a on fd77::/64; create it again without vhid to get a free one",
     )
 
 
@@ -93,7 +112,9 @@ def test_of_two_new_groups_the_older_gets_it() -> None:
     older, newer = group("z", created=OLD, vhid=7), group("a", created=NEW, vhid=7)
     outcome = run(claim(newer), claim(older))
     assert outcome["z"] == 7
-    assert outcome["a"] == Refusal(Reason.ADDRESS_CONFLICT, "10.77.0.100 belongs to CarpGroup z; remove it from one of the two")
+    assert outcome["a"] == Refusal(
+        Reason.ADDRESS_CONFLICT, "10.77.0.100 belongs to CarpGroup z; remove it from one of the two"
+    )
 
 
 def test_a_new_group_takes_nothing_from_one_that_runs_however_old_it_is() -> None:
@@ -101,7 +122,10 @@ def test_a_new_group_takes_nothing_from_one_that_runs_however_old_it_is() -> Non
     running = claim(group("young", "10.77.0.2", created=NEW), vhid=7, addresses=("10.77.0.2",), where=(NET,))
     assert run(old, running) == {
         "young": 7,
-        "old": Refusal(Reason.VHID_CONFLICT, f"VHID 7 belongs to CarpGroup young on {NET}; create it again without vhid to get a free one"),
+        "old": Refusal(
+            Reason.VHID_CONFLICT,
+            f"VHID 7 belongs to CarpGroup young on {NET}; create it again without vhid to get a free one",
+        ),
     }
     wants = claim(group("old", "10.77.0.2", created=OLD))
     assert run(wants, running)["old"] == Refusal(
@@ -112,26 +136,32 @@ def test_a_new_group_takes_nothing_from_one_that_runs_however_old_it_is() -> Non
 def test_an_address_belongs_to_whoever_runs_with_it_until_it_has_let_go() -> None:
     leaving = claim(group("a", "10.77.0.2", created=OLD), vhid=1, addresses=("10.77.0.1",), where=(NET,))
     waiting = claim(group("b", "10.77.0.1", created=NEW))
-    assert run(leaving, waiting)["b"] == Refusal(Reason.ADDRESS_CONFLICT, "10.77.0.1 belongs to CarpGroup a; remove it from one of the two")
+    assert run(leaving, waiting)["b"] == Refusal(
+        Reason.ADDRESS_CONFLICT, "10.77.0.1 belongs to CarpGroup a; remove it from one of the two"
+    )
     gone = claim(group("a", "10.77.0.2", created=OLD), vhid=1, addresses=("10.77.0.2",), where=(NET,))
     assert run(gone, waiting) == {"a": 1, "b": 2}
 
 
 def test_an_address_without_notation() -> None:
     outcome = run(claim(group("a", "FD77::1", created=OLD)), claim(group("b", "fd77:0:0::1", created=NEW)))
-    assert outcome["b"] == Refusal(Reason.ADDRESS_CONFLICT, "fd77::1 belongs to CarpGroup a; remove it from one of the two")
+    assert outcome["b"] == Refusal(
+        Reason.ADDRESS_CONFLICT, "fd77::1 belongs to CarpGroup a; remove it from one of the two"
+    )
 
 
 def test_an_address_of_a_node_is_no_virtual_one() -> None:
     assert run(claim(group("a", "10.77.0.1")), own={"10.77.0.1": "node-1"})["a"] == Refusal(
-        Reason.NODE_ADDRESS, "10.77.0.1 is the own address of node node-1; a virtual address must be one that no host has"
+        Reason.NODE_ADDRESS,
+        "10.77.0.1 is the own address of node node-1; a virtual address must be one that no host has",
     )
 
 
 def test_a_vhid_never_changes() -> None:
     running = claim(group("a", vhid=8), vhid=7, addresses=("10.77.0.100",), where=(NET,))
     assert run(running)["a"] == Refusal(
-        Reason.VHID_CHANGED, "the group runs with VHID 7, which cannot change to 8; delete the group and create it again"
+        Reason.VHID_CHANGED,
+        "the group runs with VHID 7, which cannot change to 8; delete the group and create it again",
     )
 
 
@@ -141,7 +171,8 @@ def test_who_moves_to_a_network_where_its_vhid_is_taken_stays() -> None:
     newcomer = claim(group("c", "10.77.0.3", created=NEW))
     outcome = run(there, moving, newcomer)
     assert outcome["b"] == Refusal(
-        Reason.VHID_CONFLICT, f"VHID 1 belongs to CarpGroup a on {OTHER}; delete one of the two groups and create it again"
+        Reason.VHID_CONFLICT,
+        f"VHID 1 belongs to CarpGroup a on {OTHER}; delete one of the two groups and create it again",
     )
     assert outcome["c"] == 2, "where b goes on running its VHID is taken"
 
@@ -149,7 +180,12 @@ def test_who_moves_to_a_network_where_its_vhid_is_taken_stays() -> None:
 def test_what_a_refused_group_runs_with_stays_its_own() -> None:
     no = Refusal(Reason.SECRET_NOT_FOUND, "no")
     running = claim(group("a", "10.77.0.9", created=OLD), vhid=1, addresses=("10.77.0.1",), where=(NET,))
-    outcome = run(running, claim(group("b", "10.77.0.1", created=NEW)), claim(group("c", "10.77.0.9", created=NEW)), refused={"a": no})
+    outcome = run(
+        running,
+        claim(group("b", "10.77.0.1", created=NEW)),
+        claim(group("c", "10.77.0.9", created=NEW)),
+        refused={"a": no},
+    )
     assert outcome == {
         "a": no,
         "b": Refusal(Reason.ADDRESS_CONFLICT, "10.77.0.1 belongs to CarpGroup a; remove it from one of the two"),
@@ -174,13 +210,23 @@ def test_a_vhid_that_was_only_reserved_gives_way_where_another_runs_with_it() ->
 
 def test_two_that_came_to_share_a_network_both_go_on_and_a_third_collides_with_both() -> None:
     """A node got an address in a second subnet: what was apart is one network now."""
-    first = claim(group("a", "10.77.0.1", created=OLD), NET, OTHER, vhid=1, addresses=("10.77.0.1",), where=(NET, OTHER))
-    second = claim(group("b", "10.78.0.1", created=NEW), OTHER, "fd78::/64", vhid=1, addresses=("10.78.0.1",), where=(OTHER, "fd78::/64"))
+    first = claim(
+        group("a", "10.77.0.1", created=OLD), NET, OTHER, vhid=1, addresses=("10.77.0.1",), where=(NET, OTHER)
+    )
+    second = claim(
+        group("b", "10.78.0.1", created=NEW),
+        OTHER,
+        "fd78::/64",
+        vhid=1,
+        addresses=("10.78.0.1",),
+        where=(OTHER, "fd78::/64"),
+    )
     third = claim(group("c", "fd78::1", created=NEW), "fd78::/64")
     outcome = run(first, second, third)
     assert outcome["a"] == 1
     assert outcome["b"] == Refusal(
-        Reason.VHID_CONFLICT, f"VHID 1 belongs to CarpGroup a on {OTHER}; delete one of the two groups and create it again"
+        Reason.VHID_CONFLICT,
+        f"VHID 1 belongs to CarpGroup a on {OTHER}; delete one of the two groups and create it again",
     )
     assert outcome["c"] == 2
 
@@ -198,7 +244,11 @@ def test_the_256th_group_of_a_network_is_told_what_to_do() -> None:
 @st.composite
 def cluster(draw: st.DrawFn) -> list[Claim]:
     """Groups of every kind, among them such as cannot be: an allocation must come out of anything."""
-    addresses, networks, vhids = [f"10.77.0.{number}" for number in range(6)], [NET, OTHER, "fd77::/64"], st.integers(1, 4)
+    addresses, networks, vhids = (
+        [f"10.77.0.{number}" for number in range(6)],
+        [NET, OTHER, "fd77::/64"],
+        st.integers(1, 4),
+    )
     claims = []
     for number in range(draw(st.integers(1, 8))):
         spec: dict[str, Any] = {"vhid": draw(vhids)} if draw(st.booleans()) else {}
@@ -208,7 +258,13 @@ def cluster(draw: st.DrawFn) -> list[Claim]:
         held = draw(st.sets(st.sampled_from(addresses), max_size=2)) if where else set()
         had = draw(vhids) if where else draw(st.none() | vhids)
         claims.append(
-            claim(one, *sorted(draw(st.sets(st.sampled_from(networks), min_size=1))), vhid=had, addresses=tuple(held), where=tuple(where))
+            claim(
+                one,
+                *sorted(draw(st.sets(st.sampled_from(networks), min_size=1))),
+                vhid=had,
+                addresses=tuple(held),
+                where=tuple(where),
+            )
         )
     return claims
 
@@ -225,9 +281,13 @@ def test_whatever_groups_want(claims: list[Claim], dice: random.Random) -> None:
                 continue
             if other in accepted:
                 assert not one.group.address_texts & other.group.address_texts, "an address has one owner"
-                assert vhid != outcome[other.group.name] or not one.networks & other.networks, "a VHID is unique on a network"
+                assert vhid != outcome[other.group.name] or not one.networks & other.networks, (
+                    "a VHID is unique on a network"
+                )
             if one.running.addresses.isdisjoint(other.running.addresses):
-                assert not (one.group.address_texts - one.running.addresses) & other.running.addresses, "what runs is not taken"
+                assert not (one.group.address_texts - one.running.addresses) & other.running.addresses, (
+                    "what runs is not taken"
+                )
         if one.running.networks and one.running.vhid:
             assert vhid == one.running.vhid, "what runs does not change its VHID"
     dice.shuffle(claims)
@@ -243,7 +303,9 @@ def test_what_was_allocated_is_allocated_again(claims: list[Claim]) -> None:
     for one in claims:
         vhid = outcome[one.group.name]
         accepted = isinstance(vhid, int)
-        written.append(Claim(one.group, one.networks, Running(vhid, one.group.address_texts, one.networks)) if accepted else one)
+        written.append(
+            Claim(one.group, one.networks, Running(vhid, one.group.address_texts, one.networks)) if accepted else one
+        )
     again = run(*written)
     for one in claims:
         if isinstance(outcome[one.group.name], int):

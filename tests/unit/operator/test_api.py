@@ -67,7 +67,12 @@ def answering(tmp_path: Path, asked) -> Iterator[Answering]:
 
         def make(status: int, reason: str, body: bytes, first=()) -> Api:
             config: dict[str, Any] = {
-                "clusters": [{"name": "it", "cluster": {"server": servers.enter_context(serve(status, reason, body, first, asked))}}],
+                "clusters": [
+                    {
+                        "name": "it",
+                        "cluster": {"server": servers.enter_context(serve(status, reason, body, first, asked))},
+                    }
+                ],
                 "contexts": [{"name": "it", "context": {"cluster": "it", "user": "it"}}],
                 "users": [{"name": "it", "user": {}}],
                 "current-context": "it",
@@ -84,7 +89,12 @@ def answering(tmp_path: Path, asked) -> Iterator[Answering]:
     [
         (403, "Forbidden", b'{"kind": "Status", "reason": "Forbidden", "message": "you may not"}', "you may not"),
         (404, "Not Found", b"404 page not found\n", f"{PATH}: 404 page not found"),
-        (429, "Too Many Requests", b"Too many requests, please try again later.", f"{PATH}: Too many requests, please try again later."),
+        (
+            429,
+            "Too Many Requests",
+            b"Too many requests, please try again later.",
+            f"{PATH}: Too many requests, please try again later.",
+        ),
         (503, "Service Unavailable", HTML, "the API server SERVER answers 503 Service Unavailable"),
         (502, "Bad Gateway", b"", "the API server SERVER answers 502 Bad Gateway"),
         (500, "Internal Server Error", b"\xff\xfe", "the API server SERVER answers 500 Internal Server Error"),
@@ -134,7 +144,9 @@ def test_a_request_is_repeated_after_the_pause_that_the_server_names(answering, 
     assert [int(pause) for pause in pauses] == [2, 2]
 
 
-@pytest.mark.parametrize("status, header, pause_s", [(429, "32", 32), (429, "86400", 60), (429, "soon", 0), (500, "", 0), (403, "1", 0)])
+@pytest.mark.parametrize(
+    "status, header, pause_s", [(429, "32", 32), (429, "86400", 60), (429, "soon", 0), (500, "", 0), (403, "1", 0)]
+)
 def test_other_refusals_and_long_pauses_are_left_to_the_caller(answering, status, header, pause_s):
     with pytest.raises(ApiError) as refused:
         answering(200, "OK", b"{}", first=[(status, {"Retry-After": header}, {})]).get(PATH)
@@ -145,7 +157,11 @@ def test_a_list_that_expires_between_two_pages_begins_again_in_one_piece(answeri
     pages = [(200, {}, {"items": ["deleted"], "metadata": {"continue": "next"}}), (410, {}, {"message": "too old"})]
     api = answering(200, "OK", b'{"items": ["a", "b"], "metadata": {"resourceVersion": "9"}}', first=pages)
     assert api.list(PATH, labels="app") == (["a", "b"], 9)
-    assert [path.removeprefix(f"{PATH}?labelSelector=app") for path in asked] == ["&limit=500", "&limit=500&continue=next", ""]
+    assert [path.removeprefix(f"{PATH}?labelSelector=app") for path in asked] == [
+        "&limit=500",
+        "&limit=500&continue=next",
+        "",
+    ]
 
 
 def test_the_clock_of_the_server_is_read_from_its_answer(answering):

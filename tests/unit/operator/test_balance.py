@@ -45,7 +45,9 @@ def test_thirty_groups_on_three_nodes() -> None:
         cluster.delete(Kind.GROUP, f"g{number}")
     cluster.restart()
     create(cluster, range(40, 44))
-    assert [order[0] for name, order in orders(cluster).items() if name not in before] == ["b"] * 4, "new groups fill the gap"
+    assert [order[0] for name, order in orders(cluster).items() if name not in before] == ["b"] * 4, (
+        "new groups fill the gap"
+    )
     assert shares(cluster) == [10, 10, 10]
 
 
@@ -153,7 +155,9 @@ class Crowd(RuleBasedStateMachine):
         for _ in range(number):
             self.created += 1
             self.cluster.apply_group(
-                f"g{self.created}", f"10.77.{self.created // 200 + 1}.{self.created % 200 + 1}", interface={"name": "eth0"}
+                f"g{self.created}",
+                f"10.77.{self.created // 200 + 1}.{self.created % 200 + 1}",
+                interface={"name": "eth0"},
             )
         self.settle()
         nodes = self.cluster.objects[Kind.NODE]

@@ -17,11 +17,24 @@ from lab.admission import admit
 from lab.pieces import group
 
 RING = KeyRing(sign="key-2", keys={"key-1": b"1" * 64, "key-2": b"2" * 64}, rotated_for="now", owner="uid-web")
-EVENT = Event(group="web", uid="uid-web", reason=EventReason.MASTER_ELECTED, action="Elect", note="a has 10.0.0.1", node="a", when="x")
+EVENT = Event(
+    group="web",
+    uid="uid-web",
+    reason=EventReason.MASTER_ELECTED,
+    action="Elect",
+    note="a has 10.0.0.1",
+    node="a",
+    when="x",
+)
 
 
 def test_a_carp_node_belongs_to_its_node() -> None:
-    entry = {"name": "web", "vhid": 1, "addresses": ["10.0.0.1"], "authentication": {"mode": "Strict", "secretName": "s", "sign": "key-1"}}
+    entry = {
+        "name": "web",
+        "vhid": 1,
+        "addresses": ["10.0.0.1"],
+        "authentication": {"mode": "Strict", "secretName": "s", "sign": "key-1"},
+    }
     body = carp_node_body(CarpNodeWrite(name="a", owner_uid="1", groups=(entry,), roll_call=3))
     assert body == {
         "apiVersion": "kubecarp.io/v1alpha1",
@@ -66,7 +79,10 @@ def test_keys_are_never_printed() -> None:
     "change",
     [
         pytest.param({"type": "Opaque"}, id="another type"),
-        pytest.param({"metadata": {"name": "kubecarp-key-db", "labels": {"kubecarp.io/group": "web"}}}, id="a name of another group"),
+        pytest.param(
+            {"metadata": {"name": "kubecarp-key-db", "labels": {"kubecarp.io/group": "web"}}},
+            id="a name of another group",
+        ),
         pytest.param({"metadata": {"name": "kubecarp-key-web"}}, id="no label"),
         pytest.param({"metadata": {}}, id="nothing"),
     ],
@@ -113,4 +129,6 @@ def test_a_warning_without_a_node_and_with_much_to_say() -> None:
 
 
 def test_a_time_without_a_fraction_has_one_all_the_same() -> None:
-    assert event_body(EVENT, "default", "me", 0.0)["eventTime"] == "1970-01-01T00:00:00.000000Z", "MicroTime is read by its length"
+    assert event_body(EVENT, "default", "me", 0.0)["eventTime"] == "1970-01-01T00:00:00.000000Z", (
+        "MicroTime is read by its length"
+    )

@@ -26,7 +26,9 @@ def a_node(name: str = "a", version: int = 1, *, ready: bool = True, **metadata:
     return body(name, version, metadata=metadata, status={"conditions": conditions, "addresses": []})
 
 
-def a_carp_node(name: str = "a", version: int = 1, *, groups: Json | None = None, spec: Json | None = None, **status: Any) -> Json:
+def a_carp_node(
+    name: str = "a", version: int = 1, *, groups: Json | None = None, spec: Json | None = None, **status: Any
+) -> Json:
     """``groups``: state by name."""
     reports = [{"name": one, "state": state} for one, state in (groups or {}).items()]
     told = {"sidecar": {"running": True}, "groups": reports} | status
@@ -49,7 +51,10 @@ def cache() -> Cache:
     cache = Cache()
     cache.put(Kind.GROUP, a_group())
     cache.put(Kind.NODE, a_node())
-    cache.put(Kind.CARP_NODE, a_carp_node(groups={"web": "Backup", "db": "Backup"}, spec={"groups": [{"name": "web"}, {"name": "new"}]}))
+    cache.put(
+        Kind.CARP_NODE,
+        a_carp_node(groups={"web": "Backup", "db": "Backup"}, spec={"groups": [{"name": "web"}, {"name": "new"}]}),
+    )
     cache.put(Kind.SECRET, a_ring())
     cache.put(Kind.SECRET, a_secret(key="eA=="))
     cache.take_changes()
@@ -151,7 +156,9 @@ def test_a_list_that_is_older_than_what_is_known_takes_nothing_back(cache: Cache
         pytest.param([a_group(version=30), a_group("old")], 1_000_000, True, id="a deleted object"),
     ],
 )
-def test_a_later_list_shows_a_restore_of_etcd(cache: Cache, bodies: list[Json], version: int, is_restored: bool) -> None:
+def test_a_later_list_shows_a_restore_of_etcd(
+    cache: Cache, bodies: list[Json], version: int, is_restored: bool
+) -> None:
     cache.put(Kind.GROUP, a_group(version=30))
     cache.drop(Kind.GROUP, a_group("old"))
     seen = cache.seen(Kind.GROUP)
@@ -205,10 +212,14 @@ def test_deleted_objects_are_not_remembered_for_ever(cache: Cache, monkeypatch: 
     [
         pytest.param(a_group(version=2), Changes(), id="the same again"),
         pytest.param(a_group(version=2, labels={"x": "y"}), Changes(), id="a label"),
-        pytest.param(a_group(version=2, annotations={"example.com/note": "x"}), Changes(), id="an annotation of somebody"),
+        pytest.param(
+            a_group(version=2, annotations={"example.com/note": "x"}), Changes(), id="an annotation of somebody"
+        ),
         pytest.param(a_group(version=2, generation=2), Changes(groups={"web"}), id="its spec"),
         pytest.param(a_group(version=2, uid="other"), Changes(groups={"web"}), id="another object"),
-        pytest.param(a_group(version=2, annotations={"kubecarp.io/rotate-key": "x"}), Changes(groups={"web"}), id="a rotation"),
+        pytest.param(
+            a_group(version=2, annotations={"kubecarp.io/rotate-key": "x"}), Changes(groups={"web"}), id="a rotation"
+        ),
         pytest.param(
             a_group(version=2, annotations={"kubecarp.io/handover": "2026-11-25T12:00:00Z"}),
             Changes(groups={"web"}),
@@ -229,10 +240,14 @@ def test_a_group(cache: Cache, after: Json, expected: Changes) -> None:
         pytest.param(a_node(version=2, ready=False), Changes(reports={"web", "db", "new"}), id="not ready"),
         pytest.param(a_node(version=2, labels={"x": "y"}), Changes(nodes={"a"}), id="a label"),
         pytest.param(a_node(version=2, uid="other"), Changes(nodes={"a"}), id="another object"),
-        pytest.param(a_node(version=2, annotations={"kubecarp.io/maintenance": "true"}), Changes(nodes={"a"}), id="maintenance"),
+        pytest.param(
+            a_node(version=2, annotations={"kubecarp.io/maintenance": "true"}), Changes(nodes={"a"}), id="maintenance"
+        ),
         pytest.param(a_node(version=2) | {"spec": {"unschedulable": True}}, Changes(nodes={"a"}), id="cordoned"),
         pytest.param(
-            a_node(version=2, ready=False, labels={"x": "y"}), Changes(nodes={"a"}, reports={"web", "db", "new"}), id="both at once"
+            a_node(version=2, ready=False, labels={"x": "y"}),
+            Changes(nodes={"a"}, reports={"web", "db", "new"}),
+            id="both at once",
         ),
     ],
 )
@@ -248,26 +263,38 @@ BEFORE = {"web": "Backup", "db": "Backup"}
     "after, expected",
     [
         pytest.param(a_carp_node(version=2, groups=BEFORE, spec=SPEC), Changes(), id="the same again"),
-        pytest.param(a_carp_node(version=2, groups=BEFORE | {"web": "Master"}, spec=SPEC), Changes(reports={"web"}), id="one group"),
         pytest.param(
-            a_carp_node(version=2, groups={"web": "Backup"}, spec=SPEC), Changes(reports={"db"}), id="a group that is not told any more"
+            a_carp_node(version=2, groups=BEFORE | {"web": "Master"}, spec=SPEC),
+            Changes(reports={"web"}),
+            id="one group",
+        ),
+        pytest.param(
+            a_carp_node(version=2, groups={"web": "Backup"}, spec=SPEC),
+            Changes(reports={"db"}),
+            id="a group that is not told any more",
         ),
         pytest.param(a_carp_node(version=2, groups=BEFORE), Changes(written={"a"}), id="its spec"),
-        pytest.param(a_carp_node(version=2, groups=BEFORE, spec=SPEC | {"rollCall": 1}), Changes(written={"a"}), id="a roll call"),
+        pytest.param(
+            a_carp_node(version=2, groups=BEFORE, spec=SPEC | {"rollCall": 1}), Changes(written={"a"}), id="a roll call"
+        ),
         pytest.param(
             a_carp_node(version=2, groups=BEFORE, spec=SPEC, interfaces=[{"name": "eth0", "state": "Up"}]),
             Changes(nodes={"a"}),
             id="an interface",
         ),
         pytest.param(
-            a_carp_node(version=2, groups=BEFORE, spec=SPEC, problems=["no"]), Changes(reports={"web", "db", "new"}), id="a problem"
+            a_carp_node(version=2, groups=BEFORE, spec=SPEC, problems=["no"]),
+            Changes(reports={"web", "db", "new"}),
+            id="a problem",
         ),
         pytest.param(
             a_carp_node(version=2, groups={"web": "Init"}, spec=SPEC, sidecar={"running": False}),
             Changes(reports={"web", "db", "new"}),
             id="its sidecar ended, and a group vanished with it",
         ),
-        pytest.param(a_carp_node(version=2, groups=BEFORE, spec=SPEC, observedGeneration=7), Changes(), id="it follows"),
+        pytest.param(
+            a_carp_node(version=2, groups=BEFORE, spec=SPEC, observedGeneration=7), Changes(), id="it follows"
+        ),
     ],
 )
 def test_a_carp_node(cache: Cache, after: Json, expected: Changes) -> None:
@@ -277,7 +304,10 @@ def test_a_carp_node(cache: Cache, after: Json, expected: Changes) -> None:
 def test_carrier_comes_and_goes_without_anybody_being_told(cache: Cache) -> None:
     def with_state(version: int, state: str) -> Json:
         return a_carp_node(
-            version=version, groups=BEFORE, spec=SPEC, interfaces=[{"name": "eth0", "state": state, "addresses": ["10.0.0.1/24"]}]
+            version=version,
+            groups=BEFORE,
+            spec=SPEC,
+            interfaces=[{"name": "eth0", "state": state, "addresses": ["10.0.0.1/24"]}],
         )
 
     assert told(cache, Kind.CARP_NODE, with_state(2, "Up"))

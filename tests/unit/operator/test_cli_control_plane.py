@@ -13,13 +13,23 @@ ADDRESS = "10.0.0.10"
 
 def cluster(*static_nodes, server=ADDRESS):
     api = FakeApi(lease(), node("worker"))
-    api.put({"kind": "ConfigMap", "metadata": {"name": "cluster-info"}, "data": {"kubeconfig": f"server: https://{server}:6443"}})
+    api.put(
+        {
+            "kind": "ConfigMap",
+            "metadata": {"name": "cluster-info"},
+            "data": {"kubeconfig": f"server: https://{server}:6443"},
+        }
+    )
     for number in (1, 2):
         body = node(f"cp-{number}", address=f"10.0.0.1{number}")
         body["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = ""
         api.put(body)
     for name in static_nodes:
-        metadata = {"name": f"kubecarp-{name}", "namespace": "kube-system", "annotations": {"kubernetes.io/config.mirror": "1"}}
+        metadata = {
+            "name": f"kubecarp-{name}",
+            "namespace": "kube-system",
+            "annotations": {"kubernetes.io/config.mirror": "1"},
+        }
         api.put({"kind": "Pod", "metadata": metadata, "spec": {"nodeName": name}})
     return api
 
@@ -73,7 +83,11 @@ def test_the_address_of_a_single_control_plane_node_is_not_worth_a_line():
 @pytest.mark.parametrize(
     "static_nodes, drained, said",
     [
-        (("cp-1", "cp-2"), "cp-1", f"on cp-1 has {ADDRESS}; a drain does not move it, but `kubectl carp drain --move cp-1` does"),
+        (
+            ("cp-1", "cp-2"),
+            "cp-1",
+            f"on cp-1 has {ADDRESS}; a drain does not move it, but `kubectl carp drain --move cp-1` does",
+        ),
         (("cp-1", "cp-2"), "cp-2", "nothing would move"),
         ((), "cp-1", f"cp-1 may have {ADDRESS}, the address of the control plane"),
         ((), "worker", "nothing would move"),

@@ -17,16 +17,31 @@ def proxy(text):
 
 
 def cilium(**settings):
-    return config_map("cilium-config", {"kube-proxy-replacement": "true"} | {key.replace("_", "-"): text for key, text in settings.items()})
+    return config_map(
+        "cilium-config",
+        {"kube-proxy-replacement": "true"} | {key.replace("_", "-"): text for key, text in settings.items()},
+    )
 
 
 def calico(method, family="IP"):
-    env = [{"name": family, "value": "autodetect"}, {"name": f"{family}_AUTODETECTION_METHOD", "value": method}, {"name": "NODENAME"}]
-    return {"kind": "DaemonSet", "metadata": {"name": "calico-node"}, "spec": {"template": {"spec": {"containers": [{"env": env}]}}}}
+    env = [
+        {"name": family, "value": "autodetect"},
+        {"name": f"{family}_AUTODETECTION_METHOD", "value": method},
+        {"name": "NODENAME"},
+    ]
+    return {
+        "kind": "DaemonSet",
+        "metadata": {"name": "calico-node"},
+        "spec": {"template": {"spec": {"containers": [{"env": env}]}}},
+    }
 
 
 def host_endpoint(interface, node_name="node-a"):
-    return {"kind": "HostEndpoint", "metadata": {"name": "host"}, "spec": {"node": node_name, "interfaceName": interface}}
+    return {
+        "kind": "HostEndpoint",
+        "metadata": {"name": "host"},
+        "spec": {"node": node_name, "interfaceName": interface},
+    }
 
 
 def annotated(key, text):
@@ -44,9 +59,19 @@ def doctor(*bodies, forbidden=()):
 @pytest.mark.parametrize(
     "spec, harmful, remedy, repaired",
     [
-        ({}, proxy("ipvs:\n  strictARP: false\nmode: ipvs"), "strictARP: true", proxy("ipvs:\n  strictARP: true\nmode: ipvs")),
+        (
+            {},
+            proxy("ipvs:\n  strictARP: false\nmode: ipvs"),
+            "strictARP: true",
+            proxy("ipvs:\n  strictARP: true\nmode: ipvs"),
+        ),
         ({}, proxy('{"mode":"ipvs"}'), "strictARP: true", proxy('# mode: ipvs\nmode: ""')),
-        ({}, annotated("projectcalico.org/IPv4Address", "10.0.0.5/32"), "internal-ip", annotated("projectcalico.org/IPv4Address", "?")),
+        (
+            {},
+            annotated("projectcalico.org/IPv4Address", "10.0.0.5/32"),
+            "internal-ip",
+            annotated("projectcalico.org/IPv4Address", "?"),
+        ),
         ({}, annotated("projectcalico.org/IPv6Address", "FD00::5/128"), "internal-ip", node("node-a")),
         ({}, node("node-a", address="fd00::5"), "--node-ip", node("node-a", address="fd00::11")),
         ({}, calico("cidr=10.0.0.0/24"), "internal-ip", calico("cidr=10.0.0.8/29")),
@@ -57,10 +82,20 @@ def doctor(*bodies, forbidden=()):
         ({}, host_endpoint(""), "HostEndpoint of node-a", host_endpoint("eth0", "no-member")),
         ({}, cilium(devices="eth0"), "add carp+", cilium(devices="eth0 carp+")),
         ({}, cilium(devices="!carp+,+"), "add carp+", cilium()),
-        (ON_CARD, cilium(routing_mode="native"), "10.0.0.5 of web as the source", cilium(devices="eth0", enable_bpf_masquerade="true")),
+        (
+            ON_CARD,
+            cilium(routing_mode="native"),
+            "10.0.0.5 of web as the source",
+            cilium(devices="eth0", enable_bpf_masquerade="true"),
+        ),
         ({}, cilium(enable_host_firewall="true", enable_ipv6="false"), "set enable-ipv6", cilium(enable_ipv6="false")),
         ({"peers": {"mode": "Unicast"}}, cilium(enable_host_firewall="true"), "allow VRRP", cilium()),
-        ({"healthChecks": [{"name": "proxy", "httpGet": {"port": 10256}}]}, cilium(), "9879", cilium(kube_proxy_replacement="false")),
+        (
+            {"healthChecks": [{"name": "proxy", "httpGet": {"port": 10256}}]},
+            cilium(),
+            "9879",
+            cilium(kube_proxy_replacement="false"),
+        ),
     ],
 )
 def test_a_harmful_setting_is_named_until_it_is_repaired(spec, harmful, remedy, repaired):
@@ -73,7 +108,9 @@ def test_a_harmful_setting_is_named_until_it_is_repaired(spec, harmful, remedy, 
 
 def test_the_mac_that_a_member_chose_counts():
     chosen = {"interfaceMac": True}
-    code, out = doctor(group("web", *members(node_a=chosen), addresses=("11.0.0.5",)), cilium(enable_bpf_masquerade="true"))
+    code, out = doctor(
+        group("web", *members(node_a=chosen), addresses=("11.0.0.5",)), cilium(enable_bpf_masquerade="true")
+    )
     assert code == 1
     assert "11.0.0.5 of web as the source" in out
     assert "Cilium (note): hostPorts and NodePorts do not answer" in out

@@ -16,7 +16,10 @@ def workload(kind, component, *, wanted, made, ready, namespace=NAMESPACE):
     body = {"kind": kind, "metadata": {"name": f"kubecarp-{component}", "namespace": namespace, "labels": labels}}
     if kind == "Deployment":
         return body | {"spec": {"replicas": wanted}, "status": {"replicas": made, "readyReplicas": ready}}
-    return body | {"spec": {}, "status": {"desiredNumberScheduled": wanted, "currentNumberScheduled": made, "numberReady": ready}}
+    return body | {
+        "spec": {},
+        "status": {"desiredNumberScheduled": wanted, "currentNumberScheduled": made, "numberReady": ready},
+    }
 
 
 def agents(*, made=3, ready=0):
@@ -27,13 +30,25 @@ def pod(host, reason, message="", component="agent"):
     labels = {"app.kubernetes.io/part-of": "kubecarp", "app.kubernetes.io/component": component}
     container = {"name": "sidecar", "image": IMAGE, "state": {"waiting": {"reason": reason, "message": message}}}
     metadata = {"name": f"{component}-{host}", "namespace": NAMESPACE, "labels": labels}
-    return {"kind": "Pod", "metadata": metadata, "spec": {"nodeName": host}, "status": {"containerStatuses": [container]}}
+    return {
+        "kind": "Pod",
+        "metadata": metadata,
+        "spec": {"nodeName": host},
+        "status": {"containerStatuses": [container]},
+    }
 
 
 def refusal(note):
     regarding = {"kind": "DaemonSet", "name": "kubecarp-agent"}
     metadata = {"name": "refusal", "namespace": NAMESPACE}
-    return {"kind": "Event", "metadata": metadata, "regarding": regarding, "eventTime": ago(5), "reason": "FailedCreate", "note": note}
+    return {
+        "kind": "Event",
+        "metadata": metadata,
+        "regarding": regarding,
+        "eventTime": ago(5),
+        "reason": "FailedCreate",
+        "note": note,
+    }
 
 
 def said(api, *argv):
@@ -59,7 +74,10 @@ def test_pods_that_cannot_start_are_explained_once(command, reason, message, adv
 
 
 def test_pods_that_pod_security_refuses_lead_to_the_label():
-    api = FakeApi(agents(made=0), refusal('Error creating: pods "x" is forbidden: violates PodSecurity "baseline:latest": host namespaces'))
+    api = FakeApi(
+        agents(made=0),
+        refusal('Error creating: pods "x" is forbidden: violates PodSecurity "baseline:latest": host namespaces'),
+    )
     code, text = said(api, "status", "--check")
     assert code == 1
     assert text.startswith("no CarpGroups, pods of kubecarp do not start")
@@ -75,9 +93,16 @@ def test_another_refusal_is_quoted_until_the_pods_exist():
 
 def test_an_operator_for_which_no_node_fits_is_explained():
     waiting = pod("", "", component="operator")
-    condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "3 node(s) had untolerated taint"}
+    condition = {
+        "type": "PodScheduled",
+        "status": "False",
+        "reason": "Unschedulable",
+        "message": "3 node(s) had untolerated taint",
+    }
     waiting["status"] = {"conditions": [condition]}
-    code, text = said(FakeApi(workload("Deployment", "operator", wanted=1, made=1, ready=0), waiting), "status", "--check")
+    code, text = said(
+        FakeApi(workload("Deployment", "operator", wanted=1, made=1, ready=0), waiting), "status", "--check"
+    )
     assert code == 1
     assert "kubecarp-operator no node fits its pod: 3 node(s) had untolerated taint" in text
 
@@ -89,7 +114,9 @@ def test_one_pod_beside_ready_ones_is_a_note():
 
 
 def test_pods_that_are_starting_are_no_fault():
-    assert said(FakeApi(agents(), pod("node-a", "ContainerCreating")), "status", "--check") == said(FakeApi(), "status", "--check")
+    assert said(FakeApi(agents(), pod("node-a", "ContainerCreating")), "status", "--check") == said(
+        FakeApi(), "status", "--check"
+    )
 
 
 @pytest.mark.parametrize("path", [paths.daemon_sets(NAMESPACE), paths.pods(NAMESPACE)])
@@ -115,7 +142,9 @@ def uninstalled(*more):
 
 
 @pytest.mark.parametrize(
-    "api", [uninstalled(), FakeApi(group("web", *members()), lease(silent_s=3600))], ids=["without the namespace", "after helm uninstall"]
+    "api",
+    [uninstalled(), FakeApi(group("web", *members()), lease(silent_s=3600))],
+    ids=["without the namespace", "after helm uninstall"],
 )
 def test_groups_that_have_outlived_the_installation_are_not_well(api):
     code, text = said(api, "status", "--check")
@@ -132,7 +161,9 @@ def test_an_installation_that_a_user_may_not_see_is_not_called_gone(path):
 
 
 def test_two_installations_in_other_namespaces_are_not_called_gone():
-    operators = [workload("Deployment", "operator", wanted=1, made=1, ready=1, namespace=name) for name in ("lb", "old")]
+    operators = [
+        workload("Deployment", "operator", wanted=1, made=1, ready=1, namespace=name) for name in ("lb", "old")
+    ]
     assert said(uninstalled(*operators), "status", "--check")[0] == 0
 
 

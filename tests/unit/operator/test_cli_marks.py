@@ -38,7 +38,14 @@ def test_the_status_shows_the_marks_of_this_silence():
 
 def test_the_timeline_shows_the_marks_of_this_failover():
     api = cluster(mark(13))
-    takeover = {"time": ago(15), "group": "web", "event": "transition", "from": "BACKUP", "to": "MASTER", "msg": "BACKUP -> MASTER: why"}
+    takeover = {
+        "time": ago(15),
+        "group": "web",
+        "event": "transition",
+        "from": "BACKUP",
+        "to": "MASTER",
+        "msg": "BACKUP -> MASTER: why",
+    }
     api.logs = {"node-a": json.dumps(takeover)}
     assert f"+2000 ms operator {NOTE}" in shown(api, "timeline", "web")
     assert NOTE in shown(api, "timeline", "web", "-o", "html")

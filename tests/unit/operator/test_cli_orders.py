@@ -55,7 +55,11 @@ def carry_out(api: FakeApi, clock: FakeClock, master: str, after_s: float = 0.4)
 def test_handover_orders_waits_and_tells() -> None:
     api, clock = cluster(), FakeClock()
     carry_out(api, clock, "node-b")
-    assert run(api, "handover", "intranet", clock=clock) == (0, "intranet: node-b has 10.0.0.5 (was node-a), after 0.4 s\n", "")
+    assert run(api, "handover", "intranet", clock=clock) == (
+        0,
+        "intranet: node-b has 10.0.0.5 (was node-a), after 0.4 s\n",
+        "",
+    )
     (order,) = orders(api)
     assert order == {"kubecarp.io/handover": format_time(NOW, "milliseconds"), "kubecarp.io/handover-to": None}
     request = read_group(api.objects[GROUP] | {"metadata": {"name": "intranet", "annotations": order}}).handover
@@ -96,7 +100,10 @@ def test_handover_to_the_master_is_done_already() -> None:
         (
             group(
                 "intranet",
-                *members(node_b={"ready": False, "message": "interface eth0 is down"}, node_c={"ready": False, "reason": "Excluded"}),
+                *members(
+                    node_b={"ready": False, "message": "interface eth0 is down"},
+                    node_c={"ready": False, "reason": "Excluded"},
+                ),
             ),
             ("intranet",),
             "no other member could take over: node-b: interface eth0 is down and node-c: Excluded",
@@ -106,7 +113,11 @@ def test_handover_to_the_master_is_done_already() -> None:
             ("intranet", "--to", "node-b"),
             "in Compatible mode no member can be named: leave --to out, and the best of the others takes over",
         ),
-        (group("intranet", *members()), ("intranet", "--to", "node-x"), "there is no member node-x; did you mean node-c?"),
+        (
+            group("intranet", *members()),
+            ("intranet", "--to", "node-x"),
+            "there is no member node-x; did you mean node-c?",
+        ),
         (
             group("intranet", *members(node_b={"ready": False, "message": "interface eth0 is down"})),
             ("intranet", "--to", "node-b"),
@@ -157,14 +168,21 @@ def test_handover_says_where_it_is_stuck_and_withdraws(happens: Callable[[FakeAp
 def test_handover_that_the_node_refuses_ends_at_once() -> None:
     api, clock = cluster(), FakeClock()
     clock.after(1, lambda: answered(result="Refused", message="nobody else is heard")(api))
-    assert run(api, "handover", "intranet", clock=clock)[::2] == (1, "kubectl carp: intranet: node-a refuses: nobody else is heard\n")
+    assert run(api, "handover", "intranet", clock=clock)[::2] == (
+        1,
+        "kubectl carp: intranet: node-a refuses: nobody else is heard\n",
+    )
     assert clock.monotonic() < 2
 
 
 def test_a_service_whose_master_needs_a_pod_is_handed_over_to_no_node_without_one() -> None:
     check = {"name": "endpoint", "httpGet": {"port": 30000}}
     others = {"node_b": {"demotion": 254}, "node_c": {"demotion": 254}}
-    api = FakeApi(group("lan-1", *members("node-a", **others), spec={"healthChecks": [check]}), *map(node, NODES), *map(carp_node, NODES))
+    api = FakeApi(
+        group("lan-1", *members("node-a", **others), spec={"healthChecks": [check]}),
+        *map(node, NODES),
+        *map(carp_node, NODES),
+    )
     for argv in ((), ("--to", "node-b")):
         code, _, err = run(api, "handover", "lan-1", *argv)
         assert code == 1
@@ -177,7 +195,10 @@ def test_force_counts_for_one_handover_only():
     run(api, "handover", "intranet", "--force", "--no-wait")
     (order,) = orders(api)
     later = order | {"kubecarp.io/handover": format_time(NOW + 1)}
-    requests = [read_group(api.objects[GROUP] | {"metadata": {"name": "intranet", "annotations": one}}).handover for one in (order, later)]
+    requests = [
+        read_group(api.objects[GROUP] | {"metadata": {"name": "intranet", "annotations": one}}).handover
+        for one in (order, later)
+    ]
     assert [request.force for request in requests] == [True, False]
 
 
@@ -234,7 +255,10 @@ def test_moves_can_be_planned_from_an_iterator() -> None:
 
 
 def test_balance_sends_no_group_to_a_member_that_is_demoted() -> None:
-    groups = [group(f"g{number}", *members("node-a", node_b={"demotion": 254}, node_c={"ready": False})) for number in range(4)]
+    groups = [
+        group(f"g{number}", *members("node-a", node_b={"demotion": 254}, node_c={"ready": False}))
+        for number in range(4)
+    ]
     assert run(FakeApi(*groups), "balance", "--dry-run")[1] == "the groups are balanced, or cannot move\n"
 
 
@@ -322,7 +346,10 @@ def test_maintenance_does_not_wait_for_members_that_cannot_serve():
 def test_maintenance_that_nobody_carries_out() -> None:
     code, _, err = run(cluster(), "maintenance", "node-a", "on", "--timeout", "3s")
     assert code == 1
-    assert err == "kubectl carp: node-a was not free within 3 s: waiting for intranet; does the operator run, and node-a's pod?\n"
+    assert (
+        err
+        == "kubectl carp: node-a was not free within 3 s: waiting for intranet; does the operator run, and node-a's pod?\n"
+    )
 
 
 def test_maintenance_without_waiting_and_twice() -> None:
@@ -342,7 +369,10 @@ def test_maintenance_off_and_asking() -> None:
 
 
 def test_maintenance_of_a_node_that_is_not_there() -> None:
-    assert run(cluster(), "maintenance", "node-x", "on")[2] == "kubectl carp: there is no node node-x; did you mean node-c?\n"
+    assert (
+        run(cluster(), "maintenance", "node-x", "on")[2]
+        == "kubectl carp: there is no node node-x; did you mean node-c?\n"
+    )
 
 
 def test_maintenance_of_all_nodes_needs_to_list_them() -> None:
@@ -399,7 +429,11 @@ def test_rotate_key_shows_the_three_steps() -> None:
 def test_rotate_key_that_is_over_between_two_looks() -> None:
     api, clock = cluster(*ring("v1", "key-1")), FakeClock()
     rotating(api, clock, [(1.0, ring("v4", "key-2"))])
-    assert [line.split()[0] for line in run(api, "rotate-key", "intranet", clock=clock)[1].splitlines()[1:4]] == ["accept", "send", "drop"]
+    assert [line.split()[0] for line in run(api, "rotate-key", "intranet", clock=clock)[1].splitlines()[1:4]] == [
+        "accept",
+        "send",
+        "drop",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -457,7 +491,8 @@ def away(api: FakeApi, clock: FakeClock, error: Refused, from_s: float, to_s: fl
 
 
 @pytest.mark.parametrize(
-    "error", [Refused(0, "the API server cannot be reached: reset", "Unreachable"), Refused(429, "later"), Refused(503, "")]
+    "error",
+    [Refused(0, "the API server cannot be reached: reset", "Unreachable"), Refused(429, "later"), Refused(503, "")],
 )
 def test_an_order_is_followed_over_an_outage(error: Refused) -> None:
     """As when the address that moves is that of the API server."""
@@ -480,7 +515,10 @@ def test_an_order_is_followed_over_an_outage(error: Refused) -> None:
 def test_an_outage_that_lasts_is_told_when_the_time_is_over() -> None:
     api, clock = cluster(), FakeClock()
     away(api, clock, Refused(503, "etcd is away"), 0.1, 60)
-    assert run(api, "maintenance", "node-a", "on", "--timeout", "5s", clock=clock)[::2] == (1, "kubectl carp: etcd is away\n")
+    assert run(api, "maintenance", "node-a", "on", "--timeout", "5s", clock=clock)[::2] == (
+        1,
+        "kubectl carp: etcd is away\n",
+    )
     assert 5 <= clock.monotonic() < 6
 
 

@@ -12,7 +12,12 @@ from typing import NoReturn
 import click
 import pytest
 
-from carp_operator.api.names import HANDOVER_ANNOTATION, HANDOVER_TO_ANNOTATION, MAINTENANCE_ANNOTATION, ROTATE_KEY_ANNOTATION
+from carp_operator.api.names import (
+    HANDOVER_ANNOTATION,
+    HANDOVER_TO_ANNOTATION,
+    MAINTENANCE_ANNOTATION,
+    ROTATE_KEY_ANNOTATION,
+)
 from carp_operator.cli import completion, session
 from carp_operator.cli.arguments import complete_groups
 from carp_operator.cli.cluster import Cluster
@@ -32,14 +37,24 @@ def program(*argv: str, **environment: str) -> "subprocess.CompletedProcess[str]
     """As a person runs it, without a cluster."""
     code = "import sys; from carp_operator.cli.main import main; sys.exit(main())"
     return subprocess.run(
-        [sys.executable, "-c", code, *argv], capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT | environment
+        [sys.executable, "-c", code, *argv],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+        env=ENVIRONMENT | environment,
     )
 
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeApi:
     """What completion finds where it would connect."""
-    api = FakeApi(group("intranet", *members()), group("internet", *members()), group("web", *members()), *map(node, ("node-a", "node-b")))
+    api = FakeApi(
+        group("intranet", *members()),
+        group("internet", *members()),
+        group("web", *members()),
+        *map(node, ("node-a", "node-b")),
+    )
     monkeypatch.setattr(session.Session, "cluster", property(lambda _self: Cluster(api, "kubecarp-system")))
     return api
 
@@ -57,7 +72,9 @@ def completed(*words: str) -> list[str]:
 def test_without_its_packages_a_command_says_what_to_install(command: str, extra: str) -> None:
     """As after `pip install` of the wheel without the extra. ``-S`` leaves out all that is installed."""
     code = f"import sys; from carp_operator.scripts import {command}; sys.exit({command}())"
-    done = subprocess.run([sys.executable, "-S", "-c", code], capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT)
+    done = subprocess.run(
+        [sys.executable, "-S", "-c", code], capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT
+    )
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1)
     assert f"pip install '.[{extra}]'" in done.stderr
 
@@ -66,7 +83,9 @@ def test_help_names_every_command_and_says_what_a_manual_says() -> None:
     code, out, _ = run(FakeApi(), "--help")
     assert code == 0
     assert all(f"\n  {name} " in out for name in _COMMANDS)
-    assert all(word in out for word in ("exit codes:", "files:", "environment:", "examples:", "--context", "--kubeconfig"))
+    assert all(
+        word in out for word in ("exit codes:", "files:", "environment:", "examples:", "--context", "--kubeconfig")
+    )
 
 
 @pytest.mark.parametrize("name", _COMMANDS)
@@ -157,7 +176,9 @@ def test_a_bug_is_a_sentence_too_unless_its_place_is_wanted(monkeypatch: pytest.
 
 def test_a_closed_pipe_is_no_error() -> None:
     command = f"'{sys.executable}' -c 'import sys; from carp_operator.cli.main import main; sys.exit(main([\"--help\"]))' | head -c 1"
-    done = subprocess.run(["bash", "-c", command], capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT)
+    done = subprocess.run(
+        ["bash", "-c", command], capture_output=True, text=True, timeout=60, check=False, env=ENVIRONMENT
+    )
     assert done.stderr == ""
 
 
@@ -180,7 +201,11 @@ def test_the_single_file_writes_the_program_that_kubectl_asks(tmp_path: Path) ->
     )
     plugin.chmod(0o755)
     environment = ENVIRONMENT | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    asked.write_text(subprocess.run([plugin, "completion", "kubectl"], capture_output=True, text=True, check=True, env=environment).stdout)
+    asked.write_text(
+        subprocess.run(
+            [plugin, "completion", "kubectl"], capture_output=True, text=True, check=True, env=environment
+        ).stdout
+    )
     asked.chmod(0o755)
     offered = subprocess.run([asked, "ma"], capture_output=True, text=True, check=True, env=environment).stdout
     assert re.fullmatch("maintenance\t.*\n:4\n", offered)
@@ -238,7 +263,11 @@ def test_words() -> None:
         "0s", "59s", "1m", "3m12s", "2h5m", "1d", "9d4h", "0s",
     ]  # fmt: skip
     assert age("nonsense", NOW) == ""
-    assert [count(1, "group"), count(2, "group"), count(2, "address", "addresses")] == ["1 group", "2 groups", "2 addresses"]
+    assert [count(1, "group"), count(2, "group"), count(2, "address", "addresses")] == [
+        "1 group",
+        "2 groups",
+        "2 addresses",
+    ]
     assert [listed(names) for names in ("", "a", "ab", "abc")] == ["", "a", "a and b", "a, b and c"]
     assert listed("abcdefghij") == "a, b, c, d, e, f, g, h and 2 more"
     assert unknown("node", "x\x1b", []) == "there is no node x\\x1b; there is none at all"

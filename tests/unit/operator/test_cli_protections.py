@@ -38,14 +38,34 @@ def shown(api):
     [
         ([ON] * 3, True, f"protected: new connections, open connections, {BEHIND}"),
         ([ON] * 3, False, f"protected: new connections, open connections; not protected: {NO_MARKS}"),
-        ([ON] * 3, None, f"protected: new connections, open connections; unknown: {BEHIND} (the operator's Lease is not visible)"),
+        (
+            [ON] * 3,
+            None,
+            f"protected: new connections, open connections; unknown: {BEHIND} (the operator's Lease is not visible)",
+        ),
         ([{}] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
         ([CILIUM] * 3, False, f"not protected: {BOTH_OFF}, {NO_MARKS}"),
-        ([CILIUM] * 3, True, f"protected: new connections, {BEHIND}; not protected: open connections (the detour is off)"),
+        (
+            [CILIUM] * 3,
+            True,
+            f"protected: new connections, {BEHIND}; not protected: open connections (the detour is off)",
+        ),
         ([CILIUM, HANGS, HANGS], True, f"not protected: {BOTH_OFF}, {BEHIND} (too few nodes look for dead hosts)"),
-        ([ON, ON, HANGS], True, f"protected: new connections, {BEHIND}; not protected: open connections (the detour is off on node-c)"),
-        ([ON, NO_RING, ON], False, f"protected: new connections; not protected: open connections (see the note of node-b), {NO_MARKS}"),
-        ([ON, ON, ON | {"problems": ["it failed"]}], False, "unknown: new connections (the detour has a problem on node-c)"),
+        (
+            [ON, ON, HANGS],
+            True,
+            f"protected: new connections, {BEHIND}; not protected: open connections (the detour is off on node-c)",
+        ),
+        (
+            [ON, NO_RING, ON],
+            False,
+            f"protected: new connections; not protected: open connections (see the note of node-b), {NO_MARKS}",
+        ),
+        (
+            [ON, ON, ON | {"problems": ["it failed"]}],
+            False,
+            "unknown: new connections (the detour has a problem on node-c)",
+        ),
     ],
 )
 def test_the_last_line_names_what_is_protected_and_what_is_not(detours, marks_pods, line):
@@ -62,7 +82,9 @@ def test_programs_get_a_state_for_each():
 
 
 def test_the_old_report_of_a_node_that_is_not_ready_does_not_count():
-    assert " protected: new connections, open connections;" in shown(cluster([ON, ON, HANGS], node("node-c", ready=False)))
+    assert " protected: new connections, open connections;" in shown(
+        cluster([ON, ON, HANGS], node("node-c", ready=False))
+    )
 
 
 def test_not_all_is_well_if_the_kernel_refuses_the_ring():

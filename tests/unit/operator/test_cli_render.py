@@ -84,10 +84,14 @@ def test_files_load_in_a_sidecar(kitchen: Kitchen, language: str) -> None:
         healthChecks=[{"name": "api", "httpGet": {"port": 6443, "scheme": "HTTPS", "path": "/livez"}, "period": "2s"}],
         detection="DeadTime",
     )
-    code, out, err = kitchen.run("-f", kitchen.write(everything), *NODES, "-o", str(kitchen.folder / "out"), "--format", language)
+    code, out, err = kitchen.run(
+        "-f", kitchen.write(everything), *NODES, "-o", str(kitchen.folder / "out"), "--format", language
+    )
     assert (code, err) == (0, "")
     assert "carp-sidecar key > /etc/kubecarp/key" in out
-    configs = {name: kitchen.load(kitchen.folder / "out" / name / f"sidecar.{language}") for name in ("cp-1", "cp-2", "cp-3")}
+    configs = {
+        name: kitchen.load(kitchen.folder / "out" / name / f"sidecar.{language}") for name in ("cp-1", "cp-2", "cp-3")
+    }
     (group,) = configs["cp-2"].groups
     assert (group.vhid, group.priority, group.advertisement_interval_s, group.mac_address, group.detection) == (
         250,
@@ -134,20 +138,38 @@ def test_vhids_go_by_the_order_of_the_manifests_and_are_told(kitchen: Kitchen) -
 def test_a_group_with_a_secret_is_explained(kitchen: Kitchen) -> None:
     code, _, err = kitchen.run("-f", kitchen.write(manifest(authentication={"secretRef": {"name": "mine"}})), *NODES)
     assert code == 0
-    assert err == "note: control-plane: there are no Secrets without a cluster; what would be in mine belongs into the key file\n"
+    assert (
+        err
+        == "note: control-plane: there are no Secrets without a cluster; what would be in mine belongs into the key file\n"
+    )
 
 
 def test_groups_of_both_modes_need_two_key_files(kitchen: Kitchen) -> None:
     both = manifest(), manifest("old", addresses=["10.0.0.9"], vhid=7, authentication={"mode": "Compatible"})
     sentence = "/etc/kubecarp/key cannot hold the key of a Strict and the password of a Compatible group; add --key-file old=FILE"
     assert kitchen.refusal(*both)[0] == f"FILE: CarpGroup old: {sentence}"
-    groups = {one["name"]: one for one in kitchen.one("cp-1", *both, more=(*NODES, "--key-file", "old=/etc/kubecarp/old"))["group"]}
-    assert groups["old"]["authentication"] == {"mode": "Compatible", "dialect": "Common", "key_file": "/etc/kubecarp/old"}
+    groups = {
+        one["name"]: one
+        for one in kitchen.one("cp-1", *both, more=(*NODES, "--key-file", "old=/etc/kubecarp/old"))["group"]
+    }
+    assert groups["old"]["authentication"] == {
+        "mode": "Compatible",
+        "dialect": "Common",
+        "key_file": "/etc/kubecarp/old",
+    }
     assert groups["control-plane"]["authentication"]["key_file"] == "/etc/kubecarp/key"
 
 
 def test_the_static_pod_runs_what_was_rendered(kitchen: Kitchen) -> None:
-    argv = ["--static-pod", "--image", "registry/kubecarp:1", "--key-file", "/etc/keys/carp", "-o", str(kitchen.folder / "out")]
+    argv = [
+        "--static-pod",
+        "--image",
+        "registry/kubecarp:1",
+        "--key-file",
+        "/etc/keys/carp",
+        "-o",
+        str(kitchen.folder / "out"),
+    ]
     code, out, _ = kitchen.run("-f", kitchen.write(manifest()), *NODES, *argv)
     assert code == 0
     assert "install -D -m 600 kubecarp.yaml /etc/kubernetes/manifests/kubecarp.yaml" in out
@@ -158,7 +180,8 @@ def test_the_static_pod_runs_what_was_rendered(kitchen: Kitchen) -> None:
     assert container["image"] == "registry/kubecarp:1"
     assert container["args"] == ["--config=/etc/kubecarp/sidecar.toml"]
     mounted = {
-        mount["mountPath"]: next(one for one in spec["volumes"] if one["name"] == mount["name"]) for mount in container["volumeMounts"]
+        mount["mountPath"]: next(one for one in spec["volumes"] if one["name"] == mount["name"])
+        for mount in container["volumeMounts"]
     }
     assert mounted.keys() == {"/etc/kubecarp", "/etc/keys", document["state_dir"], "/run/kubecarp"}
     assert all(one.get("hostPath", {"path": path})["path"] == path for path, one in mounted.items())
@@ -166,7 +189,15 @@ def test_the_static_pod_runs_what_was_rendered(kitchen: Kitchen) -> None:
 
 
 def test_the_static_pod_runs_from_another_folder(kitchen):
-    argv = ["--static-pod", "--config-dir", "/var/lib/kubelet/carp/", "--state-dir", "/var/lib/kubelet/state", "-o", str(kitchen.folder)]
+    argv = [
+        "--static-pod",
+        "--config-dir",
+        "/var/lib/kubelet/carp/",
+        "--state-dir",
+        "/var/lib/kubelet/state",
+        "-o",
+        str(kitchen.folder),
+    ]
     code, out, _ = kitchen.run("-f", kitchen.write(manifest()), *NODES, *argv)
     assert code == 0
     assert "install -D -m 644 sidecar.toml /var/lib/kubelet/carp/sidecar.toml" in out
@@ -214,7 +245,10 @@ def test_nothing_of_a_cluster_is_loaded(kitchen: Kitchen) -> None:
         "import sys\nfrom carp_operator.cli.main import main\ncode = main(sys.argv[1:])\n"
         "assert code == 0\nassert not {'kubernetes', 'kopf', 'aiohttp'} & sys.modules.keys()"
     )
-    environment = {"PATH": os.environ["PATH"], "PYTHONPATH": os.pathsep.join(str(ROOT / folder) for folder in ("operator", "sidecar"))}
+    environment = {
+        "PATH": os.environ["PATH"],
+        "PYTHONPATH": os.pathsep.join(str(ROOT / folder) for folder in ("operator", "sidecar")),
+    }
     argv = [sys.executable, "-c", program, "render", "-f", kitchen.write(manifest()), *NODES]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False, env=environment)
     assert done.returncode == 0, done.stderr
@@ -234,7 +268,8 @@ def test_nodes_from_a_file_of_node_objects(kitchen: Kitchen) -> None:
         }
 
     path = kitchen.write(
-        {"apiVersion": "v1", "kind": "List", "items": [node(1, "cp"), node(2, "worker"), node(3, "cp")]}, name="nodes.yaml"
+        {"apiVersion": "v1", "kind": "List", "items": [node(1, "cp"), node(2, "worker"), node(3, "cp")]},
+        name="nodes.yaml",
     )
     groups = manifest(nodeSelector={"matchLabels": {"role": "cp"}})
     code, out, err = kitchen.run("-f", kitchen.write(groups), "--node-file", path)
@@ -249,9 +284,13 @@ def test_nodes_from_a_short_file_join_those_of_the_command(kitchen: Kitchen) -> 
         {"name": "cp-2", "addresses": "10.0.0.12"},
         name="n.yaml",
     )
-    groups = manifest(interface={"pattern": "^eth"}, nodeSelector={"matchExpressions": [{"key": "rack", "operator": "Exists"}]})
+    groups = manifest(
+        interface={"pattern": "^eth"}, nodeSelector={"matchExpressions": [{"key": "rack", "operator": "Exists"}]}
+    )
     assert (
-        kitchen.one("cp-1", groups, more=("--node-file", path, "--node", "cp-1=192.168.1.1/24@eth1"))["group"][0]["interface_pattern"]
+        kitchen.one("cp-1", groups, more=("--node-file", path, "--node", "cp-1=192.168.1.1/24@eth1"))["group"][0][
+            "interface_pattern"
+        ]
         == "^eth"
     )
 
@@ -267,7 +306,9 @@ def test_a_node_without_prefix_has_the_usual_one(kitchen: Kitchen) -> None:
 def test_a_node_without_interface_may_have_any_name_but_fits_no_pattern(kitchen: Kitchen) -> None:
     unnamed = ("--node", "a=10.0.0.1/24", "--node", "b=10.0.0.2/24")
     assert kitchen.one("a", manifest(interface={"name": "vmx0"}), more=unnamed)["group"][0]["interface"] == "vmx0"
-    assert "name the interfaces of the nodes" in kitchen.refusal(manifest(interface={"pattern": "^en"}), more=unnamed)[-2]
+    assert (
+        "name the interfaces of the nodes" in kitchen.refusal(manifest(interface={"pattern": "^en"}), more=unnamed)[-2]
+    )
 
 
 @pytest.mark.parametrize(
@@ -343,25 +384,39 @@ CHECKED = {"name": "x", "tcpSocket": {"port": 1}}
             {"priorities": [{"node": "a", "priority": 1}, {"node": "b", "priority": 1}]},
             "spec.priorities: two nodes have the same priority; give each its own, so that they never take over at the same moment",
         ),
-        ({"priorities": [{"node": "a", "priority": 1}] * 2}, "spec.priorities[1]: a is listed before; remove one of the two"),
-        ({"authentication": {"mode": "strict"}}, "spec.authentication.mode: is 'strict'; give one of Strict, Compatible"),
+        (
+            {"priorities": [{"node": "a", "priority": 1}] * 2},
+            "spec.priorities[1]: a is listed before; remove one of the two",
+        ),
+        (
+            {"authentication": {"mode": "strict"}},
+            "spec.authentication.mode: is 'strict'; give one of Strict, Compatible",
+        ),
         (
             {"authentication": {"dialect": "OpenBSD"}},
             "spec.authentication: only Compatible mode has dialects; remove dialect or set mode: Compatible",
         ),
         ({"advertisementInterval": "1"}, "spec.advertisementInterval: is '1', which does not have the form"),
-        ({"advertisementInterval": "1ms"}, "spec: advertisementInterval is outside 10ms to 60s, the range of Strict mode"),
+        (
+            {"advertisementInterval": "1ms"},
+            "spec: advertisementInterval is outside 10ms to 60s, the range of Strict mode",
+        ),
         (
             {"advertisementInterval": "1500ms", "authentication": {"mode": "Compatible"}},
             "spec: Compatible mode knows whole seconds from 1s to 254s only; use Strict mode for others",
         ),
-        ({"healthChecks": [{"name": "x"}]}, "spec.healthChecks[0]: give exactly one of httpGet, tcpSocket, ping, link and exec"),
+        (
+            {"healthChecks": [{"name": "x"}]},
+            "spec.healthChecks[0]: give exactly one of httpGet, tcpSocket, ping, link and exec",
+        ),
         ({"healthChecks": [CHECKED, CHECKED]}, "spec.healthChecks[1]: x is listed before; remove one of the two"),
         ({"preemption": None}, "spec.preemption: is empty; give a table of fields"),
         ({"onCordon": "Stay"}, "spec.onCordon: is 'Stay'; give one of HandOver, Keep"),
     ],
 )
-def test_what_an_api_server_would_refuse_is_refused_with_file_and_field(kitchen: Kitchen, spec: dict[str, Any], sentence: str) -> None:
+def test_what_an_api_server_would_refuse_is_refused_with_file_and_field(
+    kitchen: Kitchen, spec: dict[str, Any], sentence: str
+) -> None:
     first, *_, last = kitchen.refusal(manifest(**spec))
     assert first.startswith(f"FILE: CarpGroup control-plane: {sentence}")
     assert last.endswith("; nothing was written")
@@ -386,8 +441,14 @@ def test_a_node_object_may_list_the_virtual_address_that_it_holds_now(kitchen: K
     [
         ([manifest(addresses=["10.0.0.11"])], "NodeAddress: 10.0.0.11 is the own address of node cp-1"),
         ([manifest(), manifest("two", vhid=7)], "AddressConflict: 10.0.0.10 belongs to CarpGroup control-plane"),
-        ([manifest(), manifest("two", addresses=["10.0.0.9"])], "VhidConflict: VHID 250 belongs to CarpGroup control-plane"),
-        ([manifest(interface={"name": "eth7"})], "InterfaceNotFound: no node can be a member: 3 nodes without an interface eth7"),
+        (
+            [manifest(), manifest("two", addresses=["10.0.0.9"])],
+            "VhidConflict: VHID 250 belongs to CarpGroup control-plane",
+        ),
+        (
+            [manifest(interface={"name": "eth7"})],
+            "InterfaceNotFound: no node can be a member: 3 nodes without an interface eth7",
+        ),
         ([manifest(nodeSelector={"matchLabels": {"a": "b"}})], "NoEligibleNode: "),
         ([manifest(), manifest()], "is in FILE already"),
     ],
@@ -432,7 +493,11 @@ def test_files_that_are_no_manifests(kitchen: Kitchen, text: str, sentence: str)
         (["-f", "GROUP", "--config-dir", "x"], 2, "give an absolute path"),
         (["-f", "GROUP", "--config-dir", "/"], 2, "give an absolute path below /"),
         (["-f", "GROUP", "--selinux"], 2, "add --static-pod"),
-        (["-f", "GROUP", "--static-pod", "-o", "EMPTY", "--config-dir", "/var/lib/kubecarp-static/"], 2, "give another --state-dir"),
+        (
+            ["-f", "GROUP", "--static-pod", "-o", "EMPTY", "--config-dir", "/var/lib/kubecarp-static/"],
+            2,
+            "give another --state-dir",
+        ),
         (["-f", "GROUP", "-o", "/proc/x"], 1, "cannot be written"),
         (["-f", "GROUP", "--metrics-address", "nonsense"], 2, "'nonsense' is not HOST:PORT"),
         (["-f", "EMPTY"], 1, "holds no file that ends in"),
@@ -460,7 +525,10 @@ def test_other_objects_in_the_files_are_skipped_aloud(kitchen: Kitchen) -> None:
 
 
 def test_defaults_are_filled_in_at_every_depth() -> None:
-    spec = with_defaults(SCHEMA["properties"]["spec"], {"addresses": ["10.0.0.1"], "healthChecks": [{"name": "x", "httpGet": {"port": 1}}]})
+    spec = with_defaults(
+        SCHEMA["properties"]["spec"],
+        {"addresses": ["10.0.0.1"], "healthChecks": [{"name": "x", "httpGet": {"port": 1}}]},
+    )
     assert spec["authentication"] == {"mode": "Strict"}
     assert spec["healthChecks"][0]["httpGet"]["path"] == "/"
     assert check(SCHEMA["properties"]["spec"], spec) == []
@@ -503,7 +571,9 @@ def test_the_encoding_of_a_manifest_changes_nothing(kitchen, encoding):
 
 
 def aliases(levels, form):
-    return "a0: &a0 {x: y}\n" + "".join(f"a{level + 1}: &a{level + 1} {form.replace('*', f'*a{level}')}\n" for level in range(levels))
+    return "a0: &a0 {x: y}\n" + "".join(
+        f"a{level + 1}: &a{level + 1} {form.replace('*', f'*a{level}')}\n" for level in range(levels)
+    )
 
 
 SPOILED = {
@@ -544,11 +614,15 @@ def test_groups_share_settings_by_an_alias(kitchen):
     shared = {"enabled": True}
     items = [manifest(preemption=shared), manifest("web", addresses=["10.0.0.20"], vhid=2, preemption=shared)]
     assert "*" in yaml.safe_dump(items)
-    assert [group["preemption"]["enabled"] for group in kitchen.one("cp-1", {"kind": "List", "items": items})["group"]] == [True, True]
+    assert [
+        group["preemption"]["enabled"] for group in kitchen.one("cp-1", {"kind": "List", "items": items})["group"]
+    ] == [True, True]
 
 
 def test_labels_without_quotes_are_what_was_written(kitchen):
-    nodes = kitchen.write({"name": "a", "addresses": ["10.0.0.11"], "labels": {"edge": True, "role": None}}, name="nodes.yaml")
+    nodes = kitchen.write(
+        {"name": "a", "addresses": ["10.0.0.11"], "labels": {"edge": True, "role": None}}, name="nodes.yaml"
+    )
     selective = manifest(nodeSelector={"matchLabels": {"edge": "true", "role": ""}})
     assert kitchen.one("a", selective, more=("--node-file", nodes))["group"]
 
@@ -557,7 +631,9 @@ def test_labels_without_quotes_are_what_was_written(kitchen):
 def test_a_label_keeps_its_spelling(kitchen, label):
     nodes = kitchen.folder / "nodes.yaml"
     nodes.write_text(f"name: a\naddresses: [10.0.0.11]\nlabels: {{edge: {label}}}")
-    assert kitchen.one("a", manifest(nodeSelector={"matchLabels": {"edge": label}}), more=("--node-file", str(nodes)))["group"]
+    assert kitchen.one("a", manifest(nodeSelector={"matchLabels": {"edge": label}}), more=("--node-file", str(nodes)))[
+        "group"
+    ]
 
 
 def test_the_name_of_a_node_is_no_path(kitchen):
@@ -570,7 +646,16 @@ def test_a_path_stays_text_in_commands_and_in_toml(kitchen):
     assert "key > '/my keys/$a')" in kitchen.run(*options, "/my keys/$a", "-o", str(kitchen.folder / "out"))[1]
     assert "authentication.key_file: " in kitchen.run(*options, "/\udce9", "--for", "cp-1")[2]
     path = '/caf\xe9\x9b\x1b"\n\U0001f511'
-    command = [sys.executable, "-c", "from carp_operator.cli.main import main; main()", "render", *options, path, "--for", "cp-1"]
+    command = [
+        sys.executable,
+        "-c",
+        "from carp_operator.cli.main import main; main()",
+        "render",
+        *options,
+        path,
+        "--for",
+        "cp-1",
+    ]
     out = subprocess.check_output(command, env=os.environ | {"PYTHONIOENCODING": "ascii"}).decode()
     assert out.replace("\n", "").isprintable()
     assert tomllib.loads(out)["group"][0]["authentication"]["key_file"] == path
@@ -582,20 +667,32 @@ def test_a_path_stays_text_in_commands_and_in_toml(kitchen):
 def test_old_fields_work_and_are_reported(kitchen):
     checks = [{"name": "api", "tcpSocket": {"port": 6443}, "periodSeconds": 2}]
     old = manifest(addresses=["10.0.9.10/16"], virtualMAC=False, suspicion=False, healthChecks=checks)
-    code, out, err = kitchen.run("-f", kitchen.write(old), "--node", "a=10.0.0.11", "--node", "b=10.0.1.12", "--for", "a")
+    code, out, err = kitchen.run(
+        "-f", kitchen.write(old), "--node", "a=10.0.0.11", "--node", "b=10.0.1.12", "--for", "a"
+    )
     assert code == 0, err
     [group] = tomllib.loads(out)["group"]
-    assert (group["mac_address"], group["detection"], group["health_checks"][0]["period"]) == ("Interface", "DeadTime", "2s")
+    assert (group["mac_address"], group["detection"], group["health_checks"][0]["period"]) == (
+        "Interface",
+        "DeadTime",
+        "2s",
+    )
     assert all(name in err for name in ("virtualMAC", "macAddress", "suspicion", "periodSeconds", "prefix"))
 
 
-@pytest.mark.parametrize("spec, mac", [({}, "Virtual"), ({"virtualMAC": False}, "Interface"), ({"macAddress": "Auto"}, "Auto")])
+@pytest.mark.parametrize(
+    "spec, mac", [({}, "Virtual"), ({"virtualMAC": False}, "Interface"), ({"macAddress": "Auto"}, "Auto")]
+)
 def test_an_old_installation_keeps_its_port_and_its_mac(kitchen, spec, mac):
-    config = kitchen.one("cp-1", manifest(**spec), more=(*NODES, "--metrics-address", "127.0.0.1:9123", "--mac-address", "Virtual"))
+    config = kitchen.one(
+        "cp-1", manifest(**spec), more=(*NODES, "--metrics-address", "127.0.0.1:9123", "--mac-address", "Virtual")
+    )
     assert (config["metrics_address"], config["group"][0].get("mac_address", "Auto")) == ("127.0.0.1:9123", mac)
 
 
 def test_a_group_with_a_network_needs_no_address_of_the_nodes_on_its_interface(kitchen):
     network = {"subnets": ["198.51.100.0/24"], "routes": ["default via 198.51.100.1"]}
-    (group,) = kitchen.one("cp-1", manifest(addresses=["198.51.100.10"], interface={"name": "eth1"}, network=network))["group"]
+    (group,) = kitchen.one("cp-1", manifest(addresses=["198.51.100.10"], interface={"name": "eth1"}, network=network))[
+        "group"
+    ]
     assert (group["interface"], group["network"]) == ("eth1", network)

@@ -79,7 +79,12 @@ def test_services_are_named_and_those_that_wait_say_why() -> None:
 
 
 def test_a_pool_in_trouble_says_why() -> None:
-    condition = {"type": "Ready", "status": "False", "reason": "NoNetwork", "message": "no node has an interface in its subnet"}
+    condition = {
+        "type": "Ready",
+        "status": "False",
+        "reason": "NoNetwork",
+        "message": "no node has an interface in its subnet",
+    }
     pool: dict[str, object] = {
         "kind": "CarpPool",
         "metadata": {"name": "lan"},
@@ -97,7 +102,9 @@ def test_a_pool_in_trouble_says_why() -> None:
 
 def test_the_most_urgent_group_comes_first_and_is_explained() -> None:
     down = group(
-        "zz", member("node-a", "Init", ready=False), conditions={"Ready": ("False", "NoMaster", "no member has it: node-a: eth1 is down")}
+        "zz",
+        member("node-a", "Init", ready=False),
+        conditions={"Ready": ("False", "NoMaster", "no member has it: node-a: eth1 is down")},
     )
     shaky = group("mm", *members(), conditions={"Degraded": ("True", "NoBackup", "no other node could take over")})
     shown = lines(healthy(down, shaky))
@@ -135,7 +142,11 @@ def test_no_groups() -> None:
         ({"Programmed": ("False", "Pending", "waiting for node-c")}, "Pending", Level.NOTE),
         ({"Programmed": ("False", "Refused", "node-c: no")}, "Refused", Level.LOOK),
         ({"Programmed": ("True", str(Reason.KEY_ROTATION), "a key is being replaced")}, "KeyRotation", Level.NOTE),
-        ({"SplitBrain": ("True", "SeveralMasters", "two"), "Ready": ("False", "SeveralMasters", "two")}, "SplitBrain", Level.DOWN),
+        (
+            {"SplitBrain": ("True", "SeveralMasters", "two"), "Ready": ("False", "SeveralMasters", "two")},
+            "SplitBrain",
+            Level.DOWN,
+        ),
         ({"Ready": ("False", "AddressNotHeld", "not held")}, "AddressNotHeld", Level.DOWN),
         ({"Ready": ("Unknown", "NoReadyNode", "who knows")}, "NoReadyNode", Level.LOOK),
     ],
@@ -146,19 +157,27 @@ def test_conditions_become_notes(conditions: dict[str, tuple[str, str, str]], no
     assert cells(shown[3])[-1] == note
     assert (shown[0] == "1 group, all is well") is (level is Level.NOTE)
     document = json.loads(run(api, "status", "-o", "json")[1])
-    assert document["groups"][0]["findings"][0]["level"] == {Level.NOTE: "Note", Level.LOOK: "Attention", Level.DOWN: "Down"}[level]
+    assert (
+        document["groups"][0]["findings"][0]["level"]
+        == {Level.NOTE: "Note", Level.LOOK: "Attention", Level.DOWN: "Down"}[level]
+    )
     assert run(api, "status", "--check")[0] == (0 if level is Level.NOTE else 1)
 
 
 def test_a_refused_new_group_is_down_and_says_it_once() -> None:
-    nothing = {"Accepted": ("False", "AddressConflict", "taken"), "Programmed": ("False", "NotAccepted", "nothing runs")}
+    nothing = {
+        "Accepted": ("False", "AddressConflict", "taken"),
+        "Programmed": ("False", "NotAccepted", "nothing runs"),
+    }
     api = FakeApi(group("intranet", conditions=nothing), *map(node, NODES))
     shown = lines(api)
     assert cells(shown[3])[-1] == "AddressConflict"
     assert shown[5] == "intranet   taken"
 
 
-@pytest.mark.parametrize("status, word", [({}, "the operator has not looked at it yet"), ({"observedGeneration": 0}, "newest version")])
+@pytest.mark.parametrize(
+    "status, word", [({}, "the operator has not looked at it yet"), ({"observedGeneration": 0}, "newest version")]
+)
 def test_a_group_that_the_operator_has_not_seen(status: dict[str, object], word: str) -> None:
     body = group("intranet", *members())
     body["status"] = body["status"] | status if status else {}
@@ -171,7 +190,9 @@ def test_a_silent_operator_is_said_once_and_not_when_its_lease_is_fresh() -> Non
     api = healthy(*silent_operator())
     shown = lines(api)
     assert shown[0] == "1 group, the operator is silent"
-    assert "operator   the operator has been silent for 4m: what is shown may be old. Failover does not need it" in shown
+    assert (
+        "operator   the operator has been silent for 4m: what is shown may be old. Failover does not need it" in shown
+    )
     assert run(api, "status", "--check")[0] == 1
     assert run(healthy(), "status", "--check")[0] == 0
 
@@ -205,14 +226,20 @@ def test_nodes_in_trouble_and_nodes_that_are_set_aside() -> None:
     assert re.search(r"node-a +NotReady +intranet +NotReady", text)
     assert re.search(r"node-b +Ready,SchedulingDisabled +- +Maintenance,Cordoned", text)
     assert re.search(r"node-c +Ready,NoSidecar +- +SidecarNotRunning,Problem", text)
-    assert "node-c   the sidecar does not run; look at the node's pod\n         Secret kubecarp-key-intranet is missing" in text
+    assert (
+        "node-c   the sidecar does not run; look at the node's pod\n         Secret kubecarp-key-intranet is missing"
+        in text
+    )
     assert "node-e   no agent has reported, but 1 group should run" in text
     assert text.endswith("no agent has ever reported from node-d and node-e: no group runs there")
 
 
 def test_who_may_not_list_nodes_sees_the_groups() -> None:
     api = healthy()
-    api.forbidden = {"/api/v1/nodes", "/apis/coordination.k8s.io/v1/namespaces/kubecarp-system/leases/kubecarp-operator"}
+    api.forbidden = {
+        "/api/v1/nodes",
+        "/apis/coordination.k8s.io/v1/namespaces/kubecarp-system/leases/kubecarp-operator",
+    }
     assert lines(api)[-1] == "you may not list Nodes: their state is not shown"
 
 
@@ -226,12 +253,15 @@ def test_a_cluster_without_kubecarp() -> None:
     api = healthy()
     api.installed = False
     assert (
-        run(api, "status")[2] == "kubectl carp: https://fake:6443 knows no CarpGroups: kubecarp is not installed there; install its chart\n"
+        run(api, "status")[2]
+        == "kubectl carp: https://fake:6443 knows no CarpGroups: kubecarp is not installed there; install its chart\n"
     )
 
 
 def test_control_characters_of_a_stranger_reach_no_terminal() -> None:
-    evil = group("intranet", *members(), conditions={"Degraded": ("True", "HealthCheckFailed", "it said \x1b[2J\x07 and\nmore")})
+    evil = group(
+        "intranet", *members(), conditions={"Degraded": ("True", "HealthCheckFailed", "it said \x1b[2J\x07 and\nmore")}
+    )
     assert r"it said \x1b[2J\x07 and\nmore" in "\n".join(lines(FakeApi(evil)))
 
 
@@ -242,11 +272,21 @@ def test_documents_say_the_same_in_both_languages() -> None:
     assert from_json["healthy"] is False
     web = from_json["groups"][0]
     assert (web["name"], web["healthy"], web["successor"]) == ("web", False, "node-b")
-    assert (web["interval"], web["next"], [member["advskew"] for member in web["members"]]) == ("1s", "node-b", [0, 16, 32])
+    assert (web["interval"], web["next"], [member["advskew"] for member in web["members"]]) == (
+        "1s",
+        "node-b",
+        [0, 16, 32],
+    )
     assert web["master"] == {"node": "node-a", "since": ago(3600), "interface": "eth0"}
     assert web["findings"] == [{"level": "Attention", "word": "NoBackup", "sentence": "nobody"}]
     assert [one["node"] for one in web["members"]] == list(NODES)
-    assert from_json["nodes"][0] == {"name": "node-a", "ready": True, "cordoned": False, "maintenance": False, "findings": []}
+    assert from_json["nodes"][0] == {
+        "name": "node-a",
+        "ready": True,
+        "cordoned": False,
+        "maintenance": False,
+        "findings": [],
+    }
 
 
 @pytest.mark.parametrize("argv", [("--watch", "--check"), ("--watch", "-o", "yaml"), ("-o", "xml"), ("-n", "default")])
@@ -273,7 +313,10 @@ def test_watching_tells_every_change_once() -> None:
     clock.after(5, lambda: api.put(group("intranet", *members("node-b"))))
     clock.after(10, lambda: api.put(group("web", *members(), addresses=("10.0.0.9",))))
     clock.after(
-        15, lambda: api.put(group("web", *members(), addresses=("10.0.0.9",), conditions={"Degraded": ("True", "NoBackup", "nobody")}))
+        15,
+        lambda: api.put(
+            group("web", *members(), addresses=("10.0.0.9",), conditions={"Degraded": ("True", "NoBackup", "nobody")})
+        ),
     )
     clock.after(20, lambda: api.put(group("web", *members(), addresses=("10.0.0.9",))))
     clock.after(25, lambda: setattr(api, "down", "Connection refused"))
@@ -370,7 +413,9 @@ def test_a_terminal_gets_a_picture_that_is_drawn_anew() -> None:
 
 def test_lines_of_a_file_are_never_cut_nor_padded() -> None:
     file = io.StringIO()
-    Screen(file).show(rows(("A", "B"), [("x" * 300, ""), ("y", "z")]), sentences([("label", "word " * 100, LEVEL_STYLES[Level.DOWN])]))
+    Screen(file).show(
+        rows(("A", "B"), [("x" * 300, ""), ("y", "z")]), sentences([("label", "word " * 100, LEVEL_STYLES[Level.DOWN])])
+    )
     shown = file.getvalue().splitlines()
     assert shown[1] == "x" * 300 + "   -"
     assert shown[2] == "y" + " " * 302 + "z"
@@ -393,7 +438,9 @@ def test_a_group_of_the_first_release_looks_like_one_of_today():
 
 
 def test_the_check_of_one_group_judges_only_what_concerns_it():
-    api = healthy(node("worker", ready=False), carp_node("worker"), carp_node("node-b", problems=("group[other].vhid: is taken",)))
+    api = healthy(
+        node("worker", ready=False), carp_node("worker"), carp_node("node-b", problems=("group[other].vhid: is taken",))
+    )
     assert run(api, "status", "--check")[0] == 1
     assert run(api, "status", "intranet", "--check")[0] == 0
     api.put(carp_node("node-b", problems=("the disk is full",)))

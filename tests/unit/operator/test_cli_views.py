@@ -68,7 +68,15 @@ def test_describe_tells_every_fact() -> None:
 def test_describe_lists_members_with_their_reasons() -> None:
     text = described(
         group(
-            "intranet", *members(node_b={"ready": False, "state": "Unknown", "reason": "NodeNotReady", "message": "the node is not ready"})
+            "intranet",
+            *members(
+                node_b={
+                    "ready": False,
+                    "state": "Unknown",
+                    "reason": "NodeNotReady",
+                    "message": "the node is not ready",
+                }
+            ),
         ),
         node("node-c", maintenance=True, cordoned=True),
     )
@@ -93,7 +101,12 @@ def test_describe_tells_conditions_and_events_in_order() -> None:
 @pytest.mark.parametrize(
     "sign, accept, late, said",
     [
-        ("key-1", ("key-2",), "v0", "made by the operator; is being replaced, step accept (1 of 3), waiting for node-a"),
+        (
+            "key-1",
+            ("key-2",),
+            "v0",
+            "made by the operator; is being replaced, step accept (1 of 3), waiting for node-a",
+        ),
         ("key-2", ("key-1",), "v1", "made by the operator; is being replaced, step send (2 of 3)"),
         ("key-2", (), "v0", "made by the operator; the newest order is not everywhere yet, waiting for node-a"),
         ("key-2", (), "v1", "made by the operator"),
@@ -105,9 +118,15 @@ def test_describe_knows_how_far_a_rotation_is(sign: str, accept: tuple[str, ...]
 
 
 def test_describe_as_a_document() -> None:
-    api = FakeApi(group("intranet", *members()), *map(node, NODES), event("intranet", "Handover", "it was requested", warning=True))
+    api = FakeApi(
+        group("intranet", *members()),
+        *map(node, NODES),
+        event("intranet", "Handover", "it was requested", warning=True),
+    )
     document = json.loads(run(api, "describe", "intranet", "-o", "json")[1])
-    assert document["events"] == [{"time": "2026-03-01T11:59:00Z", "type": "Warning", "reason": "Handover", "note": "it was requested"}]
+    assert document["events"] == [
+        {"time": "2026-03-01T11:59:00Z", "type": "Warning", "reason": "Handover", "note": "it was requested"}
+    ]
     assert yaml.safe_load(run(api, "describe", "intranet", "-o", "yaml")[1]) == document
 
 
@@ -128,7 +147,14 @@ def with_services():
 
 @pytest.mark.parametrize(
     "word, name",
-    [("10.0.0.5", "lan-1"), ("FD00:0::6", "lan-2"), ("web", "lan-1"), ("test/shop", "lan-2"), ("mail", "mail"), ("default/mail", "lan-1")],
+    [
+        ("10.0.0.5", "lan-1"),
+        ("FD00:0::6", "lan-2"),
+        ("web", "lan-1"),
+        ("test/shop", "lan-2"),
+        ("mail", "mail"),
+        ("default/mail", "lan-1"),
+    ],
 )
 def test_describe_finds_the_group_of_an_address_or_a_service(word, name):
     assert json.loads(run(with_services(), "describe", word, "-o", "json")[1])["name"] == name
@@ -143,7 +169,10 @@ def test_describe_finds_the_group_of_an_address_or_a_service(word, name):
         ("10.0.0.9", "no CarpGroup has the address 10.0.0.9"),
         ("lan-22", "there is no CarpGroup or LoadBalancer Service lan-22; did you mean lan-2?"),
         ("wep", "there is no CarpGroup or LoadBalancer Service wep; did you mean web?"),
-        ("test/web", "there is no CarpGroup test/web; no Service of type LoadBalancer that you may list has that name either"),
+        (
+            "test/web",
+            "there is no CarpGroup test/web; no Service of type LoadBalancer that you may list has that name either",
+        ),
     ],
 )
 def test_describe_says_why_it_finds_no_single_group(word, sentence):
@@ -151,7 +180,9 @@ def test_describe_says_why_it_finds_no_single_group(word, sentence):
 
 
 @pytest.mark.parametrize("word", ["test/shop", "10.0.0.6", "[fd00::6]", "carp/lan-2", "carpgroup.kubecarp.io/lan-2"])
-@pytest.mark.parametrize("command", [("status",), ("handover", "--no-wait"), ("timeline",), ("rotate-key", "--no-wait")], ids=str)
+@pytest.mark.parametrize(
+    "command", [("status",), ("handover", "--no-wait"), ("timeline",), ("rotate-key", "--no-wait")], ids=str
+)
 def test_every_command_that_takes_a_group_takes_a_service_or_an_address(command, word):
     result = run(with_services(), *command, word)
     assert result == run(with_services(), *command, "lan-2")
@@ -178,7 +209,10 @@ def test_the_refusal_of_a_namespace_says_how_to_name_a_service():
 @pytest.mark.parametrize(
     "spec, sentence",
     [
-        ({"loadBalancerClass": "kubecarp"}, "its loadBalancerClass is kubecarp, and that of kubecarp is kubecarp.io/carp"),
+        (
+            {"loadBalancerClass": "kubecarp"},
+            "its loadBalancerClass is kubecarp, and that of kubecarp is kubecarp.io/carp",
+        ),
         ({}, "with loadBalancer.classless=false, a Service needs the loadBalancerClass kubecarp.io/carp"),
     ],
 )
@@ -198,7 +232,10 @@ def test_the_status_of_a_service_shows_all_its_groups():
 def test_a_service_without_a_pool_is_explained():
     pending = service("shop")
     del pending["status"]
-    assert "default/shop has no address of a CarpGroup; there is no CarpPool" in run(FakeApi(pending), "describe", "shop")[2]
+    assert (
+        "default/shop has no address of a CarpGroup; there is no CarpPool"
+        in run(FakeApi(pending), "describe", "shop")[2]
+    )
     code, said, _ = run(FakeApi(pending), "status", "--check")
     assert "default/shop" in said
     assert "there is no CarpPool to give it an address" in " ".join(said.split())
@@ -284,7 +321,9 @@ def test_drain_tells_what_moves_only_when_the_node_goes_down() -> None:
 
 
 def test_drain_tells_which_groups_lose_their_last_backup() -> None:
-    _, document, text = drained(group("one", member("node-a"), member("node-b", "Master")), group("two", member("node-a")))
+    _, document, text = drained(
+        group("one", member("node-a"), member("node-b", "Master")), group("two", member("node-a"))
+    )
     assert [stay["note"] for stay in document["stays"]] == ["without a backup for node-b then", "no node has it now"]
     assert text.startswith("node-a has no addresses: nothing would move\n")
 
@@ -345,7 +384,10 @@ def test_drain_shows_older_connections_and_waits_for_the_last_one():
             {"olderConnections": 0, "hasAddresses": True},
             "still serves addresses of Services, as master or with a share; `kubectl cordon node-a`",
         ),
-        ({"olderConnections": 0, "reason": "kube-proxy uses IPVS"}, "does not count its connections: kube-proxy uses IPVS"),
+        (
+            {"olderConnections": 0, "reason": "kube-proxy uses IPVS"},
+            "does not count its connections: kube-proxy uses IPVS",
+        ),
     ],
 )
 def test_drain_says_what_it_has_waited_for_in_vain(detour, obstacle):
@@ -370,7 +412,10 @@ def test_drain_does_not_wait_for_a_count_that_will_not_come(bodies, why):
 
 def test_drain_refuses() -> None:
     api = FakeApi(*map(node, NODES), group("one", *members()))
-    assert run(api, "drain", "--simulate", "node-x")[::2] == (1, "kubectl carp: there is no node node-x; did you mean node-c?\n")
+    assert run(api, "drain", "--simulate", "node-x")[::2] == (
+        1,
+        "kubectl carp: there is no node node-x; did you mean node-c?\n",
+    )
     code, _, err = run(api, "drain", "node-a")
     assert code == 2
     assert "To drain the node use `kubectl drain node-a`" in err
@@ -380,22 +425,39 @@ def test_successor_goes_by_what_members_say_in_their_mode() -> None:
     waiting = {"demoted": (128, 0), "worse": (0, 200)}
     assert successor(waiting) == "worse"
     assert successor(waiting, Mode.COMPATIBLE, Dialect.OPENBSD) == "worse"
-    assert successor(waiting, Mode.COMPATIBLE, Dialect.COMMON) == "demoted", "there demotion raises the advskew: 128 is better than 200"
+    assert successor(waiting, Mode.COMPATIBLE, Dialect.COMMON) == "demoted", (
+        "there demotion raises the advskew: 128 is better than 200"
+    )
     assert successor({}) == ""
 
 
 def test_status_shows_what_the_detours_report():
     avoided = [{"name": "node-b", "state": "Silent", "since": "2026-03-01T12:00:00.520Z"}]
     reporter = carp_node("node-a")
-    reporter["status"]["detour"] = {"avoidedHosts": avoided, "unknownHosts": ["node-c"], "problems": ["changing the rules failed"]}
+    reporter["status"]["detour"] = {
+        "avoidedHosts": avoided,
+        "unknownHosts": ["node-c"],
+        "problems": ["changing the rules failed"],
+    }
     _, out, _ = run(FakeApi(*map(node, NODES), group("intranet", *members()), reporter), "status")
-    for words in "1 node in trouble", "it stopped answering node-a", "its pings to node-c get no answer", "changing the rules failed":
+    for words in (
+        "1 node in trouble",
+        "it stopped answering node-a",
+        "its pings to node-c get no answer",
+        "changing the rules failed",
+    ):
         assert words in out
 
 
 def test_timeline_reads_the_logs_of_the_members_and_names_those_that_have_none() -> None:
     api = FakeApi(*map(node, NODES), group("intranet", *members()))
-    fields = {"group": "intranet", "event": "transition", "from": "BACKUP", "to": "MASTER", "msg": "BACKUP -> MASTER: why"}
+    fields = {
+        "group": "intranet",
+        "event": "transition",
+        "from": "BACKUP",
+        "to": "MASTER",
+        "msg": "BACKUP -> MASTER: why",
+    }
     api.logs = {"node-a": json.dumps({"time": "2026-03-01T12:00:00.500Z"} | fields), "node-b": None}
     code, out, err = run(api, "timeline", "intranet")
     assert (code, err) == (0, "")
@@ -403,7 +465,9 @@ def test_timeline_reads_the_logs_of_the_members_and_names_those_that_have_none()
     assert "    +0 ms   node-a   BACKUP -> MASTER: why\n" in out
     assert "no log of node-b: the kubelet does not answer" in out
     assert "<h1>node-a took over intranet</h1>" in run(api, "timeline", "intranet", "-o", "html")[1]
-    api.detour_logs["node-a"] = json.dumps({"time": "2026-03-01T12:00:00.520Z", "event": "host", "msg": "node-b does not answer"})
+    api.detour_logs["node-a"] = json.dumps(
+        {"time": "2026-03-01T12:00:00.520Z", "event": "host", "msg": "node-b does not answer"}
+    )
     assert "+20 ms   node-a   node-b does not answer" in run(api, "timeline", "intranet")[1]
     api.logs["node-a"] = ""
     code, out, err = run(api, "timeline", "intranet")
@@ -421,7 +485,9 @@ def test_timeline_says_why_a_request_for_a_log_failed(monkeypatch, container, wh
     api = FakeApi(group("intranet", member("node-a")))
     api.logs = {"node-a": ""}
     monkeypatch.setattr(api, "text", text)
-    assert run(api, "timeline", "intranet")[2].endswith(f"; no log of {whose}: the API server did not deliver it within 5 s\n")
+    assert run(api, "timeline", "intranet")[2].endswith(
+        f"; no log of {whose}: the API server did not deliver it within 5 s\n"
+    )
 
 
 def test_doctor_merges_what_the_nodes_found(monkeypatch: pytest.MonkeyPatch) -> None:

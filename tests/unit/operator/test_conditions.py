@@ -38,7 +38,11 @@ def test_a_new_condition_begins_now() -> None:
 
 def test_the_time_stays_while_the_status_does_whatever_else_changes() -> None:
     (merged,) = merge_conditions([before()], [ready(True)], generation=3, time=NOW)
-    assert (merged["lastTransitionTime"], merged["reason"], merged["observedGeneration"]) == (EARLIER, "MasterElected", 3)
+    assert (merged["lastTransitionTime"], merged["reason"], merged["observedGeneration"]) == (
+        EARLIER,
+        "MasterElected",
+        3,
+    )
 
 
 def test_the_time_moves_with_the_status() -> None:

@@ -32,11 +32,15 @@ def rest_without_loss(cluster, names="s"):
 
 
 def pool_says(cluster, name="lan"):
-    ready = next(found for found in cluster.objects[Kind.POOL][name]["status"]["conditions"] if found["type"] == "Ready")
+    ready = next(
+        found for found in cluster.objects[Kind.POOL][name]["status"]["conditions"] if found["type"] == "Ready"
+    )
     return ready["reason"], ready["message"]
 
 
-@pytest.mark.parametrize("typo, said", [(NO_NODE, "3 nodes not selected"), (NO_INTERFACE, "3 nodes without an interface etho")])
+@pytest.mark.parametrize(
+    "typo, said", [(NO_NODE, "3 nodes not selected"), (NO_INTERFACE, "3 nodes without an interface etho")]
+)
 def test_a_typing_error_in_a_pool_takes_no_service_offline(typo, said):
     cluster = start()
     cluster.pool("lan", RANGE, group=typo)
@@ -50,7 +54,9 @@ def test_a_typing_error_in_a_pool_takes_no_service_offline(typo, said):
     assert (pool_says(cluster)[0], cluster.said("new")[0]) == ("Serving", "Assigned")
 
 
-@pytest.mark.parametrize("trouble", [{"ready": False}, {"cordoned": True}, {"maintenance": True}, {"labels": {EXCLUDE_LABEL: ""}}], ids=str)
+@pytest.mark.parametrize(
+    "trouble", [{"ready": False}, {"cordoned": True}, {"maintenance": True}, {"labels": {EXCLUDE_LABEL: ""}}], ids=str
+)
 def test_members_in_trouble_keep_no_healthy_node_out(trouble):
     cluster = start(nodes="abcdefghij")
     first = set(cluster.entries("lan-1"))
@@ -104,7 +110,10 @@ def test_a_refused_group_outlives_its_nodes():
     cluster.delete(Kind.NODE, "a")
     del cluster.agents["a"]
     cluster.settle()
-    assert {node: entry["peers"]["addresses"] for node, entry in cluster.entries("web").items()} == {"b": ["10.77.0.3"], "c": ["10.77.0.2"]}
+    assert {node: entry["peers"]["addresses"] for node, entry in cluster.entries("web").items()} == {
+        "b": ["10.77.0.3"],
+        "c": ["10.77.0.2"],
+    }
 
 
 def test_an_address_stays_until_its_next_group_has_a_vhid():
@@ -229,7 +238,10 @@ def test_no_service_gets_an_address_with_which_a_refused_group_runs_on():
 def set_eth1(cluster, state, nodes="abc"):
     for node in nodes:
         agent = cluster.agents[node]
-        agent.interfaces = [agent.interfaces[0], {"name": "eth1", "state": state, "addresses": [f"10.88.0.{ord(node)}/24"]}]
+        agent.interfaces = [
+            agent.interfaces[0],
+            {"name": "eth1", "state": state, "addresses": [f"10.88.0.{ord(node)}/24"]},
+        ]
     cluster.settle()
 
 

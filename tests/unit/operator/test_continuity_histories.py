@@ -24,7 +24,10 @@ SETTINGS = [
     {"interface": {"pattern": "(eth"}},
     *({"nodeSelector": {"matchLabels": {"zone": zone}}} for zone in ("east", "west", "wets")),
 ]
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, int(os.environ.get("KUBECARP_HISTORIES", "10"))))]
+SEEDS = [
+    0,
+    *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, int(os.environ.get("KUBECARP_HISTORIES", "10")))),
+]
 
 
 class History:
@@ -43,7 +46,9 @@ class History:
 
     def edit_pool(self):
         name = self.dice.choice(["lan", "dmz"])
-        addresses = self.dice.choice(["10.77.0.200-10.77.0.205", "10.77.0.200-10.77.0.202", "10.77.0.203-10.77.0.209", "10.99.0.0/28"])
+        addresses = self.dice.choice(
+            ["10.77.0.200-10.77.0.205", "10.77.0.200-10.77.0.202", "10.77.0.203-10.77.0.209", "10.99.0.0/28"]
+        )
         self.cluster.pool(name, addresses, group=(settings := self.dice.choice(SETTINGS)))
         return name, addresses, settings
 
@@ -88,7 +93,9 @@ class History:
 
     def wanted(self):
         """The address of each Service that has one, and of the user's group."""
-        shown = {name: address for name in self.cluster.objects[Kind.SERVICE] for address in self.cluster.addresses(name)}
+        shown = {
+            name: address for name in self.cluster.objects[Kind.SERVICE] for address in self.cluster.addresses(name)
+        }
         return shown | {"own": OWN_ADDRESS}
 
     def served(self):
@@ -104,7 +111,8 @@ class History:
     def step(self):
         """The next thing happens after one round of the operator or a few, so it often meets an address that is moving."""
         happen = self.dice.choice(
-            [self.edit_pool, self.edit_service, self.change_node] * 2 + [self.edit_group, self.delete, self.operator_dies]
+            [self.edit_pool, self.edit_service, self.change_node] * 2
+            + [self.edit_group, self.delete, self.operator_dies]
         )
         before = self.served()
         self.cluster.now += 10

@@ -81,7 +81,10 @@ def test_a_service_loses_it_although_it_asks_for_it(cluster):
     upgrade(cluster, PUBLISHED)
     cluster.rest()
     assert not cluster.serving(ADDRESS)
-    assert cluster.said("shop") == ("AddressTaken", f"{ADDRESS} is the address of the control plane; ask for another address")
+    assert cluster.said("shop") == (
+        "AddressTaken",
+        f"{ADDRESS} is the address of the control plane; ask for another address",
+    )
 
 
 def test_an_address_of_the_certificate_stays_until_a_user_moves_the_service(cluster):

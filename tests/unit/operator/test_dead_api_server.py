@@ -62,7 +62,9 @@ async def test_a_list_for_marks(api):
 
 
 async def test_the_attempts_end_if_no_server_listens(tmp_path, unused_tcp_port):
-    path = kubeconfig(tmp_path / "config", f"https://127.0.0.1:{unused_tcp_port}", Authority(tmp_path).certificate, {"token": "x"})
+    path = kubeconfig(
+        tmp_path / "config", f"https://127.0.0.1:{unused_tcp_port}", Authority(tmp_path).certificate, {"token": "x"}
+    )
     async with open_quick_api(Api(str(path), quick=True)) as quick:
         with pytest.raises(ApiError, match="cannot be reached"):
             await quick.create("/api/v1/nodes", {})

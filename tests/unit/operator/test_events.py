@@ -46,7 +46,9 @@ def seen(cluster: Cluster, node: str, **more: Any) -> Cluster:
 
 
 def ask_handover(cluster: Cluster, to: str) -> None:
-    cluster.apply_group("web", priorities=RANKED, annotations={"kubecarp.io/handover": cluster.time, "kubecarp.io/handover-to": to})
+    cluster.apply_group(
+        "web", priorities=RANKED, annotations={"kubecarp.io/handover": cluster.time, "kubecarp.io/handover-to": to}
+    )
 
 
 def test_a_new_group() -> None:
@@ -54,7 +56,12 @@ def test_a_new_group() -> None:
     cluster.settle()
     cluster.apply_group("web", "10.77.0.100", "fd77::9", priorities=RANKED)
     assert told(cluster) == [
-        ("KeyCreated", "the key was made; it is key-1 of Secret kubecarp-key-web in the operator's namespace", False, ""),
+        (
+            "KeyCreated",
+            "the key was made; it is key-1 of Secret kubecarp-key-web in the operator's namespace",
+            False,
+            "",
+        ),
         ("MasterElected", "a has 10.77.0.100 +1", False, "a"),
     ]
 
@@ -80,7 +87,11 @@ def test_a_group_that_is_refused_and_one_that_is_mended(cluster: Cluster) -> Non
 
 
 def test_another_reason_is_another_event(cluster: Cluster) -> None:
-    for address, reason in (("10.77.0.1", "NodeAddress"), ("198.51.100.1", "InterfaceNotFound"), ("10.77.0.2", "NodeAddress")):
+    for address, reason in (
+        ("10.77.0.1", "NodeAddress"),
+        ("198.51.100.1", "InterfaceNotFound"),
+        ("10.77.0.2", "NodeAddress"),
+    ):
         cluster.apply_group("web", address, priorities=RANKED)
         assert [(one[0], one[1].partition(":")[0]) for one in told(cluster)] == [("NotAccepted", reason)]
 
@@ -98,7 +109,9 @@ def test_a_host_that_dies(cluster: Cluster) -> None:
     cluster.agents["b"].report()
     cluster.reconcile()
     cluster.add_node("a", ready=False)
-    assert told(cluster) == [("MasterElected", "b has 10.77.0.100, after a: the host of the master does not answer", False, "b")]
+    assert told(cluster) == [
+        ("MasterElected", "b has 10.77.0.100, after a: the host of the master does not answer", False, "b")
+    ]
 
 
 @pytest.mark.parametrize(
@@ -167,7 +180,9 @@ def test_a_split_brain_and_its_end(cluster: Cluster) -> None:
 
 def test_complaints(cluster: Cluster) -> None:
     cluster.reconcile()
-    seen(cluster, "c", authenticationFailed=True, healthChecks=[{"name": "web", "passing": False, "message": "refused"}])
+    seen(
+        cluster, "c", authenticationFailed=True, healthChecks=[{"name": "web", "passing": False, "message": "refused"}]
+    )
     seen(cluster, "b", addressConflict={"mac": "02:00:00:00:00:01", "at": cluster.time})
     assert sorted(told(cluster)) == [
         (
@@ -220,7 +235,9 @@ def test_a_handover_that_cannot_be(cluster: Cluster, to: str, why: str) -> None:
 
 
 def test_an_operator_that_starts_tells_nothing_of_what_was(cluster: Cluster) -> None:
-    seen(cluster, "c", authenticationFailed=True, healthChecks=[{"name": "web", "passing": False, "message": "refused"}])
+    seen(
+        cluster, "c", authenticationFailed=True, healthChecks=[{"name": "web", "passing": False, "message": "refused"}]
+    )
     ask_handover(cluster, "z")
     cluster.settle()
     cluster.events.clear()
@@ -266,7 +283,9 @@ def test_every_way_to_become_master_has_its_words() -> None:
     ways = [reason.value for table in TRANSITIONS.values() for reason, state in table.items() if state is State.MASTER]
     status = {"master": {"node": "a", "since": "now"}, "summary": {"addresses": "x"}, "conditions": []}
     for why in ways:
-        conditions = [{"type": kind, "status": "True", "reason": "x", "message": "x"} for kind in ("Accepted", "SplitBrain")]
+        conditions = [
+            {"type": kind, "status": "True", "reason": "x", "message": "x"} for kind in ("Accepted", "SplitBrain")
+        ]
         before = group(status={"conditions": conditions, "master": {"node": "b"}})
         (event,) = tell_transitions(before, status | {"conditions": conditions}, {"a": report(reason=why)})
         assert why not in event.note, "a word for programs is no sentence"
@@ -274,7 +293,8 @@ def test_every_way_to_become_master_has_its_words() -> None:
 
 def test_an_unknown_way_is_told_as_it_is() -> None:
     conditions = [
-        {"type": kind, "status": "False", "reason": "x", "message": "x", "lastTransitionTime": ""} for kind in ("Accepted", "SplitBrain")
+        {"type": kind, "status": "False", "reason": "x", "message": "x", "lastTransitionTime": ""}
+        for kind in ("Accepted", "SplitBrain")
     ]
     status = {"master": {"node": "a"}, "summary": {"addresses": "x"}, "conditions": conditions}
     (event,) = tell_transitions(group(status={"conditions": conditions}), status, {"a": report(reason="coin-tossed")})
@@ -298,7 +318,11 @@ def test_an_avoided_host_gets_one_event_however_many_nodes_avoid_it(cluster):
 
 def test_every_reason_of_an_event_is_told_somewhere_here() -> None:
     here = Path(__file__).read_text()
-    of_services = {EventReason.ADDRESS_NOT_ASSIGNED, EventReason.ADDRESS_SERVED, EventReason.UNSERVED}  # tests/api/test_services.py
+    of_services = {
+        EventReason.ADDRESS_NOT_ASSIGNED,
+        EventReason.ADDRESS_SERVED,
+        EventReason.UNSERVED,
+    }  # tests/api/test_services.py
     of_marks = {EventReason.PODS_MARKED}  # tests/chart/test_mark_pods.py
     of_writes = {EventReason.WRITE_UNDONE}  # test_undone_writes.py
     assert {reason for reason in EventReason if f'"{reason}"' not in here} == of_services | of_marks | of_writes

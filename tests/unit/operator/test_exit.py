@@ -28,6 +28,8 @@ main(["run"])
 @pytest.mark.parametrize("code", [pytest.param(0, marks=pytest.mark.slow), 1])
 def test_a_stuck_thread_holds_up_neither_the_exit_code_nor_the_last_line(code):
     command = [sys.executable, "-c", WITH_A_STUCK_THREAD, str(code)]
-    done = subprocess.run(command, env=os.environ | {"PYTHONPATH": SOURCES}, capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run(
+        command, env=os.environ | {"PYTHONPATH": SOURCES}, capture_output=True, text=True, timeout=60, check=False
+    )
     assert (done.returncode, done.stderr) == (code, "")
     assert "the last line" in done.stdout

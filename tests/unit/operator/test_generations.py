@@ -12,7 +12,11 @@ def standing(cluster, name="web", kind=Kind.GROUP):
     """The generation that is Ready, then each obstacle."""
     body = cluster.objects[kind][name]
     ready = condition(body, "Ready")
-    obstacles = ["{type} {reason}".format(**found) for found in body["status"]["conditions"] if found["type"] in ("Reconciling", "Stalled")]
+    obstacles = [
+        "{type} {reason}".format(**found)
+        for found in body["status"]["conditions"]
+        if found["type"] in ("Reconciling", "Stalled")
+    ]
     return [ready["observedGeneration"] if ready["status"] == "True" else None, *obstacles]
 
 

@@ -9,7 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_operator.api.errors import BadObject
-from carp_operator.api.group import CarpGroup, GroupStatus, HandoverRequest, MasterRecord, format_time, parse_time, read_group
+from carp_operator.api.group import (
+    CarpGroup,
+    GroupStatus,
+    HandoverRequest,
+    MasterRecord,
+    format_time,
+    parse_time,
+    read_group,
+)
 from carp_operator.api.selector import Selector
 from carp_protocol.config import (
     Detection,
@@ -38,7 +46,9 @@ def test_addresses_alone_make_a_group() -> None:
     body = {"metadata": {"name": "web", "uid": "1"}, "spec": {"addresses": ["10.0.0.1"]}}
     addresses = (ip_address("10.0.0.1"),)
     config = GroupConfig(name="web", vhid=1, addresses=addresses, advertisement_interval_s=0.2, authentication=ANY)
-    assert read_group(body) == CarpGroup(name="web", uid="1", generation=0, created="", addresses=addresses, config=config)
+    assert read_group(body) == CarpGroup(
+        name="web", uid="1", generation=0, created="", addresses=addresses, config=config
+    )
 
 
 def test_every_field_is_read() -> None:
@@ -58,10 +68,20 @@ def test_every_field_is_read() -> None:
         detection="DeadTime",
         onCordon="Keep",
         annotations={"kubecarp.io/rotate-key": "now", "kubecarp.io/handover": WHEN, "kubecarp.io/handover-to": "b"},
-        status={"vhid": 7, "addresses": ["10.0.0.1", "2001:DB8::1"], "master": {"node": "a", "since": WHEN}, "transitions": 3},
+        status={
+            "vhid": 7,
+            "addresses": ["10.0.0.1", "2001:DB8::1"],
+            "master": {"node": "a", "since": WHEN},
+            "transitions": 3,
+        },
     )
     assert found.address_texts == {"10.0.0.1", "2001:db8::1"}
-    assert (found.vhid, found.interface, found.interface_pattern, found.config.advertisement_interval_s) == (7, "eth1", None, 0.2)
+    assert (found.vhid, found.interface, found.interface_pattern, found.config.advertisement_interval_s) == (
+        7,
+        "eth1",
+        None,
+        0.2,
+    )
     assert found.node_selector == Selector.from_spec({"matchLabels": {"zone": "a"}})
     assert found.priorities == {"a": 255, "b": 0}
     assert found.config.preemption == Preemption(enabled=True, delay_s=60.0)
@@ -86,7 +106,15 @@ CHECKS: list[tuple[dict[str, Any], HealthCheck]] = [
     ({"exec": {"command": ["/bin/true", "-v"]}}, HealthCheck(name="web", action=Exec(command=("/bin/true", "-v")))),
     ({"httpGet": {"port": 80}}, HealthCheck(name="web", action=HttpGet(port=80))),
     (
-        {"httpGet": {"port": 8443, "host": "h", "path": "/x", "scheme": "HTTPS", "httpHeaders": [{"name": "A", "value": "b"}]}},
+        {
+            "httpGet": {
+                "port": 8443,
+                "host": "h",
+                "path": "/x",
+                "scheme": "HTTPS",
+                "httpHeaders": [{"name": "A", "value": "b"}],
+            }
+        },
         HealthCheck(name="web", action=HttpGet(port=8443, host="h", path="/x", scheme="HTTPS", headers=(("A", "b"),))),
     ),
     (
@@ -111,7 +139,10 @@ CHECKS: list[tuple[dict[str, Any], HealthCheck]] = [
         ),
     ),
     ({"link": {"interface": "eth1"}}, HealthCheck(name="web", action=LinkUp(interface="eth1"), failure_threshold=1)),
-    ({"tcpSocket": {"port": 80}, "onFailure": "Exclude"}, HealthCheck(name="web", action=TcpSocket(port=80), demotion=None)),
+    (
+        {"tcpSocket": {"port": 80}, "onFailure": "Exclude"},
+        HealthCheck(name="web", action=TcpSocket(port=80), demotion=None),
+    ),
 ]
 
 
@@ -122,7 +153,15 @@ def test_health_checks(check: dict[str, Any], expected: HealthCheck) -> None:
 
 @pytest.mark.parametrize(
     "spec",
-    [{}, {"addresses": ["10.0.0.300"]}, {"addresses": 7}, {"addresses": ["10.0.0.1"], "priorities": [{"node": "a"}]}, None, [], "spec"],
+    [
+        {},
+        {"addresses": ["10.0.0.300"]},
+        {"addresses": 7},
+        {"addresses": ["10.0.0.1"], "priorities": [{"node": "a"}]},
+        None,
+        [],
+        "spec",
+    ],
     ids=repr,
 )
 def test_what_slipped_through_names_the_group(spec: Any) -> None:

@@ -36,7 +36,9 @@ def test_a_handover_is_passed_on_to_the_master_until_it_is_done(cluster: Cluster
     to = next(name for name in NODES if name != master)
     identity = ask(cluster, to)
     plan = cluster.reconcile()
-    assert passed_on(cluster) == {master: {"id": identity, "requestedAt": cluster.time, "to": f"10.77.0.{NODES.index(to) + 1}"}}
+    assert passed_on(cluster) == {
+        master: {"id": identity, "requestedAt": cluster.time, "to": f"10.77.0.{NODES.index(to) + 1}"}
+    }
     assert plan.again_in_s == HANDOVER_LIFE_S
     assert cluster.writes == [(Kind.CARP_NODE, master)]
     assert cluster.condition("web", "Programmed")[0] == "True", "nothing else runs than before"
@@ -175,7 +177,9 @@ def test_the_successor_is_not_asked_when_the_receipt_of_the_old_master_is_late(c
 
 
 def test_force_reaches_the_master(cluster):
-    cluster.apply_group("web", annotations={"kubecarp.io/handover": cluster.time, "kubecarp.io/handover-force": cluster.time})
+    cluster.apply_group(
+        "web", annotations={"kubecarp.io/handover": cluster.time, "kubecarp.io/handover-force": cluster.time}
+    )
     cluster.reconcile()
     assert [handover["force"] for handover in passed_on(cluster).values()] == [True]
 
@@ -191,4 +195,6 @@ def test_the_successor_is_a_member_that_can_serve(cluster):
     cluster.reconcile()
     status = cluster.status("web")
     assert status["successor"] == demoted
-    assert {member["node"]: member["fitness"] for member in status["members"] if "fitness" in member} == {failing: "Failing"}
+    assert {member["node"]: member["fitness"] for member in status["members"] if "fitness" in member} == {
+        failing: "Failing"
+    }

@@ -16,16 +16,29 @@ from lab.pieces import group
 from lab.world import KEY, NODES, Cluster
 
 ONE, TWO, THREE = b"1" * 64, b"2" * 64, b"3" * 64
-STRICT, COMPATIBLE = {"mode": "Strict", "secretRef": {"name": "mine"}}, {"mode": "Compatible", "secretRef": {"name": "mine"}}
+STRICT, COMPATIBLE = (
+    {"mode": "Strict", "secretRef": {"name": "mine"}},
+    {"mode": "Compatible", "secretRef": {"name": "mine"}},
+)
 
 
 def ring(sign: str = "key-1", owner: str = "uid-web", rotated_for: str = "", **keys: bytes) -> KeyRing:
     """``key_1=b"..."``: the key with the name key-1."""
-    return KeyRing(sign=sign, keys={name.replace("_", "-"): key for name, key in keys.items()}, rotated_for=rotated_for, owner=owner)
+    return KeyRing(
+        sign=sign,
+        keys={name.replace("_", "-"): key for name, key in keys.items()},
+        rotated_for=rotated_for,
+        owner=owner,
+    )
 
 
 def step(
-    before: KeyRing | None, source: bytes | None = None, *, rotate: str = "", settled: bool = True, known: tuple[str, ...] = ()
+    before: KeyRing | None,
+    source: bytes | None = None,
+    *,
+    rotate: str = "",
+    settled: bool = True,
+    known: tuple[str, ...] = (),
 ) -> KeyRing | None:
     one = group(annotations={"kubecarp.io/rotate-key": rotate} if rotate else {})
     return next_ring(one, before, source, known=frozenset(known), settled=settled, make=lambda: THREE)
@@ -47,7 +60,9 @@ def test_without_a_secret_of_the_user_there_is_no_source() -> None:
         pytest.param(COMPATIBLE, {"password": b"secret"}, b"secret", id="a password"),
         pytest.param(COMPATIBLE, {"key": b"secret"}, b"secret", id="a password named key"),
         pytest.param(COMPATIBLE, {"key": b"one", "password": b"two"}, b"two", id="both"),
-        pytest.param(COMPATIBLE, {"password": "größer".encode() + b"\r\nrest"}, "größer".encode(), id="the first line counts"),
+        pytest.param(
+            COMPATIBLE, {"password": "größer".encode() + b"\r\nrest"}, "größer".encode(), id="the first line counts"
+        ),
         pytest.param(COMPATIBLE, {"password": "secret\r\n".encode("utf-8-sig")}, b"secret", id="saved by Notepad"),
         pytest.param(STRICT, {"key": ONE.decode().encode("utf-16")}, ONE, id="saved by PowerShell"),
     ],
@@ -68,9 +83,19 @@ def test_what_a_user_may_write(authentication: dict[str, object], entries: dict[
         ),
         pytest.param(STRICT, {"mine": {}}, Reason.KEY_MISSING, "Secret mine has no entry key; add it", id="no key"),
         pytest.param(
-            STRICT, {"mine": {"password": b"x"}}, Reason.KEY_MISSING, "Secret mine has no entry key; add it", id="a password in Strict mode"
+            STRICT,
+            {"mine": {"password": b"x"}},
+            Reason.KEY_MISSING,
+            "Secret mine has no entry key; add it",
+            id="a password in Strict mode",
         ),
-        pytest.param(COMPATIBLE, {"mine": {}}, Reason.KEY_MISSING, "Secret mine has no entry password or key; add it", id="no password"),
+        pytest.param(
+            COMPATIBLE,
+            {"mine": {}},
+            Reason.KEY_MISSING,
+            "Secret mine has no entry password or key; add it",
+            id="no password",
+        ),
         pytest.param(
             STRICT,
             {"mine": {"key": b"secret"}},
@@ -111,7 +136,9 @@ def test_what_a_user_may_write(authentication: dict[str, object], entries: dict[
         ),
     ],
 )
-def test_what_is_no_key(authentication: dict[str, object], secrets: dict[str, dict[str, bytes]], reason: Reason, message: str) -> None:
+def test_what_is_no_key(
+    authentication: dict[str, object], secrets: dict[str, dict[str, bytes]], reason: Reason, message: str
+) -> None:
     assert source_key(group(authentication=authentication), secrets) == Refusal(reason, message)
 
 
@@ -121,7 +148,9 @@ def test_what_is_no_key(authentication: dict[str, object], secrets: dict[str, di
 def test_the_first_ring_has_one_key() -> None:
     assert step(None) == ring("key-1", key_1=THREE)
     assert step(None, TWO) == ring("key-1", key_1=TWO)
-    assert step(None, rotate="now") == ring("key-1", key_1=THREE, rotated_for="now"), "a key that is new need not be replaced"
+    assert step(None, rotate="now") == ring("key-1", key_1=THREE, rotated_for="now"), (
+        "a key that is new need not be replaced"
+    )
 
 
 @pytest.mark.parametrize("settled", [True, False])
@@ -175,7 +204,9 @@ def test_no_name_ever_stands_for_two_keys(known: tuple[str, ...]) -> None:
 @pytest.mark.parametrize(
     "broken",
     [
-        pytest.param(ring(key_4=ONE, owner="uid-of-an-earlier-web", sign="key-4"), id="of an earlier group of the name"),
+        pytest.param(
+            ring(key_4=ONE, owner="uid-of-an-earlier-web", sign="key-4"), id="of an earlier group of the name"
+        ),
         pytest.param(ring(key_4=ONE, sign="key-3"), id="without the key that should sign"),
         pytest.param(ring(sign="", key_4=ONE), id="that does not say what signs"),
     ],
@@ -256,7 +287,9 @@ def test_a_node_that_left_and_still_runs_the_group_holds_a_rotation_up() -> None
     cluster.apply_group("web", nodeSelector={"matchLabels": {"edge": "yes"}})
     cluster.settle()
     cluster.add_node("c", labels={})
-    cluster.apply_group("web", nodeSelector={"matchLabels": {"edge": "yes"}}, annotations={"kubecarp.io/rotate-key": "now"})
+    cluster.apply_group(
+        "web", nodeSelector={"matchLabels": {"edge": "yes"}}, annotations={"kubecarp.io/rotate-key": "now"}
+    )
     for _ in range(10):
         cluster.reconcile()
         for name in ("a", "b"):
@@ -283,14 +316,20 @@ class Rotation(RuleBasedStateMachine):
         self.cluster.settle()
 
     def apply(self) -> None:
-        authentication = {"mode": "Strict" if self.strict else "Compatible"} | ({"secretRef": {"name": "mine"}} if self.named else {})
-        self.cluster.apply_group("web", authentication=authentication, annotations={"kubecarp.io/rotate-key": f"{self.requests}"})
+        authentication = {"mode": "Strict" if self.strict else "Compatible"} | (
+            {"secretRef": {"name": "mine"}} if self.named else {}
+        )
+        self.cluster.apply_group(
+            "web", authentication=authentication, annotations={"kubecarp.io/rotate-key": f"{self.requests}"}
+        )
 
     @precondition(lambda self: self.named)
     @rule()
     def change_secret(self) -> None:
         self.requests += 1
-        self.cluster.apply_secret("mine", **({"key": f"{self.requests:064x}"} if self.strict else {"password": f"mine-{self.requests}"}))
+        self.cluster.apply_secret(
+            "mine", **({"key": f"{self.requests:064x}"} if self.strict else {"password": f"mine-{self.requests}"})
+        )
 
     @rule()
     def ask(self) -> None:

@@ -46,7 +46,9 @@ def of(api: Any) -> Lease:
     return Lease(api, "kubecarp", "one")
 
 
-async def test_a_holder_whose_renewal_hangs_stops_before_others_begin(api: SlowApi, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_holder_whose_renewal_hangs_stops_before_others_begin(
+    api: SlowApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(lease_module, "DURATION_S", 3 * RENEW_S)
     lease = of(api)
     await lease.acquire()

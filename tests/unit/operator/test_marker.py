@@ -64,4 +64,7 @@ async def test_a_pod_stays_ready_if_its_kubelet_has_written_it_since_it_was_read
     api = Api()
     async with marker.marking(api, Metrics(), enabled=True):
         await until(lambda: api.events)
-    assert {name: pod["status"]["conditions"][0]["status"] for name, pod in api.pods.items()} == {"stale": "False", "fresh": "True"}
+    assert {name: pod["status"]["conditions"][0]["status"] for name, pod in api.pods.items()} == {
+        "stale": "False",
+        "fresh": "True",
+    }

@@ -216,9 +216,13 @@ DB_0 = {"hostname": "db-0"}
         pytest.param(endpoints(HERE, entry("twin", "silent")), "needed", id="the other is on the same host"),
         pytest.param(endpoints(HERE, entry("there", "lost")), "needed", id="the other is on another lost host"),
         pytest.param(endpoints(HERE, entry("there", "living", ready=False)), "needed", id="the other is not ready"),
-        pytest.param(endpoints(HERE, entry("there", "living", ready=True, serving=False)), "needed", id="or only published"),
+        pytest.param(
+            endpoints(HERE, entry("there", "living", ready=True, serving=False)), "needed", id="or only published"
+        ),
         pytest.param(endpoints(HERE, entry("there", "living", ready=True, terminating=True)), "needed", id="or ends"),
-        pytest.param(endpoints(HERE, THERE) + endpoints(HERE, service="primary"), "needed", id="alone in a second Service"),
+        pytest.param(
+            endpoints(HERE, THERE) + endpoints(HERE, service="primary"), "needed", id="alone in a second Service"
+        ),
         pytest.param(endpoints(HERE, THERE) + endpoints(HERE, family="IPv6"), "needed", id="alone in IPv6"),
         pytest.param(endpoints(HERE, THERE) + endpoints(HERE, port="admin"), "needed", id="alone at a port"),
         pytest.param(endpoints(HERE) + endpoints(THERE, namespace="other"), "needed", id="a namesake of its Service"),
@@ -235,7 +239,12 @@ def test_a_pod_is_marked_if_each_of_its_services_has_another(known, outcome):
 
 
 @pytest.mark.parametrize(
-    "here", [pod("here", "False"), pod("here", **{"kubecarp.io/mark": "false"}), pod("here", **{"app.kubernetes.io/part-of": "kubecarp"})]
+    "here",
+    [
+        pod("here", "False"),
+        pod("here", **{"kubecarp.io/mark": "false"}),
+        pod("here", **{"app.kubernetes.io/part-of": "kubecarp"}),
+    ],
 )
 def test_pods_that_are_not_ready_that_opt_out_or_that_are_ours_are_left(here):
     assert choose_pods([here], endpoints(HERE, THERE), {"living"}, ()) == ([], [])
@@ -284,7 +293,11 @@ class LaggingApi:
             yield {"items": [{"metadata": {"namespace": "default", "name": "web"}, "spec": self.spec}]}
         else:
             metadata = {"namespace": "default", "labels": {"kubernetes.io/service-name": "web"}}
-            yield {"items": [{"metadata": metadata, "addressType": "IPv4", "endpoints": [entry("c", "c"), entry("d", "d")]}]}
+            yield {
+                "items": [
+                    {"metadata": metadata, "addressType": "IPv4", "endpoints": [entry("c", "c"), entry("d", "d")]}
+                ]
+            }
 
     async def merge_strategic(self, _path, body):
         self.marked.append(body["metadata"]["uid"])
@@ -298,7 +311,9 @@ async def test_two_false_alarms_in_a_row_leave_each_client_its_last_pod(monkeypa
     cluster = Cluster("abcd")
     api = LaggingApi()
     api.spec = {"internalTrafficPolicy": policy}
-    monkeypatch.setattr(marker, "time", SimpleNamespace(monotonic=lambda: cluster.now_s, time=lambda: EPOCH_S + cluster.now_s))
+    monkeypatch.setattr(
+        marker, "time", SimpleNamespace(monotonic=lambda: cluster.now_s, time=lambda: EPOCH_S + cluster.now_s)
+    )
     replica = marker._Marker(api, Metrics())
     replica._silences = cluster.silences
     replica._watch = SimpleNamespace(jury=lambda: Jury(cluster.ready, cluster.votes), uid_of=str)

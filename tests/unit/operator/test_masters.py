@@ -41,7 +41,9 @@ class Scene:
     def called(self, masters: Masters) -> "Scene":
         """The roll calls are written; nobody has answered."""
         for name, call in (masters.roll_calls or {}).items():
-            self.carp_nodes[name] = replace(self.carp_nodes[name], roll_call=call, generation=self.carp_nodes[name].generation + 1)
+            self.carp_nodes[name] = replace(
+                self.carp_nodes[name], roll_call=call, generation=self.carp_nodes[name].generation + 1
+            )
         return self
 
     def answers(self, *names: str) -> "Scene":
@@ -94,7 +96,9 @@ def test_a_member_that_hears_another_one_is_no_witness_either() -> None:
 @pytest.mark.parametrize("source", ["fe80::1", "fe80::1%eth0"])
 def test_ipv6_adverts_come_from_addresses_that_nobody_lists(source: str) -> None:
     assert Scene().says("a").not_ready("a").hears("b", source).look() == Masters(node="a")
-    assert Scene().says("a").not_ready("a").says("b").hears("c", source).look() == Masters(node="b"), "a living claim is better"
+    assert Scene().says("a").not_ready("a").says("b").hears("c", source).look() == Masters(node="b"), (
+        "a living claim is better"
+    )
 
 
 def test_a_master_outside_of_the_cluster() -> None:
@@ -110,7 +114,9 @@ def scene(request: pytest.FixtureRequest) -> Scene:
     """a has been master for long, and at T the operator learns that b is master too. The clock of a may be wrong."""
     scene = Scene().says("a", at=T - 100 + request.param)
     assert scene.look(T - 50) == Masters(node="a")
-    assert scene.says("b", at=T - 0.2).look(T) == Masters(node="b", again_in_s=SETTLE_S), "the newest claim wins at once"
+    assert scene.says("b", at=T - 0.2).look(T) == Masters(node="b", again_in_s=SETTLE_S), (
+        "the newest claim wins at once"
+    )
     return scene
 
 
@@ -121,7 +127,9 @@ BOTH = {"a": CALL, "b": CALL}
 def test_after_a_second_everybody_who_claims_it_is_asked_once(scene: Scene) -> None:
     masters = scene.says("c", "Backup").look(T + SETTLE_S)
     assert masters == Masters(node="b", roll_calls=BOTH, again_in_s=ANSWER_S)
-    assert scene.look(T + 1.5) == Masters(node="b", roll_calls=BOTH, again_in_s=ANSWER_S), "the roll call could not be written yet"
+    assert scene.look(T + 1.5) == Masters(node="b", roll_calls=BOTH, again_in_s=ANSWER_S), (
+        "the roll call could not be written yet"
+    )
     assert scene.called(masters).look(T + 2.5) == Masters(node="b", again_in_s=ANSWER_S - 1)
 
 
@@ -156,7 +164,9 @@ def test_if_nobody_answers_the_newest_is_still_the_best_guess(scene: Scene) -> N
 def test_a_newer_claim_makes_it_a_new_question(scene: Scene) -> None:
     scene.called(scene.look(T + 1)).answers("a", "b").look(T + 2)
     assert scene.says("c", at=T + 30).look(T + 30) == Masters(node="c", again_in_s=SETTLE_S)
-    assert scene.look(T + 31) == Masters(node="c", roll_calls=dict.fromkeys("abc", int((T + 31) * 1000)), again_in_s=ANSWER_S)
+    assert scene.look(T + 31) == Masters(
+        node="c", roll_calls=dict.fromkeys("abc", int((T + 31) * 1000)), again_in_s=ANSWER_S
+    )
 
 
 def test_a_roll_call_is_always_a_larger_number(scene: Scene) -> None:

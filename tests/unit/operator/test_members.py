@@ -46,7 +46,11 @@ def test_a_group_that_selected_nobody_for_a_while_keeps_its_vhid(cluster: Cluste
     cluster.settle()
     cluster.apply_group("db", "10.77.0.101")
     cluster.settle()
-    assert {name: cluster.status(name)["vhid"] for name in ("db", "new", "more")} == {"db": 252, "new": 253, "more": 251}
+    assert {name: cluster.status(name)["vhid"] for name in ("db", "new", "more")} == {
+        "db": 252,
+        "new": 253,
+        "more": 251,
+    }
 
 
 def test_a_node_that_is_not_selected_any_more_loses_its_entry() -> None:
@@ -237,9 +241,12 @@ def test_a_group_in_compatible_mode_says_what_it_gives_up() -> None:
 
 
 @pytest.mark.parametrize(
-    "fence, said", [("Auto", "if it hangs as master, only the lifetime of its addresses silences it: no nftables"), ("Lifetime", "")]
+    "fence, said",
+    [("Auto", "if it hangs as master, only the lifetime of its addresses silences it: no nftables"), ("Lifetime", "")],
 )
-def test_a_member_without_a_fence_says_so_unless_that_is_what_was_asked_for(cluster: Cluster, fence: str, said: str) -> None:
+def test_a_member_without_a_fence_says_so_unless_that_is_what_was_asked_for(
+    cluster: Cluster, fence: str, said: str
+) -> None:
     cluster.apply_group("web", fence=fence)
     cluster.agents["b"].seen["web"] = {"fence": {"active": "Lifetime", "reason": "no nftables"}}
     cluster.settle()

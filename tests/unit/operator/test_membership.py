@@ -30,7 +30,12 @@ def test_a_node_with_the_network_is_a_member() -> None:
 @pytest.mark.parametrize(
     "spec, labels, seen_of_it, reason",
     [
-        ({"nodeSelector": {"matchLabels": {"zone": "x"}}}, {"zone": "y"}, carp_node("a", ETH0), "not selected by nodeSelector"),
+        (
+            {"nodeSelector": {"matchLabels": {"zone": "x"}}},
+            {"zone": "y"},
+            carp_node("a", ETH0),
+            "not selected by nodeSelector",
+        ),
         ({}, {}, None, "without an agent that reports (does the DaemonSet run there?)"),
         ({}, {}, carp_node("a", reported=False), "without an agent that reports (does the DaemonSet run there?)"),
         ({"interface": {"name": "eth7"}}, {}, carp_node("a", ETH0), "without an interface eth7"),
@@ -43,7 +48,9 @@ def test_a_node_with_the_network_is_a_member() -> None:
         ),
     ],
 )
-def test_a_no_has_a_reason(spec: dict[str, Any], labels: dict[str, str], seen_of_it: CarpNode | None, reason: str) -> None:
+def test_a_no_has_a_reason(
+    spec: dict[str, Any], labels: dict[str, str], seen_of_it: CarpNode | None, reason: str
+) -> None:
     one = group("web", **spec)
     membership = select_members(one, seen(one, (node("a", labels=labels), seen_of_it)))
     assert (membership.nodes, membership.refused) == ({}, {"a": reason})
@@ -115,7 +122,10 @@ def test_one_node_without_the_interface_decides_the_reason() -> None:
 def test_a_cluster_without_nodes_has_no_member() -> None:
     refusal = select_members(group(), seen(group())).refusal()
     assert refusal is not None
-    assert (refusal.reason, refusal.message) == (Reason.NO_ELIGIBLE_NODE, "no node can be a member: the cluster has no nodes")
+    assert (refusal.reason, refusal.message) == (
+        Reason.NO_ELIGIBLE_NODE,
+        "no node can be a member: the cluster has no nodes",
+    )
 
 
 def test_a_node_is_judged_again_by_itself() -> None:

@@ -25,10 +25,14 @@ ALL = (ENS3, ETH0, ETH1)
         pytest.param("fd77::9", ALL, ETH0, id="IPv6"),
         pytest.param("198.51.100.1", ALL, None, id="none holds it"),
         pytest.param("10.77.0.9", (), None, id="there is none"),
-        pytest.param("10.77.0.9", (ETH0, interface("eth9", "10.77.0.3/24")), ETH0, id="of two with one subnet the first by name"),
+        pytest.param(
+            "10.77.0.9", (ETH0, interface("eth9", "10.77.0.3/24")), ETH0, id="of two with one subnet the first by name"
+        ),
     ],
 )
-def test_by_the_subnet_of_the_first_address(address: str, interfaces: tuple[Interface, ...], expected: Interface | None) -> None:
+def test_by_the_subnet_of_the_first_address(
+    address: str, interfaces: tuple[Interface, ...], expected: Interface | None
+) -> None:
     assert carrier(place_of(group("web", address, "192.0.2.7")), interfaces) == expected
 
 
@@ -69,7 +73,9 @@ def test_networks_are_those_of_the_interfaces() -> None:
         pytest.param(("10.77.0.9", "10.77.0.8"), None, {"interface of 10.77.0.9"}, id="its first address"),
     ],
 )
-def test_networks_while_no_member_has_told_any(addresses: tuple[str, ...], interface_name: str | None, expected: set[str]) -> None:
+def test_networks_while_no_member_has_told_any(
+    addresses: tuple[str, ...], interface_name: str | None, expected: set[str]
+) -> None:
     spec: dict[str, Any] = {"interface": {"name": interface_name}} if interface_name else {}
     assert networks_of(place_of(group("web", *addresses, **spec)), [None]) == expected
 

@@ -21,7 +21,11 @@ REPORT = {
     "interfaceState": "Up",
     "source": "10.0.0.1",
     "advskew": 16,
-    "demotion": {"total": 328, "excluded": True, "reasons": [{"name": "maintenance", "amount": 200}, {"name": "health/web"}]},
+    "demotion": {
+        "total": 328,
+        "excluded": True,
+        "reasons": [{"name": "maintenance", "amount": 200}, {"name": "health/web"}],
+    },
     "missingAddresses": ["fd77::9"],
     "master": {"source": "10.0.0.1", "local": True},
     "mastersSeen": 1,
@@ -29,7 +33,11 @@ REPORT = {
     "splitBrains": 0,
     "authenticationFailed": True,
     "addressConflict": {"mac": "02:00:00:00:00:01", "at": "2026-11-25T12:00:00Z"},
-    "healthChecks": [{"name": "web", "passing": False, "message": "refused"}, {"name": "db", "passing": True}, {"name": "new"}],
+    "healthChecks": [
+        {"name": "web", "passing": False, "message": "refused"},
+        {"name": "db", "passing": True},
+        {"name": "new"},
+    ],
     "fence": {"active": "Lifetime", "reason": "no nftables"},
     "warnings": ["look"],
     "handover": {"id": "x", "result": "Refused", "message": "not the master"},
@@ -42,7 +50,12 @@ def node(**body: Any) -> Node:
 
 def test_a_node_is_read() -> None:
     body = {
-        "metadata": {"name": "a", "uid": "1", "labels": {"zone": "x"}, "annotations": {"kubecarp.io/maintenance": "true"}},
+        "metadata": {
+            "name": "a",
+            "uid": "1",
+            "labels": {"zone": "x"},
+            "annotations": {"kubecarp.io/maintenance": "true"},
+        },
         "spec": {"unschedulable": True},
         "status": {
             "conditions": [{"type": "DiskPressure", "status": "False"}, READY],
@@ -81,7 +94,17 @@ def test_a_node_is_ready_when_its_kubelet_says_so(conditions: list[Any], ready: 
 
 
 @pytest.mark.parametrize(
-    "text, on", [("true", True), ("True", True), ("on", True), ("yes", True), ("false", False), ("", False), ("off", False), ("1", False)]
+    "text, on",
+    [
+        ("true", True),
+        ("True", True),
+        ("on", True),
+        ("yes", True),
+        ("false", False),
+        ("", False),
+        ("off", False),
+        ("1", False),
+    ],
 )
 def test_maintenance_is_what_reads_like_yes(text: str, on: bool) -> None:
     assert node(metadata={"name": "a", "annotations": {"kubecarp.io/maintenance": text}}).maintenance is on
@@ -107,14 +130,22 @@ def test_a_carp_node_is_read() -> None:
             "observedGeneration": 3,
             "problems": ["Secret missing"],
             "sidecar": {"running": True},
-            "interfaces": [{"name": "eth1", "state": "Down"}, {"name": "eth0", "state": "Up", "addresses": ["10.0.0.1/24", "fd77::1/64"]}],
+            "interfaces": [
+                {"name": "eth1", "state": "Down"},
+                {"name": "eth0", "state": "Up", "addresses": ["10.0.0.1/24", "fd77::1/64"]},
+            ],
             "groups": [REPORT],
         },
     }
     found = read_carp_node(body)
     assert (found.name, found.generation, found.owner_uid, found.roll_call) == ("a", 4, "1", 3)
     assert found.spec_groups == {"web": {"name": "web", "vhid": 7}}
-    assert (found.reported, found.observed_generation, found.problems, found.sidecar_running) == (True, 3, ("Secret missing",), True)
+    assert (found.reported, found.observed_generation, found.problems, found.sidecar_running) == (
+        True,
+        3,
+        ("Secret missing",),
+        True,
+    )
     assert [one.name for one in found.interfaces] == ["eth0", "eth1"], "by name, whatever the order of the report"
     assert found.interfaces[0].networks == {"10.0.0.0/24", "fd77::/64"}
     assert found.groups == {
@@ -150,7 +181,10 @@ def test_a_carp_node_that_nobody_has_reported_of_is_empty() -> None:
 
 
 def test_a_handover_that_began_is_not_refused() -> None:
-    body = {"metadata": {"name": "a"}, "status": {"groups": [{"name": "web", "handover": {"id": "x", "result": "Started"}}]}}
+    body = {
+        "metadata": {"name": "a"},
+        "status": {"groups": [{"name": "web", "handover": {"id": "x", "result": "Started"}}]},
+    }
     assert read_carp_node(body).groups["web"] == GroupReport(name="web", handover_id="x")
 
 
@@ -159,7 +193,9 @@ def test_a_handover_that_began_is_not_refused() -> None:
     [{"interfaces": [{"addresses": []}]}, {"groups": [{}]}, {"groups": ["web"]}, {"observedGeneration": "x"}],
     ids=repr,
 )
-def test_a_report_of_another_version_is_a_problem_of_the_node_and_its_spec_is_still_known(status: dict[str, Any]) -> None:
+def test_a_report_of_another_version_is_a_problem_of_the_node_and_its_spec_is_still_known(
+    status: dict[str, Any],
+) -> None:
     status = {"agent": {"publicKey": "abc"}} | status
     found = read_carp_node({"metadata": {"name": "a"}, "spec": {"groups": [{"name": "web"}]}, "status": status})
     assert found.public_key == "abc", "or the node would lose its keys"
@@ -175,7 +211,9 @@ def test_a_carp_node_whose_spec_cannot_be_read_says_so() -> None:
 def test_what_a_report_says_as_before_is_not_read_again() -> None:
     body = {"metadata": {"name": "a"}, "status": {"groups": [REPORT, {"name": "db"}]}}
     before = read_carp_node(body)
-    after = read_carp_node({"metadata": {"name": "a"}, "status": {"groups": [dict(REPORT), {"name": "db", "state": "Master"}]}}, before)
+    after = read_carp_node(
+        {"metadata": {"name": "a"}, "status": {"groups": [dict(REPORT), {"name": "db", "state": "Master"}]}}, before
+    )
     assert after.groups["web"] is before.groups["web"]
     assert after.groups["db"].state == "Master"
 
@@ -183,7 +221,8 @@ def test_what_a_report_says_as_before_is_not_read_again() -> None:
 def test_the_longest_prefix_that_holds_an_address() -> None:
     eth0 = pieces.interface("eth0", "10.0.0.1/8", "10.1.0.1/16", "fd77::1/64")
     lengths = {
-        text: eth0.prefix_holding(ip_address(text)) for text in ("10.1.2.3", "10.2.3.4", "192.0.2.1", "fd77::9", "fd78::9", "::a01:203")
+        text: eth0.prefix_holding(ip_address(text))
+        for text in ("10.1.2.3", "10.2.3.4", "192.0.2.1", "fd77::9", "fd78::9", "::a01:203")
     }
     assert lengths == {"10.1.2.3": 16, "10.2.3.4": 8, "192.0.2.1": -1, "fd77::9": 64, "fd78::9": -1, "::a01:203": -1}
 

@@ -16,7 +16,10 @@ def test_the_former_master_loses_the_label_before_the_new_one_gets_it():
     master = cluster.status("web")["master"]["node"]
 
     def changes(labelled):
-        nodes = [read_node({"metadata": {"name": name, "labels": {LABEL: "true"} if name == labelled else {}}}) for name in (master, "old")]
+        nodes = [
+            read_node({"metadata": {"name": name, "labels": {LABEL: "true"} if name == labelled else {}}})
+            for name in (master, "old")
+        ]
         return label_changes(groups, nodes)
 
     assert changes(labelled="old") == [("old", {LABEL: None}), (master, {LABEL: "true"})]

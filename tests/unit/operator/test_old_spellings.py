@@ -38,7 +38,9 @@ def test_an_old_field_works_and_is_reported(old, new, advice):
 
 
 def test_a_handover_in_json():
-    found = group(annotations={"kubecarp.io/handover": json.dumps({"id": "1", "to": "b", "at": "2026-11-25T12:00:00Z"})})
+    found = group(
+        annotations={"kubecarp.io/handover": json.dumps({"id": "1", "to": "b", "at": "2026-11-25T12:00:00Z"})}
+    )
     assert found.handover == HandoverRequest(id="1", to="b", at=1_795_608_000.0)
     assert "kubecarp.io/handover-to" in found.notices[0]
 
@@ -46,7 +48,9 @@ def test_a_handover_in_json():
 @pytest.mark.parametrize("state, missing", [("Master", ("10.0.0.2",)), ("Backup", ())])
 def test_missing_addresses_in_the_report_of_a_first_agent(state, missing):
     addresses = [{"address": "10.0.0.1/24", "held": True}, {"address": "10.0.0.2/24", "held": False}]
-    node = read_carp_node({"metadata": {"name": "a"}, "status": {"groups": [{"name": "web", "state": state, "addresses": addresses}]}})
+    node = read_carp_node(
+        {"metadata": {"name": "a"}, "status": {"groups": [{"name": "web", "state": state, "addresses": addresses}]}}
+    )
     assert node.groups["web"].missing_addresses == missing
 
 
@@ -67,8 +71,14 @@ def test_each_agent_gets_the_spelling_of_its_release(cluster):
     cluster.agents["a"].reporting = True
     cluster.settle()
     new = cluster.entries("web")["a"]
-    assert {field: old[field] for field in old if old[field] != new.get(field)} == {"virtualMAC": False, "suspicion": False}
-    assert {field: new[field] for field in new.keys() - old.keys()} == {"macAddress": "Interface", "detection": "DeadTime"}
+    assert {field: old[field] for field in old if old[field] != new.get(field)} == {
+        "virtualMAC": False,
+        "suspicion": False,
+    }
+    assert {field: new[field] for field in new.keys() - old.keys()} == {
+        "macAddress": "Interface",
+        "detection": "DeadTime",
+    }
 
 
 def test_a_group_that_needs_a_later_agent_holds_up_no_other(cluster):
@@ -81,11 +91,17 @@ def test_a_group_that_needs_a_later_agent_holds_up_no_other(cluster):
     assert (set(cluster.entries("later")), set(cluster.entries("plain"))) == ({"b", "c"}, {"a", "b", "c"})
 
 
-@pytest.mark.parametrize("more", [{}, {"authentication": {"secretRef": {"name": "missing"}}}], ids=["accepted", "refused"])
+@pytest.mark.parametrize(
+    "more", [{}, {"authentication": {"secretRef": {"name": "missing"}}}], ids=["accepted", "refused"]
+)
 def test_stored_entries_keep_address_vhid_mac_and_key(cluster, more):
     before, key = cluster.entries("web"), cluster.secret("kubecarp-key-web")
     for name, entry in before.items():
-        stored = before["a"] | {"addresses": ["10.77.0.100/24"], "advskew": entry["advskew"], "version": entry["version"]}
+        stored = before["a"] | {
+            "addresses": ["10.77.0.100/24"],
+            "advskew": entry["advskew"],
+            "version": entry["version"],
+        }
         stored["authentication"] = {"mode": "Strict", "secretName": "kubecarp-key-web", "sign": "key-1"}
         cluster.put(Kind.CARP_NODE, cluster.agents[name].carp_node | {"spec": {"groups": [stored]}})
     cluster.write_status(Kind.GROUP, "web", {"vhid": 253, "addresses": ["10.77.0.100/24"]})

@@ -24,7 +24,11 @@ def cluster() -> Cluster:
 
 def written(cluster: Cluster) -> dict[Kind, set[str]]:
     """What the last round wrote."""
-    return {kind: {name for one, name in cluster.writes if one is kind} for kind in Kind if any(one is kind for one, _ in cluster.writes)}
+    return {
+        kind: {name for one, name in cluster.writes if one is kind}
+        for kind in Kind
+        if any(one is kind for one, _ in cluster.writes)
+    }
 
 
 def accepted(cluster: Cluster, name: str = "web") -> tuple[str, str]:
@@ -53,7 +57,11 @@ def test_a_ring_is_written_before_the_carp_nodes_that_name_its_keys() -> None:
     cluster.settle()
     cluster.apply_group("web")
     cluster.reconcile()
-    assert [kind for kind, _ in itertools.groupby(kind for kind, _ in cluster.writes)] == [Kind.SECRET, Kind.CARP_NODE, Kind.GROUP]
+    assert [kind for kind, _ in itertools.groupby(kind for kind, _ in cluster.writes)] == [
+        Kind.SECRET,
+        Kind.CARP_NODE,
+        Kind.GROUP,
+    ]
 
 
 def test_the_best_is_told_first_so_that_it_becomes_master() -> None:

@@ -18,7 +18,9 @@ Json = dict[str, Any]
 GROUPS = st.sampled_from(["w", "x", "y", "z"])
 NODES = st.sampled_from(["a", "b", "c", "d"])
 ADDRESSES = st.lists(
-    st.sampled_from(["10.77.0.100", "10.77.0.101", "10.77.0.102", "10.78.0.100", "FD77::9", "10.77.0.1", "198.51.100.1"]),
+    st.sampled_from(
+        ["10.77.0.100", "10.77.0.101", "10.77.0.102", "10.78.0.100", "FD77::9", "10.77.0.1", "198.51.100.1"]
+    ),
     min_size=1,
     max_size=3,
     unique=True,
@@ -151,7 +153,10 @@ class Operators(RuleBasedStateMachine):
 
     def entries(self) -> dict[str, dict[str, Json]]:
         """By uid of the group and node."""
-        return {body["metadata"]["uid"]: self.cluster.entries(name) for name, body in self.cluster.objects[Kind.GROUP].items()}
+        return {
+            body["metadata"]["uid"]: self.cluster.entries(name)
+            for name, body in self.cluster.objects[Kind.GROUP].items()
+        }
 
     def refused_ones_go_on(self, before: dict[str, dict[str, Json]]) -> None:
         """With the entries they had, but for maintenance and for nodes that stand in."""
@@ -177,9 +182,13 @@ class Operators(RuleBasedStateMachine):
     @invariant()
     def every_sidecar_takes_what_it_is_told(self) -> None:
         for body in self.cluster.objects[Kind.CARP_NODE].values():
-            addresses = [address.partition("/")[0] for entry in body["spec"].get("groups", ()) for address in entry["addresses"]]
+            addresses = [
+                address.partition("/")[0] for entry in body["spec"].get("groups", ()) for address in entry["addresses"]
+            ]
             assert len(set(addresses)) == len(addresses)
-            places = [(entry["interface"], entry["vhid"]) for entry in body["spec"].get("groups", ()) if "interface" in entry]
+            places = [
+                (entry["interface"], entry["vhid"]) for entry in body["spec"].get("groups", ()) if "interface" in entry
+            ]
             assert len(set(places)) == len(places)
 
     def teardown(self) -> None:
@@ -199,7 +208,9 @@ class Operators(RuleBasedStateMachine):
         cluster.now += 100
         cluster.restart()
         plan = cluster.plan()
-        assert (plan.rings, plan.carp_nodes, plan.statuses, plan.events) == ((), (), (), ()), "another operator finds nothing to do"
+        assert (plan.rings, plan.carp_nodes, plan.statuses, plan.events) == ((), (), (), ()), (
+            "another operator finds nothing to do"
+        )
 
     def nobody_shares(self) -> None:
         """Now that every node is on both networks and tells it: each address and each VHID of a network has one owner."""
@@ -208,7 +219,9 @@ class Operators(RuleBasedStateMachine):
             for entry in self.cluster.entries(name).values():
                 for address in entry["addresses"]:
                     assert owners.setdefault(address.partition("/")[0].lower(), name) == name
-        accepted = [name for name in self.cluster.objects[Kind.GROUP] if self.cluster.condition(name, "Accepted")[0] == "True"]
+        accepted = [
+            name for name in self.cluster.objects[Kind.GROUP] if self.cluster.condition(name, "Accepted")[0] == "True"
+        ]
         for name in accepted:
             for entry in self.cluster.entries(name).values():
                 network = entry.get("interface") or ("eth1" if entry["addresses"][0].startswith("10.78") else "eth0")

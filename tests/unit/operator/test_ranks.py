@@ -19,7 +19,11 @@ def distances(ranks: dict[str, int]) -> list[int]:
 
 @given(NAMES, st.dictionaries(st.integers(0, 400).map("node-{}".format), st.integers(0, 255), max_size=64))
 def test_ranks_are_distinct_and_named_ones_as_given(nodes: set[str], wished: dict[str, int]) -> None:
-    priorities = {node: priority for node, priority in wished.items() if list(wished.values()).count(priority) == 1 or priority == 0}
+    priorities = {
+        node: priority
+        for node, priority in wished.items()
+        if list(wished.values()).count(priority) == 1 or priority == 0
+    }
     ranks = rank_members("web", nodes, priorities)
     contenders = [rank for rank in ranks.values() if rank != 255]
     assert len(set(contenders)) == len(contenders)

@@ -69,7 +69,9 @@ class BusyApi(PickyApi):
         if path not in self.conflicts:
             self.conflicts.add(path)
             raise ApiError(409, "Conflict", "the object has been modified")
-        annotations = self.objects[path.removesuffix("/status")]["metadata"]["annotations"] | body["metadata"].get("annotations", {})
+        annotations = self.objects[path.removesuffix("/status")]["metadata"]["annotations"] | body["metadata"].get(
+            "annotations", {}
+        )
         return self.store(path, body | {"metadata": body["metadata"] | {"annotations": annotations}})
 
 
@@ -91,13 +93,20 @@ def small_world(api: PickyApi) -> tuple[Cache, Reconciler]:
         known = {"metadata": metadata, "spec": {"groups": []}, "status": status}
         api.objects[f"/apis/kubecarp.io/v1alpha1/carpnodes/{name}"] = known
         cache.put(Kind.CARP_NODE, known)
-    reconciler = Reconciler(cast("Api", api), cache, Planner(lambda _mode: b"9f" * 32), Metrics(), "kubecarp-system", "test")
+    reconciler = Reconciler(
+        cast("Api", api), cache, Planner(lambda _mode: b"9f" * 32), Metrics(), "kubecarp-system", "test"
+    )
     return cache, reconciler
 
 
 def put_group(api: PickyApi, cache: Cache, name: str, address: str) -> None:
     body = carp_group(name, address)
-    body["metadata"] |= {"uid": f"group-{name}", "generation": 1, "resourceVersion": "3", "creationTimestamp": "2026-01-01T00:00:00Z"}
+    body["metadata"] |= {
+        "uid": f"group-{name}",
+        "generation": 1,
+        "resourceVersion": "3",
+        "creationTimestamp": "2026-01-01T00:00:00Z",
+    }
     api.objects[f"/apis/kubecarp.io/v1alpha1/carpgroups/{name}"] = body
     cache.put(Kind.GROUP, body)
 
@@ -122,7 +131,11 @@ async def test_a_node_that_cannot_be_written_holds_up_neither_the_others_nor_wha
     loop = asyncio.create_task(reconciler.run())
     reconciler.wake()
     try:
-        await until(lambda: names_in(api, "a") == {"first"} and "/apis/kubecarp.io/v1alpha1/carpgroups/first/status" in api.written)
+        await until(
+            lambda: (
+                names_in(api, "a") == {"first"} and "/apis/kubecarp.io/v1alpha1/carpgroups/first/status" in api.written
+            )
+        )
         put_group(api, cache, "second", "10.77.0.101")
         reconciler.wake()
         await until(lambda: names_in(api, "a") == names_in(api, "c") == {"first", "second"})
@@ -167,7 +180,12 @@ async def test_reports_of_nodes_do_not_wait_after_a_long_round(monkeypatch: pyte
     try:
         await until(lambda: status in api.written)
         body = api.written["/apis/kubecarp.io/v1alpha1/carpnodes/a"]
-        report = {"name": "first", "version": body["spec"]["groups"][0]["version"], "state": "Master", "since": "2026-03-01T12:00:00Z"}
+        report = {
+            "name": "first",
+            "version": body["spec"]["groups"][0]["version"],
+            "state": "Master",
+            "since": "2026-03-01T12:00:00Z",
+        }
         metadata = body["metadata"] | {"resourceVersion": "1000"}
         cache.put(Kind.CARP_NODE, body | {"metadata": metadata, "status": body["status"] | {"groups": [report]}})
         reconciler.wake()
@@ -198,7 +216,13 @@ async def test_no_node_is_told_of_a_key_that_was_not_written() -> None:
 
 
 def put_service(api: PickyApi, cache: Cache, name: str, port: int) -> None:
-    metadata = {"name": name, "namespace": "default", "uid": name, "resourceVersion": "4", "annotations": {"kubecarp.io/share": "x"}}
+    metadata = {
+        "name": name,
+        "namespace": "default",
+        "uid": name,
+        "resourceVersion": "4",
+        "annotations": {"kubecarp.io/share": "x"},
+    }
     body = {"metadata": metadata, "spec": {"type": "LoadBalancer", "ports": [{"port": port}]}}
     api.objects[f"/api/v1/namespaces/default/services/{name}"] = body
     cache.put(Kind.SERVICE, body)
@@ -221,7 +245,9 @@ async def test_a_service_gets_its_address_although_somebody_changed_it_meanwhile
             path = f"/api/v1/namespaces/default/services/{name}/status"
             await until(partial(api.written.__contains__, path))
             assert api.written[path]["status"]["loadBalancer"]["ingress"] == [{"ip": "10.77.0.200", "ipMode": "VIP"}]
-            await until(lambda: reconciler._backoff._next_s == reconciler._backoff._first_s)  # or the next one would wait longer
+            await until(
+                lambda: reconciler._backoff._next_s == reconciler._backoff._first_s
+            )  # or the next one would wait longer
     finally:
         loop.cancel()
         with contextlib.suppress(asyncio.CancelledError):
@@ -244,7 +270,9 @@ async def test_a_slow_round_is_no_hang_and_pauses_when_the_server_asks():
     assert reconciler.last_step_s >= refused_at[-1] + 0.2
 
 
-@pytest.mark.parametrize("said", ["is invalid: spec.groups: Too many: 3: must have at most 2 items", "etcdserver: request is too large"])
+@pytest.mark.parametrize(
+    "said", ["is invalid: spec.groups: Too many: 3: must have at most 2 items", "etcdserver: request is too large"]
+)
 async def test_a_full_carp_node_holds_up_only_its_new_groups(said):
     api = PickyApi()
     cache, reconciler = small_world(api)

@@ -51,7 +51,9 @@ def crowded(cluster: Cluster) -> Cluster:
 def test_a_change_that_is_refused_leaves_what_runs_running(crowded: Cluster, title: str, restart: bool) -> None:
     spec, reason = REFUSED[title]
     before, status = crowded.entries("web"), crowded.status("web")
-    crowded.apply_group("web", *spec.get("addresses", ()), **{key: value for key, value in spec.items() if key != "addresses"})
+    crowded.apply_group(
+        "web", *spec.get("addresses", ()), **{key: value for key, value in spec.items() if key != "addresses"}
+    )
     if restart:
         crowded.restart()
     crowded.settle()
@@ -76,7 +78,9 @@ def test_a_change_that_is_refused_leaves_what_runs_running(crowded: Cluster, tit
 @pytest.mark.parametrize("title", REFUSED)
 def test_maintenance_reaches_what_goes_on_running(crowded: Cluster, title: str) -> None:
     spec, _ = REFUSED[title]
-    crowded.apply_group("web", *spec.get("addresses", ()), **{key: value for key, value in spec.items() if key != "addresses"})
+    crowded.apply_group(
+        "web", *spec.get("addresses", ()), **{key: value for key, value in spec.items() if key != "addresses"}
+    )
     crowded.settle()
     master = crowded.status("web")["master"]["node"]
     crowded.add_node(master, maintenance=True)

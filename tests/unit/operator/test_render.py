@@ -12,7 +12,14 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import EXCLUDE_LABEL, MANAGED_BY, POOL_LABEL
 from carp_operator.api.node_schema import node_crd
 from carp_operator.api.reasons import Reason
-from carp_operator.plan.entries import demotion_of, entries_for, refresh_entry, refuse_invalid, source_address, with_handover
+from carp_operator.plan.entries import (
+    demotion_of,
+    entries_for,
+    refresh_entry,
+    refuse_invalid,
+    source_address,
+    with_handover,
+)
 from carp_operator.plan.world import KeyRing, Member, Refusal
 from carp_protocol.config import GroupConfig
 from carp_protocol.config_reader import read_document
@@ -20,7 +27,9 @@ from carp_protocol.key_case import snake
 from lab.admission import admit
 from lab.pieces import group, interface, node
 
-ENTRY = node_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["groups"]["items"]
+ENTRY = node_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["groups"][
+    "items"
+]
 RING = KeyRing(sign="key-1", keys={"key-1": b"1" * 64}, owner="uid-web")
 NODES = {name: node(name, f"10.77.0.{number}", f"fd77::{number}") for number, name in enumerate("abc", 1)}
 ETH0 = {name: interface("eth0", f"10.77.0.{number}/24", f"fd77::{number}/64") for number, name in enumerate("abc", 1)}
@@ -57,7 +66,13 @@ FULL: dict[str, Any] = {
             "timeout": "1h",
             "initialDelay": "1s",
         },
-        {"name": "x", "exec": {"command": ["/bin/true"]}, "demotion": 1, "successThreshold": 2, "failureThreshold": 1000},
+        {
+            "name": "x",
+            "exec": {"command": ["/bin/true"]},
+            "demotion": 1,
+            "successThreshold": 2,
+            "failureThreshold": 1000,
+        },
     ],
     "requiredChecks": 2,
     "syncGroup": "gateway",
@@ -74,7 +89,9 @@ GROUPS = {
 }
 
 
-def entries(one: CarpGroup, ring: KeyRing = RING, members: dict[str, Member] = MEMBERS, **more: Any) -> dict[str, dict[str, Any]]:
+def entries(
+    one: CarpGroup, ring: KeyRing = RING, members: dict[str, Member] = MEMBERS, **more: Any
+) -> dict[str, dict[str, Any]]:
     return entries_for(one, 7, members, ring, NODES, **more)
 
 
@@ -82,7 +99,9 @@ def as_read(entry: dict[str, Any], mode: str) -> GroupConfig:
     """What the sidecar makes of an entry, with the translation of the agent."""
     document = {key: value for key, value in snake(entry).items() if key not in {"version", "handover"}}
     told = {"mode": mode, "key": "1" * 64 if mode == "Strict" else "secret"}
-    document["authentication"] = told | ({"dialect": entry["authentication"]["dialect"]} if "dialect" in entry["authentication"] else {})
+    document["authentication"] = told | (
+        {"dialect": entry["authentication"]["dialect"]} if "dialect" in entry["authentication"] else {}
+    )
     return read_document({"group": [document]}, load_key=lambda _path: b"").groups[0]
 
 
@@ -93,7 +112,9 @@ def test_an_entry_is_stored_and_read_as_the_group_was_written(title: str) -> Non
         assert admit(ENTRY, entry) == json.loads(json.dumps(entry)) == entry, "what is written comes back as it was"
         read = as_read(entry, one.mode.value)
         assert (read.name, read.vhid, read.addresses, read.advskew) == ("web", 7, one.addresses, MEMBERS[name].advskew)
-        assert read == replace(one.config, vhid=7, advskew=read.advskew, authentication=read.authentication, peers=read.peers)
+        assert read == replace(
+            one.config, vhid=7, advskew=read.advskew, authentication=read.authentication, peers=read.peers
+        )
         assert (read.authentication.dialect, read.peers.mode) == (one.config.authentication.dialect, one.peer_mode)
 
 
@@ -107,7 +128,10 @@ def test_every_setting_of_the_spec_reaches_the_entry():
 def test_every_delay_that_the_schema_takes_fits_into_an_entry(delay: str) -> None:
     entry = entries(group("web", preemption={"enabled": True, "delay": delay}))["a"]
     admit(ENTRY, entry)
-    assert as_read(entry, "Strict").preemption == group("web", preemption={"enabled": True, "delay": delay}).config.preemption
+    assert (
+        as_read(entry, "Strict").preemption
+        == group("web", preemption={"enabled": True, "delay": delay}).config.preemption
+    )
 
 
 def test_keys_are_named_never_written() -> None:
@@ -199,7 +223,8 @@ def test_an_entry_that_carries_on_is_the_same_entry(title: str) -> None:
 def test_an_entry_of_the_previous_version_names_its_keys_when_it_carries_on() -> None:
     entry = entries(group("web"))["a"]
     old = entry | {
-        "authentication": {key: value for key, value in entry["authentication"].items() if key != "owner"} | {"accept": ["key-0"]}
+        "authentication": {key: value for key, value in entry["authentication"].items() if key != "owner"}
+        | {"accept": ["key-0"]}
     }
     refreshed = refresh_entry(old, 200, "uid-web", RING)["authentication"]
     assert (refreshed["owner"], refreshed["accept"]) == ("uid-web", []), "and no key that is gone"
@@ -222,9 +247,15 @@ def test_a_handover_is_not_another_version() -> None:
     one = group("web", annotations={"kubecarp.io/handover": WHEN})
     assert one.handover is not None
     entry = entries(one)["a"]
-    assert with_handover(entry, one.handover, "") == entry | {"handover": {"id": WHEN, "requestedAt": "2026-11-25T12:00:00Z"}}
+    assert with_handover(entry, one.handover, "") == entry | {
+        "handover": {"id": WHEN, "requestedAt": "2026-11-25T12:00:00Z"}
+    }
     to = with_handover(entry, one.handover, "10.77.0.2")
-    assert admit(ENTRY, to) == to == entry | {"handover": {"id": WHEN, "requestedAt": "2026-11-25T12:00:00Z", "to": "10.77.0.2"}}
+    assert (
+        admit(ENTRY, to)
+        == to
+        == entry | {"handover": {"id": WHEN, "requestedAt": "2026-11-25T12:00:00Z", "to": "10.77.0.2"}}
+    )
     assert refresh_entry(to, 0, "uid-web", RING) == entry
 
 
@@ -263,7 +294,10 @@ def test_what_a_sidecar_would_run_is_not_refused(title: str) -> None:
 @pytest.mark.parametrize(
     "spec, message",
     [
-        ({"advertisementInterval": "5ms"}, "advertisement_interval: 0.005s is outside 10ms to 60s, the range of Strict mode"),
+        (
+            {"advertisementInterval": "5ms"},
+            "advertisement_interval: 0.005s is outside 10ms to 60s, the range of Strict mode",
+        ),
         (
             {"interface": {"pattern": "(eth"}},
             (

@@ -41,7 +41,11 @@ FIELDS = [
 
 
 def test_every_field_is_explained() -> None:
-    bare = [path for path, field in FIELDS if not field.get("description", "").strip() and not path.endswith("matchLabels[]")]
+    bare = [
+        path
+        for path, field in FIELDS
+        if not field.get("description", "").strip() and not path.endswith("matchLabels[]")
+    ]
     assert bare == []
 
 
@@ -51,8 +55,15 @@ def test_every_sentence_ends() -> None:
 
 def test_every_field_has_a_bound() -> None:
     """Without one a CEL rule over it has no cost limit, and a hostile object has none either."""
-    bounds = {"string": {"maxLength", "format"}, "array": {"maxItems"}, "integer": {"maximum"}, "object": {"properties", "maxProperties"}}
-    endless = [path for path, field in FIELDS if field.get("type") in bounds and not bounds[field["type"]] & field.keys()]
+    bounds = {
+        "string": {"maxLength", "format"},
+        "array": {"maxItems"},
+        "integer": {"maximum"},
+        "object": {"properties", "maxProperties"},
+    }
+    endless = [
+        path for path, field in FIELDS if field.get("type") in bounds and not bounds[field["type"]] & field.keys()
+    ]
     assert endless == []
 
 
@@ -84,7 +95,12 @@ def test_a_spec_with_addresses_alone_is_filled_in() -> None:
 
 @pytest.mark.parametrize(
     "spec",
-    [{}, {"addresses": []}, {"addresses": ["10.0.0.1"], "preemtion": {}}, {"addresses": ["10.0.0.1"], "advertisementInterval": "1"}],
+    [
+        {},
+        {"addresses": []},
+        {"addresses": ["10.0.0.1"], "preemtion": {}},
+        {"addresses": ["10.0.0.1"], "advertisementInterval": "1"},
+    ],
     ids=repr,
 )
 def test_what_the_structure_refuses(spec: Json) -> None:
@@ -125,7 +141,9 @@ def test_both_are_cluster_scoped_with_a_status_of_its_own(kind: str) -> None:
     spec = CRDS[kind]["spec"]
     assert spec["scope"] == "Cluster"
     assert [(one["name"], one["subresources"]) for one in spec["versions"]] == [("v1alpha1", {"status": {}})]
-    assert not set(spec["names"]["categories"]) & {*spec["names"].get("shortNames", ()), "carp"}, "a category hides a short name"
+    assert not set(spec["names"]["categories"]) & {*spec["names"].get("shortNames", ()), "carp"}, (
+        "a category hides a short name"
+    )
 
 
 def test_the_yaml_is_the_code() -> None:

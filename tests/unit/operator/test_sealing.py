@@ -15,7 +15,9 @@ from carp_operator.plan.keys import NodeKeys
 from lab.sealing import PRIVATE_KEY, PUBLIC_KEY
 from lab.world import Cluster
 
-KEYS = NodeKeys(PUBLIC_KEY, {("uid-web", "key-1"): b"secret", ("uid-web", "key-2"): b"newer", ("uid-mail", "key-1"): b"other"})
+KEYS = NodeKeys(
+    PUBLIC_KEY, {("uid-web", "key-1"): b"secret", ("uid-web", "key-2"): b"newer", ("uid-mail", "key-1"): b"other"}
+)
 
 
 def sent(cluster: Cluster, node: str) -> tuple[str, int]:
@@ -45,7 +47,9 @@ def test_a_node_with_another_key_pair_gets_its_keys_again() -> None:
 
 def test_the_keys_open_on_their_node_alone() -> None:
     sealed = seal("a", KEYS, NO_KEYS).sealed
-    assert open_untrusted(PRIVATE_KEY, sealing_context("a").decode(), sealed) == {name: key.decode() for name, key in KEYS.keys.items()}
+    assert open_untrusted(PRIVATE_KEY, sealing_context("a").decode(), sealed) == {
+        name: key.decode() for name, key in KEYS.keys.items()
+    }
     assert open_untrusted(PRIVATE_KEY, sealing_context("b").decode(), sealed) == {}
 
 

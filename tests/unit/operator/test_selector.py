@@ -18,17 +18,28 @@ CASES = [
     ("a label with an empty value", {"matchLabels": {"disk": ""}}, True),
     ("one label of two", {"matchLabels": {"zone": "north", "role": "core"}}, False),
     ("In", {"matchExpressions": [{"key": "zone", "operator": "In", "values": ["south", "north"]}]}, True),
-    ("In, of a label that is not there", {"matchExpressions": [{"key": "rack", "operator": "In", "values": ["1"]}]}, False),
+    (
+        "In, of a label that is not there",
+        {"matchExpressions": [{"key": "rack", "operator": "In", "values": ["1"]}]},
+        False,
+    ),
     ("NotIn", {"matchExpressions": [{"key": "zone", "operator": "NotIn", "values": ["south"]}]}, True),
     ("NotIn, and it is", {"matchExpressions": [{"key": "zone", "operator": "NotIn", "values": ["north"]}]}, False),
-    ("NotIn, of a label that is not there", {"matchExpressions": [{"key": "rack", "operator": "NotIn", "values": ["1"]}]}, True),
+    (
+        "NotIn, of a label that is not there",
+        {"matchExpressions": [{"key": "rack", "operator": "NotIn", "values": ["1"]}]},
+        True,
+    ),
     ("Exists", {"matchExpressions": [{"key": "disk", "operator": "Exists"}]}, True),
     ("Exists, and it does not", {"matchExpressions": [{"key": "rack", "operator": "Exists"}]}, False),
     ("DoesNotExist", {"matchExpressions": [{"key": "rack", "operator": "DoesNotExist"}]}, True),
     ("DoesNotExist, and it does", {"matchExpressions": [{"key": "disk", "operator": "DoesNotExist"}]}, False),
     (
         "labels and expressions together",
-        {"matchLabels": {"zone": "north"}, "matchExpressions": [{"key": "role", "operator": "NotIn", "values": ["edge"]}]},
+        {
+            "matchLabels": {"zone": "north"},
+            "matchExpressions": [{"key": "role", "operator": "NotIn", "values": ["edge"]}],
+        },
         False,
     ),
 ]
@@ -40,5 +51,7 @@ def test_selects(title: str, spec: dict[str, Any], selected: bool) -> None:
 
 
 def test_an_operator_that_does_not_exist_is_refused_with_those_that_do() -> None:
-    with pytest.raises(BadObject, match="nodeSelector has the operator 'Gt'; the operators are In, NotIn, Exists, DoesNotExist"):
+    with pytest.raises(
+        BadObject, match="nodeSelector has the operator 'Gt'; the operators are In, NotIn, Exists, DoesNotExist"
+    ):
         Selector.from_spec({"matchExpressions": [{"key": "cores", "operator": "Gt", "values": ["4"]}]})

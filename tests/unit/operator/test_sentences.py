@@ -204,7 +204,9 @@ def alone(cluster: Cluster) -> None:
 
 
 A, P, R, D, S = "Accepted", "Programmed", "Ready", "Degraded", "SplitBrain"
-FAILING = {"healthChecks": [{"name": "web", "passing": False, "message": "GET http://127.0.0.1:80/: connection refused"}]}
+FAILING = {
+    "healthChecks": [{"name": "web", "passing": False, "message": "GET http://127.0.0.1:80/: connection refused"}]
+}
 
 SENTENCES = {
     "all is well": Sentence(A, "True", Reason.ACCEPTED, "runs with VHID 3 on a, b and c", nothing),
@@ -262,7 +264,8 @@ SENTENCES = {
         A,
         "False",
         Reason.SECRET_NOT_FOUND,
-        "Secret mine is not in the operator's namespace; create it there, or leave secretRef out to have a key made" + KEEPS,
+        "Secret mine is not in the operator's namespace; create it there, or leave secretRef out to have a key made"
+        + KEEPS,
         spec(authentication={"secretRef": {"name": "mine"}}),
     ),
     "a Secret with the name of the ring": Sentence(
@@ -299,12 +302,22 @@ SENTENCES = {
         spec(interface={"pattern": "(eth"}),
     ),
     "a rotation": Sentence(
-        P, "True", Reason.KEY_ROTATION, "runs on a and b; its key is being replaced, which goes on when every member has followed", rotation
+        P,
+        "True",
+        Reason.KEY_ROTATION,
+        "runs on a and b; its key is being replaced, which goes on when every member has followed",
+        rotation,
     ),
     "it runs everywhere": Sentence(P, "True", Reason.PROGRAMMED, "runs on a, b and c", nothing),
-    "nothing runs": Sentence(P, "False", Reason.NOT_ACCEPTED, "nothing runs, because the group is not accepted", secret(kay="x")),
+    "nothing runs": Sentence(
+        P, "False", Reason.NOT_ACCEPTED, "nothing runs, because the group is not accepted", secret(kay="x")
+    ),
     "the version before runs": Sentence(
-        P, "False", Reason.NOT_ACCEPTED, "the newest version is not accepted; the one before runs on every member", spec(vhid=9)
+        P,
+        "False",
+        Reason.NOT_ACCEPTED,
+        "the newest version is not accepted; the one before runs on every member",
+        spec(vhid=9),
     ),
     "on its way": Sentence(P, "False", Reason.PENDING, "waiting for b and c to run the newest version", half_way),
     "an agent cannot": Sentence(
@@ -316,7 +329,11 @@ SENTENCES = {
     ),
     "a master": Sentence(R, "True", Reason.MASTER_ELECTED, "a has the addresses", nothing),
     "a master outside": Sentence(
-        R, "True", Reason.MASTER_OUTSIDE, "10.77.0.250 has the addresses: a member that is no node of the cluster", an_outsider
+        R,
+        "True",
+        Reason.MASTER_OUTSIDE,
+        "10.77.0.250 has the addresses: a member that is no node of the cluster",
+        an_outsider,
     ),
     "no master": Sentence(R, "False", Reason.NO_MASTER, "no member has the addresses", nobody),
     "no master, for reasons": Sentence(
@@ -341,11 +358,17 @@ SENTENCES = {
         "a is the master, but its kernel does not hold 10.77.0.100; look at the log of its sidecar",
         seen("a", missingAddresses=["10.77.0.100"]),
     ),
-    "two masters": Sentence(R, "False", Reason.SEVERAL_MASTERS, "b and a have the addresses at the same time", two_masters),
+    "two masters": Sentence(
+        R, "False", Reason.SEVERAL_MASTERS, "b and a have the addresses at the same time", two_masters
+    ),
     "healthy": Sentence(D, "False", Reason.HEALTHY, "3 members could have the addresses", nothing),
     "nothing to be degraded": Sentence(D, "False", Reason.HEALTHY, "nothing runs", secret(kay="x")),
-    "a single node": Sentence(D, "True", Reason.NO_BACKUP, "no other node could take over; status.members says why, or add a node", alone),
-    "a dead node": Sentence(D, "True", Reason.MEMBER_NOT_READY, "c could not take over: the node is not ready", node_dies("c")),
+    "a single node": Sentence(
+        D, "True", Reason.NO_BACKUP, "no other node could take over; status.members says why, or add a node", alone
+    ),
+    "a dead node": Sentence(
+        D, "True", Reason.MEMBER_NOT_READY, "c could not take over: the node is not ready", node_dies("c")
+    ),
     "two without a link": Sentence(
         D,
         "True",
@@ -422,7 +445,11 @@ def test_what_a_user_reads(cluster: Cluster, title: str) -> None:
 
 
 def test_every_reason_has_its_sentence() -> None:
-    elsewhere = {Reason.UNREADABLE, Reason.NOT_STORED, Reason.NO_READY_NODE}  # test_unreadable.py, test_stored.py and test_members.py
+    elsewhere = {
+        Reason.UNREADABLE,
+        Reason.NOT_STORED,
+        Reason.NO_READY_NODE,
+    }  # test_unreadable.py, test_stored.py and test_members.py
     elsewhere |= {Reason.NO_LOCAL_POD, Reason.NO_READY_POD, Reason.MASTER_CANNOT_SERVE}  # test_unserved.py
     elsewhere |= {Reason.PARKED, Reason.HOST_PORTS_NOT_CLOSED}  # test_unserved.py too
     assert {sentence.reason for sentence in SENTENCES.values()} == set(Reason) - elsewhere
@@ -463,7 +490,10 @@ def test_a_member_that_is_master_and_not_ready_is_not_said_to_wait(cluster: Clus
 
 def test_the_most_urgent_complaint_comes_first(cluster: Cluster) -> None:
     cluster.agents["a"].seen["web"] = FAILING
-    cluster.agents["c"].seen["web"] = {"authenticationFailed": True, "addressConflict": {"mac": "m", "at": cluster.time}}
+    cluster.agents["c"].seen["web"] = {
+        "authenticationFailed": True,
+        "addressConflict": {"mac": "m", "at": cluster.time},
+    }
     cluster.settle()
     status, reason, message = cluster.condition("web", "Degraded")
     assert (status, reason) == ("True", "AddressTaken")
@@ -484,7 +514,12 @@ MEMBERS: dict[str, tuple[Callable[[Cluster], None], dict[str, Any]]] = {
     ),
     "its sidecar ended": (
         sidecar_ends("b"),
-        {"state": "Unknown", "ready": False, "reason": "SidecarNotRunning", "message": "the sidecar does not run; look at its pod"},
+        {
+            "state": "Unknown",
+            "ready": False,
+            "reason": "SidecarNotRunning",
+            "message": "the sidecar does not run; look at its pod",
+        },
     ),
     "its interface is down": (
         seen("b", interfaceState="Down"),
@@ -507,7 +542,11 @@ MEMBERS: dict[str, tuple[Callable[[Cluster], None], dict[str, Any]]] = {
         {"ready": False, "priority": 0, "reason": "PriorityZero", "message": "priority 0: it never becomes master"},
     ),
     "it is demoted": (
-        seen("b", demotion={"total": 128, "excluded": False, "reasons": [{"name": "health/web", "amount": 128}]}, warnings=["look here"]),
+        seen(
+            "b",
+            demotion={"total": 128, "excluded": False, "reasons": [{"name": "health/web", "amount": 128}]},
+            warnings=["look here"],
+        ),
         {"ready": True, "demotion": 128, "message": "demoted by 128 (health/web); look here"},
     ),
 }

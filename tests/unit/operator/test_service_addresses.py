@@ -22,12 +22,16 @@ NODES = [
 ]
 
 
-def pool(name: str = "lan", *addresses: str, labels: Any = None, created: str = "2026-01-01T00:00:00Z", **spec: Any) -> CarpPool:
+def pool(
+    name: str = "lan", *addresses: str, labels: Any = None, created: str = "2026-01-01T00:00:00Z", **spec: Any
+) -> CarpPool:
     given = {"addresses": list(addresses or ("10.77.0.200-10.77.0.203",))} | spec
     return read_pool({"metadata": {"name": name, "uid": name, "creationTimestamp": created}, "spec": given})
 
 
-def service(name: str = "web", *has: str, namespace: str = "default", created: str = "2026-02-01T00:00:00Z", **fields: Any) -> Service:
+def service(
+    name: str = "web", *has: str, namespace: str = "default", created: str = "2026-02-01T00:00:00Z", **fields: Any
+) -> Service:
     """``has``: what its status names. Annotations by their last word."""
     words = {"addresses", "adresses", "pool", "share"} & fields.keys()
     annotations = {f"kubecarp.io/{word}": fields.pop(word) for word in words}
@@ -38,8 +42,15 @@ def service(name: str = "web", *has: str, namespace: str = "default", created: s
         "creationTimestamp": created,
         "annotations": annotations,
     }
-    spec = {"type": "LoadBalancer", "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack", "ports": [{"port": 80}]} | fields
-    found = read_service({"metadata": metadata, "spec": spec, "status": {"loadBalancer": {"ingress": [{"ip": ip} for ip in has]}}})
+    spec = {
+        "type": "LoadBalancer",
+        "ipFamilies": ["IPv4"],
+        "ipFamilyPolicy": "SingleStack",
+        "ports": [{"port": 80}],
+    } | fields
+    found = read_service(
+        {"metadata": metadata, "spec": spec, "status": {"loadBalancer": {"ingress": [{"ip": ip} for ip in has]}}}
+    )
     assert found
     return found
 
@@ -79,7 +90,9 @@ def test_a_service_that_is_made_again_gets_its_former_address() -> None:
 def test_a_name_leads_to_the_same_address_in_a_larger_pool_or_to_a_new_one() -> None:
     services = [service(f"s{number}") for number in range(40)]
     small, large = (pool("lan", "10.77.0.200-10.77.0.239"),), (pool("lan", "10.77.0.195-10.77.0.244"),)
-    moved = [after for made in services if (after := run(made, pools=large)[made.key]) != run(made, pools=small)[made.key]]
+    moved = [
+        after for made in services if (after := run(made, pools=large)[made.key]) != run(made, pools=small)[made.key]
+    ]
     assert len(moved) < 20
     assert not any(after.addresses[0] in small[0] for after in moved)
 
@@ -113,7 +126,9 @@ def test_the_older_of_two_with_one_address_keeps_it() -> None:
 
 def test_a_service_keeps_an_address_that_its_pool_does_not_have_any_more() -> None:
     assert addresses(run(service("web", "10.77.0.150"), made={"10.77.0.150": "lan"})) == {"web": ["10.77.0.150"]}
-    assert addresses(run(service("web", "10.77.0.150"), made={"10.77.0.150": "lan"}, pools=())) == {"web": ["10.77.0.150"]}
+    assert addresses(run(service("web", "10.77.0.150"), made={"10.77.0.150": "lan"}, pools=())) == {
+        "web": ["10.77.0.150"]
+    }
 
 
 @pytest.mark.parametrize("ingress", [[{"ip": "198.51.100.1"}], [{"hostname": "lb.example.com"}]])
@@ -132,7 +147,11 @@ def test_a_service_of_another_load_balancer_is_left_alone(ingress: list[dict[str
 @pytest.mark.parametrize(
     "fields, reason, message",
     [
-        ({"addresses": "10.77.0.9"}, "NotInPool", "10.77.0.9 is in no CarpPool; ask for another address, or add it to a pool"),
+        (
+            {"addresses": "10.77.0.9"},
+            "NotInPool",
+            "10.77.0.9 is in no CarpPool; ask for another address, or add it to a pool",
+        ),
         (
             {"addresses": "nonsense"},
             "InvalidRequest",
@@ -174,7 +193,10 @@ def test_a_requested_address() -> None:
 
 def test_a_living_service_that_asks_for_another_address_keeps_its_own_until_it_can_have_that() -> None:
     assert addresses(run(service("web", "10.77.0.200", addresses="10.77.0.201"))) == {"web": ["10.77.0.201"]}
-    held = run(service("first", "10.77.0.201", created="2026-01-01T00:00:00Z"), service("web", "10.77.0.200", addresses="10.77.0.201"))
+    held = run(
+        service("first", "10.77.0.201", created="2026-01-01T00:00:00Z"),
+        service("web", "10.77.0.200", addresses="10.77.0.201"),
+    )
     assert addresses(held)["web"] == ["10.77.0.200"]
     assert why(held)[0] == ServiceReason.ADDRESS_TAKEN
 
@@ -183,8 +205,14 @@ def test_who_may_use_a_pool() -> None:
     tenants = (pool("lan", namespaceSelector={"matchLabels": {"team": "red"}}),)
     assert addresses(run(service(), pools=tenants, default={"team": "red"}))["web"]
     refused = run(service(addresses="10.77.0.200"), pools=tenants, default={"team": "blue"})
-    assert why(refused) == (ServiceReason.NOT_ALLOWED, "CarpPool lan is not for the namespace default (namespaceSelector)")
-    assert why(run(service(), pools=(pool("lan", serviceSelector={"matchLabels": {"a": "b"}}),)))[0] == ServiceReason.NO_POOL
+    assert why(refused) == (
+        ServiceReason.NOT_ALLOWED,
+        "CarpPool lan is not for the namespace default (namespaceSelector)",
+    )
+    assert (
+        why(run(service(), pools=(pool("lan", serviceSelector={"matchLabels": {"a": "b"}}),)))[0]
+        == ServiceReason.NO_POOL
+    )
 
 
 def test_the_highest_priority_is_tried_first() -> None:
@@ -197,7 +225,10 @@ def test_services_that_share() -> None:
     one, other = service("one", share="x"), service("other", share="x", ports=[{"port": 81}])
     found = addresses(run(one, other))
     assert found["one"] == found["other"] != []
-    same_port, elsewhere = service("third", share="x"), service("fourth", share="x", namespace="other", ports=[{"port": 82}])
+    same_port, elsewhere = (
+        service("third", share="x"),
+        service("fourth", share="x", namespace="other", ports=[{"port": 82}]),
+    )
     found = addresses(run(one, other, same_port, elsewhere))
     assert found["one"] == found["other"]
     assert found["one"] not in (found["third"], found["fourth"])
@@ -210,9 +241,13 @@ def test_services_that_share_may_use_one_port_with_tcp_and_udp() -> None:
 
 
 @pytest.mark.parametrize(
-    "change", [{"share": "y"}, {"ports": [{"port": 80}]}, {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}], ids=str
+    "change",
+    [{"share": "y"}, {"ports": [{"port": 80}]}, {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}],
+    ids=str,
 )
-def test_two_that_can_no_longer_share_are_separated_only_if_they_are_in_different_namespaces(change: dict[str, Any]) -> None:
+def test_two_that_can_no_longer_share_are_separated_only_if_they_are_in_different_namespaces(
+    change: dict[str, Any],
+) -> None:
     old = service("old", "10.77.0.200", share="x", created="2026-01-01T00:00:00Z")
     new: dict[str, Any] = {"share": "x", "ports": [{"port": 81}]}
     assert addresses(run(old, service("new", "10.77.0.200", **new)))["new"] == ["10.77.0.200"]
@@ -260,7 +295,10 @@ def test_a_service_that_asks_for_another_pool_moves_there() -> None:
     missing = run(service("web", "10.77.0.200", pool="wam"), pools=two)
     assert addresses(missing) == {"web": ["10.77.0.200"]}
     assert why(missing)[1] == "there is no CarpPool wam; correct the annotation kubecarp.io/pool"
-    public, internal = service("public", "10.77.0.100", share="x"), service("web", share="x", pool="lan", ports=[{"port": 81}])
+    public, internal = (
+        service("public", "10.77.0.100", share="x"),
+        service("web", share="x", pool="lan", ports=[{"port": 81}]),
+    )
     assert addresses(run(public, internal, pools=two))["web"] != ["10.77.0.100"]
 
 
@@ -288,7 +326,10 @@ def test_what_is_missing_for_a_version_that_is_only_preferred_is_no_complaint() 
 def test_both_ip_versions() -> None:
     both: dict[str, Any] = {"ipFamilies": ["IPv6", "IPv4"]}
     two = (pool(), pool("six", "fd77::200-fd77::20f"))
-    require, prefer = service(ipFamilyPolicy="RequireDualStack", **both), service(ipFamilyPolicy="PreferDualStack", **both)
+    require, prefer = (
+        service(ipFamilyPolicy="RequireDualStack", **both),
+        service(ipFamilyPolicy="PreferDualStack", **both),
+    )
     found = addresses(run(require, pools=two))["web"]
     assert [":" in one for one in found] == [True, False]
     assert addresses(run(require)) == {"web": []}
@@ -305,7 +346,10 @@ def test_addresses_of_others_are_never_given() -> None:
     whole = (pool("lan", "10.77.0.0/30"),)
     found = run(*(service(name) for name in "abc"), pools=whole)
     assert sorted(chain(*addresses(found).values())) == ["10.77.0.3"]
-    assert why(run(service(addresses="10.77.0.1"), pools=whole))[1] == "10.77.0.1 is an address of node a; ask for another address"
+    assert (
+        why(run(service(addresses="10.77.0.1"), pools=whole))[1]
+        == "10.77.0.1 is an address of node a; ask for another address"
+    )
     wide = (pool("lan", "10.77.0.0/24"),)
     assert "is the default gateway of node a" in why(run(service(addresses="10.77.0.254"), pools=wide))[1]
 
@@ -325,7 +369,10 @@ def test_a_pool_whose_addresses_belong_to_an_older_one_has_none() -> None:
 
 
 def test_an_address_of_two_pools_belongs_to_the_older() -> None:
-    old, new = pool("old", "10.77.0.200", autoAssign=False, created="2025-01-01T00:00:00Z"), pool("new", "10.77.0.200-10.77.0.201")
+    old, new = (
+        pool("old", "10.77.0.200", autoAssign=False, created="2025-01-01T00:00:00Z"),
+        pool("new", "10.77.0.200-10.77.0.201"),
+    )
     found = run(service("a"), service("b"), pools=(new, old))
     assert sorted(chain(*addresses(found).values())) == ["10.77.0.201"]
 

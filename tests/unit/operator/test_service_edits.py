@@ -48,7 +48,9 @@ def as_stored_by_0_2_0(cluster):
         ({}, {"annotations": {"kubecarp.io/share": "new"}}, "kubecarp.io/share"),
     ],
 )
-def test_services_keep_a_shared_address_while_they_are_edited_in_turn(cluster, request_, order, before, after, difference):
+def test_services_keep_a_shared_address_while_they_are_edited_in_turn(
+    cluster, request_, order, before, after, difference
+):
     for name in ("tcp", "udp"):
         dns(cluster, name, **before, **request_)
     (address,) = cluster.addresses("tcp")
@@ -134,7 +136,12 @@ def test_local_services_without_selectors_get_no_common_address(cluster):
 def test_local_services_without_selectors_keep_the_address_that_they_share_already(cluster, namespace):
     cluster.put(Kind.NAMESPACE, {"metadata": {"name": namespace}})
     for name, place in (("tcp", "default"), ("udp", namespace)):
-        spec = {"type": "LoadBalancer", "ports": [{"port": ord(name[0])}], "externalTrafficPolicy": "Local", "healthCheckNodePort": 30000}
+        spec = {
+            "type": "LoadBalancer",
+            "ports": [{"port": ord(name[0])}],
+            "externalTrafficPolicy": "Local",
+            "healthCheckNodePort": 30000,
+        }
         cluster.put(Kind.SERVICE, {"metadata": {"name": name, "namespace": place, "annotations": SHARE}, "spec": spec})
         cluster.write_status(Kind.SERVICE, name, {"loadBalancer": {"ingress": [{"ip": FIRST}]}})
     cluster.rest()
@@ -180,7 +187,9 @@ def ask(cluster, **requests):
 
 
 @pytest.mark.parametrize(
-    "after", [{"blue": SECOND, "green": FIRST, "red": THIRD}, {"blue": SECOND, "green": THIRD, "red": FIRST}], ids=["two", "three"]
+    "after",
+    [{"blue": SECOND, "green": FIRST, "red": THIRD}, {"blue": SECOND, "green": THIRD, "red": FIRST}],
+    ids=["two", "three"],
 )
 def test_services_exchange_their_addresses(cluster, after):
     ask(cluster, blue=FIRST, green=SECOND, red=THIRD)
@@ -188,7 +197,9 @@ def test_services_exchange_their_addresses(cluster, after):
     for name, address in after.items():
         ask(cluster, **{name: address})
         cluster.rest()
-    assert {name: cluster.said(name) for name in after} == {name: ("Assigned", address) for name, address in after.items()}
+    assert {name: cluster.said(name) for name in after} == {
+        name: ("Assigned", address) for name, address in after.items()
+    }
 
 
 @pytest.mark.parametrize("writes", range(5))
@@ -349,7 +360,9 @@ def test_an_address_outlasts_its_pool_and_its_group_whatever_the_words_of_the_co
     cluster.service("web", FIRST, **request_)
     cluster.rest()
     status = cluster.objects[Kind.SERVICE]["web"]["status"]
-    cluster.write_status(Kind.SERVICE, "web", status | {"conditions": [one | {"message": "other words"} for one in status["conditions"]]})
+    cluster.write_status(
+        Kind.SERVICE, "web", status | {"conditions": [one | {"message": "other words"} for one in status["conditions"]]}
+    )
     cluster.delete(Kind.POOL, "lan")
     cluster.delete(Kind.GROUP, "lan-1")
     cluster.begin()

@@ -21,7 +21,9 @@ def checks(cluster: ServiceWorld) -> dict[str, list[int]]:
     """By address: the ports at which its group asks whether a pod is there."""
     groups = [group["spec"] for group in cluster.objects[Kind.GROUP].values()]
     return {
-        address: [check["httpGet"]["port"] for check in group.get("healthChecks", ())] for group in groups for address in group["addresses"]
+        address: [check["httpGet"]["port"] for check in group.get("healthChecks", ())]
+        for group in groups
+        for address in group["addresses"]
     }
 
 
@@ -107,7 +109,10 @@ def test_no_group_is_made_only_to_spread_addresses_when_virtual_host_ids_are_rar
 
 
 def test_no_service_gets_the_address_of_a_node_without_an_agent(cluster: ServiceWorld) -> None:
-    node = {"metadata": {"name": "windows"}, "status": {"addresses": [{"type": "InternalIP", "address": "10.77.0.201"}]}}
+    node = {
+        "metadata": {"name": "windows"},
+        "status": {"addresses": [{"type": "InternalIP", "address": "10.77.0.201"}]},
+    }
     cluster.put(Kind.NODE, node)
     cluster.put(Kind.NODE, node, status=True)
     cluster.pool("lan", "10.77.0.201-10.77.0.202")
@@ -140,7 +145,10 @@ def test_no_service_gets_the_address_of_an_api_server(cluster: ServiceWorld) -> 
     cluster.cache.world.api_servers = ("10.77.0.203",)
     cluster.service("web", annotations={"kubecarp.io/addresses": "10.77.0.203"})
     cluster.rest()
-    assert cluster.said("web") == ("AddressTaken", "10.77.0.203 is the address of an API server; ask for another address")
+    assert cluster.said("web") == (
+        "AddressTaken",
+        "10.77.0.203 is the address of an API server; ask for another address",
+    )
 
 
 def test_reassign_is_answered_once(cluster: ServiceWorld) -> None:
@@ -160,7 +168,9 @@ def test_reassign_is_answered_once(cluster: ServiceWorld) -> None:
     assert (cluster.addresses("web"), cluster.said("web")) == (["10.77.0.220"], ("Assigned", "10.77.0.220"))
 
 
-def test_a_service_that_has_an_address_keeps_it_when_those_without_a_class_get_none_any_more(cluster: ServiceWorld) -> None:
+def test_a_service_that_has_an_address_keeps_it_when_those_without_a_class_get_none_any_more(
+    cluster: ServiceWorld,
+) -> None:
     cluster.service("old")
     cluster.rest()
     before = cluster.addresses("old")

@@ -55,7 +55,9 @@ def test_each_service_has_its_former_address(original, order):
     cluster.now += 7200
     cluster.rest()
     expected = shown(original)
-    if order[-1] is Kind.GROUP:  # The operator has used the names of the groups, which alone prove an address outside the pools.
+    if (
+        order[-1] is Kind.GROUP
+    ):  # The operator has used the names of the groups, which alone prove an address outside the pools.
         expected["outside"] = cluster.addresses("outside")
     assert shown(cluster) == expected
     assert all(cluster.serving(address) for addresses in expected.values() for address in addresses)
@@ -116,7 +118,9 @@ def test_the_annotation_gives_no_address_that_a_service_could_not_ask_for(text):
     assert shown(cluster) == {"web": ["10.77.0.101"], "copy": ["10.77.0.102"]}
 
 
-@pytest.mark.parametrize("text", ["", "{", "[]", '{"uid": "x", "services": [7]}', '{"uid": "x", "services": [{"address": "no"}]}'])
+@pytest.mark.parametrize(
+    "text", ["", "{", "[]", '{"uid": "x", "services": [7]}', '{"uid": "x", "services": [{"address": "no"}]}']
+)
 def test_a_record_that_cannot_be_read_is_written_again(text):
     cluster = ServiceWorld()
     cluster.pool("lan", "10.77.0.101")

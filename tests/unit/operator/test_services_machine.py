@@ -13,7 +13,14 @@ from typing import Any
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule, run_state_machine_as_test
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    invariant,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
 
 from carp_operator.controller.cache import Kind
 from lab.service_world import ServiceWorld
@@ -54,7 +61,9 @@ class Services(RuleBasedStateMachine):
     @rule(name=NAMES, local=st.booleans())
     def apply(self, name: str, local: bool) -> None:
         """A new Service, or another policy for one that there is."""
-        policy: dict[str, Any] = {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000 + ord(name)} if local else {}
+        policy: dict[str, Any] = (
+            {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000 + ord(name)} if local else {}
+        )
         self.cluster.service(name, **policy)
 
     @rule(name=SHARERS, local=st.booleans(), text=st.sampled_from(["dns", "new"]))
@@ -62,7 +71,9 @@ class Services(RuleBasedStateMachine):
         """One of several is edited. It may move only if it gets the text of a Service at another address."""
         services = self.cluster.objects[Kind.SERVICE]
         texts = {key: body["metadata"]["annotations"].get("kubecarp.io/share") for key, body in services.items()}
-        policy: dict[str, Any] = {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000 + ord(name)} if local else {}
+        policy: dict[str, Any] = (
+            {"externalTrafficPolicy": "Local", "healthCheckNodePort": 30000 + ord(name)} if local else {}
+        )
         self.cluster.service(name, annotations={"kubecarp.io/share": text}, ports=[{"port": ord(name)}], **policy)
         others = [self.cluster.addresses(key) for key in services if key != name and texts.get(key) == text]
         may_join = texts.get(name, text) != text and any(theirs != self.cluster.addresses(name) for theirs in others)
@@ -77,7 +88,11 @@ class Services(RuleBasedStateMachine):
         cluster = self.cluster
         pools = cluster.cache.world.pools.values()
         cluster.deliver()
-        names = [name for name in sorted(self.has) if name not in "pqr" and any(ip_address(self.has[name][0]) in pool for pool in pools)]
+        names = [
+            name
+            for name in sorted(self.has)
+            if name not in "pqr" and any(ip_address(self.has[name][0]) in pool for pool in pools)
+        ]
         circle = data.draw(st.permutations(names))[:3]
         wanted = {name: self.has[circle[place - 1]] for place, name in enumerate(circle)}
         specs = {name: cluster.objects[Kind.SERVICE][name]["spec"] for name in circle}
@@ -101,7 +116,9 @@ class Services(RuleBasedStateMachine):
         pools = self.cluster.cache.world.pools.values()
         is_outside = not all(any(ip_address(address) in pool for pool in pools) for address in self.assigned)
         is_in_conflict = any(self.cluster.said(name)[0] == "SharingConflict" for name in self.has)
-        if is_outside or is_in_conflict:  # A Service could not ask for such an address, so only its group can return it.
+        if (
+            is_outside or is_in_conflict
+        ):  # A Service could not ask for such an address, so only its group can return it.
             backup.sort(key=lambda item: item[0] is Kind.POOL)
         now, self.cluster = self.cluster.now, ServiceWorld()
         self.cluster.now = now + 86_400
@@ -145,13 +162,19 @@ class Services(RuleBasedStateMachine):
 
     @property
     def grouped(self) -> Counter[str]:
-        return Counter(address for group in self.cluster.objects[Kind.GROUP].values() for address in group["spec"]["addresses"])
+        return Counter(
+            address for group in self.cluster.objects[Kind.GROUP].values() for address in group["spec"]["addresses"]
+        )
 
     @property
     def assigned(self) -> Counter[str]:
         """The addresses in the statuses of all Services."""
         services = self.cluster.objects[Kind.SERVICE].values()
-        return Counter(entry["ip"] for one in services for entry in one.get("status", {}).get("loadBalancer", {}).get("ingress", ()))
+        return Counter(
+            entry["ip"]
+            for one in services
+            for entry in one.get("status", {}).get("loadBalancer", {}).get("ingress", ())
+        )
 
     @property
     def endpoint_ports(self) -> dict[str, int]:
@@ -167,11 +190,18 @@ class Services(RuleBasedStateMachine):
         """Unless a user wanted that."""
         now = {name: self.cluster.addresses(name) for name in self.cluster.objects[Kind.SERVICE]}
         assert all(now[name] == addresses for name, addresses in self.has.items())
-        self.has = {name: addresses for name, addresses in now.items() if addresses and self.cluster.said(name)[0] != "Reassign"}
+        self.has = {
+            name: addresses for name, addresses in now.items() if addresses and self.cluster.said(name)[0] != "Reassign"
+        }
 
     @invariant()
     def no_address_is_doubled_or_lost(self) -> None:
-        alone = [address for name in self.cluster.objects[Kind.SERVICE] if name not in "pqr" for address in self.cluster.addresses(name)]
+        alone = [
+            address
+            for name in self.cluster.objects[Kind.SERVICE]
+            if name not in "pqr"
+            for address in self.cluster.addresses(name)
+        ]
         assert all(self.assigned[address] == 1 for address in alone), "two Services have an address"
         assert not self.assigned.keys() - self.grouped.keys(), "the address of a Service is in no group"
 
@@ -179,7 +209,9 @@ class Services(RuleBasedStateMachine):
         if not hasattr(self, "cluster"):
             return
         self.cluster.rest()
-        assert self.grouped == Counter(self.assigned.keys()), "every address is in one group, and only those that a Service has"
+        assert self.grouped == Counter(self.assigned.keys()), (
+            "every address is in one group, and only those that a Service has"
+        )
         for group in self.cluster.objects[Kind.GROUP].values():
             ports = {self.endpoint_ports[address] for address in group["spec"]["addresses"]}
             checks = [check["httpGet"]["port"] for check in group["spec"].get("healthChecks", ())]
@@ -188,10 +220,14 @@ class Services(RuleBasedStateMachine):
         waiting = [name for name in self.cluster.objects[Kind.SERVICE] if not self.cluster.addresses(name)]
         pools = self.cluster.objects[Kind.POOL].values()
         last = next((int(pool["spec"]["addresses"][0].rpartition(".")[2]) for pool in pools), 199)
-        assert not (waiting and any(int(address.rpartition(".")[2]) <= last for address in free)), f"{waiting} wait, and {free} are free"
+        assert not (waiting and any(int(address.rpartition(".")[2]) <= last for address in free)), (
+            f"{waiting} wait, and {free} are free"
+        )
 
 
-@pytest.mark.parametrize("percent", [8, pytest.param(25, marks=pytest.mark.slow), pytest.param(50, marks=pytest.mark.acceptance)])
+@pytest.mark.parametrize(
+    "percent", [8, pytest.param(25, marks=pytest.mark.slow), pytest.param(50, marks=pytest.mark.acceptance)]
+)
 @pytest.mark.timeout(3600)
 def test_no_address_is_doubled_lost_or_changed(percent: int) -> None:
     examples = settings().max_examples * percent // 100

@@ -2,7 +2,13 @@
 
 import pytest
 
-from carp_operator.api.names import EXCLUDE_LABEL, SERVICES_ANNOTATION, SPREAD_ADDRESSES_ANNOTATION, SPREAD_ANNOTATION, SPREAD_LABEL
+from carp_operator.api.names import (
+    EXCLUDE_LABEL,
+    SERVICES_ANNOTATION,
+    SPREAD_ADDRESSES_ANNOTATION,
+    SPREAD_ANNOTATION,
+    SPREAD_LABEL,
+)
 from carp_operator.controller.cache import Kind
 from lab.service_world import ServiceWorld
 
@@ -31,7 +37,13 @@ def backup(cluster):
 
 @pytest.mark.parametrize(
     "of_pool, of_service, is_spread",
-    [(None, None, False), ("Nodes", None, True), ("Nodes", "None", False), ("None", "Nodes", True), ("Nodes", "true", False)],
+    [
+        (None, None, False),
+        ("Nodes", None, True),
+        ("Nodes", "None", False),
+        ("None", "Nodes", True),
+        ("Nodes", "true", False),
+    ],
 )
 def test_the_annotation_overrides_the_pool(of_pool, of_service, is_spread):
     cluster = ServiceWorld()
@@ -39,7 +51,9 @@ def test_the_annotation_overrides_the_pool(of_pool, of_service, is_spread):
     cluster.service("web", annotations={SPREAD_ANNOTATION: of_service} if of_service else {})
     cluster.rest()
     assert cluster.said("web") == ("Assigned", ADDRESS)
-    assert cluster.status("lan-1").get("spread") == ({"addresses": [ADDRESS], "nodes": ["a", "b", "c"]} if is_spread else None)
+    assert cluster.status("lan-1").get("spread") == (
+        {"addresses": [ADDRESS], "nodes": ["a", "b", "c"]} if is_spread else None
+    )
 
 
 @pytest.mark.parametrize("peers, members", [("Multicast", 12), ("Unicast", 8)])
@@ -85,14 +99,20 @@ def test_an_address_stays_spread_when_its_pool_is_deleted():
 def test_a_copy_of_a_group_is_not_spread():
     cluster = spreading()
     metadata = cluster.objects[Kind.GROUP]["lan-1"]["metadata"]
-    copied = {"name": "lan-2", "labels": metadata["labels"], "annotations": {SPREAD_ADDRESSES_ANNOTATION: "10.77.0.100"}}
+    copied = {
+        "name": "lan-2",
+        "labels": metadata["labels"],
+        "annotations": {SPREAD_ADDRESSES_ANNOTATION: "10.77.0.100"},
+    }
     cluster.put(Kind.GROUP, {"metadata": copied, "spec": {"addresses": ["10.77.0.100"]}})
     cluster.rest()
     assert cluster.status("lan-2")["addresses"] == ["10.77.0.100"]
     assert "spread" not in cluster.status("lan-2")
 
 
-@pytest.mark.parametrize("change", [{"cordoned": True}, {"maintenance": True}, {"labels": {EXCLUDE_LABEL: ""}}, {"ready": False}])
+@pytest.mark.parametrize(
+    "change", [{"cordoned": True}, {"maintenance": True}, {"labels": {EXCLUDE_LABEL: ""}}, {"ready": False}]
+)
 def test_a_node_that_is_worse_than_others_gets_no_share(change):
     cluster = spreading()
     worse = backup(cluster)

@@ -34,7 +34,10 @@ def cluster():
 
 def detour(problem="", **shares):
     """The report of a master; a share is a number of slots, or the reason for none."""
-    nodes = [{"name": name} | ({"slots": 0, "reason": one} if isinstance(one, str) else {"slots": one}) for name, one in shares.items()]
+    nodes = [
+        {"name": name} | ({"slots": 0, "reason": one} if isinstance(one, str) else {"slots": one})
+        for name, one in shares.items()
+    ]
     return {"active": True, "spread": [{"addresses": [ADDRESS], "nodes": nodes, "problem": problem}]}
 
 
@@ -50,7 +53,9 @@ def wait(cluster):
 
 def carp(cluster, *argv):
     kinds = (Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE)
-    code, out, err = run(FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in cluster.objects[kind].values())), *argv)
+    code, out, err = run(
+        FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in cluster.objects[kind].values())), *argv
+    )
     assert (code, err) == (0, "")
     return out
 
@@ -58,8 +63,16 @@ def carp(cluster, *argv):
 @pytest.mark.parametrize(
     "report, reason, sentence",
     [
-        (detour(a=256, b=256, c="Filtered"), "Spread", "2 nodes serve the address; no share for c: packets of clients do not arrive"),
-        (detour(a=256, b=256), "Spread", "2 nodes serve the address; no share for c: the master is still testing the way there"),
+        (
+            detour(a=256, b=256, c="Filtered"),
+            "Spread",
+            "2 nodes serve the address; no share for c: packets of clients do not arrive",
+        ),
+        (
+            detour(a=256, b=256),
+            "Spread",
+            "2 nodes serve the address; no share for c: the master is still testing the way there",
+        ),
         (detour(a=512, b="Avoided", c="Filtered"), "Filtered", "no share for c: packets"),
         (detour(a=512, b="NoDetour", c="NoDetour"), "NoDetour", "no share for b and 1 more: no detour of this version"),
         (detour(a=512, b="Avoided"), "Avoided", "no share for b: it is silent"),
@@ -69,7 +82,11 @@ def carp(cluster, *argv):
         ({"active": True, "problems": ["it hangs"]}, "DetourProblem", "it hangs"),
         (detour(a=512, b="NoDetour") | {"problems": ["the ring fails"]}, "DetourProblem", "the ring fails"),
         (detour(**EVEN) | {"problems": ["the count fails"]}, "Spread", "3 nodes serve"),
-        ({"active": False, "reason": "kube-proxy uses IPVS"}, "DetourOff", "the detour of the master is off: kube-proxy uses IPVS"),
+        (
+            {"active": False, "reason": "kube-proxy uses IPVS"},
+            "DetourOff",
+            "the detour of the master is off: kube-proxy uses IPVS",
+        ),
         ({}, "DetourOff", "the master reports no detour; set detour.enabled=true"),
         ({"active": True}, "Pending", "waiting for the master to report"),
     ],
@@ -82,7 +99,9 @@ def test_the_condition_follows_the_report_of_the_master(cluster, report, reason,
     assert cluster.said("web") == ("Assigned", ADDRESS)
 
 
-@pytest.mark.parametrize("moved, sentence", [("a", "nodes pass packets on between"), ("bc", "no share for b and 1 more: the InternalIP")])
+@pytest.mark.parametrize(
+    "moved, sentence", [("a", "nodes pass packets on between"), ("bc", "no share for b and 1 more: the InternalIP")]
+)
 def test_internal_ips_in_another_network_are_named(cluster, moved, sentence):
     for number, name in enumerate(moved, 1):
         cluster.add_node(name, f"10.88.0.{number}")
@@ -136,7 +155,10 @@ def test_nodes_without_a_pod_count_even_if_the_status_has_no_room_for_them(clust
         cluster.add_node(f"n{number}", f"10.77.0.{number}")
         cluster.agents[f"n{number}"].seen["lan-1"] = NO_POD
     cluster.rest()
-    assert said(cluster)[1] == "3 nodes serve the address; no share is needed for n10 and 69 more: the Service has no ready pod there"
+    assert (
+        said(cluster)[1]
+        == "3 nodes serve the address; no share is needed for n10 and 69 more: the Service has no ready pod there"
+    )
 
 
 def test_a_wrong_word_is_answered_at_once(cluster):
@@ -157,14 +179,18 @@ def test_services_that_share_an_address_have_to_agree(cluster):
 
 def test_of_two_addresses_the_one_that_is_not_spread_is_named(cluster):
     for number, agent in enumerate(cluster.agents.values(), 1):
-        agent.interfaces = [{"name": "eth0", "state": "Up", "addresses": [f"10.77.0.{number}/24", f"fd77::{number}/64"]}]
+        agent.interfaces = [
+            {"name": "eth0", "state": "Up", "addresses": [f"10.77.0.{number}/24", f"fd77::{number}/64"]}
+        ]
         agent.detour = detour(**EVEN)
     cluster.service("web", ipFamilies=["IPv4", "IPv6"])
     wait(cluster)
     assert said(cluster)[1].startswith("fd77::200: ")
 
 
-@pytest.mark.parametrize("change", [{"annotations": {SPREAD_ANNOTATION: "None"}}, {"type": "ClusterIP"}, {"loadBalancerClass": "other"}])
+@pytest.mark.parametrize(
+    "change", [{"annotations": {SPREAD_ANNOTATION: "None"}}, {"type": "ClusterIP"}, {"loadBalancerClass": "other"}]
+)
 def test_the_condition_is_removed(cluster, change):
     cluster.service("web", **change)
     cluster.rest()
@@ -185,7 +211,15 @@ def test_describe_shows_each_share_and_why_a_member_has_none(cluster):
     assert "  d      0.0%    Demoted: it is cordoned" in shown
     (spread,) = json.loads(carp(cluster, "describe", "lan-1", "-o", "json"))["spread"]
     assert spread["address"] == ADDRESS
-    assert [one.get("reason", one["percent"]) for one in spread["nodes"]] == [33.4, 33.4, "Filtered", "Demoted", "NotReady", "NoPod", 33.2]
+    assert [one.get("reason", one["percent"]) for one in spread["nodes"]] == [
+        33.4,
+        33.4,
+        "Filtered",
+        "Demoted",
+        "NotReady",
+        "NoPod",
+        33.2,
+    ]
 
 
 def test_drain_shows_the_share_of_a_node_that_is_not_master(cluster):
@@ -193,7 +227,10 @@ def test_drain_shows_the_share_of_a_node_that_is_not_master(cluster):
     assert shown.startswith("b is not a master, but its share of 1 spread address would go to the other nodes\n")
     assert f"{ADDRESS}      lan-1   33.4%   -\n" in shown
     document = json.loads(carp(cluster, "drain", "--simulate", "b", "-o", "json"))
-    assert (document["moves"], document["shares"]) == ([], [{"address": ADDRESS, "group": "lan-1", "percent": 33.4, "note": ""}])
+    assert (document["moves"], document["shares"]) == (
+        [],
+        [{"address": ADDRESS, "group": "lan-1", "percent": 33.4, "note": ""}],
+    )
     assert carp(cluster, "drain", "--simulate", "a").startswith("1 address would move, none would be lost\n")
     cluster.agents["a"].detour = detour(a=256, b="Filtered", c=256)
     cluster.rest()

@@ -24,7 +24,9 @@ def cluster() -> Cluster:
 def test_what_is_not_stored_is_said_and_not_written_again(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
     status, reason, message = cluster.condition("web", "Programmed")
     assert (status, reason) == ("False", "NotStored")
-    assert message.startswith("the API server did not store fence for a, b and c, because the definition of CarpNode is older than this")
+    assert message.startswith(
+        "the API server did not store fence for a, b and c, because the definition of CarpNode is older than this"
+    )
     assert cluster.condition("web", "Ready")[0] == "True"
     for agent in cluster.agents.values():
         agent.seen["web"] = {"warnings": ["look"]}
@@ -34,7 +36,9 @@ def test_what_is_not_stored_is_said_and_not_written_again(cluster: Cluster, capl
     cluster.reconcile()
     assert cluster.writes == []
     logged = [record.message.partition(" as it was sent")[0] for record in caplog.get_records("setup")]
-    assert logged == [f"the API server does not store the field {field}" for field in ("fence of CarpNode", "successor of CarpGroup")]
+    assert logged == [
+        f"the API server does not store the field {field}" for field in ("fence of CarpNode", "successor of CarpGroup")
+    ]
 
 
 def test_it_is_tried_again_with_every_list_and_the_condition_stays_until_it_is_stored(cluster: Cluster) -> None:

@@ -73,8 +73,16 @@ def test_threads_connect_at_the_same_time_with_a_client_certificate(tmp_path: Pa
 
     authority = Authority(tmp_path)
     certificate, key = map(str, authority.issue("admin", "admin"))
-    with TlsServer(serve_once, (authority.certificate, *authority.issue("server", "server", hosts=["127.0.0.1"]))) as closing:
-        api = Api(str(kubeconfig(tmp_path / "config", closing.url, closing.ca, {"client-certificate": certificate, "client-key": key})))
+    with TlsServer(
+        serve_once, (authority.certificate, *authority.issue("server", "server", hosts=["127.0.0.1"]))
+    ) as closing:
+        api = Api(
+            str(
+                kubeconfig(
+                    tmp_path / "config", closing.url, closing.ca, {"client-certificate": certificate, "client-key": key}
+                )
+            )
+        )
         with ThreadPoolExecutor(8) as threads:
             answers = list(threads.map(api.get, ["/version"] * 600))
     assert answers == [{}] * 600

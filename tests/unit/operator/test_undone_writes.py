@@ -57,7 +57,11 @@ def warnings(cluster):
 
 @pytest.mark.parametrize(
     "undo, part",
-    [(remove_annotation, LAST_ADDRESSES_ANNOTATION), (remove_status, "the status"), (remove_spread_condition, SPREAD_CONDITION)],
+    [
+        (remove_annotation, LAST_ADDRESSES_ANNOTATION),
+        (remove_status, "the status"),
+        (remove_spread_condition, SPREAD_CONDITION),
+    ],
 )
 def test_a_fight_slows_down_and_is_reported_once(cluster, undo, part):
     (address,) = cluster.addresses("web")

@@ -44,7 +44,9 @@ def store(cluster: Cluster, kind: Kind, name: str, *, restart: bool, **parts: An
     ],
     ids=["a word", "the mode", "an address"],
 )
-def test_an_unreadable_group_runs_on_and_keeps_what_it_has(cluster: Cluster, restart: bool, spec: Json, said: str) -> None:
+def test_an_unreadable_group_runs_on_and_keeps_what_it_has(
+    cluster: Cluster, restart: bool, spec: Json, said: str
+) -> None:
     before = cluster.entries("web")
     store(cluster, Kind.GROUP, "web", restart=restart, spec=spec)
     cluster.apply_group("thief", "10.77.0.100")
@@ -87,7 +89,11 @@ def test_an_unreadable_address_in_the_status_is_written_again(cluster: Cluster, 
 @pytest.mark.parametrize("restart", [True, False], ids=["a new operator", "a running one"])
 @pytest.mark.parametrize(
     "status",
-    [{"interfaces": [{"name": "eth0", "addresses": ["eth0.example"]}]}, {"interfaces": "eth0"}, {"groups": [{"title": "web"}]}],
+    [
+        {"interfaces": [{"name": "eth0", "addresses": ["eth0.example"]}]},
+        {"interfaces": "eth0"},
+        {"groups": [{"title": "web"}]},
+    ],
     ids=["an address", "interfaces", "groups"],
 )
 def test_a_report_that_cannot_be_read_changes_nothing_that_runs(cluster: Cluster, restart: bool, status: Json) -> None:
@@ -108,7 +114,9 @@ def test_nobody_writes_into_a_carp_node_whose_spec_cannot_be_read(cluster: Clust
 @pytest.mark.parametrize("restart", [True, False], ids=["a new operator", "a running one"])
 def test_a_typing_error_in_a_carp_node_is_undone(cluster: Cluster, restart: bool) -> None:
     before = cluster.entries("web")
-    store(cluster, Kind.CARP_NODE, "a", restart=restart, spec={"groups": [before["a"] | {"addresses": ["10.77.0.1OO"]}]})
+    store(
+        cluster, Kind.CARP_NODE, "a", restart=restart, spec={"groups": [before["a"] | {"addresses": ["10.77.0.1OO"]}]}
+    )
     assert cluster.entries("web") == before
 
 

@@ -31,10 +31,15 @@ def serving(**spec):
 
 def pods_on(world, nodes, message="any words", http_status=503, **fields):
     status = {} if http_status is None else {"httpStatus": http_status}
-    failing = {"healthChecks": [{"name": "endpoint", "passing": False, "message": message} | status], "demotion": {"total": 254}}
+    failing = {
+        "healthChecks": [{"name": "endpoint", "passing": False, "message": message} | status],
+        "demotion": {"total": 254},
+    }
     for name, agent in world.agents.items():
         agent.seen["lan-1"] = (
-            {"healthChecks": [{"name": "endpoint", "passing": True}]} if name in nodes else failing | (fields or {"fitness": "Failing"})
+            {"healthChecks": [{"name": "endpoint", "passing": True}]}
+            if name in nodes
+            else failing | (fields or {"fitness": "Failing"})
         )
 
 
@@ -46,7 +51,9 @@ def wait(world, seconds=5):
 
 def carp(world, *argv):
     kinds = (Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE)
-    return run(FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in world.objects[kind].values())), *argv)[:2]
+    return run(
+        FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in world.objects[kind].values())), *argv
+    )[:2]
 
 
 def conditions(world, group="lan-1"):
@@ -73,7 +80,9 @@ def test_a_local_service_without_a_pod_on_a_member_is_unserved_until_it_has_one(
     assert (code, out.splitlines()[0]) == (1, "1 group, it needs attention")
     assert words(out).count(sentence) == 1
     assert json.loads(carp(world, "status", "-o", "json")[1])["groups"][0]["findings"][0]["level"] == "Down"
-    assert b'carp_operator_unserved{group="lan-1",name="default/web",reason="NoLocalPod"} 1.0' in Metrics().text(world.cache.world)
+    assert b'carp_operator_unserved{group="lan-1",name="default/web",reason="NoLocalPod"} 1.0' in Metrics().text(
+        world.cache.world
+    )
 
     pods_on(world, "a")
     world.rest()
@@ -99,7 +108,9 @@ def test_a_group_is_ready_while_its_addresses_are_parked_and_not_after_they_have
     world.apply_group("own", "10.77.0.250")
     world.rest()
     for name, agent in world.agents.items():
-        agent.seen[group] = {"state": "Init", "parked": True} if name == "a" else {"state": "Backup", "fitness": "Failing"}
+        agent.seen[group] = (
+            {"state": "Init", "parked": True} if name == "a" else {"state": "Backup", "fitness": "Failing"}
+        )
     wait(world, 20)
     wait(world, 20)
     assert world.condition(group, "Ready")[:2] == ("True", "Parked")
@@ -165,8 +176,16 @@ def test_a_new_operator_does_not_take_the_condition_back():
         ({"state": "Backup", "fitness": "Failing"}, "NoMaster", "no member has the addresses"),
         ({"reason": "of a version without fitness"}, "NoLocalPod", "no member has a ready pod"),
         ({"message": "of an earlier agent", "http_status": None}, "NoLocalPod", "no member has a ready pod"),
-        ({"message": "Connection refused", "http_status": 0}, "MasterCannotServe", "Connection refused; check that kube-proxy runs"),
-        ({"fitness": "Unreachable", "warnings": ["eth0 has lost its subnet"]}, "MasterCannotServe", "eth0 has lost its subnet"),
+        (
+            {"message": "Connection refused", "http_status": 0},
+            "MasterCannotServe",
+            "Connection refused; check that kube-proxy runs",
+        ),
+        (
+            {"fitness": "Unreachable", "warnings": ["eth0 has lost its subnet"]},
+            "MasterCannotServe",
+            "eth0 has lost its subnet",
+        ),
     ],
 )
 def test_the_reason_follows_the_reports(report, reason, part):
@@ -221,11 +240,16 @@ def test_a_group_of_a_user_whose_master_cannot_serve_is_unserved_and_fits_its_sc
     world.apply_group("db", healthChecks=[{"name": "sql", "tcpSocket": {"port": 5432}}])
     world.rest()
     for agent in world.agents.values():
-        agent.seen["db"] = {"fitness": "Failing", "healthChecks": [{"name": "sql", "passing": False, "message": "Connection refused"}]}
+        agent.seen["db"] = {
+            "fitness": "Failing",
+            "healthChecks": [{"name": "sql", "passing": False, "message": "Connection refused"}],
+        }
     wait(world)
     assert world.condition("db", "Unserved")[:2] == ("True", "MasterCannotServe")
     assert "health check sql fails: Connection refused" in world.status("db")["unserved"][0]["message"]
-    assert b'carp_operator_unserved{group="db",name="",reason="MasterCannotServe"} 1.0' in Metrics().text(world.cache.world)
+    assert b'carp_operator_unserved{group="db",name="",reason="MasterCannotServe"} 1.0' in Metrics().text(
+        world.cache.world
+    )
 
 
 @pytest.mark.parametrize("fields", [{}, {"reason": "of a version without fitness"}])
@@ -267,7 +291,9 @@ def test_an_address_without_an_answer_does_not_hold_up_a_drain_but_is_named():
 def test_a_node_with_an_old_view_needs_attention():
     world = serving()
     status = world.objects[Kind.CARP_NODE]["b"]["status"]
-    world.write_status(Kind.CARP_NODE, "b", status | {"outdatedView": "the agent cannot read services: HTTP status 500"})
+    world.write_status(
+        Kind.CARP_NODE, "b", status | {"outdatedView": "the agent cannot read services: HTTP status 500"}
+    )
     code, out = carp(world, "status", "--check")
     assert code == 1
     assert "OutdatedView" in out

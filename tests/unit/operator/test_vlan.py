@@ -59,7 +59,9 @@ def test_no_service_gets_the_router_or_an_end_of_the_subnet(world):
     for name in "abcdef":
         world.service(name)
     world.rest()
-    assert {address for name in "abcdef" for address in world.addresses(name)} == {f"198.51.100.{last}" for last in range(10, 15)}
+    assert {address for name in "abcdef" for address in world.addresses(name)} == {
+        f"198.51.100.{last}" for last in range(10, 15)
+    }
     assert len({world.status(name)["vhid"] for name in world.groups()}) == 2
 
 
@@ -93,12 +95,16 @@ def test_a_member_asks_kube_proxy_in_the_family_of_the_service(world, family, of
     assert is_stamped(entry)
 
 
-@pytest.mark.parametrize("of_b", [{"name": "ens4", "addresses": []}, {"name": "eth1", "addresses": ["198.51.100.14/29"]}])
+@pytest.mark.parametrize(
+    "of_b", [{"name": "ens4", "addresses": []}, {"name": "eth1", "addresses": ["198.51.100.14/29"]}]
+)
 def test_groups_of_one_vlan_get_different_vhids_on_nodes_that_differ(world, of_b):
     world.agents["b"].interfaces = [world.agents["b"].interfaces[0], {"state": "Up"} | of_b]
     world.settle()
     for node, interface, address in (("a", "eth1", ADDRESS), ("b", of_b["name"], "198.51.100.11")):
         world.add_node(node, labels={"rack": node})
-        world.apply_group(node, address, interface={"name": interface}, network=NETWORK, nodeSelector={"matchLabels": {"rack": node}})
+        world.apply_group(
+            node, address, interface={"name": interface}, network=NETWORK, nodeSelector={"matchLabels": {"rack": node}}
+        )
     world.settle()
     assert world.status("a")["vhid"] != world.status("b")["vhid"]

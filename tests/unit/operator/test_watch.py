@@ -77,7 +77,10 @@ class Server:
 def resources(*names: str) -> Json:
     verbs = ["get", "list", "watch"]
     return {
-        "resources": [{"name": name, "singularName": "", "kind": name, "namespaced": name == "secrets", "verbs": verbs} for name in names]
+        "resources": [
+            {"name": name, "singularName": "", "kind": name, "namespaced": name == "secrets", "verbs": verbs}
+            for name in names
+        ]
     }
 
 
@@ -99,8 +102,17 @@ async def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
     host, port = runner.addresses[0]
-    credential = {"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": "from-plugin"}}
-    plugin = {"apiVersion": credential["apiVersion"], "command": "echo", "args": [json.dumps(credential)], "interactiveMode": "Never"}
+    credential = {
+        "apiVersion": "client.authentication.k8s.io/v1",
+        "kind": "ExecCredential",
+        "status": {"token": "from-plugin"},
+    }
+    plugin = {
+        "apiVersion": credential["apiVersion"],
+        "command": "echo",
+        "args": [json.dumps(credential)],
+        "interactiveMode": "Never",
+    }
     config = {
         "current-context": "x",
         "contexts": [{"name": "x", "context": {"cluster": "x", "user": "x"}}],

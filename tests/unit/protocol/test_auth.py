@@ -24,7 +24,9 @@ GLOBAL = IPv6Address("2001:db8::1")
 V4 = IPv4Address("192.0.2.200")
 
 
-def reference(password: bytes, vhid: int, counter: int, addresses: Iterable[Any], *, lladdr: bytes = b"", nov6ll: bool = False) -> bytes:
+def reference(
+    password: bytes, vhid: int, counter: int, addresses: Iterable[Any], *, lladdr: bytes = b"", nov6ll: bool = False
+) -> bytes:
     """The digest of CARP.md 2.1, written without the code under test."""
     message = b"\x02\x01" + lladdr + bytes([vhid])
     for number in sorted({int(a) for a in addresses if a.version == 4}):
@@ -64,7 +66,9 @@ def test_a_custom_openbsd_lladdr_is_not_supported() -> None:
     assert reference(b"secret", 1, COUNTER, [V4], lladdr=bytes.fromhex(vector["lladdr"])).hex() == vector["md"]
 
 
-ADDRESSES = st.lists(st.one_of(st.ip_addresses(v=4), st.ip_addresses(v=6), st.sampled_from([LINK_LOCAL, V4, IPv6Address(0)])), max_size=6)
+ADDRESSES = st.lists(
+    st.one_of(st.ip_addresses(v=4), st.ip_addresses(v=6), st.sampled_from([LINK_LOCAL, V4, IPv6Address(0)])), max_size=6
+)
 
 
 @given(st.binary(max_size=25), st.integers(1, 255), st.integers(0, 2**64 - 1), ADDRESSES)
@@ -91,7 +95,9 @@ def test_addresses_sort_as_numbers_not_as_text() -> None:
 
 @pytest.mark.parametrize("address", ["0.0.0.0", "255.255.255.255", "::", "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff"])
 def test_addresses_that_can_never_be_selected(address: str) -> None:
-    assert CompatibleDigest(b"secret", 1, [V4, ip_address(address)]).sign(1) == CompatibleDigest(b"secret", 1, [V4]).sign(1)
+    assert CompatibleDigest(b"secret", 1, [V4, ip_address(address)]).sign(1) == CompatibleDigest(
+        b"secret", 1, [V4]
+    ).sign(1)
 
 
 def test_link_local_both_forms_are_accepted_and_the_original_is_sent() -> None:

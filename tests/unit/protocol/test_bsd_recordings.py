@@ -65,7 +65,9 @@ def test_a_simulated_member_sends_what_the_kernel_sent(name):
 
 def test_a_recorded_bow_out_is_ours():
     config, adverts = recorded("netbsd-bow-out")
-    assert CompatibleCodec(config, lambda _bits: decode_untrusted(adverts[-1]).counter).bow_out(Rank(1, 0)) == adverts[-1]
+    assert (
+        CompatibleCodec(config, lambda _bits: decode_untrusted(adverts[-1]).counter).bow_out(Rank(1, 0)) == adverts[-1]
+    )
 
 
 def test_only_the_answer_of_the_backup_to_an_announcement_is_an_objection():

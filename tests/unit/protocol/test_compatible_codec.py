@@ -99,7 +99,9 @@ def test_ttl_is_checked_except_from_peers_that_are_named() -> None:
     member.hear(V1, ttl=255)
     assert member.rejections() == []
     assert member.engine.master is not None
-    routed = Member.make(mode=Mode.COMPATIBLE, addresses=(V1_ADDRESS,), peers=Peers(mode=PeerMode.UNICAST, addresses=("10.0.0.9",))).start()
+    routed = Member.make(
+        mode=Mode.COMPATIBLE, addresses=(V1_ADDRESS,), peers=Peers(mode=PeerMode.UNICAST, addresses=("10.0.0.9",))
+    ).start()
     routed.hear(V1, ttl=60)
     assert routed.rejections() == []
     assert routed.engine.master is not None
@@ -161,7 +163,9 @@ def test_bow_outs_and_farewells() -> None:
 def test_a_changed_address_list_believes_the_former_while_it_rolls_out() -> None:
     old, new, newest = config_with("10.0.0.1"), config_with("10.0.0.1", "10.0.0.2"), config_with("10.0.0.3")
     codec = CompatibleCodec(old, random.Random(1).getrandbits)
-    adverts = [CompatibleCodec(config, random.Random(2).getrandbits).advert(MINE, 0, 0) for config in (old, new, newest)]
+    adverts = [
+        CompatibleCodec(config, random.Random(2).getrandbits).advert(MINE, 0, 0) for config in (old, new, newest)
+    ]
     assert reason_of(codec, adverts[1]) == "bad-digest"
     codec.reconfigure(new, now=0.0)
     codec.reconfigure(new, now=500.0)

@@ -10,7 +10,13 @@ from carp_protocol.config_agent import Reading, read_agent_document
 
 def entry(name: str, number: int, **fields: Any) -> dict[str, Any]:
     authentication = {"key": "9f" * 32}
-    return {"name": name, "vhid": number, "interface": "eth0", "addresses": [f"10.0.0.{number}"], "authentication": authentication} | fields
+    return {
+        "name": name,
+        "vhid": number,
+        "interface": "eth0",
+        "addresses": [f"10.0.0.{number}"],
+        "authentication": authentication,
+    } | fields
 
 
 def read(*groups: dict[str, Any], running: tuple[GroupConfig, ...] = (), **settings: Any) -> Reading:
@@ -25,7 +31,9 @@ RUNNING = read(entry("web", 1), entry("mail", 2)).config.groups
 
 
 def test_a_group_without_a_good_entry_does_not_run_and_the_others_do() -> None:
-    reading = read(entry("web", 1, authentication={"mode": "Quantum", "key": "9f" * 32}), entry("mail", 2), log_format="poem")
+    reading = read(
+        entry("web", 1, authentication={"mode": "Quantum", "key": "9f" * 32}), entry("mail", 2), log_format="poem"
+    )
     assert addresses(reading) == {"mail": ["10.0.0.2"]}
     assert reading.refused == ("web",)
     assert [str(problem) for problem in reading.problems] == [
@@ -62,11 +70,16 @@ def test_a_group_that_loses_all_checks_through_one_says_so() -> None:
 
 def test_what_a_refused_group_has_is_not_given_to_another_one() -> None:
     """The operator moved an address from one group to the other; only the second entry can be read."""
-    moved = [entry("mail", 2, addresses=["10.0.0.2", "10.0.0.1"]), entry("web", 1, addresses=["10.0.0.9"], mac_address="Sometimes")]
+    moved = [
+        entry("mail", 2, addresses=["10.0.0.2", "10.0.0.1"]),
+        entry("web", 1, addresses=["10.0.0.9"], mac_address="Sometimes"),
+    ]
     reading = read(*moved, running=RUNNING)
     assert addresses(reading) == {"mail": ["10.0.0.2"], "web": ["10.0.0.1"]}
     assert sorted(reading.refused) == ["mail", "web"]
-    assert addresses(read(*moved[:1], running=RUNNING)) == {"mail": ["10.0.0.2", "10.0.0.1"]}, "a deleted group gives it up"
+    assert addresses(read(*moved[:1], running=RUNNING)) == {"mail": ["10.0.0.2", "10.0.0.1"]}, (
+        "a deleted group gives it up"
+    )
 
 
 def test_programs_run_only_where_the_node_allows_them() -> None:
@@ -76,7 +89,9 @@ def test_programs_run_only_where_the_node_allows_them() -> None:
     reading = read_agent_document(document, load_key=lambda _path: b"")
     assert [check.name for check in reading.config.groups[0].health_checks] == ["web"]
     assert (reading.config.groups[0].hook, reading.config.groups[0].prepare) == ((), ())
-    assert [problem.place for problem in reading.problems] == [f"group[web].{name}" for name in ("health_checks[disk]", *programs)]
+    assert [problem.place for problem in reading.problems] == [
+        f"group[web].{name}" for name in ("health_checks[disk]", *programs)
+    ]
     assert "set sidecar.allowExecChecks" in reading.problems[0].message
     allowed = read_agent_document(document, load_key=lambda _path: b"", allow_exec=True)
     assert isinstance(allowed.config.groups[0].health_checks[0].action, Exec)

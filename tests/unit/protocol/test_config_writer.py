@@ -46,9 +46,9 @@ actions = st.one_of(
         host=texts,
         path=st.from_regex(r"/[!-~]{0,20}", fullmatch=True),
         scheme=st.sampled_from(["HTTP", "HTTPS"]),
-        headers=st.lists(st.tuples(st.from_regex(r"[!-~]{1,10}", fullmatch=True), st.from_regex(r"[ -~]{0,10}", fullmatch=True))).map(
-            tuple
-        ),
+        headers=st.lists(
+            st.tuples(st.from_regex(r"[!-~]{1,10}", fullmatch=True), st.from_regex(r"[ -~]{0,10}", fullmatch=True))
+        ).map(tuple),
         statuses=st.lists(st.integers(100, 599), max_size=2).map(tuple),
         server_name=st.sampled_from(["", "web.example"]),
     ),
@@ -102,8 +102,12 @@ def addresses_of(vhid: int) -> st.SearchStrategy[IPv4Address | IPv6Address]:
 
 settings_of_hosts: st.SearchStrategy[dict[str, Any]] = st.fixed_dictionaries(
     {
-        "routes": st.sampled_from([(), (parse_route("default via 198.51.100.9 dev eth1 src 10.0.0.1 metric 5 table 100 onlink"),)]),
-        "rules": st.sampled_from([(), (parse_rule("from 10.0.0.0/8 to 10.9.0.1 iif eth0 fwmark 7 table 100 priority 50"),)]),
+        "routes": st.sampled_from(
+            [(), (parse_route("default via 198.51.100.9 dev eth1 src 10.0.0.1 metric 5 table 100 onlink"),)]
+        ),
+        "rules": st.sampled_from(
+            [(), (parse_rule("from 10.0.0.0/8 to 10.9.0.1 iif eth0 fwmark 7 table 100 priority 50"),)]
+        ),
         "advert_interface": st.sampled_from([None, "eth9"]),
         "ignore_carrier": st.booleans(),
     }
@@ -199,7 +203,10 @@ def test_a_group_without_surprises_is_short() -> None:
 def test_a_group_in_the_spelling_of_kubernetes() -> None:
     check = HealthCheck(name="web", action=HttpGet(port=80, headers=(("Host", "a_b"),)), timeout_s=0.5, demotion=None)
     group = make_group(
-        interface_pattern="^en", preemption=Preemption(enabled=True, delay_s=90.0), health_checks=(check,), detection=Detection.DEAD_TIME
+        interface_pattern="^en",
+        preemption=Preemption(enabled=True, delay_s=90.0),
+        health_checks=(check,),
+        detection=Detection.DEAD_TIME,
     )
     assert camel(group_to_document(group)) == {
         "name": "intranet",
@@ -240,7 +247,8 @@ def test_a_password_that_is_no_text_is_a_sentence() -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["0s", "1ms", "9ms", "12.5ms", "200ms", "999ms", "1s", "1.5s", "10.25s", "1m", "1m30s", "1h", "1h30s", "27h46m40s"]
+    "text",
+    ["0s", "1ms", "9ms", "12.5ms", "200ms", "999ms", "1s", "1.5s", "10.25s", "1m", "1m30s", "1h", "1h30s", "27h46m40s"],
 )
 def test_durations_keep_their_text(text: str) -> None:
     assert format_duration_s(parse_duration_s(text)) == text

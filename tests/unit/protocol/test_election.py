@@ -53,7 +53,12 @@ def test_openbsd_master_hears_master_with_demotion(name: str, mine: Rank, his: R
     assert gives_way(mine, his, Mode.COMPATIBLE, OPENBSD) is goes
 
 
-PREEMPTED, DEMOTED, SLOW, LEAVES = Reason.PREEMPTED_WORSE, Reason.MASTER_DEMOTED, Reason.MASTER_TIMED_OUT, Reason.MASTER_BOWED_OUT
+PREEMPTED, DEMOTED, SLOW, LEAVES = (
+    Reason.PREEMPTED_WORSE,
+    Reason.MASTER_DEMOTED,
+    Reason.MASTER_TIMED_OUT,
+    Reason.MASTER_BOWED_OUT,
+)
 # CARP.md 3.3, rows BACKUP: mine, his, what happens with preempt and without.
 BACKUP = [
     ("1: I am faster by skew", rank(1, 0), rank(1, 1), PREEMPTED, None),
@@ -74,7 +79,9 @@ BACKUP = [
 
 
 @pytest.mark.parametrize("name, mine, his, preempting, patient", BACKUP, ids=[row[0] for row in BACKUP])
-def test_backup_hears_master(name: str, mine: Rank, his: Rank, preempting: Reason | None, patient: Reason | None) -> None:
+def test_backup_hears_master(
+    name: str, mine: Rank, his: Rank, preempting: Reason | None, patient: Reason | None
+) -> None:
     assert as_backup(mine, his, Mode.COMPATIBLE, preempt=True) is preempting
     assert as_backup(mine, his, Mode.COMPATIBLE, preempt=False) is patient
 
@@ -126,8 +133,14 @@ def test_a_strict_backup_takes_over_only_from_a_master_that_then_gives_way(one: 
     assert patient is (Reason.MASTER_DEMOTED if is_worse else None)
 
 
-@given(st.tuples(st.integers(1, 255), st.integers(0, 254)), st.tuples(st.integers(1, 255), st.integers(0, 254)), st.sampled_from(Dialect))
-def test_of_two_compatible_masters_at_least_one_goes(one: tuple[int, int], other: tuple[int, int], dialect: Dialect) -> None:
+@given(
+    st.tuples(st.integers(1, 255), st.integers(0, 254)),
+    st.tuples(st.integers(1, 255), st.integers(0, 254)),
+    st.sampled_from(Dialect),
+)
+def test_of_two_compatible_masters_at_least_one_goes(
+    one: tuple[int, int], other: tuple[int, int], dialect: Dialect
+) -> None:
     first, second = rank(*one), rank(*other)
     goes = [gives_way(first, second, Mode.COMPATIBLE, dialect), gives_way(second, first, Mode.COMPATIBLE, dialect)]
     assert goes.count(True) == (1 if one != other else 2)
@@ -141,7 +154,9 @@ def test_of_two_compatible_masters_at_least_one_goes(one: tuple[int, int], other
         (OPENBSD, 0, 1, (1, 0, 1)), (OPENBSD, 100, 254, (1, 100, 254)),
     ],
 )  # fmt: skip
-def test_what_a_compatible_member_says_when_demoted(dialect: Dialect, advskew: int, demotion: int, sent: tuple[int, int, int]) -> None:
+def test_what_a_compatible_member_says_when_demoted(
+    dialect: Dialect, advskew: int, demotion: int, sent: tuple[int, int, int]
+) -> None:
     authentication = Authentication(mode=Mode.COMPATIBLE, key=b"k", dialect=dialect)
     mine = own_rank(make_config(Mode.COMPATIBLE, authentication=authentication, advskew=advskew), demotion, 7)
     assert (mine.advbase, mine.advskew, mine.demotion) == sent

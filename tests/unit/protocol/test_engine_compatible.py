@@ -21,7 +21,9 @@ JITTER_S = 1 / 256
 
 def make(number: int = 1, dialect: Dialect = COMMON, *, preempt: bool = False, **fields: Any) -> Member:
     authentication = Authentication(mode=Mode.COMPATIBLE, key=PASSWORD, dialect=dialect)
-    return Member.make(number, Mode.COMPATIBLE, authentication=authentication, preemption=Preemption(enabled=preempt), **fields)
+    return Member.make(
+        number, Mode.COMPATIBLE, authentication=authentication, preemption=Preemption(enabled=preempt), **fields
+    )
 
 
 class Peer:
@@ -40,9 +42,17 @@ def adverts(sent: list[tuple[float, bytes]]) -> list[tuple[float, Header]]:
 
 @pytest.mark.parametrize(
     "dialect, advbase, advskew, dead_s",
-    [(COMMON, 1, 0, 3.0), (COMMON, 1, 100, 3.391), (COMMON, 2, 100, 6.391), (OPENBSD, 1, 100, 4.172), (OPENBSD, 2, 254, 8.977)],
+    [
+        (COMMON, 1, 0, 3.0),
+        (COMMON, 1, 100, 3.391),
+        (COMMON, 2, 100, 6.391),
+        (OPENBSD, 1, 100, 4.172),
+        (OPENBSD, 2, 254, 8.977),
+    ],
 )
-def test_a_starting_member_listens_for_one_dead_time(dialect: Dialect, advbase: int, advskew: int, dead_s: float) -> None:
+def test_a_starting_member_listens_for_one_dead_time(
+    dialect: Dialect, advbase: int, advskew: int, dead_s: float
+) -> None:
     member = make(dialect=dialect, advertisement_interval_s=float(advbase), advskew=advskew).start()
     assert member.advance(dead_s - 0.01) == []
     assert member.state() is State.BACKUP
@@ -54,7 +64,9 @@ def test_a_starting_member_listens_for_one_dead_time(dialect: Dialect, advbase: 
 
 @pytest.mark.parametrize("dialect", Dialect)
 @pytest.mark.parametrize("advbase, advskew, interval_s", [(1, 0, 1.0), (1, 100, 1.390625), (10, 128, 10.5)])
-def test_a_master_advertises_every_base_plus_skew(dialect: Dialect, advbase: int, advskew: int, interval_s: float) -> None:
+def test_a_master_advertises_every_base_plus_skew(
+    dialect: Dialect, advbase: int, advskew: int, interval_s: float
+) -> None:
     member = make(dialect=dialect, advertisement_interval_s=float(advbase), advskew=advskew).become_master()
     sent = adverts(member.advance(10 * interval_s))
     assert len(sent) in (9, 10)
@@ -273,7 +285,9 @@ def test_a_master_that_speaks_from_no_address_or_the_virtual_one_is_not_asked(so
 def test_recorded_adverts_from_invented_hosts_do_not_make_us_probe_the_world() -> None:
     member, recorded = make(advskew=100).start(), Peer().says(1, 0)
     for number in range(1000):
-        member.engine.receive_packet(recorded, origin_of(1)._replace(source=f"10.1.{number // 250}.{number % 250}"), member.now)
+        member.engine.receive_packet(
+            recorded, origin_of(1)._replace(source=f"10.1.{number // 250}.{number % 250}"), member.now
+        )
     assert len([effect for effect in member.effects() if isinstance(effect, ProbeMaster)]) <= 20
 
 

@@ -28,7 +28,10 @@ def test_when_two_masters_meet_the_worse_goes_and_both_say_so() -> None:
     members = apart_for(20)
     run_together(members, 1.5)
     assert [member.state() for member in members] == [State.MASTER, State.BACKUP]
-    assert SplitBrain("10.0.0.2", won=True) in members[0].effects() or SplitBrain("10.0.0.1", won=False) in members[1].effects()
+    assert (
+        SplitBrain("10.0.0.2", won=True) in members[0].effects()
+        or SplitBrain("10.0.0.1", won=False) in members[1].effects()
+    )
 
 
 def test_the_winner_announces_also_if_the_loser_receives_its_advert_first():
@@ -50,7 +53,12 @@ def test_a_race_is_not_called_a_split_brain() -> None:
         member.engine._advertise(member.now)
     run_together(members, 0.1)
     assert [member.state() for member in members] == [State.MASTER, State.BACKUP]
-    assert not [effect for member in members for effect in member.effects() if isinstance(effect, SplitBrain) and not effect.race]
+    assert not [
+        effect
+        for member in members
+        for effect in member.effects()
+        if isinstance(effect, SplitBrain) and not effect.race
+    ]
 
 
 # ---- strangers, replays, twins --------------------------------------------------------------------------------
@@ -202,7 +210,9 @@ def test_a_ttl_below_255_is_from_elsewhere_unless_peers_are_named() -> None:
     advert = one.advance(1)[-1][1]
     other.hear(advert, 1, ttl=64)
     assert other.rejections() == ["ttl"]
-    other.engine.reconfigure(replace(other.engine.config, peers=Peers(mode=PeerMode.UNICAST, addresses=("10.0.0.1",))), other.now)
+    other.engine.reconfigure(
+        replace(other.engine.config, peers=Peers(mode=PeerMode.UNICAST, addresses=("10.0.0.1",))), other.now
+    )
     other.hear(advert, 1, ttl=64)
     assert other.rejections() == []
 

@@ -53,7 +53,9 @@ def test_link_down_drops_everything_at_once_and_up_listens(mode: Mode) -> None:
     member.engine.link_changed(True, member.now)
     assert member.reasons() == [Reason.LINK_UP]
     said = member.packets() + [packet for _, packet in member.advance(2.9)]
-    assert [(parse(packet)[0].advbase, parse(packet)[0].advskew) for packet in said] == [(255, 255)] * (2 if mode is Mode.STRICT else 0)
+    assert [(parse(packet)[0].advbase, parse(packet)[0].advskew) for packet in said] == [(255, 255)] * (
+        2 if mode is Mode.STRICT else 0
+    )
     assert member.advance(0.3) != []
     assert member.state() is State.MASTER
 
@@ -108,7 +110,9 @@ def test_a_master_that_was_late_lets_go_before_it_says_anything(mode: Mode) -> N
         first, second = member.effects()[:2]
         assert first == StateChanged(State.MASTER, State.BACKUP, Reason.STALLED), name
         assert second == ReleaseAddresses(), name
-        claims = [packet for packet in member.packets() if mode is Mode.COMPATIBLE or parse(packet)[1].kind is Kind.ADVERT]
+        claims = [
+            packet for packet in member.packets() if mode is Mode.COMPATIBLE or parse(packet)[1].kind is Kind.ADVERT
+        ]
         assert claims == [], f"{name}: it may ask who is master, but not say that it is"
         assert member.engine.lease_ends_at(member.now) is None, name
 
@@ -454,7 +458,9 @@ def test_a_member_without_the_first_group_of_a_sync_group_leaves_the_others_wher
 
 
 @pytest.mark.parametrize("sync_group, master", [("", 2), ("gateway", 1)])
-def test_a_successor_that_cannot_serve_another_group_of_the_sync_group_gives_the_addresses_back(sync_group: str, master: int) -> None:
+def test_a_successor_that_cannot_serve_another_group_of_the_sync_group_gives_the_addresses_back(
+    sync_group: str, master: int
+) -> None:
     one, other = pair(sync_group=sync_group)
     other.engine.set_demotion("sync-group", UNABLE, other.now)
     one.engine.handover(one.now)

@@ -164,7 +164,9 @@ def test_the_death_of_a_master_is_news_for_other_groups_that_followed_it() -> No
     other_group.engine.learn_of_death(dead, other_group.now)
     other_group.advance(0.06)
     assert other_group.state() is State.MASTER
-    assert not [effect for effect in other_group.effects() if isinstance(effect, MasterDead)], "hundreds would tell hundreds"
+    assert not [effect for effect in other_group.effects() if isinstance(effect, MasterDead)], (
+        "hundreds would tell hundreds"
+    )
 
 
 def test_a_takeover_says_when_its_cause_was_noticed() -> None:

@@ -51,7 +51,9 @@ def test_demotions_decide_if_no_member_can_serve():
 def test_the_fitter_member_has_the_earlier_turn_and_the_last_turn_fits_into_a_handover():
     timing = timing_of(make_config())
     ranks = [
-        Rank(1, advskew, demotion, fitness=fitness) for fitness in (ABLE, RECOVERING, FAILING) for advskew, demotion in ((0, 0), (254, 254))
+        Rank(1, advskew, demotion, fitness=fitness)
+        for fitness in (ABLE, RECOVERING, FAILING)
+        for advskew, demotion in ((0, 0), (254, 254))
     ]
     delays = [timing.rank_delay_s(rank) for rank in ranks]
     assert delays == sorted(set(delays))
@@ -99,7 +101,9 @@ def test_a_forced_handover_does_not_excuse_a_second_failure():
 
 
 def test_in_compatible_mode_a_handover_suspends_preemption_only_until_the_successor_is_demoted():
-    first, second = members = cluster(0, 100, mode=Mode.COMPATIBLE, advertisement_interval_s=1.0, preemption=Preemption(enabled=True))
+    first, second = members = cluster(
+        0, 100, mode=Mode.COMPATIBLE, advertisement_interval_s=1.0, preemption=Preemption(enabled=True)
+    )
     first.engine.handover(first.now)
     assert master_after(members, 10) == 2
     demote(second, 128, FAILING)
@@ -148,7 +152,10 @@ def test_beside_a_compatible_group_of_its_sync_group_only_demotions_count():
 )
 def test_checks_that_demote_by_less_than_the_default_are_a_preference(checks, required, fitness):
     check = HealthCheck(name="", action=TcpSocket(port=80))
-    standings = [(replace(check, name=str(number), demotion=amount), standing) for number, (amount, standing) in enumerate(checks)]
+    standings = [
+        (replace(check, name=str(number), demotion=amount), standing)
+        for number, (amount, standing) in enumerate(checks)
+    ]
     assert health_fitness(standings, health_demotions(standings, required, demoted=False)) is fitness
 
 

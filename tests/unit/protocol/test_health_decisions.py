@@ -38,7 +38,14 @@ def test_thresholds(results: str, passing: bool | None) -> None:
 def test_only_changes_are_changes() -> None:
     thresholds = Thresholds(1, 2)
     results = (True, True, False, False, False, True)
-    assert [thresholds.observe(passed, now) for now, passed in enumerate(results)] == [True, False, False, True, False, True]
+    assert [thresholds.observe(passed, now) for now, passed in enumerate(results)] == [
+        True,
+        False,
+        False,
+        True,
+        False,
+        True,
+    ]
     assert thresholds.consecutive == 1
 
 
@@ -78,7 +85,9 @@ def moves(seed: int, duration_s: int) -> int:
     return moved
 
 
-def test_a_check_that_fails_at_random_everywhere_moves_the_address_a_few_times_and_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_check_that_fails_at_random_everywhere_moves_the_address_a_few_times_and_not_for_ever(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     assert max(moves(seed, 3600) for seed in range(20)) <= 15
     monkeypatch.setattr(health, "_SHORTEST_PROBATION_S", 0.0)
     assert min(moves(seed, 3600) for seed in range(20)) > 200, "without the rule"

@@ -11,7 +11,8 @@ from carp_protocol.config_reader import pattern_problem
 
 
 @pytest.mark.parametrize(
-    "pattern", ["^en", "0", r"^(eth|ens)\d+$", r"^(?:eth|en)[^v]", r"^en(o|p|s)\d+(s\d+)?(f\d+)?$", "[(?]", r"\(?", "[]*+?|{]+"]
+    "pattern",
+    ["^en", "0", r"^(eth|ens)\d+$", r"^(?:eth|en)[^v]", r"^en(o|p|s)\d+(s\d+)?(f\d+)?$", "[(?]", r"\(?", "[]*+?|{]+"],
 )
 def test_useful_patterns(pattern: str) -> None:
     assert pattern_problem(pattern) is None

@@ -8,7 +8,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_protocol.compatible import CompatibleCodec
-from carp_protocol.config import Authentication, Dialect, HealthCheck, MacAddress, Mode, PeerMode, Peers, Preemption, TcpSocket
+from carp_protocol.config import (
+    Authentication,
+    Dialect,
+    HealthCheck,
+    MacAddress,
+    Mode,
+    PeerMode,
+    Peers,
+    Preemption,
+    TcpSocket,
+)
 from carp_protocol.election import Rank
 from carp_protocol.interop import doubtful_settings, rank_warnings
 from carp_protocol.messages import MasterSeen
@@ -43,7 +53,11 @@ def cause(ours, advert):
         (compatible(), compatible("10.0.0.101"), "the address 10.0.0.101 instead of 10.0.0.100"),
         (compatible(), compatible(key=b""), "no password"),
         (compatible(), compatible(key=b"other"), "probably has another password"),
-        (compatible("fd00::1 fe80::1"), compatible("fd00::1 fe80::1", **OPENBSD), "if it runs OpenBSD, use that dialect"),
+        (
+            compatible("fd00::1 fe80::1"),
+            compatible("fd00::1 fe80::1", **OPENBSD),
+            "if it runs OpenBSD, use that dialect",
+        ),
         (compatible("fd00::1 fe80::1", **OPENBSD), compatible("fd00::1 fe80::1"), "until the dialect is Common"),
         (make_config(), compatible(), "use Compatible mode"),
     ],
@@ -111,7 +125,12 @@ def test_doubtful_settings(config, expected):
 
 @pytest.mark.parametrize(
     "rank, expected",
-    [(Rank(1, 0), None), (Rank(1, 100), "chance decides"), (Rank(1, 240), "probably demoted"), (Rank(3, 0), "advbase 3 and this host 1")],
+    [
+        (Rank(1, 0), None),
+        (Rank(1, 100), "chance decides"),
+        (Rank(1, 240), "probably demoted"),
+        (Rank(3, 0), "advbase 3 and this host 1"),
+    ],
 )
 def test_a_backup_warns_of_a_tie_and_of_another_advbase(rank, expected):
     warnings = list(rank_warnings(compatible(advskew=100), MasterSeen("10.0.0.9", rank, 0)))

@@ -218,7 +218,9 @@ def test_a_master_that_cannot_send_steps_down_unless_it_is_alone(owner: Owner) -
     assert owner.member.state() is State.MASTER
     assert not owner.ownership.advertised(owner.member.now + 0.6, "no buffer", 7)
     assert owner.member.state() is State.BACKUP
-    assert owner.ownership.advertised(owner.member.now + 2, "no buffer", 7), "it has received nothing since, so no other member serves"
+    assert owner.ownership.advertised(owner.member.now + 2, "no buffer", 7), (
+        "it has received nothing since, so no other member serves"
+    )
     assert "no buffer" in owner.ownership.refusal, "the status says that nobody would take over"
     assert owner.ownership.advertised(owner.member.now + 3, "", 7)
     assert owner.ownership.refusal == ""

@@ -8,7 +8,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_protocol.errors import BadPacket
-from carp_protocol.packet import HEADER_LENGTH, PROTOCOL, Header, checksum, decode_untrusted, looks_like_vrrp_untrusted, signed_part
+from carp_protocol.packet import (
+    HEADER_LENGTH,
+    PROTOCOL,
+    Header,
+    checksum,
+    decode_untrusted,
+    looks_like_vrrp_untrusted,
+    signed_part,
+)
 from vectors.pcap import VECTORS, ip_payloads
 
 V1 = bytes.fromhex("2101000700019912775b60296dca1fb203eed267d437f26a6c12e6385884f018d526d3da")
@@ -130,7 +138,9 @@ def test_fields_that_no_receiver_checks(at: int, value: int) -> None:
 
 
 @pytest.mark.parametrize(
-    "at, value, reason", [(0, 0x11, "version"), (0, 0x31, "vrrp"), (0, 0x41, "version"), (1, 0, "vhid")], ids=["v1", "v3", "v4", "vhid-0"]
+    "at, value, reason",
+    [(0, 0x11, "version"), (0, 0x31, "vrrp"), (0, 0x41, "version"), (1, 0, "vhid")],
+    ids=["v1", "v3", "v4", "vhid-0"],
 )
 def test_fields_that_matter(at: int, value: int, reason: str) -> None:
     data = bytearray(V1)
@@ -146,7 +156,9 @@ def test_short_packets(length: int) -> None:
 def test_every_vrrp_sample_is_called_vrrp() -> None:
     packets = list(ip_payloads(VECTORS / "keepalived-vrrp.pcap"))
     assert len(packets) == 24
-    assert {(packet[0] >> 4, packet[4]) for packet in packets} == {(2, 0), (2, 1), (3, 0)}, "both versions, and a password"
+    assert {(packet[0] >> 4, packet[4]) for packet in packets} == {(2, 0), (2, 1), (3, 0)}, (
+        "both versions, and a password"
+    )
     for packet in packets:
         assert looks_like_vrrp_untrusted(packet)
         assert reason_of(packet) == "vrrp"

@@ -34,7 +34,11 @@ def test_a_rule_is_written_as_it_was_read(text: str) -> None:
     "parse, text, sentence",
     [
         (parse_route, "", "'' is not a network; write it as 10.9.0.0/16, with zeros behind the prefix"),
-        (parse_route, "10.9.0.1/16 via 10.0.0.1", "'10.9.0.1/16' is not a network; write it as 10.9.0.0/16, with zeros behind the prefix"),
+        (
+            parse_route,
+            "10.9.0.1/16 via 10.0.0.1",
+            "'10.9.0.1/16' is not a network; write it as 10.9.0.0/16, with zeros behind the prefix",
+        ),
         (parse_route, "default via", "'via' needs a value after it"),
         (parse_route, "default gw 10.0.0.1", "'gw' is not understood here; of the words of ip route, a group knows"),
         (parse_route, "default via x", "'x' does not appear to be an IPv4 or IPv6 address"),

@@ -60,7 +60,9 @@ U32, U64 = st.integers(0, 2**32 - 1), st.integers(0, 2**64 - 1)
 PROVISIONAL = st.none() | st.integers(0, 300)
 
 
-@given(st.builds(Extension, st.sampled_from(Kind), st.integers(10, 60_000), U64, U32, U32, U64, U64, U64, U64, PROVISIONAL))
+@given(
+    st.builds(Extension, st.sampled_from(Kind), st.integers(10, 60_000), U64, U32, U32, U64, U64, U64, U64, PROVISIONAL)
+)
 def test_extensions_come_back_as_they_were(extension: Extension) -> None:
     assert Extension.decode_untrusted(extension.encode()) == extension
     assert Extension.decode_untrusted(extension.encode() + b"later") == extension
@@ -101,7 +103,9 @@ def test_no_byte_can_be_altered(at: int) -> None:
         assert reason_of(codec, altered) in ("checksum", "version", "vrrp", "bad-digest")
         if at not in (6, 7):
             repaired = with_checksum(altered)
-            assert reason_of(codec, repaired) in (("version", "vrrp") if at == 0 and (altered[0] >> 4) != 2 else ("bad-digest", "vhid"))
+            assert reason_of(codec, repaired) in (
+                ("version", "vrrp") if at == 0 and (altered[0] >> 4) != 2 else ("bad-digest", "vhid")
+            )
         assert codec.peers == {}
 
 
@@ -140,7 +144,10 @@ def test_what_was_recorded_in_another_group_with_the_same_key_and_vhid_is_a_stra
     """As on another segment. Its counter is later than that of the same host in this group."""
     here = make_codec(1)
     names = ("web", "db")
-    of_host = {one: StrictCodec(make_config(name=one), Identity(2, 1).for_group(one), random.Random(2).getrandbits) for one in names}
+    of_host = {
+        one: StrictCodec(make_config(name=one), Identity(2, 1).for_group(one), random.Random(2).getrandbits)
+        for one in names
+    }
     acquainted(here, of_host["web"])
     recorded = [of_host["db"].advert(MINE, 0, 0) for _ in range(50)][-1]
     assert receive(here, recorded).trust is Trust.UNKNOWN

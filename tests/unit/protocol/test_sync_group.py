@@ -15,7 +15,11 @@ def test_a_group_without_a_link_demotes_the_others() -> None:
 def test_all_groups_of_a_host_have_the_same_demotion_in_the_end() -> None:
     situations = [FINE._replace(demotions={"health/web": 128}), FINE._replace(demotions={"manual": 10}), FINE]
     shared = SyncGroup().shared_demotions(situations, 1.0, 0.0)
-    assert [sum(situation.demotions.values()) + more for situation, more in zip(situations, shared, strict=True)] == [138, 138, 138]
+    assert [sum(situation.demotions.values()) + more for situation, more in zip(situations, shared, strict=True)] == [
+        138,
+        138,
+        138,
+    ]
 
 
 def test_maintenance_of_a_host_counts_once_and_less_than_a_group_that_another_one_cannot_serve() -> None:

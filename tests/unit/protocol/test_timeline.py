@@ -12,18 +12,33 @@ def line(second: float, **fields: Any) -> str:
 
 
 def takeover(second: float, **fields: Any) -> str:
-    return line(second, **({"event": "transition", "from": "BACKUP", "to": "MASTER", "msg": "BACKUP -> MASTER: why"} | fields))
+    return line(
+        second, **({"event": "transition", "from": "BACKUP", "to": "MASTER", "msg": "BACKUP -> MASTER: why"} | fields)
+    )
 
 
 def test_only_the_last_failover_of_the_group_counts() -> None:
     logs = {
-        "a": [takeover(5), takeover(40, group="db"), takeover(50, **{"from": "HANDOVER"}), "no JSON", "[]", '{"group": "web"}'],
-        "b": ["2026-03-01T12:00:21Z stdout F " + takeover(21, predecessor="10.0.0.1", silent_s=0.2), line(21.1, event="config")],
+        "a": [
+            takeover(5),
+            takeover(40, group="db"),
+            takeover(50, **{"from": "HANDOVER"}),
+            "no JSON",
+            "[]",
+            '{"group": "web"}',
+        ],
+        "b": [
+            "2026-03-01T12:00:21Z stdout F " + takeover(21, predecessor="10.0.0.1", silent_s=0.2),
+            line(21.1, event="config"),
+        ],
     }
     failover = last_failover("web", logs)
     assert failover
     assert (failover.master, failover.reason) == ("b", "why")
-    assert [(moment.after_s, moment.member, moment.state) for moment in failover.moments] == [(-0.2, "b", ""), (0.0, "b", "MASTER")]
+    assert [(moment.after_s, moment.member, moment.state) for moment in failover.moments] == [
+        (-0.2, "b", ""),
+        (0.0, "b", "MASTER"),
+    ]
 
 
 def test_who_loses_a_race_did_not_take_over() -> None:

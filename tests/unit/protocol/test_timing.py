@@ -41,8 +41,12 @@ def test_dead_time(dialect: Dialect | None, interval_s: float, advskew: int, dea
         (STRICT, 1, 100, 1.0), (STRICT, 0.1, 100, 0.1), (STRICT, 10, 128, 10.0),
     ],
 )  # fmt: skip
-def test_advert_interval(dialect: Dialect | None, interval_s: float, sent_advskew: int, interval_of_adverts_s: float) -> None:
-    assert timing_of(config(dialect, interval_s, 0)).advert_interval_s(sent_advskew) == pytest.approx(interval_of_adverts_s)
+def test_advert_interval(
+    dialect: Dialect | None, interval_s: float, sent_advskew: int, interval_of_adverts_s: float
+) -> None:
+    assert timing_of(config(dialect, interval_s, 0)).advert_interval_s(sent_advskew) == pytest.approx(
+        interval_of_adverts_s
+    )
 
 
 @pytest.mark.parametrize("interval_s", [0.01, 0.1, 0.2, 1.0, 60.0])
@@ -63,7 +67,9 @@ def test_a_master_moves_to_the_phase_of_its_group_and_is_never_late(interval_s: 
 def test_a_host_with_eight_groups_is_never_silent_for_long(vhids: range) -> None:
     moments = sorted(timing_of(replace(config(STRICT, 1, 0), vhid=vhid)).phase for vhid in vhids)
     gaps = [(after - before) % 1 for before, after in pairwise([*moments, moments[0]])]
-    assert sum(gap * gap for gap in gaps) / 2 < 0.09, "mean time from the death of the host to the first advert that is missing"
+    assert sum(gap * gap for gap in gaps) / 2 < 0.09, (
+        "mean time from the death of the host to the first advert that is missing"
+    )
 
 
 @pytest.mark.parametrize("dialect", [COMMON, OPENBSD])

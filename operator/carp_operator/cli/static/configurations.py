@@ -62,7 +62,9 @@ class Rendered:
     key_files: Mapping[str, Mode]
 
 
-def render_static(manifests: Sequence[Manifest], nodes: Sequence[StaticNode], settings: StaticSettings) -> Rendered:
+def render_static(
+    manifests: Sequence[Manifest], nodes: Sequence[StaticNode], settings: StaticSettings
+) -> Rendered:
     """Raises ConfigError with every problem."""
     key_files = _key_files(manifests, settings)
     groups = [replace(manifest.group, secret=None) for manifest in manifests]
@@ -71,7 +73,9 @@ def render_static(manifests: Sequence[Manifest], nodes: Sequence[StaticNode], se
     plan = Planner(lambda mode: _ANY_KEY[mode], balanced=False).plan(world, changes, 0.0)
     _refuse(manifests, dict(plan.statuses))
     entries = {write.name: write.groups for write in plan.carp_nodes}
-    documents = {node.name: _document(node.name, entries.get(node.name, ()), settings) for node in nodes}
+    documents = {
+        node.name: _document(node.name, entries.get(node.name, ()), settings) for node in nodes
+    }
     configs = {name: _understood(name, document, key_files) for name, document in documents.items()}
     notes = [*_notes(manifests, world), *_vhid_notes(manifests, configs)]
     return Rendered(documents=documents, configs=configs, notes=tuple(notes), key_files=key_files)
@@ -80,7 +84,11 @@ def render_static(manifests: Sequence[Manifest], nodes: Sequence[StaticNode], se
 def _key_files(manifests: Sequence[Manifest], settings: StaticSettings) -> dict[str, Mode]:
     """The files that will be needed, and what is in each."""
     names = {manifest.group.name for manifest in manifests}
-    problems = [Problem("--key-file", f"there is no group {name}") for name in settings.key_files if name not in names]
+    problems = [
+        Problem("--key-file", f"there is no group {name}")
+        for name in settings.key_files
+        if name not in names
+    ]
     found: dict[str, Mode] = {}
     for manifest in manifests:
         group = manifest.group
@@ -107,7 +115,9 @@ def _world(groups: Iterable[CarpGroup], nodes: Iterable[StaticNode], subnets: _S
 def _node(node: StaticNode) -> Node:
     addresses = [{"type": "InternalIP", "address": str(one.address.ip)} for one in node.addresses]
     status = {"conditions": [{"type": "Ready", "status": "True"}], "addresses": addresses}
-    return read_node({"metadata": {"name": node.name, "labels": dict(node.labels)}, "status": status})
+    return read_node(
+        {"metadata": {"name": node.name, "labels": dict(node.labels)}, "status": status}
+    )
 
 
 def _carp_node(node: StaticNode, groups: Iterable[CarpGroup], subnets: _Subnets) -> CarpNode:
@@ -115,14 +125,24 @@ def _carp_node(node: StaticNode, groups: Iterable[CarpGroup], subnets: _Subnets)
     # A group that names no interface finds it by its subnet, so a made-up name will do.
     named_by_groups = sorted({group.interface for group in groups if group.interface}) or ["any"]
     # The list of nodes cannot name an interface without an address, so each node is taken to have those that need none.
-    interfaces: dict[str, list[str]] = {group.interface: [] for group in groups if group.interface and group.config.network}
+    interfaces: dict[str, list[str]] = {
+        group.interface: [] for group in groups if group.interface and group.config.network
+    }
     for one in node.addresses:
         # An address without the name of its interface may be on any, so it counts on each that a group names.
         names = [one.interface] if one.interface else named_by_groups
         for name in names:
             interfaces.setdefault(name, []).append(_with_prefix(one, subnets))
-    reported = [{"name": name, "state": "Up", "addresses": addresses} for name, addresses in sorted(interfaces.items())]
-    return read_carp_node({"metadata": {"name": node.name}, "status": {"sidecar": {"running": True}, "interfaces": reported}})
+    reported = [
+        {"name": name, "state": "Up", "addresses": addresses}
+        for name, addresses in sorted(interfaces.items())
+    ]
+    return read_carp_node(
+        {
+            "metadata": {"name": node.name},
+            "status": {"sidecar": {"running": True}, "interfaces": reported},
+        }
+    )
 
 
 def _with_prefix(one: NodeAddress, subnets: _Subnets) -> str:
@@ -130,7 +150,9 @@ def _with_prefix(one: NodeAddress, subnets: _Subnets) -> str:
     if one.prefixed:
         return str(one.address)
     ip = one.address.ip
-    length = next((subnet.prefixlen for subnet in subnets if ip in subnet), _GUESSED_PREFIX[ip.version])
+    length = next(
+        (subnet.prefixlen for subnet in subnets if ip in subnet), _GUESSED_PREFIX[ip.version]
+    )
     return f"{ip}/{length}"
 
 
@@ -145,7 +167,10 @@ def _refuse(manifests: Iterable[Manifest], statuses: Mapping[str, Mapping[str, A
         accepted = conditions[ConditionType.ACCEPTED]
         if accepted["status"] != "True":
             problems.append(
-                Problem(manifest.place, f"{accepted['reason']}: {accepted['message']}{_hint(manifest.group, accepted['reason'])}")
+                Problem(
+                    manifest.place,
+                    f"{accepted['reason']}: {accepted['message']}{_hint(manifest.group, accepted['reason'])}",
+                )
             )
     if problems:
         raise ConfigError(problems)
@@ -175,17 +200,25 @@ def _document(node: str, entries: Iterable[Mapping[str, Any]], settings: StaticS
 def _group(entry: Mapping[str, Any], settings: StaticSettings) -> Json:
     """An entry of a CarpNode in the words of a configuration file, with a key file in the place of a Secret."""
     wanted = entry["authentication"]
-    authentication = {key: wanted[key] for key in ("mode", "dialect") if key in wanted} | {"key_file": settings.key_of(entry["name"])}
-    translated: Json = snake({key: value for key, value in entry.items() if key not in _NOT_FOR_THE_SIDECAR})
+    authentication = {key: wanted[key] for key in ("mode", "dialect") if key in wanted} | {
+        "key_file": settings.key_of(entry["name"])
+    }
+    translated: Json = snake(
+        {key: value for key, value in entry.items() if key not in _NOT_FOR_THE_SIDECAR}
+    )
     return translated | {"authentication": authentication}
 
 
 def _understood(node: str, document: Json, key_files: Mapping[str, Mode]) -> SidecarConfig:
     """The document as a sidecar reads it; raises ConfigError for what it would refuse."""
     try:
-        return read_document(document, load_key=lambda path: _ANY_KEY[key_files.get(path, Mode.STRICT)])
+        return read_document(
+            document, load_key=lambda path: _ANY_KEY[key_files.get(path, Mode.STRICT)]
+        )
     except ConfigError as error:
-        raise ConfigError([Problem(f"node {node}", str(problem)) for problem in error.problems]) from error
+        raise ConfigError(
+            [Problem(f"node {node}", str(problem)) for problem in error.problems]
+        ) from error
 
 
 def _notes(manifests: Iterable[Manifest], world: World) -> Iterable[str]:
@@ -204,7 +237,9 @@ def _notes(manifests: Iterable[Manifest], world: World) -> Iterable[str]:
             yield f"{group.name}: there are no Secrets without a cluster; what would be in {group.secret} belongs into the key file"
 
 
-def _vhid_notes(manifests: Iterable[Manifest], configs: Mapping[str, SidecarConfig]) -> Iterable[str]:
+def _vhid_notes(
+    manifests: Iterable[Manifest], configs: Mapping[str, SidecarConfig]
+) -> Iterable[str]:
     given = {group.name: group.vhid for config in configs.values() for group in config.groups}
     for manifest in manifests:
         if manifest.group.vhid is None:

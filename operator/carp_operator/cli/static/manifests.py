@@ -84,10 +84,19 @@ def read_groups(documents: Sequence[Document], mac_address: str | None = None) -
         problems += found
         if found:
             continue
-        subnets = tuple(ip_network(text, strict=False) for text in document.body["spec"]["addresses"] if "/" in text)
+        subnets = tuple(
+            ip_network(text, strict=False)
+            for text in document.body["spec"]["addresses"]
+            if "/" in text
+        )
         manifest = Manifest(document.place, _read_group(document, position, mac_address), subnets)
         if manifest.group.name in manifests:
-            problems.append(Problem(document.place, f"is in {manifests[manifest.group.name].place.partition(': ')[0]} already"))
+            problems.append(
+                Problem(
+                    document.place,
+                    f"is in {manifests[manifest.group.name].place.partition(': ')[0]} already",
+                )
+            )
         manifests[manifest.group.name] = manifest
     if problems:
         raise ConfigError(problems)
@@ -99,7 +108,11 @@ def _check(document: Document) -> list[Problem]:
     schema = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     body = document.body
     if body.get("apiVersion") != _API_VERSION:
-        return [Problem(document.place, f"apiVersion is {body.get('apiVersion')!r}; write {_API_VERSION}")]
+        return [
+            Problem(
+                document.place, f"apiVersion is {body.get('apiVersion')!r}; write {_API_VERSION}"
+            )
+        ]
     metadata = body.get("metadata")
     name = metadata.get("name") if isinstance(metadata, dict) else None
     if name in (None, ""):
@@ -107,7 +120,9 @@ def _check(document: Document) -> list[Problem]:
     if not isinstance(name, str):
         return [Problem(document.place, "metadata.name is not text for YAML; write it in quotes")]
     # The API server knows the fields of metadata, the schema does not.
-    checked = {key: value for key, value in body.items() if key not in {"metadata", "status"}} | {"metadata": {"name": name}}
+    checked = {key: value for key, value in body.items() if key not in {"metadata", "status"}} | {
+        "metadata": {"name": name}
+    }
     shape = {**schema, "properties": {**schema["properties"], "metadata": {"type": "object"}}}
     found = check(shape, with_defaults(shape, checked))
     return [Problem(document.place, str(problem)) for problem in found]
@@ -125,7 +140,9 @@ def _read_group(document: Document, position: int, mac_address: str | None) -> C
 
 
 def _spec_schema() -> Mapping[str, Any]:
-    spec: Mapping[str, Any] = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
+    spec: Mapping[str, Any] = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"][
+        "properties"
+    ]["spec"]
     return spec
 
 
@@ -138,9 +155,15 @@ def _files(path: str) -> list[str]:
         if path == "-" or not place.is_dir():
             return [path]
         # macOS puts a file ._NAME of its own beside each file in an archive.
-        found = sorted(str(file) for file in place.iterdir() if file.suffix in _SUFFIXES and not file.name.startswith("._"))
+        found = sorted(
+            str(file)
+            for file in place.iterdir()
+            if file.suffix in _SUFFIXES and not file.name.startswith("._")
+        )
     except OSError as error:
-        raise OperatorError(f"{path} cannot be read: {error.strerror}; give the right path") from error
+        raise OperatorError(
+            f"{path} cannot be read: {error.strerror}; give the right path"
+        ) from error
     if not found:
         raise OperatorError(f"{path} holds no file that ends in {', '.join(sorted(_SUFFIXES))}")
     return found
@@ -153,14 +176,20 @@ class _Loader(yaml.SafeLoader):
         seen: set[Any] = set()
         for key_node, value_node in node.value:
             if not isinstance(key_node, yaml.ScalarNode):
-                sentence = "a list or a table cannot be a key; a {{ template }} has to be filled in first"
+                sentence = (
+                    "a list or a table cannot be a key; a {{ template }} has to be filled in first"
+                )
                 raise yaml.MarkedYAMLError(problem=sentence, problem_mark=key_node.start_mark)
             key = key_node.value
             if key in seen:
-                raise yaml.MarkedYAMLError(problem=f"{key} is written twice", problem_mark=key_node.start_mark)
+                raise yaml.MarkedYAMLError(
+                    problem=f"{key} is written twice", problem_mark=key_node.start_mark
+                )
             seen.add(key)
             if key == "labels" and isinstance(value_node, yaml.MappingNode):
-                value_node.value = [(_as_text(name), _as_text(label)) for name, label in value_node.value]
+                value_node.value = [
+                    (_as_text(name), _as_text(label)) for name, label in value_node.value
+                ]
         return super().construct_mapping(node, deep)
 
 
@@ -173,8 +202,17 @@ def _as_text(node: yaml.Node) -> yaml.Node:
 def _objects(path: str, documents: Iterable[Any]) -> Iterator[Mapping[str, Any]]:
     for document in documents:
         if not isinstance(document, dict):
-            raise ConfigError([Problem(path, "holds something that is not an object; write apiVersion, kind, metadata and spec")])
-        if str(document.get("kind", "")).endswith("List") and isinstance(document.get("items"), list):
+            raise ConfigError(
+                [
+                    Problem(
+                        path,
+                        "holds something that is not an object; write apiVersion, kind, metadata and spec",
+                    )
+                ]
+            )
+        if str(document.get("kind", "")).endswith("List") and isinstance(
+            document.get("items"), list
+        ):
             yield from _objects(path, document["items"])
         else:
             yield document

@@ -48,7 +48,11 @@ def parse_node(text: str) -> StaticNode:
     name, given, addresses = text.partition("=")
     if not given or not _NAME.fullmatch(name):
         raise ValueError(f"{text!r} is no node; {_FORM}")
-    return StaticNode(name=name, addresses=tuple(map(_parse_address, addresses.split(","))), labels={_HOSTNAME_LABEL: name})
+    return StaticNode(
+        name=name,
+        addresses=tuple(map(_parse_address, addresses.split(","))),
+        labels={_HOSTNAME_LABEL: name},
+    )
 
 
 def _parse_address(text: str) -> NodeAddress:
@@ -62,7 +66,9 @@ def _parse_address(text: str) -> NodeAddress:
     return NodeAddress(found, "/" in address, interface)
 
 
-def read_node_documents(documents: Iterable[Document], virtual: Collection[str] = ()) -> list[StaticNode]:
+def read_node_documents(
+    documents: Iterable[Document], virtual: Collection[str] = ()
+) -> list[StaticNode]:
     """Nodes out of a file: Node objects, as ``kubectl get nodes -o yaml`` prints them, or documents of name, addresses and labels.
 
     ``virtual``: the addresses of the groups. Raises OperatorError.
@@ -71,10 +77,16 @@ def read_node_documents(documents: Iterable[Document], virtual: Collection[str] 
     for document in documents:
         if document.body.get("kind") == "Node":
             found.append(_of_object(document, virtual))
-        elif "kind" not in document.body and {"name", "addresses"} <= document.body.keys() <= {"name", "addresses", "labels"}:
+        elif "kind" not in document.body and {"name", "addresses"} <= document.body.keys() <= {
+            "name",
+            "addresses",
+            "labels",
+        }:
             found.append(_of_short(document))
         else:
-            raise OperatorError(f"{document.place}: a Node object is needed, or name: and addresses: (and labels:)")
+            raise OperatorError(
+                f"{document.place}: a Node object is needed, or name: and addresses: (and labels:)"
+            )
     return found
 
 
@@ -84,14 +96,24 @@ def _of_object(document: Document, virtual: Collection[str]) -> StaticNode:
     except BadObject as error:
         raise OperatorError(f"{document.path}: {error}") from error
     if not _NAME.fullmatch(node.name.lower().replace("_", "-")):  # It becomes the name of a folder.
-        raise OperatorError(f"{document.path}: {node.name!r} cannot be the name of a node; use letters, digits, - and .")
+        raise OperatorError(
+            f"{document.path}: {node.name!r} cannot be the name of a node; use letters, digits, - and ."
+        )
     own = [address for address in node.addresses if address not in virtual]
     # A cloud controller lists a virtual address among those of its master. But if the node has no other address of that family,
     # it is the node's own, and stays one, so that the planner refuses the group.
     own_families = {":" in address for address in own}
-    held = tuple(address for address in node.addresses if address in virtual and (":" in address) in own_families)
+    held = tuple(
+        address
+        for address in node.addresses
+        if address in virtual and (":" in address) in own_families
+    )
     # A Node lists its addresses without a prefix length.
-    addresses = tuple(NodeAddress(ip_interface(address), prefixed=False) for address in node.addresses if address not in held)
+    addresses = tuple(
+        NodeAddress(ip_interface(address), prefixed=False)
+        for address in node.addresses
+        if address not in held
+    )
     return StaticNode(name=node.name, addresses=addresses, labels=node.labels, virtual=held)
 
 
@@ -100,10 +122,14 @@ def _of_short(document: Document) -> StaticNode:
     name = document.body.get("name")
     addresses = document.body.get("addresses")
     if isinstance(name, bool):  # such as "no" or "on"
-        raise OperatorError(f"{document.path}: YAML reads the name of a node as {name}; write it in quotes")
+        raise OperatorError(
+            f"{document.path}: YAML reads the name of a node as {name}; write it in quotes"
+        )
     texts = [addresses] if isinstance(addresses, str) else addresses
     if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
-        raise OperatorError(f"{document.path}: addresses of {name} must be a list of texts, such as [10.0.0.11/24@eth0]")
+        raise OperatorError(
+            f"{document.path}: addresses of {name} must be a list of texts, such as [10.0.0.11/24@eth0]"
+        )
     try:
         node = parse_node(f"{name}={','.join(texts)}")
     except ValueError as error:

@@ -1,6 +1,15 @@
 """The manifest of a static pod with a sidecar, for nodes without a cluster: the agent pod of the chart without agent and token. No IO."""
 
-__all__ = ["CONFIG_FOLDER", "MANIFEST_FOLDER", "METRICS_ADDRESS", "POD_FILE", "PROBE_PORT", "STATE_DIR", "PodSettings", "static_pod"]
+__all__ = [
+    "CONFIG_FOLDER",
+    "MANIFEST_FOLDER",
+    "METRICS_ADDRESS",
+    "POD_FILE",
+    "PROBE_PORT",
+    "STATE_DIR",
+    "PodSettings",
+    "static_pod",
+]
 
 from dataclasses import dataclass
 from typing import Any
@@ -33,15 +42,28 @@ class PodSettings:
 
 def static_pod(settings: PodSettings) -> Json:
     """A Pod for /etc/kubernetes/manifests."""
-    folders = sorted({path.rpartition("/")[0] or "/" for path in (settings.config_path, *settings.key_paths)})
-    configuration = [{"name": f"config-{number}" if number else "config", "path": folder} for number, folder in enumerate(folders)]
-    volumes: list[Json] = [{"name": one["name"], "hostPath": {"path": one["path"], "type": "Directory"}} for one in configuration]
+    folders = sorted(
+        {path.rpartition("/")[0] or "/" for path in (settings.config_path, *settings.key_paths)}
+    )
+    configuration = [
+        {"name": f"config-{number}" if number else "config", "path": folder}
+        for number, folder in enumerate(folders)
+    ]
+    volumes: list[Json] = [
+        {"name": one["name"], "hostPath": {"path": one["path"], "type": "Directory"}}
+        for one in configuration
+    ]
     volumes += [
         {"name": "state", "hostPath": {"path": settings.state_dir, "type": "DirectoryOrCreate"}},
         {"name": "run", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}},
     ]
-    mounts: list[Json] = [{"name": one["name"], "mountPath": one["path"], "readOnly": True} for one in configuration]
-    mounts += [{"name": "state", "mountPath": settings.state_dir}, {"name": "run", "mountPath": "/run/kubecarp"}]
+    mounts: list[Json] = [
+        {"name": one["name"], "mountPath": one["path"], "readOnly": True} for one in configuration
+    ]
+    mounts += [
+        {"name": "state", "mountPath": settings.state_dir},
+        {"name": "run", "mountPath": "/run/kubecarp"},
+    ]
     container: Json = {
         "name": "sidecar",
         "image": settings.image,
@@ -67,7 +89,11 @@ def static_pod(settings: PodSettings) -> Json:
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": "kubecarp", "namespace": "kube-system", "labels": {"app.kubernetes.io/name": "kubecarp"}},
+        "metadata": {
+            "name": "kubecarp",
+            "namespace": "kube-system",
+            "labels": {"app.kubernetes.io/name": "kubecarp"},
+        },
         "spec": {
             "hostNetwork": True,
             "automountServiceAccountToken": False,

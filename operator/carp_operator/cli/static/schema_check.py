@@ -76,7 +76,11 @@ def _about_quotes(schema: Schema, value: object) -> str:
     ends_with_colon = isinstance(value, dict) and list(value.values()) == [None]
     if schema["type"] == "string" and (ends_with_colon or isinstance(value, int | float | date)):
         return ", and write it in quotes"
-    if schema["type"] in {"integer", "boolean"} and isinstance(value, str) and re.fullmatch("[0-9]+|true|false", value):
+    if (
+        schema["type"] in {"integer", "boolean"}
+        and isinstance(value, str)
+        and re.fullmatch("[0-9]+|true|false", value)
+    ):
         return ", without quotes"
     return ""
 
@@ -84,7 +88,14 @@ def _about_quotes(schema: Schema, value: object) -> str:
 def _kind(value: object) -> str:
     if value is None:
         return "empty"
-    names = {bool: "true or false", int: "a number", float: "a number", str: "text", list: "a list", dict: "a table of fields"}
+    names = {
+        bool: "true or false",
+        int: "a number",
+        float: "a number",
+        str: "text",
+        list: "a list",
+        dict: "a table of fields",
+    }
     return names.get(type(value), type(value).__name__)
 
 
@@ -110,7 +121,11 @@ def _bounds(schema: Schema, value: Any) -> Iterator[str]:
 
 def _fields(schema: Schema, value: dict[Any, Any], place: str) -> list[Problem]:
     known, anything = schema.get("properties"), schema.get("additionalProperties")
-    problems = [Problem(_inside(place, key), "is missing") for key in schema.get("required") or () if key not in value]
+    problems = [
+        Problem(_inside(place, key), "is missing")
+        for key in schema.get("required") or ()
+        if key not in value
+    ]
     for key, part in value.items():
         if known and key in known:
             problems += _shape(known[key], part, _inside(place, key))
@@ -124,18 +139,31 @@ def _fields(schema: Schema, value: dict[Any, Any], place: str) -> list[Problem]:
 def _unknown(key: str, known: Mapping[str, Any]) -> str:
     folded = {name.lower(): name for name in known}
     near = difflib.get_close_matches(key.lower(), folded, n=1)
-    return f"unknown field; did you mean {folded[near[0]]}?" if near else f"unknown field; known here: {', '.join(known)}"
+    return (
+        f"unknown field; did you mean {folded[near[0]]}?"
+        if near
+        else f"unknown field; known here: {', '.join(known)}"
+    )
 
 
 def _entries(schema: Schema, value: list[Any], place: str) -> list[Problem]:
-    problems = [problem for index, part in enumerate(value) for problem in _shape(schema["items"], part, f"{place}[{index}]")]
+    problems = [
+        problem
+        for index, part in enumerate(value)
+        for problem in _shape(schema["items"], part, f"{place}[{index}]")
+    ]
     keys = schema.get("x-kubernetes-list-map-keys")
     if keys and not problems:
         seen: set[tuple[Any, ...]] = set()
         for index, part in enumerate(value):
             identity = tuple(part.get(key) for key in keys)
             if identity in seen:
-                problems.append(Problem(f"{place}[{index}]", f"{' and '.join(map(str, identity))} is listed before; remove one of the two"))
+                problems.append(
+                    Problem(
+                        f"{place}[{index}]",
+                        f"{' and '.join(map(str, identity))} is listed before; remove one of the two",
+                    )
+                )
             seen.add(identity)
     return problems
 

@@ -25,7 +25,9 @@ def _ip(text: str) -> IPv4Address | IPv6Address | None:
 
 def _can_be_virtual(text: str) -> bool:
     ip = _ip(text)
-    return ip is None or not (ip.is_multicast or ip.is_loopback or ip.is_unspecified or ip == _BROADCAST)
+    return ip is None or not (
+        ip.is_multicast or ip.is_loopback or ip.is_unspecified or ip == _BROADCAST
+    )
 
 
 def _is_route(text: str) -> bool:
@@ -67,7 +69,9 @@ def _exactly_one(*names: str) -> Callable[[Mapping[str, Any]], bool]:
 RULES: Mapping[str, Callable[[Any], bool]] = {
     "not an IP address; write it as 192.0.2.10 or 2001:db8::10": lambda text: _ip(text) is not None,
     "a multicast, loopback, broadcast or unspecified address cannot be a virtual address": _can_be_virtual,
-    "not a subnet; write it with its prefix length, as 198.51.100.0/24": lambda text: "/" in text and _ip(text) is not None,
+    "not a subnet; write it with its prefix length, as 198.51.100.0/24": lambda text: (
+        "/" in text and _ip(text) is not None
+    ),
     "not a route; write default via 198.51.100.1, or 10.9.0.0/16 via 198.51.100.1": _is_route,
     "an address is listed twice; remove one": _differ,
     "give exactly one of name and pattern": _exactly_one("name", "pattern"),
@@ -75,7 +79,9 @@ RULES: Mapping[str, Callable[[Any], bool]] = {
     "only Compatible mode has dialects; remove dialect or set mode: Compatible": lambda value: (
         "dialect" not in value or value.get("mode") == "Compatible"
     ),
-    "give exactly one of httpGet, tcpSocket, ping, link and exec": _exactly_one("httpGet", "tcpSocket", "ping", "link", "exec"),
+    "give exactly one of httpGet, tcpSocket, ping, link and exec": _exactly_one(
+        "httpGet", "tcpSocket", "ping", "link", "exec"
+    ),
     "requiredChecks is more than there are healthChecks; leave it out if all have to pass": lambda spec: (
         spec.get("requiredChecks", 0) <= len(spec.get("healthChecks", ()))
     ),
@@ -89,7 +95,9 @@ RULES: Mapping[str, Callable[[Any], bool]] = {
         spec.get("fence") != "Required" or _interval_s(spec) >= SHORTEST_FENCED_S
     ),
     "Compatible mode knows whole seconds from 1s to 254s only; use Strict mode for others": _whole_seconds,
-    "the name has more than 63 characters; choose a shorter one": lambda group: len(group["metadata"]["name"]) <= 63,
+    "the name has more than 63 characters; choose a shorter one": lambda group: (
+        len(group["metadata"]["name"]) <= 63
+    ),
 }
 """Whether a value that has the right shape keeps the rule."""
 

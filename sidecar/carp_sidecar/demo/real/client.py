@@ -26,8 +26,12 @@ _REPLY = struct.Struct("!8xB11xB5xH")  # the TTL of the IP header, then type and
 def pinging(story: Story, namespace: Namespace) -> Iterator[None]:
     """Add the result of each probe to the story, until the end of the block."""
     over = threading.Event()
-    with namespace.socket(socket.AF_INET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMP) as icmp:
-        thread = threading.Thread(target=_ping, args=(icmp, story, over), name="client", daemon=True)
+    with namespace.socket(
+        socket.AF_INET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMP
+    ) as icmp:
+        thread = threading.Thread(
+            target=_ping, args=(icmp, story, over), name="client", daemon=True
+        )
         thread.start()
         try:
             yield
@@ -49,8 +53,12 @@ def _ping(icmp: socket.socket, story: Story, over: threading.Event) -> None:
                 break
             story.probed(sent_at.pop(sequence), replied.pop(sequence, ""))
         sequence = next(sequences)
-        request = _REQUEST.pack(_ECHO_REQUEST, checksum(_REQUEST.pack(_ECHO_REQUEST, 0, sequence)), sequence)
-        with contextlib.suppress(OSError):  # The kernel's queue fills up while nobody answers ARP. Such a probe is lost.
+        request = _REQUEST.pack(
+            _ECHO_REQUEST, checksum(_REQUEST.pack(_ECHO_REQUEST, 0, sequence)), sequence
+        )
+        with contextlib.suppress(
+            OSError
+        ):  # The kernel's queue fills up while nobody answers ARP. Such a probe is lost.
             icmp.sendto(request, (story.target, 0))
         sent_at[sequence] = story.now_s
 

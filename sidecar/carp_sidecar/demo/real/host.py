@@ -27,7 +27,11 @@ class Host:
         self.port = f"port-{name}"
         self._address = address
         self._power = contextlib.ExitStack()
-        self._config, self._log, self._socket = folder / "sidecar.json", folder / "log", folder / "control.sock"
+        self._config, self._log, self._socket = (
+            folder / "sidecar.json",
+            folder / "log",
+            folder / "control.sock",
+        )
         group = {
             "name": GROUP,
             "vhid": 1,
@@ -40,15 +44,27 @@ class Host:
         }
         folder.mkdir(mode=0o700)
         self._config.touch(mode=0o600)
-        self._config.write_text(json.dumps({"state_dir": str(folder / "state"), "control_socket": str(self._socket), "group": [group]}))
+        self._config.write_text(
+            json.dumps(
+                {
+                    "state_dir": str(folder / "state"),
+                    "control_socket": str(self._socket),
+                    "group": [group],
+                }
+            )
+        )
 
     def power_on(self, switch: Namespace) -> None:
         """Boot with an empty kernel, and without a sidecar."""
         self._namespace = Namespace(self.name)
         self._power.callback(self._namespace.close)
-        self._power.callback(wait_until, self._kill_all, PATIENCE_S, f"the processes of {self.name} end")
+        self._power.callback(
+            wait_until, self._kill_all, PATIENCE_S, f"the processes of {self.name} end"
+        )
         self._namespace.sysctl("net.ipv4.ip_default_ttl", TTLS[self.name])
-        switch.ip(f"link add {self.port} type veth peer name eth0 address 02:00:00:00:00:0{self.name} netns {self._namespace.pid}")
+        switch.ip(
+            f"link add {self.port} type veth peer name eth0 address 02:00:00:00:00:0{self.name} netns {self._namespace.pid}"
+        )
         # Some kernels have no macvlan. We find that out now, while the demo can still choose the simulation.
         self._namespace.ip("link add trial link eth0 type macvlan", "link del trial")
         self._namespace.ip("link set eth0 up", f"address add {self._address}/24 dev eth0")
@@ -66,7 +82,9 @@ class Host:
         """Start the sidecar, and return a connection to it."""
         # The sidecar has to be this very program, however it was installed. With -P it imports nothing from the current folder.
         command = [sys.executable, "-P", "-m", "carp_sidecar", "run", "--config", str(self._config)]
-        self._guardian = self._namespace.start(command, self._log, {"PYTHONPATH": os.pathsep.join(sys.path)})
+        self._guardian = self._namespace.start(
+            command, self._log, {"PYTHONPATH": os.pathsep.join(sys.path)}
+        )
         wait_until(self._accepts, PATIENCE_S, f"the sidecar on {self.name} starts")
         return self.connect()
 
@@ -97,7 +115,9 @@ class Host:
     def errors(self) -> list[str]:
         """The errors in the log of the sidecar, each with its cause."""
         errors = []
-        with contextlib.suppress(OSError, ValueError):  # There may be no log yet, or half a line at its end.
+        with contextlib.suppress(
+            OSError, ValueError
+        ):  # There may be no log yet, or half a line at its end.
             for line in self._log.read_text(errors="replace").splitlines():
                 if line.startswith("{") and (entry := json.loads(line))["level"] == "error":
                     cause = entry.get("exception", "").strip().rpartition("\n")[2]

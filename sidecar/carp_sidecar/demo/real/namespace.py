@@ -4,7 +4,14 @@ Needs root, or a user namespace (``unshare -Urn``). Nothing is registered under 
 there: when this process dies, however it dies, the kernel closes a pipe, the holder ends and the namespace with it.
 """
 
-__all__ = ["COMMAND_TIMEOUT_S", "Namespace", "NamespaceError", "enter_user_namespace", "leave_network", "wait_until"]
+__all__ = [
+    "COMMAND_TIMEOUT_S",
+    "Namespace",
+    "NamespaceError",
+    "enter_user_namespace",
+    "leave_network",
+    "wait_until",
+]
 
 import contextlib
 import ctypes
@@ -39,7 +46,9 @@ def leave_network() -> None:
     except PermissionError:
         enter_user_namespace()
         _unshare(CLONE_NEWNET)
-    Path("/proc/sys/net/ipv4/ip_default_ttl").write_text("64")  # Some containers allow a new network, but no change of its settings.
+    Path("/proc/sys/net/ipv4/ip_default_ttl").write_text(
+        "64"
+    )  # Some containers allow a new network, but no change of its settings.
 
 
 def _unshare(kind: int) -> None:
@@ -51,7 +60,11 @@ def enter_user_namespace() -> None:
     """Become root of a new user namespace. Raises OSError."""
     uid, gid = os.geteuid(), os.getegid()
     _unshare(CLONE_NEWUSER)
-    for name, content in (("setgroups", "deny"), ("uid_map", f"0 {uid} 1"), ("gid_map", f"0 {gid} 1")):
+    for name, content in (
+        ("setgroups", "deny"),
+        ("uid_map", f"0 {uid} 1"),
+        ("gid_map", f"0 {gid} 1"),
+    ):
         Path(f"/proc/self/{name}").write_text(content)
 
 
@@ -68,7 +81,9 @@ def wait_until(probe: Callable[[], T], timeout_s: float, what: str, every_s: flo
 class Namespace:
     """A network and host-name namespace. Start things in it from the main thread: they die with the thread that started them."""
 
-    def __init__(self, name: str, holder: Sequence[str] = ("unshare", "--net", "--uts", "sh", "-c", _HOLDER)) -> None:
+    def __init__(
+        self, name: str, holder: Sequence[str] = ("unshare", "--net", "--uts", "sh", "-c", _HOLDER)
+    ) -> None:
         self.name = name
         self._holder = subprocess.Popen(
             [*holder, name],
@@ -101,13 +116,30 @@ class Namespace:
 
     def command(self, argv: Sequence[str]) -> list[str]:
         """The command line that runs ``argv`` inside."""
-        return ["nsenter", f"--net=/proc/{self.pid}/ns/net", f"--uts=/proc/{self.pid}/ns/uts", "--", *argv]
+        return [
+            "nsenter",
+            f"--net=/proc/{self.pid}/ns/net",
+            f"--uts=/proc/{self.pid}/ns/uts",
+            "--",
+            *argv,
+        ]
 
-    def run(self, *argv: str, stdin: str = "", check: bool = True, timeout_s: float = COMMAND_TIMEOUT_S) -> str:
+    def run(
+        self, *argv: str, stdin: str = "", check: bool = True, timeout_s: float = COMMAND_TIMEOUT_S
+    ) -> str:
         """Run to the end and return what it printed; NamespaceError when it fails."""
-        done = subprocess.run(self.command(argv), check=False, input=stdin, text=True, capture_output=True, timeout=timeout_s)
+        done = subprocess.run(
+            self.command(argv),
+            check=False,
+            input=stdin,
+            text=True,
+            capture_output=True,
+            timeout=timeout_s,
+        )
         if check and done.returncode != 0:
-            raise NamespaceError(f"{self.name}: {' '.join(argv)}: exit {done.returncode}: {done.stderr.strip() or done.stdout.strip()}")
+            raise NamespaceError(
+                f"{self.name}: {' '.join(argv)}: exit {done.returncode}: {done.stderr.strip() or done.stdout.strip()}"
+            )
         return done.stdout
 
     def ip(self, *lines: str) -> None:
@@ -119,7 +151,14 @@ class Namespace:
         shown = json.loads(self.run("ip", "-json", "-details", *argv) or "[]")
         return [entry for entry in shown if entry]
 
-    def start(self, argv: Sequence[str], log: Path, env: Mapping[str, str] | None = None, *, pipe: bool = False) -> "subprocess.Popen[str]":
+    def start(
+        self,
+        argv: Sequence[str],
+        log: Path,
+        env: Mapping[str, str] | None = None,
+        *,
+        pipe: bool = False,
+    ) -> "subprocess.Popen[str]":
         """Start a program that lives in the namespace; its pid is the returned pid and it dies when we do.
 
         What it says goes to ``log``; with ``pipe`` its standard output comes here.
@@ -159,14 +198,23 @@ class Namespace:
     def kill_all(self) -> None:
         """SIGKILL everything inside, as a power cut would. All stop first, because a sidecar that sees its guardian die hands over."""
         stopped: set[int] = set()
-        while running := set(self.processes()) - stopped:  # One of them may have forked while we looked.
+        while (
+            running := set(self.processes()) - stopped
+        ):  # One of them may have forked while we looked.
             _signal_each(running, signal.SIGSTOP)
             stopped |= running
         _signal_each(stopped, signal.SIGKILL)
 
     def sysctl(self, name: str, value: str | int) -> None:
         """Write a sysctl of the namespace (a dot in an interface name is written as a slash)."""
-        self.run("sh", "-c", 'printf %s "$1" > "$2"', "sysctl", str(value), f"/proc/sys/{name.replace('.', '/')}")
+        self.run(
+            "sh",
+            "-c",
+            'printf %s "$1" > "$2"',
+            "sysctl",
+            str(value),
+            f"/proc/sys/{name.replace('.', '/')}",
+        )
 
 
 def _signal_each(pids: Iterable[int], number: signal.Signals) -> None:

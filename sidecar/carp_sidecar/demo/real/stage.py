@@ -18,15 +18,33 @@ from pathlib import Path
 from carp_sidecar.console.client import Client, CommandFailed, result_of
 from carp_sidecar.demo.real.client import pinging
 from carp_sidecar.demo.real.host import Host
-from carp_sidecar.demo.real.namespace import COMMAND_TIMEOUT_S, Namespace, NamespaceError, leave_network
-from carp_sidecar.demo.scenes import GROUP, PATIENCE_S, Scene, SceneFailed, Stage, Unavailable, new_story
+from carp_sidecar.demo.real.namespace import (
+    COMMAND_TIMEOUT_S,
+    Namespace,
+    NamespaceError,
+    leave_network,
+)
+from carp_sidecar.demo.scenes import (
+    GROUP,
+    PATIENCE_S,
+    Scene,
+    SceneFailed,
+    Stage,
+    Unavailable,
+    new_story,
+)
 from carp_sidecar.demo.story import Outcome
 from carp_sidecar.runtime.event_text import describe_change, describe_reason
 
 _ERRORS = (NamespaceError, CommandFailed, OSError, subprocess.SubprocessError)
 _ERRORS_SHOWN = 3
 """Of each sidecar, the last ones."""
-_PACKAGES = {"ip": "iproute2", "unshare": "util-linux", "nsenter": "util-linux", "setpriv": "util-linux"}
+_PACKAGES = {
+    "ip": "iproute2",
+    "unshare": "util-linux",
+    "nsenter": "util-linux",
+    "setpriv": "util-linux",
+}
 _LONGEST_FOLDER = 60
 """Bytes. The path of a control socket below it may have 107."""
 
@@ -34,8 +52,12 @@ _LONGEST_FOLDER = 60
 @contextlib.contextmanager
 def real_stage() -> Iterator[Stage]:
     """Build everything, and remove it at the end. Raises Unavailable if this machine does not allow it."""
-    if Path("/proc/self").resolve().name != str(os.getpid()):  # We find the namespaces there, and must not enter those of others.
-        raise Unavailable("Real sidecars need a /proc that shows this process. To see them, mount one.")
+    if Path("/proc/self").resolve().name != str(
+        os.getpid()
+    ):  # We find the namespaces there, and must not enter those of others.
+        raise Unavailable(
+            "Real sidecars need a /proc that shows this process. To see them, mount one."
+        )
     advice = _how_to_get_rights()
     try:
         leave_network()
@@ -44,16 +66,29 @@ def real_stage() -> Iterator[Stage]:
     os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"
     for program, package in _PACKAGES.items():
         if not shutil.which(program):
-            raise Unavailable(f"Real sidecars need the program `{program}`. To see them, install the package {package}.")
+            raise Unavailable(
+                f"Real sidecars need the program `{program}`. To see them, install the package {package}."
+            )
     if not find_spec("pyroute2"):
-        raise Unavailable("Real sidecars need the Python package pyroute2. To see them, install kubecarp with pip.")
+        raise Unavailable(
+            "Real sidecars need the Python package pyroute2. To see them, install kubecarp with pip."
+        )
     with contextlib.ExitStack() as cleanup:
         try:
-            if subprocess.run(["ip", "-Version"], check=False, capture_output=True, timeout=COMMAND_TIMEOUT_S).returncode != 0:
-                raise Unavailable("Real sidecars need a complete `ip`, which BusyBox lacks. To see them, install the package iproute2.")
+            if (
+                subprocess.run(
+                    ["ip", "-Version"], check=False, capture_output=True, timeout=COMMAND_TIMEOUT_S
+                ).returncode
+                != 0
+            ):
+                raise Unavailable(
+                    "Real sidecars need a complete `ip`, which BusyBox lacks. To see them, install the package iproute2."
+                )
             stage = _RealStage(cleanup)
         except _ERRORS as error:
-            raise Unavailable(f"Real sidecars cannot run here ({str(error).splitlines()[0]}). {advice}") from error
+            raise Unavailable(
+                f"Real sidecars cannot run here ({str(error).splitlines()[0]}). {advice}"
+            ) from error
         yield stage
 
 
@@ -62,7 +97,9 @@ def _how_to_get_rights() -> str:
         return "If this is a container, start it with `--privileged` to see them."
     program = Path(sys.argv[0]).absolute()
     command = "the demo with sudo"
-    if program.name == "carp-sidecar":  # sudo has a PATH of its own, without the user's virtual environment.
+    if (
+        program.name == "carp-sidecar"
+    ):  # sudo has a PATH of its own, without the user's virtual environment.
         command = f"`sudo {shlex.quote(str(program))} demo`"
     return f"To see them, run {command}, or use a machine that allows user namespaces."
 
@@ -82,7 +119,10 @@ class _RealStage(Stage):
             "address add 10.0.0.200/24 dev lan",  # The client pings from the switch itself.
             "link set lan up",
         )
-        self._hosts = {name: Host(name, line.address, folder / name, key_file) for name, line in self.story.hosts.items()}
+        self._hosts = {
+            name: Host(name, line.address, folder / name, key_file)
+            for name, line in self.story.hosts.items()
+        }
         for name, host in self._hosts.items():
             cleanup.callback(host.power_off)
             self.return_power(name)
@@ -101,7 +141,12 @@ class _RealStage(Stage):
         time.sleep(seconds)
 
     def start_sidecar(self, name: str) -> None:
-        threading.Thread(target=self._follow, args=(name, self._hosts[name].start()), name=f"watch-{name}", daemon=True).start()
+        threading.Thread(
+            target=self._follow,
+            args=(name, self._hosts[name].start()),
+            name=f"watch-{name}",
+            daemon=True,
+        ).start()
 
     def _follow(self, name: str, sidecar: Client) -> None:
         """Add to the story what a sidecar reports, until it ends."""
@@ -152,4 +197,6 @@ def _temporary_folder() -> "tempfile.TemporaryDirectory[str]":
             parent = "/tmp"  # noqa: S108 - the folder in it gets a random name
         return tempfile.TemporaryDirectory(prefix="kubecarp-demo-", dir=parent)
     except OSError as error:
-        raise Unavailable("Real sidecars need temporary files. To see them, set TMPDIR to a writable folder with a short path.") from error
+        raise Unavailable(
+            "Real sidecars need temporary files. To see them, set TMPDIR to a writable folder with a short path."
+        ) from error

@@ -137,12 +137,19 @@ class Host:
             self.sent_at.append(now)
             self.outbox.append(packet)
         self.timer = ownership.next_timer()
-        if ownership.state in (Possession.HELD, Possession.FREE) and engine.state.holds_addresses != self.holds:
-            raise Violation(f"host {self.number} is {engine.state} and holds addresses: {self.holds}")
+        if (
+            ownership.state in (Possession.HELD, Possession.FREE)
+            and engine.state.holds_addresses != self.holds
+        ):
+            raise Violation(
+                f"host {self.number} is {engine.state} and holds addresses: {self.holds}"
+            )
         if engine.state in (State.MASTER, State.HANDOVER) and self.timer is None:
             raise Violation(f"host {self.number} is {engine.state} without a deadline")
 
-    def kernel_answers(self, effect: AddAddresses | RemoveAddresses, ownership: Ownership, now: float) -> None:
+    def kernel_answers(
+        self, effect: AddAddresses | RemoveAddresses, ownership: Ownership, now: float
+    ) -> None:
         """It did what it was asked, or refused."""
         if isinstance(effect, RemoveAddresses):
             ownership.removed(effect.request, now)
@@ -157,17 +164,25 @@ class Host:
         if isinstance(effect, (AddressesHeld, Announce)):
             self.announced_at = now
         elif isinstance(effect, (AddAddresses, RemoveAddresses)):
-            if isinstance(effect, RemoveAddresses):  # The fence silences at once what the kernel has not removed yet.
+            if isinstance(
+                effect, RemoveAddresses
+            ):  # The fence silences at once what the kernel has not removed yet.
                 self.holds = False
             if self.kernel is Kernel.PROMPT:
                 self.kernel_answers(effect, ownership, now)
             elif self.kernel is not Kernel.SILENT:
                 self.pending.append(effect)
-        elif isinstance(effect, StateChanged) and effect.new is State.MASTER and effect.reason is not Reason.NO_SUCCESSOR:
+        elif (
+            isinstance(effect, StateChanged)
+            and effect.new is State.MASTER
+            and effect.reason is not Reason.NO_SUCCESSOR
+        ):
             # The time for the next advert begins with a takeover. A master that found no successor has never let the addresses go.
             self.spoke_at = now
         elif isinstance(effect, IdentityChanged):
-            sender_id = self.dice.getrandbits(64) if effect.twin else self.identity.sender_id  # A twin has the same id as this host.
+            sender_id = (
+                self.dice.getrandbits(64) if effect.twin else self.identity.sender_id
+            )  # A twin has the same id as this host.
             self.identity = Identity(sender_id, effect.epoch)
         else:
             self.pending.append(effect)
@@ -180,8 +195,14 @@ class Host:
             self.spoke_at = now
         if not is_advert or header.is_bow_out:
             return
-        if now - self.spoke_at > max(_LEASE_FACTOR * self.config.advertisement_interval_s, _HANDOVER_S) and self.holds:
-            raise Violation(f"host {self.number} advertises {now - self.spoke_at:.3f} s after its last advert and never let go")
+        if (
+            now - self.spoke_at
+            > max(_LEASE_FACTOR * self.config.advertisement_interval_s, _HANDOVER_S)
+            and self.holds
+        ):
+            raise Violation(
+                f"host {self.number} advertises {now - self.spoke_at:.3f} s after its last advert and never let go"
+            )
         if not engine.state.holds_addresses:
             raise Violation(f"host {self.number} advertises as {engine.state}")
         self.spoke_at = now

@@ -59,7 +59,14 @@ class Network:
 
     def partition(self, *sides: set[int]) -> None:
         """Nothing passes from one side to another."""
-        self.cut = {(a, b) for side in sides for other in sides if side is not other for a in side for b in other}
+        self.cut = {
+            (a, b)
+            for side in sides
+            for other in sides
+            if side is not other
+            for a in side
+            for b in other
+        }
 
     def heal(self) -> None:
         """Everybody hears everybody, and nothing is lost."""

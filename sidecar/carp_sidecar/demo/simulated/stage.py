@@ -11,7 +11,15 @@ from operator import itemgetter
 
 from carp_protocol.config import Authentication, GroupConfig, Mode, Preemption
 from carp_protocol.effects import Effect, SplitBrain, StateChanged
-from carp_sidecar.demo.scenes import ADDRESS, GROUP, INTERVAL_S, RANKS, SceneFailed, Stage, new_story
+from carp_sidecar.demo.scenes import (
+    ADDRESS,
+    GROUP,
+    INTERVAL_S,
+    RANKS,
+    SceneFailed,
+    Stage,
+    new_story,
+)
 from carp_sidecar.demo.simulated.host import Violation
 from carp_sidecar.demo.simulated.world import CLIENT, World
 from carp_sidecar.demo.story import PROBE_EVERY_S
@@ -26,7 +34,11 @@ class SimulatedStage(Stage):
 
     errors = (SceneFailed, Violation)
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic, pause: Callable[[float], None] = time.sleep) -> None:
+    def __init__(
+        self,
+        clock: Callable[[], float] = time.monotonic,
+        pause: Callable[[float], None] = time.sleep,
+    ) -> None:
         authentication = Authentication(mode=Mode.STRICT, key=os.urandom(32))
         group = GroupConfig(
             name=GROUP,
@@ -36,7 +48,10 @@ class SimulatedStage(Stage):
             authentication=authentication,
             preemption=Preemption(enabled=True),
         )
-        self._world = World([replace(group, advskew=rank) for rank in RANKS.values()], seed=int.from_bytes(os.urandom(4)))
+        self._world = World(
+            [replace(group, advskew=rank) for rank in RANKS.values()],
+            seed=int.from_bytes(os.urandom(4)),
+        )
         self._hosts = dict(zip(RANKS, self._world.hosts.values(), strict=True))
         self._told = dict.fromkeys(RANKS, 0)
         self._clock, self._pause = clock, pause
@@ -54,7 +69,11 @@ class SimulatedStage(Stage):
                 self._pause(early_s)
 
     def _tell_changes(self) -> None:
-        fresh = [(at, name, effect) for name, host in self._hosts.items() for at, effect in host.effects[self._told[name] :]]
+        fresh = [
+            (at, name, effect)
+            for name, host in self._hosts.items()
+            for at, effect in host.effects[self._told[name] :]
+        ]
         for _, name, effect in sorted(fresh, key=itemgetter(0)):
             if change := _as_change(effect):
                 self.story.tell(name, describe_change(change))
@@ -109,7 +128,12 @@ class SimulatedStage(Stage):
 def _as_change(effect: Effect) -> dict[str, object] | None:
     """The effect as a sidecar reports it to ``carp-sidecar watch``; None if it does not."""
     if isinstance(effect, StateChanged):
-        return {"event": "transition", "from": effect.old.value, "to": effect.new.value, "reason": effect.reason.value}
+        return {
+            "event": "transition",
+            "from": effect.old.value,
+            "to": effect.new.value,
+            "reason": effect.reason.value,
+        }
     if isinstance(effect, SplitBrain) and not effect.race:
         return {"event": "split-brain", "source": effect.source, "won": effect.won}
     return None

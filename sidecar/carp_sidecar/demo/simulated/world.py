@@ -29,26 +29,44 @@ GUARDIAN_S = 0.1
 class World:
     """Members are numbered from 1. ``configs`` in that order."""
 
-    def __init__(self, configs: Sequence[GroupConfig], seed: int = 0, weather: Weather | None = None) -> None:
+    def __init__(
+        self, configs: Sequence[GroupConfig], seed: int = 0, weather: Weather | None = None
+    ) -> None:
         self.dice = Random(seed)
         self.network = Network(self.dice, weather or Weather())
         self.now = 100.0
         self.hosts = {
-            number: Host(number, address_of(number), config, Random(self.dice.random()), Identity(self.dice.getrandbits(64), 0))
+            number: Host(
+                number,
+                address_of(number),
+                config,
+                Random(self.dice.random()),
+                Identity(self.dice.getrandbits(64), 0),
+            )
             for number, config in enumerate(configs, 1)
         }
         self._events: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()
 
-    def boot(self, *numbers: int, lost: bool = False, rolled_back: bool = False, up_since: float | None = None) -> None:
+    def boot(
+        self,
+        *numbers: int,
+        lost: bool = False,
+        rolled_back: bool = False,
+        up_since: float | None = None,
+    ) -> None:
         """Start members; ``lost``: without their state, ``rolled_back``: with the id but an epoch from long ago.
 
         ``up_since``: for how long their hosts are up, if they are not starting.
         """
         for number in numbers or self.hosts:
             host = self.hosts[number]
-            identity = Identity(host.identity.sender_id, 1 if rolled_back else host.identity.epoch + 1)
-            host.boot(self.now, Identity(self.dice.getrandbits(64), 1) if lost else identity, up_since)
+            identity = Identity(
+                host.identity.sender_id, 1 if rolled_back else host.identity.epoch + 1
+            )
+            host.boot(
+                self.now, Identity(self.dice.getrandbits(64), 1) if lost else identity, up_since
+            )
             self._after(host)
 
     def crash(self, number: int, *, host: bool = True) -> None:
@@ -78,7 +96,11 @@ class World:
         """Let time pass."""
         end = self.now + seconds
         while True:
-            timers = [(host.timer, host.number) for host in self.hosts.values() if host.timer is not None and not host.stalled]
+            timers = [
+                (host.timer, host.number)
+                for host in self.hosts.values()
+                if host.timer is not None and not host.stalled
+            ]
             timer, number = min(timers, default=(end + 1, 0))
             event_at = self._events[0][0] if self._events else end + 1
             at = min(timer, event_at)
@@ -102,7 +124,11 @@ class World:
 
         If it reaches several hosts that hold the address, the one that announced it last replies.
         """
-        holders = [host for host in self.hosts.values() if host.holds and self.network.reaches(CLIENT, host.number)]
+        holders = [
+            host
+            for host in self.hosts.values()
+            if host.holds and self.network.reaches(CLIENT, host.number)
+        ]
         if not holders:
             return None
         host = max(holders, key=lambda one: one.announced_at)
@@ -120,7 +146,10 @@ class World:
             for receiver in self.hosts:
                 if receiver != host.number:
                     for delay_s in self.network.copies(host.number, receiver):
-                        self._at(delay_s, lambda to=receiver, data=packet: self._deliver(data, host.number, to))  # type: ignore[misc]
+                        self._at(
+                            delay_s,
+                            lambda to=receiver, data=packet: self._deliver(data, host.number, to),  # type: ignore[misc]
+                        )
         effects, host.pending = host.pending, []
         for effect in effects:
             if isinstance(effect, ProbeMaster):
@@ -157,13 +186,21 @@ class World:
     def _evidence(self, host: Host, other: Host, evidence: ProbeAnswer) -> None:
         delay_s = self._round_trip(host.number, other.number)
         if delay_s is not None:
-            self._input(delay_s, host, lambda engine, now: engine.receive_probe_answer(evidence, other.address, now))
+            self._input(
+                delay_s,
+                host,
+                lambda engine, now: engine.receive_probe_answer(evidence, other.address, now),
+            )
 
     def _probe_address(self, host: Host) -> None:
         for other in self.hosts.values():
             delay_s = self._round_trip(host.number, other.number)
             if other is not host and other.alive and other.holds and delay_s is not None:
-                self._input(delay_s, host, lambda engine, _, who=other.address: engine.address_answered(who))  # type: ignore[misc]
+                self._input(
+                    delay_s,
+                    host,
+                    lambda engine, _, who=other.address: engine.address_answered(who),  # type: ignore[misc]
+                )
 
     def _input(self, delay_s: float, host: Host, give: Callable[[Engine, float], object]) -> None:
         def arrive() -> None:
