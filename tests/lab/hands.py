@@ -15,7 +15,7 @@ from carp_sidecar.kernel.links import Change, ChangeKind, Link
 from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias
 from carp_sidecar.kernel.netlink import Netlink, Task
 from carp_sidecar.kernel.requests import encode_device_sysctls
-from carp_sidecar.packets import frames
+from carp_common import frames
 from carp_sidecar.packets.sockets import PacketSockets
 from lab.network import Host, Lab
 

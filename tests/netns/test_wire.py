@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from carp_sidecar.packets import frames
+from carp_common import frames
 from lab.hands import Ear, Hands, group, inside, until, with_ears
 from lab.network import Lab
 

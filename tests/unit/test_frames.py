@@ -8,7 +8,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from carp_protocol.errors import BadPacket
-from carp_sidecar.packets import frames
+from carp_common import frames
 from carp_sidecar.packets.frames import (
     AdvertHeader,
     ArpReply,
