@@ -38,6 +38,7 @@ MOVED_MODULES = {
     "carp_sidecar.mac_choice": "carp_sidecar.group.mac_choice",
     "carp_sidecar.measurements": "carp_sidecar.runtime.measurements",
     "carp_sidecar.old_names": "carp_sidecar.runtime.old_names",
+    "carp_sidecar.packets.frames": "carp_common.frames",
     "carp_sidecar.permissions": "carp_sidecar.runtime.permissions",
     "carp_sidecar.process": "carp_sidecar.daemon.process",
     "carp_sidecar.route_keeper": "carp_sidecar.group.route_keeper",
@@ -136,6 +137,9 @@ MOVED_NAMES = {
     "carp_sidecar.logs": {
         "Logs": "carp_common.logs:Logs",
         "log_event": "carp_common.logs:log_event",
+    },
+    "carp_sidecar.packets.frames": {
+        "ArpObjection": "carp_common.frames:ArpDefense",
     },
 }
 """For each old module, the names that have left it, as ``module:name``. The old module may still exist, have moved, or be gone."""

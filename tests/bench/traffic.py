@@ -7,6 +7,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 from secrets import randbits
 
+from carp_common.frames import AdvertHeader, ReceivedAdvert, decode_frame_untrusted
 from carp_protocol.config import Authentication, GroupConfig, Mode
 from carp_protocol.counter import Identity
 from carp_protocol.effects import State
@@ -17,7 +18,6 @@ from carp_protocol.failure_detector import ProbeAnswer
 from carp_protocol.messages import Origin, Trust
 from carp_protocol.packet import HEADER_LENGTH, with_digest
 from carp_protocol.strict import StrictCodec
-from carp_sidecar.packets.frames import AdvertHeader, ReceivedAdvert, decode_frame_untrusted
 
 MASTER, BACKUP = (Origin(address, "224.0.0.18", 255) for address in ("10.0.0.9", "10.0.0.8"))
 IP_HEADER = 34

@@ -10,13 +10,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from carp_protocol.config import Mode
-from carp_protocol.errors import BadPacket
-from carp_protocol.packet import HEADER_LENGTH, checksum, decode_untrusted, looks_like_vrrp_untrusted
-from carp_protocol.strict import Extension
-from carp_sidecar.console.control import BadRequest, Request, parse_request_untrusted
-from carp_sidecar.group.health_http import _parse_status_line_untrusted
-from carp_sidecar.packets.frames import (
+from carp_common.frames import (
     AdvertHeader,
     arp_request,
     decode_frame_untrusted,
@@ -24,6 +18,12 @@ from carp_sidecar.packets.frames import (
     neighbor_solicitation,
     unsolicited_neighbor_advert,
 )
+from carp_protocol.config import Mode
+from carp_protocol.errors import BadPacket
+from carp_protocol.packet import HEADER_LENGTH, checksum, decode_untrusted, looks_like_vrrp_untrusted
+from carp_protocol.strict import Extension
+from carp_sidecar.console.control import BadRequest, Request, parse_request_untrusted
+from carp_sidecar.group.health_http import _parse_status_line_untrusted
 from fuzz.mutations import mutated
 from fuzz.wire import genuine
 from simulation.members import GROUP_ADDRESS, Member

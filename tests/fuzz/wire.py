@@ -7,13 +7,7 @@ from functools import cache
 from ipaddress import ip_address
 from typing import Any, cast
 
-from carp_protocol.auth import CompatibleDigest
-from carp_protocol.config import Mode
-from carp_protocol.errors import BadPacket
-from carp_protocol.messages import Origin
-from carp_protocol.packet import decode_untrusted, looks_like_vrrp_untrusted
-from carp_sidecar.group.health_http import Answer
-from carp_sidecar.packets.frames import (
+from carp_common.frames import (
     AdvertHeader,
     ReceivedAdvert,
     arp_request,
@@ -22,6 +16,12 @@ from carp_sidecar.packets.frames import (
     neighbor_solicitation,
     unsolicited_neighbor_advert,
 )
+from carp_protocol.auth import CompatibleDigest
+from carp_protocol.config import Mode
+from carp_protocol.errors import BadPacket
+from carp_protocol.messages import Origin
+from carp_protocol.packet import decode_untrusted, looks_like_vrrp_untrusted
+from carp_sidecar.group.health_http import Answer
 from carp_sidecar.packets.probe import _DATAGRAM, Responder
 from simulation.members import GROUP_ADDRESS, PASSWORD, Member
 from vectors.pcap import VECTORS, ip_payloads

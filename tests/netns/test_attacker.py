@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from carp_sidecar.packets.frames import gratuitous_arp_reply, gratuitous_arp_request
+from carp_common.frames import gratuitous_arp_reply, gratuitous_arp_request
 from lab.attacker import Flood, altered, forged, overheard, refitted, sum_of
 from lab.capture import inject
 from lab.namespace import wait_until

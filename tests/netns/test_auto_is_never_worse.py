@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from carp_sidecar.packets.frames import arp_request
+from carp_common.frames import arp_request
 from lab.clients import ROUTER, add_router, who_answers
 from lab.namespace import wait_until
 from lab.sidecar import STEADY, VIP4, Sidecar, group, hand_over

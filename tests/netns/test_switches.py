@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from carp_sidecar.packets.frames import arp_request
+from carp_common.frames import arp_request
 from lab.capture import ETH_P_ARP, ETH_P_IPV6, Capture, Frame, inject, parse_carp
 from lab.namespace import wait_until
 from lab.network import Lab, Port

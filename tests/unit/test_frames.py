@@ -7,9 +7,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from carp_protocol.errors import BadPacket
 from carp_common import frames
-from carp_sidecar.packets.frames import (
+from carp_common.frames import (
     AdvertHeader,
     ArpReply,
     ArpRequest,
@@ -17,6 +16,7 @@ from carp_sidecar.packets.frames import (
     ReceivedAdvert,
     decode_frame_untrusted,
 )
+from carp_protocol.errors import BadPacket
 from vectors import pcap
 
 VMAC = "00:00:5e:00:01:07"

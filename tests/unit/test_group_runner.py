@@ -14,6 +14,7 @@ from typing import Any, cast
 
 import pytest
 
+from carp_common.frames import gratuitous_arp_reply
 from carp_protocol import ownership
 from carp_protocol.config import Authentication, Detection, GroupConfig, HostPorts, MacAddress, Mode, PeerMode, Peers
 from carp_protocol.counter import Identity
@@ -30,7 +31,6 @@ from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias
 from carp_sidecar.kernel.netlink import Netlink, Task
 from carp_sidecar.kernel.requests import FENCED_LIFETIME_S, LIFETIME_S
-from carp_sidecar.packets.frames import gratuitous_arp_reply
 from carp_sidecar.runtime.logs import RejectedPackets
 from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.timers import IdleQueue, Timers

@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from carp_common.frames import ReceivedAdvert
 from carp_protocol.config import Authentication
 from carp_sidecar.group.mac_choice import UNVERIFIED, MacChoice
 from carp_sidecar.host.vhid_users import VhidUsers
-from carp_sidecar.packets.frames import ReceivedAdvert
 from simulation.members import STRICT_KEY, Member
 
 VIRTUAL, CARD = bytes.fromhex("00005e000101"), bytes.fromhex("020000000009")

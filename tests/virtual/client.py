@@ -5,15 +5,15 @@ __all__ = ["Client"]
 from ipaddress import ip_address
 from itertools import groupby, pairwise
 
-from carp_protocol.errors import BadPacket
-from carp_sidecar.demo.simulated.world import CLIENT
-from carp_sidecar.packets.frames import (
+from carp_common.frames import (
     ReceivedAdvert,
     arp_request,
     decode_frame_untrusted,
     mac_to_bytes,
     neighbor_solicitation,
 )
+from carp_protocol.errors import BadPacket
+from carp_sidecar.demo.simulated.world import CLIENT
 
 ASK_EVERY_S = 1.0
 """Like Linux, a client that gets no reply asks for the MAC again each second."""

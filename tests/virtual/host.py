@@ -8,13 +8,13 @@ import os
 from dataclasses import dataclass
 
 from carp_common.departure import DEPARTURE_FILE
+from carp_common.frames import PROTOCOL_CARP
 from carp_common.kernel.netlink import split
 from carp_sidecar.daemon.config_file import load
 from carp_sidecar.daemon.daemon import Daemon
 from carp_sidecar.demo.simulated.world import GUARDIAN_S
 from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.host.state_file import StateDir
-from carp_sidecar.packets.frames import PROTOCOL_CARP
 from carp_sidecar.runtime.subprocesses import Outcome
 from lab.sidecar import KEY, to_toml
 from virtual.clock import Loop

@@ -2,8 +2,8 @@
 
 import pytest
 
+from carp_common.frames import gratuitous_arp_reply, gratuitous_arp_request, unsolicited_neighbor_advert
 from carp_sidecar.demo.simulated.network import Weather
-from carp_sidecar.packets.frames import gratuitous_arp_reply, gratuitous_arp_request, unsolicited_neighbor_advert
 from lab.attacker import altered, refitted
 from lab.sidecar import VIP4, VIP6, group
 

@@ -15,11 +15,7 @@ import sys
 import time
 from typing import Any, Self
 
-from carp_protocol.errors import BadPacket
-from carp_sidecar.doctor.diagnosis import VIRTUAL_MACS, Kind, Report
-from carp_sidecar.host.vhid_users import VhidUsers
-from carp_sidecar.kernel.socket_options import attach, doctor_filter, receive_mac
-from carp_sidecar.packets.frames import (
+from carp_common.frames import (
     BROADCAST_MAC,
     GROUP_IPV4,
     GROUP_MAC_IPV4,
@@ -31,6 +27,10 @@ from carp_sidecar.packets.frames import (
     mac_from_bytes,
     mac_to_bytes,
 )
+from carp_protocol.errors import BadPacket
+from carp_sidecar.doctor.diagnosis import VIRTUAL_MACS, Kind, Report
+from carp_sidecar.host.vhid_users import VhidUsers
+from carp_sidecar.kernel.socket_options import attach, doctor_filter, receive_mac
 from carp_sidecar.packets.sockets import GROUP_MACS
 
 PORT = 9114

@@ -4,6 +4,7 @@ __all__ = ["Wire"]
 
 from collections.abc import Iterable
 
+from carp_common.frames import AdvertHeader, unsolicited_neighbor_advert
 from carp_protocol.compatible import ROLLOUT_S
 from carp_protocol.config import Mode, PeerMode
 from carp_protocol.effects import MasterDead, State
@@ -11,7 +12,6 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.host.interface import Interface, Member
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.packets.announce import Announcer
-from carp_sidecar.packets.frames import AdvertHeader, unsolicited_neighbor_advert
 from carp_sidecar.packets.sockets import CannotListen
 from carp_sidecar.packets.templates import (
     FrameTemplates,

@@ -9,6 +9,13 @@ from collections.abc import Callable, Collection
 from functools import partial
 from typing import Protocol
 
+from carp_common.frames import (
+    ArpDefense,
+    ArpRequest,
+    Frame,
+    ReceivedAdvert,
+    mac_from_bytes,
+)
 from carp_protocol.effects import MasterDead
 from carp_protocol.errors import BadPacket
 from carp_protocol.failure_detector import ProbeAnswer
@@ -16,13 +23,6 @@ from carp_protocol.messages import Origin
 from carp_protocol.rate_limit import Budgets
 from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.links import Link
-from carp_sidecar.packets.frames import (
-    ArpObjection,
-    ArpRequest,
-    Frame,
-    ReceivedAdvert,
-    mac_from_bytes,
-)
 from carp_sidecar.packets.mac_test import ALONE, find_obstacle
 from carp_sidecar.packets.probe import Prober, Responder
 from carp_sidecar.packets.sockets import PacketSockets, join_solicited_nodes
@@ -193,7 +193,7 @@ class Interface:
                     ),
                 )
             return
-        if isinstance(frame, ArpObjection):
+        if isinstance(frame, ArpDefense):
             self._confirm(frame.address)
             return
         if not isinstance(frame, ArpRequest):

@@ -14,8 +14,8 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from carp_common.frames import GROUP_IPV4, HOP_LIMIT, ReceivedAdvert
 from carp_protocol.packet import BOW_OUT, HEADER_LENGTH, looks_like_vrrp_untrusted
-from carp_sidecar.packets.frames import GROUP_IPV4, HOP_LIMIT, ReceivedAdvert
 
 LISTEN_S = 1.5
 """VRRP advertises every second by default, and carp(4) with the usual advskew of 100 every 1.4 s."""

@@ -14,11 +14,11 @@ import socket
 import struct
 from collections.abc import Callable, Iterator, Sequence
 
+from carp_common.frames import arp_request, neighbor_solicitation
 from carp_common.kernel.socket_buffers import widen
 from carp_common.logs import log_event
 from carp_protocol.failure_detector import ProbeAnswer
 from carp_sidecar.guardian.supervisor import close_early
-from carp_sidecar.packets.frames import arp_request, neighbor_solicitation
 from carp_sidecar.packets.sockets import PacketSockets
 
 _log = logging.getLogger(__name__)

@@ -20,16 +20,7 @@ from collections.abc import Callable, Collection, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 
-from carp_common.kernel.socket_buffers import widen
-from carp_protocol.errors import BadPacket, CarpError
-from carp_sidecar.kernel.socket_options import (
-    attach,
-    drop_all,
-    frame_filter,
-    receive_mac,
-    tunnel_filter,
-)
-from carp_sidecar.packets.frames import (
+from carp_common.frames import (
     GROUP_IPV4,
     GROUP_IPV6,
     GROUP_MAC_IPV4,
@@ -42,6 +33,15 @@ from carp_sidecar.packets.frames import (
     decode_frame_untrusted,
     frame_of_tunnel,
     mac_to_bytes,
+)
+from carp_common.kernel.socket_buffers import widen
+from carp_protocol.errors import BadPacket, CarpError
+from carp_sidecar.kernel.socket_options import (
+    attach,
+    drop_all,
+    frame_filter,
+    receive_mac,
+    tunnel_filter,
 )
 
 log = logging.getLogger(__name__)

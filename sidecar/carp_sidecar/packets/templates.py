@@ -5,16 +5,16 @@ __all__ = ["FrameTemplates", "forwards_ipv6", "make_templates", "question_templa
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from carp_protocol.config import GroupConfig, Mode
-from carp_sidecar.kernel.address_plan import AddressPlan, own_source
-from carp_sidecar.kernel.links import Link, Links
-from carp_sidecar.kernel.sysctls import read_sysctl
-from carp_sidecar.packets.frames import (
+from carp_common.frames import (
     AdvertHeader,
     gratuitous_arp_reply,
     gratuitous_arp_request,
     unsolicited_neighbor_advert,
 )
+from carp_protocol.config import GroupConfig, Mode
+from carp_sidecar.kernel.address_plan import AddressPlan, own_source
+from carp_sidecar.kernel.links import Link, Links
+from carp_sidecar.kernel.sysctls import read_sysctl
 
 _UNSPECIFIED = {4: "0.0.0.0", 6: "::"}
 

@@ -5,12 +5,12 @@ from ipaddress import ip_address
 
 import pytest
 
+from carp_common.frames import ArpDefense, decode_frame_untrusted
 from carp_protocol.compatible import CompatibleCodec
 from carp_protocol.config import Authentication, Dialect, Mode
 from carp_protocol.election import Rank
 from carp_protocol.messages import Origin
 from carp_protocol.packet import decode_untrusted
-from carp_sidecar.packets.frames import ArpObjection, decode_frame_untrusted
 from simulation.bsd_members import FreeBsd, OpenBsd
 from simulation.members import PASSWORD, make_config
 from vectors.pcap import VECTORS, frames, ip_payloads
@@ -72,4 +72,4 @@ def test_a_recorded_bow_out_is_ours():
 
 def test_only_the_answer_of_the_backup_to_an_announcement_is_an_objection():
     decoded = [decode_frame_untrusted(frame) for frame in frames(VECTORS / "bsd/freebsd-backup-and-kubecarp.pcap")]
-    assert [one for one in decoded if isinstance(one, ArpObjection)] == [("10.77.0.100", "02:00:00:00:00:01")]
+    assert [one for one in decoded if isinstance(one, ArpDefense)] == [("10.77.0.100", "02:00:00:00:00:01")]

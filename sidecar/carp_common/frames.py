@@ -13,7 +13,7 @@ __all__ = [
     "LOW_DELAY",
     "PROTOCOL_CARP",
     "AdvertHeader",
-    "ArpObjection",
+    "ArpDefense",
     "ArpReply",
     "ArpRequest",
     "Frame",
@@ -98,7 +98,7 @@ class ArpReply(NamedTuple):
     mac: str
 
 
-class ArpObjection(ArpReply):
+class ArpDefense(ArpReply):
     """A host answers an announcement of ``address``. That does not prove that it answers clients too."""
 
     __slots__ = ()
@@ -409,5 +409,5 @@ def _decode_arp_untrusted(packet: bytes, destination_mac: bytes) -> ArpReply | A
         raise BadPacket("unexpected-frame", f"ARP operation {operation}")
     answers_one_host = target_mac == destination_mac and not destination_mac[0] & _GROUP_BIT
     if kind is ArpReply and answers_one_host and target == sender:
-        kind = ArpObjection
+        kind = ArpDefense
     return kind(address=inet_ntop(AF_INET, sender), mac=mac_from_bytes(mac))
