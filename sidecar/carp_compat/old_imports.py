@@ -66,18 +66,32 @@ MOVED_NAMES = {
     "carp_protocol.config": {
         "SHORTEST_GATED_S": "carp_protocol.config:SHORTEST_FENCED_S",
     },
+    "carp_protocol.config_agent": {
+        "Reading": "carp_protocol.config_agent:AgentConfigResult",
+    },
+    "carp_protocol.config_kinds": {
+        "Old": "carp_protocol.config_kinds:OldSpelling",
+        "Reach": "carp_protocol.config_kinds:Scope",
+    },
     "carp_protocol.config_probes": {
         "read_health_checks": "carp_protocol.config_reader:read_health_checks",
     },
     "carp_protocol.counter": {
-        "Budgets": "carp_protocol.rate_limit:Budgets",
+        "Budgets": "carp_protocol.rate_limit:KeyedTokenBucket",
         "TokenBucket": "carp_protocol.rate_limit:TokenBucket",
     },
     "carp_protocol.demotion": {
         "Demotions": "carp_protocol.election:Demotions",
     },
+    "carp_protocol.effects": {
+        "Trouble": "carp_protocol.effects:ReportProblem",
+    },
     "carp_protocol.election": {
         "Standing": "carp_protocol.election:Rank",
+        "as_backup": "carp_protocol.election:takeover_reason",
+        "as_master": "carp_protocol.election:step_down_reason",
+        "gives_way": "carp_protocol.election:should_step_down",
+        "may": "carp_protocol.election:is_valid_transition",
         "own_standing": "carp_protocol.election:own_rank",
     },
     "carp_protocol.fields": {
@@ -86,6 +100,14 @@ MOVED_NAMES = {
         "format_duration_s": "carp_protocol.durations:format_duration_s",
         "parse_duration_s": "carp_protocol.durations:parse_duration_s",
     },
+    "carp_protocol.fitness": {
+        "SERIOUS": "carp_protocol.fitness:FAILING_DEMOTION",
+        "handover_obstacle": "carp_protocol.fitness:handover_error",
+        "of_checks": "carp_protocol.fitness:fitness_of_checks",
+    },
+    "carp_protocol.health": {
+        "Standing": "carp_protocol.health:HealthStatus",
+    },
     "carp_protocol.heard": {
         "Heard": "carp_protocol.messages:Message",
         "Kind": "carp_protocol.messages:Kind",
@@ -93,8 +115,24 @@ MOVED_NAMES = {
         "Origin": "carp_protocol.messages:Origin",
         "Trust": "carp_protocol.messages:Trust",
     },
+    "carp_protocol.interop": {
+        "doubtful_settings": "carp_protocol.interop:interop_warnings",
+    },
+    "carp_protocol.ownership": {
+        "KERNEL": "carp_protocol.ownership:KERNEL_DEMOTION_NAME",
+        "Possession": "carp_protocol.ownership:AddressState",
+    },
     "carp_protocol.patterns": {
         "pattern_problem": "carp_protocol.config_reader:pattern_problem",
+    },
+    "carp_protocol.preemption": {
+        "Restraint": "carp_protocol.preemption:PreemptionHoldOff",
+    },
+    "carp_protocol.preparation": {
+        "Assignment": "carp_protocol.preparation:SuccessorProgress",
+    },
+    "carp_protocol.rate_limit": {
+        "Budgets": "carp_protocol.rate_limit:KeyedTokenBucket",
     },
     "carp_protocol.spelling": {
         "camel": "carp_protocol.key_case:camel",
@@ -103,6 +141,16 @@ MOVED_NAMES = {
     "carp_protocol.suspicion": {
         "Evidence": "carp_protocol.failure_detector:ProbeAnswer",
         "Suspicion": "carp_protocol.failure_detector:FailureDetector",
+    },
+    "carp_protocol.sync_group": {
+        "APART": "carp_protocol.sync_group:APART_DEMOTION",
+        "MOST_WHILE_ABLE": "carp_protocol.sync_group:MAX_ORDINARY_DEMOTION",
+        "SHARED": "carp_protocol.sync_group:SHARED_DEMOTION_NAME",
+        "Situation": "carp_protocol.sync_group:SyncedGroupState",
+        "UNABLE": "carp_protocol.sync_group:UNABLE_DEMOTION",
+    },
+    "carp_protocol.user_text": {
+        "secret_oddity": "carp_protocol.user_text:secret_warning",
     },
     "carp_sidecar.daemon": {
         "Daemon": "carp_sidecar.daemon.daemon:Daemon",

@@ -7,7 +7,7 @@ Operator, agent and sidecar may be one minor version apart, in both directions. 
 - never give an old name a new meaning, and keep it in ``config_table`` if you rename the field.
 """
 
-__all__ = ["Reading", "read_agent_document"]
+__all__ = ["AgentConfigResult", "read_agent_document"]
 
 import re
 from collections.abc import Iterable, Mapping
@@ -28,7 +28,7 @@ _NO_EXEC = (
 
 
 @dataclass(frozen=True, kw_only=True)
-class Reading:
+class AgentConfigResult:
     """What to run; what of the document does not run, and why; and the groups whose entry in it was refused."""
 
     config: SidecarConfig
@@ -42,7 +42,7 @@ def read_agent_document(
     load_key: LoadKey,
     running: Iterable[GroupConfig] = (),
     allow_exec: bool = False,
-) -> Reading:
+) -> AgentConfigResult:
     """Never fails: a group whose entry is refused stays as it is in ``running``, the groups of this process."""
     known = {group.name: group for group in running}
     problems = Problems(ignore_unknown=True)
@@ -77,7 +77,7 @@ def read_agent_document(
     _resolve_clashes(newest, refused, known, problems)
     chosen = newest | {name: group for name, group in refused.items() if group}
     config = read_settings(top, tuple(chosen[name] for name in order if name in chosen))
-    return Reading(
+    return AgentConfigResult(
         config=config, problems=(*problems.found, *problems.ignored), refused=tuple(refused)
     )
 

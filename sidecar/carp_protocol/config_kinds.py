@@ -7,8 +7,8 @@ __all__ = [
     "Kind",
     "ListOf",
     "Number",
-    "Old",
-    "Reach",
+    "OldSpelling",
+    "Scope",
     "Setting",
     "Table",
     "Text",
@@ -23,7 +23,7 @@ from typing import Any
 from .key_case import camel_key
 
 
-class Reach(IntEnum):
+class Scope(IntEnum):
     """Where a setting can be written. Each place includes those before it."""
 
     FILE = 1
@@ -94,7 +94,7 @@ class Table:
     def requires(self, setting: "Setting") -> bool:
         return self.default(setting) is MISSING and not setting.part_of
 
-    def within(self, reach: Reach) -> "list[Setting]":
+    def within(self, reach: Scope) -> "list[Setting]":
         return [setting for setting in self.settings if setting.reach >= reach]
 
 
@@ -102,7 +102,7 @@ Kind = Flag | Duration | Number | Text | Choice | ListOf | Table
 
 
 @dataclass
-class Old:
+class OldSpelling:
     """How an earlier release spelled a setting."""
 
     field: str
@@ -122,7 +122,7 @@ class Setting:
     kind: Kind
     meaning: str
     """For users. The manual of hosts shows the first sentence, and ``kubectl explain`` all of them."""
-    reach: Reach = Reach.CARP_GROUP
+    reach: Scope = Scope.CARP_GROUP
     _: KW_ONLY
     left_out: str = ""
     """The default in words, if its value does not explain it."""
@@ -132,7 +132,7 @@ class Setting:
     """If an agent sends a value that the sidecar cannot read, a new group starts without it. The members still agree on the master."""
     part_of: str = ""
     """The attribute that the reader makes from this key and others."""
-    old: Old | None = None
+    old: OldSpelling | None = None
 
     @cached_property
     def field(self) -> str:

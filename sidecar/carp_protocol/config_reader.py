@@ -33,7 +33,7 @@ from ipaddress import (
 from typing import Any, TypeVar
 
 from carp_protocol.host_port import parse_host_port
-from carp_protocol.user_text import secret_oddity
+from carp_protocol.user_text import secret_warning
 
 from .auth import PASSWORD_LENGTH, STRICT_KEY_LENGTH
 from .config import (
@@ -490,7 +490,7 @@ def read_key(data: bytes, mode: Mode) -> bytes:
     except (binascii.Error, ValueError):
         key = b""
     if len(key) != STRICT_KEY_LENGTH:
-        if len(line) > STRICT_KEY_LENGTH and (oddity := secret_oddity(line.strip())):
+        if len(line) > STRICT_KEY_LENGTH and (oddity := secret_warning(line.strip())):
             raise ValueError(
                 f"the key has {oddity}; a Strict key is 32 bytes, as 64 hex digits or base64, and nothing else"
             )

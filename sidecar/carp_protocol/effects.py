@@ -22,12 +22,12 @@ __all__ = [
     "Reason",
     "ReleaseAddresses",
     "RemoveAddresses",
+    "ReportProblem",
     "SplitBrain",
     "State",
     "StateChanged",
     "SuccessorReady",
     "TakeAddresses",
-    "Trouble",
 ]
 
 from dataclasses import dataclass
@@ -101,7 +101,7 @@ class AddressesFree:
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
+class ReportProblem:
     """Something that a person should know: a sentence. ``severe``: this member stops serving."""
 
     sentence: str
@@ -198,7 +198,7 @@ Effect = (
     | LeaveToSuccessor
     | RemoveAddresses
     | AddressesFree
-    | Trouble
+    | ReportProblem
     | DemotionChanged
     | Announce
     | ProbeAddress

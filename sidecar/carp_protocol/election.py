@@ -31,12 +31,12 @@ __all__ = [
     "Demotions",
     "Rank",
     "Takeover",
-    "as_backup",
-    "as_master",
-    "gives_way",
-    "may",
+    "is_valid_transition",
     "next_state",
     "own_rank",
+    "should_step_down",
+    "step_down_reason",
+    "takeover_reason",
 ]
 
 from dataclasses import dataclass
@@ -90,7 +90,7 @@ TRANSITIONS: dict[State, dict[Reason, State]] = {
 }
 
 
-def may(state: State, reason: Reason) -> bool:
+def is_valid_transition(state: State, reason: Reason) -> bool:
     return reason in TRANSITIONS[state]
 
 
@@ -197,7 +197,7 @@ def own_rank(
     return Rank(advbase, max(config.advskew, demoted))
 
 
-def gives_way(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> bool:
+def should_step_down(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> bool:
     """Whether a master of rank ``mine`` becomes BACKUP when it receives an advert of rank ``theirs`` (CARP.md 3.3, row MASTER)."""
     if theirs.is_bow_out:  # The sender is leaving, so no master would remain.
         return False
@@ -226,12 +226,12 @@ def gives_way(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> bool:
     return dialect is Dialect.OPENBSD and theirs.demotion < mine.demotion
 
 
-def as_master(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> Reason | None:
+def step_down_reason(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> Reason | None:
     """What a MASTER does about another master's advert: step down for a reason, or stay (None)."""
-    return Reason.BETTER_MASTER if gives_way(mine, theirs, mode, dialect) else None
+    return Reason.BETTER_MASTER if should_step_down(mine, theirs, mode, dialect) else None
 
 
-def as_backup(
+def takeover_reason(
     mine: Rank, theirs: Rank, mode: Mode, preempt: bool, tolerated: int = 0
 ) -> Reason | None:
     """Why a BACKUP takes over from a master of rank ``theirs``; None: it stays BACKUP (CARP.md 3.3, rows BACKUP).

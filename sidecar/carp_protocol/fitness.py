@@ -13,12 +13,19 @@ Each source of trouble, such as the health checks or the state of the host, repo
 member. Strict packets carry it. carp(4) and earlier versions send none, and only demotions count against such a member.
 """
 
-__all__ = ["SERIOUS", "Fitness", "handover_obstacle", "is_fitter", "of_checks", "worst"]
+__all__ = [
+    "FAILING_DEMOTION",
+    "Fitness",
+    "fitness_of_checks",
+    "handover_error",
+    "is_fitter",
+    "worst",
+]
 
 from collections.abc import Iterable
 from enum import Enum
 
-SERIOUS = 128
+FAILING_DEMOTION = 128
 """The default demotion of a health check. Checks that add up to less only express which host the user prefers."""
 
 
@@ -86,14 +93,14 @@ def is_fitter(one: Fitness | None, other: Fitness | None) -> bool:
     return one is not None and other is not None and one.level < other.level
 
 
-def of_checks(failing: int, recovering: int) -> Fitness:
+def fitness_of_checks(failing: int, recovering: int) -> Fitness:
     """The fitness of a member whose failing and recovering checks demote it by these sums."""
-    if failing >= SERIOUS:
+    if failing >= FAILING_DEMOTION:
         return Fitness.FAILING
-    return Fitness.RECOVERING if failing + recovering >= SERIOUS else Fitness.ABLE
+    return Fitness.RECOVERING if failing + recovering >= FAILING_DEMOTION else Fitness.ABLE
 
 
-def handover_obstacle(
+def handover_error(
     master: Fitness, successor: Fitness | None, demotion: int, name: str, *, prepares: bool
 ) -> str:
     """Why a planned move must not go to the successor with this ``demotion`` and ``name``, a phrase. Empty if it may.
@@ -105,7 +112,7 @@ def handover_obstacle(
     if successor is None:
         return (
             f"{name} is demoted by {demotion}, and its version does not report whether it can serve"
-            if demotion >= SERIOUS
+            if demotion >= FAILING_DEMOTION
             else ""
         )
     return successor.describe(name) if successor.is_unable or is_fitter(master, successor) else ""

@@ -5,7 +5,7 @@ Otherwise a check of something that all members share fails now on one host and 
 cuts connections. A member whose checks are all equally bad keeps the address.
 """
 
-__all__ = ["Standing", "Thresholds", "health_demotions", "health_fitness"]
+__all__ = ["HealthStatus", "Thresholds", "health_demotions", "health_fitness"]
 
 from collections.abc import Collection, Mapping
 from enum import Enum
@@ -20,7 +20,7 @@ _SHORTEST_PROBATION_S = 1.0
 _LONGEST_PROBATION_S = 300.0
 
 
-class Standing(Enum):
+class HealthStatus(Enum):
     """What a check says about the member."""
 
     PASSING = "passing"
@@ -78,14 +78,14 @@ class Thresholds:
 
 
 def health_demotions(
-    standings: Collection[tuple[HealthCheck, Standing]], required: int, *, demoted: bool
+    standings: Collection[tuple[HealthCheck, HealthStatus]], required: int, *, demoted: bool
 ) -> dict[str, int | None]:
     """How much each check demotes the member, by its name: 0 for not at all, None for out of the election.
 
     ``required``: how many have to pass, so that the others do not count; 0 for all. ``demoted``: whether checks demote the member now.
     A check without a result changes nothing: it neither demotes a member nor makes up for a check that fails.
     """
-    good = {Standing.PASSING} if demoted else {Standing.PASSING, Standing.UNKNOWN}
+    good = {HealthStatus.PASSING} if demoted else {HealthStatus.PASSING, HealthStatus.UNKNOWN}
     enough = min(
         required or len(standings), len(standings)
     )  # a node may leave out checks that run programs
@@ -95,22 +95,22 @@ def health_demotions(
 
 
 def health_fitness(
-    standings: Collection[tuple[HealthCheck, Standing]], demotions: Mapping[str, int | None]
+    standings: Collection[tuple[HealthCheck, HealthStatus]], demotions: Mapping[str, int | None]
 ) -> Fitness:
     """What the checks mean for the member. ``demotions``: the result of ``health_demotions``."""
-    sums = dict.fromkeys(Standing, 0)
+    sums = dict.fromkeys(HealthStatus, 0)
     for check, standing in standings:
         amount = demotions[check.name]
         sums[standing] += SERIOUS if amount is None else amount
-    return of_checks(sums[Standing.FAILING], sums[Standing.RECOVERING])
+    return of_checks(sums[HealthStatus.FAILING], sums[HealthStatus.RECOVERING])
 
 
-def _demotion(check: HealthCheck, standing: Standing) -> int | None:
+def _demotion(check: HealthCheck, standing: HealthStatus) -> int | None:
     """A member that recovers may have the address if all others are out of the election. Otherwise no host would have it for minutes."""
-    if standing in (Standing.PASSING, Standing.UNKNOWN):
+    if standing in (HealthStatus.PASSING, HealthStatus.UNKNOWN):
         return 0
     return (
         HealthCheck.demotion
-        if check.demotion is None and standing is Standing.RECOVERING
+        if check.demotion is None and standing is HealthStatus.RECOVERING
         else check.demotion
     )

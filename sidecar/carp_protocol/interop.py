@@ -1,6 +1,6 @@
 """Settings of a Compatible group that kubecarp accepts, but that work badly with a BSD. Each gets a sentence with its remedy."""
 
-__all__ = ["doubtful_settings", "rank_warnings"]
+__all__ = ["interop_warnings", "rank_warnings"]
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ from .election import DEMOTED_ADVSKEW
 from .messages import MasterSeen
 
 
-def doubtful_settings(config: GroupConfig) -> Iterator[tuple[str, str]]:
+def interop_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
     """The name of each such setting, and what is wrong with it. They are no errors, because the other members may all run kubecarp."""
     if config.authentication.mode is not Mode.COMPATIBLE:
         return

@@ -23,7 +23,7 @@ A predecessor that still answers leaves when it receives the first advert of its
 before its own kernel answers for the addresses, or no host would answer clients for a moment.
 """
 
-__all__ = ["KERNEL", "TRANSITIONS", "Ownership", "Possession"]
+__all__ = ["KERNEL_DEMOTION_NAME", "TRANSITIONS", "AddressState", "Ownership"]
 
 from collections import deque
 from enum import Enum
@@ -49,7 +49,7 @@ from .engine import Engine
 from .rate_limit import Budgets
 from .timing import timing_of, widest_rank_delay_s
 
-KERNEL = "kernel"
+KERNEL_DEMOTION_NAME = "kernel"
 """The demotion of a member whose kernel refused the addresses several times."""
 
 _INTERVALS_FOR_KERNEL, _SHORTEST_LIMIT_S = 2, 0.5
@@ -73,7 +73,7 @@ _SOON_S = 60.0
 """A member that the kernel refused becomes master again this soon only if no other member can serve."""
 
 
-class Possession(Enum):
+class AddressState(Enum):
     """The addresses in the kernel of this host, as far as this member knows."""
 
     FREE = "free"
@@ -95,24 +95,27 @@ class _Event(Enum):
     REMOVED = "removed"
 
 
-TRANSITIONS: dict[Possession, dict[_Event, Possession]] = {
-    Possession.FREE: {_Event.WANTED: Possession.TAKING},
-    Possession.TAKING: {
-        _Event.WANTED: Possession.TAKING,
-        _Event.ADDED: Possession.HELD,
-        _Event.SUCCESSOR_THERE: Possession.YIELDING,
-        _Event.UNWANTED: Possession.DROPPING,
+TRANSITIONS: dict[AddressState, dict[_Event, AddressState]] = {
+    AddressState.FREE: {_Event.WANTED: AddressState.TAKING},
+    AddressState.TAKING: {
+        _Event.WANTED: AddressState.TAKING,
+        _Event.ADDED: AddressState.HELD,
+        _Event.SUCCESSOR_THERE: AddressState.YIELDING,
+        _Event.UNWANTED: AddressState.DROPPING,
     },
-    Possession.HELD: {
-        _Event.WANTED: Possession.TAKING,
-        _Event.SUCCESSOR_THERE: Possession.YIELDING,
-        _Event.UNWANTED: Possession.DROPPING,
+    AddressState.HELD: {
+        _Event.WANTED: AddressState.TAKING,
+        _Event.SUCCESSOR_THERE: AddressState.YIELDING,
+        _Event.UNWANTED: AddressState.DROPPING,
     },
-    Possession.YIELDING: {_Event.WANTED: Possession.TAKING, _Event.UNWANTED: Possession.DROPPING},
-    Possession.DROPPING: {
-        _Event.WANTED: Possession.TAKING,
-        _Event.UNWANTED: Possession.DROPPING,
-        _Event.REMOVED: Possession.FREE,
+    AddressState.YIELDING: {
+        _Event.WANTED: AddressState.TAKING,
+        _Event.UNWANTED: AddressState.DROPPING,
+    },
+    AddressState.DROPPING: {
+        _Event.WANTED: AddressState.TAKING,
+        _Event.UNWANTED: AddressState.DROPPING,
+        _Event.REMOVED: AddressState.FREE,
     },
 }
 
@@ -125,7 +128,7 @@ class Ownership:
     """
 
     def __init__(self, engine: Engine) -> None:
-        self.state = Possession.FREE
+        self.state = AddressState.FREE
         self.fenced = False
         """Whether a fence can suppress ARP while this member yields. ``carp_sidecar`` keeps it up to date."""
         self.refusal = ""
@@ -202,7 +205,7 @@ class Ownership:
     @property
     def is_using_addresses(self) -> bool:
         """Whether the kernel has the addresses, or was asked to add them."""
-        return self.state not in (Possession.DROPPING, Possession.FREE)
+        return self.state not in (AddressState.DROPPING, AddressState.FREE)
 
     # ---- inputs -----------------------------------------------------------------------------------------------
 
@@ -224,7 +227,7 @@ class Ownership:
         self, request: int, now: float, refusal: str = "", *, some_held: bool = False
     ) -> None:
         """The kernel has answered ``AddAddresses``. ``refusal``: why it refused some, a sentence; ``some_held``: it has the others."""
-        if request != self._request or self.state is not Possession.TAKING:
+        if request != self._request or self.state is not AddressState.TAKING:
             return
         if refusal and not self._may_stay(refusal, now, some_held=some_held):
             return
@@ -245,12 +248,12 @@ class Ownership:
             self._retry_at = now
         if address in self._unanswered:
             self._unanswered.discard(address)
-            if not self._unanswered and self.state is Possession.HELD:
+            if not self._unanswered and self.state is AddressState.HELD:
                 self._send_waiting()
 
     def removed(self, request: int, now: float, *, failed: bool = False) -> None:
         """The kernel has answered ``RemoveAddresses``."""
-        if request != self._request or self.state is not Possession.DROPPING:
+        if request != self._request or self.state is not AddressState.DROPPING:
             return
         if failed:
             self._deadline = now + _REMOVE_AGAIN_S
@@ -260,7 +263,7 @@ class Ownership:
 
     def lost(self, what: str, now: float) -> None:
         """``what`` another program did to the addresses, a phrase. They are added again, but each at most ten times in ten seconds."""
-        if self.state is not Possession.HELD or not self._engine.state.holds_addresses:
+        if self.state is not AddressState.HELD or not self._engine.state.holds_addresses:
             return  # what is lost together is added together
         if self._losses.take(what, now):
             self._effects.append(Trouble(f"{what} by another program; putting it back"))
@@ -278,18 +281,18 @@ class Ownership:
 
     def changed(self, now: float, *, more: bool) -> None:
         """The configuration or the device changed. ``more``: the kernel has to add something."""
-        if more and self.state in (Possession.TAKING, Possession.HELD):
+        if more and self.state in (AddressState.TAKING, AddressState.HELD):
             self._ask(now)
 
     def stop_yielding(self, now: float) -> None:
         """Remove the addresses now: soon ``carp_sidecar`` does not know any more which they are."""
-        if self.state is Possession.YIELDING:
+        if self.state is AddressState.YIELDING:
             self._drop(now)
 
     def reconsider(self, now: float) -> None:
         """The configuration is another one, so the kernel may accept now what it refused."""
         self._refusals, self.refusal, self._retry_at = 0, "", None
-        self._engine.set_demotion(KERNEL, 0, now)
+        self._engine.set_demotion(KERNEL_DEMOTION_NAME, 0, now)
         if self._incomplete:
             self._engine.addresses_lost(now)
 
@@ -367,7 +370,7 @@ class Ownership:
     def _send_waiting(self) -> None:
         """Let the packets go that wait. If the kernel has the addresses, they are announced first: then clients are here already."""
         self._silent_until, self._unanswered = None, set()
-        if self.state is Possession.HELD and self._engine.state is State.MASTER:
+        if self.state is AddressState.HELD and self._engine.state is State.MASTER:
             self._effects.append(
                 AddressesHeld(self.took_s if self._decided_at is not None else None)
             )
@@ -376,7 +379,7 @@ class Ownership:
     def _release(self, now: float) -> None:
         self._decided_at = self._silent_until = None
         self._unanswered, self._held_back = set(), []
-        if self.state in (Possession.FREE, Possession.DROPPING):
+        if self.state in (AddressState.FREE, AddressState.DROPPING):
             return
         if self.fenced and self._reason in _SUCCESSOR_THERE:
             self._enter(_Event.SUCCESSOR_THERE, now + YIELDING_S)
@@ -390,7 +393,7 @@ class Ownership:
         self._effects.append(RemoveAddresses(self._request))
 
     def _deadline_passed(self, due: float, now: float) -> None:
-        if self.state is not Possession.TAKING:
+        if self.state is not AddressState.TAKING:
             self._drop(now)
         elif (
             now - due > _SHORTEST_LIMIT_S / 4
@@ -429,7 +432,7 @@ class Ownership:
         if self._refusals > _PATIENCE:
             self._retry_at = now + min(2.0 ** min(self._refusals - _PATIENCE, 10), _LONGEST_PAUSE_S)
             if not self._incomplete:
-                self._engine.set_demotion(KERNEL, None, now)
+                self._engine.set_demotion(KERNEL_DEMOTION_NAME, None, now)
         return self._incomplete
 
     def _retry(self, now: float) -> None:
@@ -437,4 +440,4 @@ class Ownership:
         if self._incomplete:
             self._engine.addresses_lost(now)
         else:
-            self._engine.set_demotion(KERNEL, 0, now)
+            self._engine.set_demotion(KERNEL_DEMOTION_NAME, 0, now)

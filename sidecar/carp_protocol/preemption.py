@@ -1,6 +1,6 @@
 """Whether a healthy backup may take the addresses from a master that works. ``election`` decides whether it is the better one."""
 
-__all__ = ["FORCED_S", "PROVISIONAL_S", "Restraint", "Suspension"]
+__all__ = ["FORCED_S", "PROVISIONAL_S", "PreemptionHoldOff", "Suspension"]
 
 from dataclasses import dataclass
 from enum import Enum
@@ -38,7 +38,7 @@ class Suspension(Enum):
 
 
 @dataclass(slots=True)
-class Restraint:
+class PreemptionHoldOff:
     """What keeps one member from preempting."""
 
     handed_over: bool = False

@@ -11,7 +11,7 @@ Nothing here takes part in an election. If the master dies meanwhile, the best b
 does not know the questions, so a member that has never answered counts as ready after a second.
 """
 
-__all__ = ["PREPARE_LIMIT_S", "Assignment", "Preparation"]
+__all__ = ["PREPARE_LIMIT_S", "Preparation", "SuccessorProgress"]
 
 from dataclasses import dataclass
 
@@ -83,7 +83,7 @@ def _preference(rank: Rank) -> tuple[int, ...]:
 
 
 @dataclass(slots=True)
-class Assignment:
+class SuccessorProgress:
     """The successor's side: which handover it prepares for, and what it answers."""
 
     master_id: int

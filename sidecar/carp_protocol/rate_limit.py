@@ -1,6 +1,6 @@
 """Limits how often something may happen, above all what a received packet can make us send."""
 
-__all__ = ["Budgets", "TokenBucket"]
+__all__ = ["KeyedTokenBucket", "TokenBucket"]
 
 from collections.abc import Hashable
 
@@ -31,7 +31,7 @@ class TokenBucket:
         return True
 
 
-class Budgets:
+class KeyedTokenBucket:
     """A bucket for each name, so that a flood in one name does not use up the others. The oldest name is forgotten first."""
 
     def __init__(self, rate_per_s: float, burst: int, gap_s: float = 0.0) -> None:

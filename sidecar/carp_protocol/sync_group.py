@@ -14,12 +14,12 @@ preempt in the other groups. Otherwise an address would move back and forth betw
 """
 
 __all__ = [
-    "APART",
-    "MOST_WHILE_ABLE",
-    "SHARED",
-    "UNABLE",
-    "Situation",
+    "APART_DEMOTION",
+    "MAX_ORDINARY_DEMOTION",
+    "SHARED_DEMOTION_NAME",
+    "UNABLE_DEMOTION",
     "SyncGroup",
+    "SyncedGroupState",
     "shared_fitness",
 ]
 
@@ -28,19 +28,19 @@ from typing import NamedTuple
 
 from .fitness import Fitness, worst
 
-UNABLE = 254
+UNABLE_DEMOTION = 254
 """How much a group that this host cannot serve demotes the others: as much as possible, because any host that can serve all is better."""
-APART = 1
+APART_DEMOTION = 1
 """How much a host demotes itself that has other groups, but not the first one."""
-MOST_WHILE_ABLE = UNABLE - APART - 1
+MAX_ORDINARY_DEMOTION = UNABLE_DEMOTION - APART_DEMOTION - 1
 """All other demotions together count at most this much, so that the two above always make a difference."""
-SHARED = "sync-group"
+SHARED_DEMOTION_NAME = "sync-group"
 """The name of the demotion that a group gets from the others."""
 _PATIENCE_INTERVALS, _PATIENCE_S = 5, 1.0
 """The members of each group notice a dead master on their own, so one group may move some intervals before the other."""
 
 
-class Situation(NamedTuple):
+class SyncedGroupState(NamedTuple):
     """One group, as this host sees it."""
 
     demotions: Mapping[str, int]
@@ -61,7 +61,7 @@ class SyncGroup:
         self._apart_since: float | None = None
 
     def shared_demotions(
-        self, situations: Sequence[Situation], interval_s: float, now: float
+        self, situations: Sequence[SyncedGroupState], interval_s: float, now: float
     ) -> list[int]:
         """For each group, how much the others demote it. The order has to be the same on all hosts. ``interval_s``: the longest.
 
@@ -79,11 +79,11 @@ class SyncGroup:
             is_another_unable = unable_groups > int(situation.unable)
             # A group has its own demotions already, so it gets only the rest. Then all groups have the same sum.
             rest = total - _sum(situation.demotions)
-            shared.append(UNABLE if is_another_unable else rest + for_being_apart)
+            shared.append(UNABLE_DEMOTION if is_another_unable else rest + for_being_apart)
         return shared
 
     def _demotion_for_being_apart(
-        self, situations: Sequence[Situation], interval_s: float, now: float
+        self, situations: Sequence[SyncedGroupState], interval_s: float, now: float
     ) -> int:
         """APART if this host has been master of some groups for a while, although another host has the first one."""
         is_apart = situations[0].follows and any(situation.is_master for situation in situations)
@@ -93,13 +93,13 @@ class SyncGroup:
         if self._apart_since is None:
             self._apart_since = now
         patience_s = _PATIENCE_S + _PATIENCE_INTERVALS * interval_s
-        return APART if now - self._apart_since >= patience_s else 0
+        return APART_DEMOTION if now - self._apart_since >= patience_s else 0
 
 
-def shared_fitness(situations: Sequence[Situation]) -> Fitness:
+def shared_fitness(situations: Sequence[SyncedGroupState]) -> Fitness:
     """All groups have the fitness of the worst one. Otherwise one of them could move to a fitter host alone."""
     return worst(Fitness.UNREACHABLE if one.unable else one.fitness for one in situations)
 
 
 def _sum(demotions: Mapping[str, int]) -> int:
-    return min(MOST_WHILE_ABLE, sum(demotions.values()))
+    return min(MAX_ORDINARY_DEMOTION, sum(demotions.values()))

@@ -4,7 +4,7 @@ We undo what has only one meaning: the encoding, byte order marks and line ends.
 meant, so it stays, and we point it out.
 """
 
-__all__ = ["MAX_DEPTH", "odd_characters", "secret_bytes", "secret_oddity", "to_text"]
+__all__ = ["MAX_DEPTH", "odd_characters", "secret_bytes", "secret_warning", "to_text"]
 
 import codecs
 import contextlib
@@ -121,7 +121,7 @@ def secret_bytes(data: bytes) -> bytes:
     return data.removeprefix(codecs.BOM_UTF8)
 
 
-def secret_oddity(secret: bytes) -> str:
+def secret_warning(secret: bytes) -> str:
     """What a key or a password has that was probably not meant, or empty. It names a kind of character, never the character."""
     text = _narrow_text(secret)
     for characters, name, _ in _KINDS:

@@ -23,7 +23,7 @@ from carp_protocol.config import (
     TcpSocket,
 )
 from carp_protocol.effects import State
-from carp_protocol.health import Standing, Thresholds
+from carp_protocol.health import HealthStatus, Thresholds
 from carp_sidecar.group.wanted import Host, wanted_state
 from carp_sidecar.kernel.address_plan import Missing
 from carp_sidecar.kernel.links import Address, Link, Links
@@ -88,8 +88,8 @@ class Machine:
         self.apply_health()
 
     def standings(self):
-        unless_passing = Standing.RECOVERING if self.thresholds.is_recovering else Standing.FAILING
-        return [(CHECK, Standing.PASSING if self.thresholds.passing else unless_passing)]
+        unless_passing = HealthStatus.RECOVERING if self.thresholds.is_recovering else HealthStatus.FAILING
+        return [(CHECK, HealthStatus.PASSING if self.thresholds.passing else unless_passing)]
 
     def apply_health(self):
         amounts = health.health_demotions(self.standings(), 0, demoted=True)

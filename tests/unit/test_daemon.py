@@ -16,7 +16,7 @@ import pytest
 
 from carp_protocol.config import GroupConfig, SidecarConfig
 from carp_protocol.effects import State, SuccessorReady
-from carp_protocol.health import Standing
+from carp_protocol.health import HealthStatus
 from carp_sidecar.daemon import daemon as module
 from carp_sidecar.daemon.daemon import Daemon
 from carp_sidecar.group.runner import GroupRunner
@@ -56,7 +56,7 @@ class Slow(Daemon):
     async def _wait(self, *_: Any, **__: Any) -> None:
         await self.go.wait()
 
-    def _add(self, group: GroupConfig, unchecked: Standing = Standing.FAILING) -> None:
+    def _add(self, group: GroupConfig, unchecked: HealthStatus = HealthStatus.FAILING) -> None:
         async def prepare() -> SuccessorReady:
             return SuccessorReady(0)
 

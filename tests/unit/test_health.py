@@ -22,7 +22,7 @@ import pytest
 
 from carp_protocol.config import Action, Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_protocol.errors import BadPacket
-from carp_protocol.health import Standing
+from carp_protocol.health import HealthStatus
 from carp_sidecar.group import health
 from carp_sidecar.group.health import HealthChecker
 from carp_sidecar.group.health_http import _parse_status_line_untrusted
@@ -597,7 +597,7 @@ async def test_a_link_is_looked_at_when_it_changes() -> None:
             assert await soon(changes.get()) == ("web", *change)
         links.put_link(eth1)
         checker.links_changed()
-        await until(lambda: checker.standings()[0][1] is Standing.RECOVERING)
+        await until(lambda: checker.standings()[0][1] is HealthStatus.RECOVERING)
         assert checker.snapshot()[0]["message"].startswith("has no carrier; has to pass for 1 s, because")
         assert await soon(changes.get()) == ("web", True, "has a carrier")
     finally:
@@ -633,12 +633,12 @@ async def test_checker_reports_changes_and_shows_its_state(tmp_path: Path) -> No
     assert checker.snapshot() == [
         {"name": "web", "passing": None, "message": "not checked yet", "http_status": 0, "consecutive": 0}
     ]
-    assert checker.standings()[0][1] is Standing.UNKNOWN
+    assert checker.standings()[0][1] is HealthStatus.UNKNOWN
     try:
         assert await soon(changes.get()) == ("web", False, "exit code 1")
         flag.touch()
         assert await soon(changes.get()) == ("web", True, "exit code 0")
-        assert checker.standings()[0][1] is Standing.PASSING
+        assert checker.standings()[0][1] is HealthStatus.PASSING
         flag.unlink()
         assert await soon(changes.get()) == ("web", False, "exit code 1")
         assert checker.snapshot()[0]["passing"] is False
@@ -674,7 +674,7 @@ async def test_update_keeps_unchanged_checks_and_restarts_changed_ones() -> None
             ("changed", None),
             ("kept", True),
         ]
-        assert [standing for _, standing in checker.standings()] == [Standing.PASSING] * 2, "the last result counts"
+        assert [standing for _, standing in checker.standings()] == [HealthStatus.PASSING] * 2, "the last result counts"
         assert (await soon(changes.get()))[:2] == ("changed", False)
         assert changes.empty()
         checker.update((kept,))

@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from carp_protocol.sync_group import UNABLE
+from carp_protocol.sync_group import UNABLE_DEMOTION
 from lab.sidecar import group
 from virtual.host import CHECK, Refused
 
@@ -122,7 +122,7 @@ def test_both_groups_stay_if_the_other_host_lacks_a_link(world, command, fields)
     a, b = start_routers(world)
     b.unplug("eth1")
     world.run(1)
-    assert b.group("lan")["demotion"]["total"] == UNABLE
+    assert b.group("lan")["demotion"]["total"] == UNABLE_DEMOTION
     began = world.now
     with contextlib.suppress(Refused):
         a.request(command, **fields)

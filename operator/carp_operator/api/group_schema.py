@@ -3,7 +3,7 @@
 __all__ = ["CONDITIONS", "FENCE_RULE", "GROUP_FIELDS", "group_crd"]
 
 
-from carp_protocol.config_kinds import Reach
+from carp_protocol.config_kinds import Scope
 from carp_protocol.config_table import GROUP
 
 from .outages import MAX_OUTAGES
@@ -46,7 +46,7 @@ _ADDRESSES_DIFFER = rule(
     f"!self.all(a, isIP(a) || isCIDR(a)) || self.all(a, self.exists_one(b, {_IP('a')} in [{_IP('b')}]))",
     "an address is listed twice; remove one",
 )
-_OF_NODE = fields_of(GROUP, Reach.CARP_NODE)
+_OF_NODE = fields_of(GROUP, Scope.CARP_NODE)
 _INTERFACE = record(
     "The network interface that carries the group. Left out: on each node the interface whose subnet holds the first address.",
     {
@@ -79,7 +79,7 @@ _PRIORITIES = map_list(
 
 def _settings() -> dict[str, Schema]:
     """The fields from the table of settings, with the rules and fields that only Kubernetes has."""
-    fields = fields_of(GROUP, Reach.CARP_GROUP)
+    fields = fields_of(GROUP, Scope.CARP_GROUP)
     fields["addresses"] |= {
         "items": _ADDRESS,
         RULES: [_ADDRESSES_DIFFER],
@@ -206,7 +206,7 @@ _SPEC = record(
 _POOL_FIELDS = (
     "interface",
     "nodeSelector",
-    *(setting.field for setting in GROUP.within(Reach.CARP_POOL)),
+    *(setting.field for setting in GROUP.within(Scope.CARP_POOL)),
     "onCordon",
 )
 GROUP_FIELDS = {name: _SPEC["properties"][name] for name in _POOL_FIELDS}

@@ -2,7 +2,7 @@
 
 __all__ = ["node_crd"]
 
-from carp_protocol.config_kinds import Reach
+from carp_protocol.config_kinds import Scope
 from carp_protocol.config_table import GROUP
 
 from .names import MAX_GROUPS_OF_A_NODE
@@ -59,7 +59,7 @@ _CHECK_DEMOTION = {
 
 def _entry() -> Schema:
     """The fields from the table of settings. Keys are named, never written here."""
-    fields = fields_of(GROUP, Reach.CARP_NODE) | {"name": _NAME, "handover": _HANDOVER}
+    fields = fields_of(GROUP, Scope.CARP_NODE) | {"name": _NAME, "handover": _HANDOVER}
     fields["addresses"]["minItems"] = 1
     fields["addresses"]["items"][RULES] = [IS_ADDRESS]
     fields["authentication"]["properties"] |= _NAMES_OF_KEYS

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from carp_protocol.config import GroupConfig
-from carp_protocol.config_kinds import Choice, Kind, ListOf, Reach, Table
+from carp_protocol.config_kinds import Choice, Kind, ListOf, Scope, Table
 from carp_protocol.config_reader import read_group
 from carp_protocol.config_table import GROUP
 from carp_protocol.document import Fields, Problems
@@ -45,7 +45,7 @@ def _in_file(value: Any, kind: Kind, place: str) -> Any:
         case Table():
             given = [
                 setting
-                for setting in kind.within(Reach.CARP_GROUP)
+                for setting in kind.within(Scope.CARP_GROUP)
                 if value.get(setting.field) is not None
             ]
             return {

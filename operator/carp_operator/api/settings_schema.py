@@ -11,7 +11,7 @@ from carp_protocol.config_kinds import (
     Kind,
     ListOf,
     Number,
-    Reach,
+    Scope,
     Setting,
     Table,
     Text,
@@ -21,14 +21,14 @@ from carp_protocol.config_writer import write_value
 from .schema import DURATION, Schema, boolean, integer, items, record, text
 
 
-def fields_of(table: Table, reach: Reach) -> dict[str, Schema]:
+def fields_of(table: Table, reach: Scope) -> dict[str, Schema]:
     """The schemas by name of the field, old names included. The caller may change them."""
     fields = {}
     for setting in table.within(reach):
         fields[setting.field] = _schema(setting.kind, setting.meaning, reach)
-        if reach is Reach.CARP_GROUP:
+        if reach is Scope.CARP_GROUP:
             fields[setting.field] |= _default(table, setting)
-        if (old := setting.old) and (old.key or reach is Reach.CARP_GROUP):
+        if (old := setting.old) and (old.key or reach is Scope.CARP_GROUP):
             fields[old.field] = _schema(old.kind, old_field(setting.field), reach)
     return fields
 
@@ -52,9 +52,9 @@ def _default(table: Table, setting: Setting) -> Schema:
     }
 
 
-def _schema(kind: Kind, description: str, reach: Reach) -> Schema:
+def _schema(kind: Kind, description: str, reach: Scope) -> Schema:
     # A CarpNode has bounds only. If it refused the value of a later operator, it would refuse all groups of the node with it.
-    is_strict = reach is Reach.CARP_GROUP
+    is_strict = reach is Scope.CARP_GROUP
     demands: Schema = {}
     match kind:
         case Flag():

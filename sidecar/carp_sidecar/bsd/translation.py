@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv6Address
 
 from carp_protocol.auth import PASSWORD_LENGTH
 from carp_protocol.config_table import MAX_ADDRESSES
-from carp_protocol.user_text import secret_oddity
+from carp_protocol.user_text import secret_warning
 from carp_sidecar.bsd.host import UNKNOWN, Address, Host, System, Vhid
 
 _ADVSKEW_STEP = 16
@@ -238,7 +238,7 @@ def _key(vhid: Vhid, host: Host) -> bytes | None:
             "pass",
             f"ucarp does not start with more than {PASSWORD_LENGTH} bytes, so it is cut. Check the other members",
         )
-    if oddity := secret_oddity(password):
+    if oddity := secret_warning(password):
         host.leave(
             line,
             "pass",

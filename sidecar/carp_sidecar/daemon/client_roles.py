@@ -7,7 +7,7 @@ from collections.abc import Collection
 from ipaddress import ip_address
 
 from carp_protocol.effects import Reason
-from carp_protocol.ownership import Possession
+from carp_protocol.ownership import AddressState
 from carp_sidecar.clients.group import Role
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.kernel.links import Links
@@ -26,7 +26,7 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
     is_master = engine.state.holds_addresses
     return Role(
         is_master=is_master,
-        has_addresses=runner.ownership.state is Possession.HELD
+        has_addresses=runner.ownership.state is AddressState.HELD
         if is_master
         else _still_has_addresses(runner, snapshot),
         has_handed_over=engine.reason in _AFTER_HANDOVER,
@@ -39,7 +39,7 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
 
 def _still_has_addresses(runner: GroupRunner, snapshot: Links) -> bool:
     """The kernel's report about a removal comes a moment after its answer."""
-    if runner.ownership.state is not Possession.FREE:
+    if runner.ownership.state is not AddressState.FREE:
         return True
     plan = runner.plan
     if plan is None or plan.device is None:

@@ -17,11 +17,11 @@ from typing import Any
 from carp_common.output import shell_word
 from carp_common.user_files import MB, BadFile, read_bytes
 from carp_protocol.config import GroupConfig, Mode, SidecarConfig
-from carp_protocol.config_agent import Reading, read_agent_document
+from carp_protocol.config_agent import AgentConfigResult, read_agent_document
 from carp_protocol.config_reader import how_to_get_a_key, read_document, read_key
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.interop import doubtful_settings
-from carp_protocol.user_text import MAX_DEPTH, odd_characters, secret_bytes, secret_oddity, to_text
+from carp_protocol.interop import interop_warnings
+from carp_protocol.user_text import MAX_DEPTH, odd_characters, secret_bytes, secret_warning, to_text
 
 DEFAULT_PATH = "/etc/kubecarp/sidecar.toml"
 
@@ -78,7 +78,7 @@ def load(path: str, *, on_key_file: Callable[[str], None] = lambda _: None) -> S
 
 def load_from_agent(
     path: str, running: Iterable[GroupConfig] = (), *, allow_exec: bool = False
-) -> Reading:
+) -> AgentConfigResult:
     """The configuration that an agent wrote; see ``config_agent``. Raises ConfigError only if the file is no document at all."""
     document, exposed, _ = _open(path)
     if exposed:
@@ -195,7 +195,7 @@ def _with_old_readings(group: GroupConfig, converted: Iterable[bytes]) -> GroupC
 
 def _doubtful_beside_a_bsd(config: SidecarConfig) -> Iterator[Problem]:
     for index, group in enumerate(config.groups):
-        for setting, sentence in doubtful_settings(group):
+        for setting, sentence in interop_warnings(group):
             yield Problem(f"group[{index}].{setting}", sentence)
 
 
@@ -204,7 +204,7 @@ def _odd_passwords(config: SidecarConfig) -> Iterator[Problem]:
     for index, group in enumerate(config.groups):
         keys = group.authentication
         if keys.mode is Mode.COMPATIBLE:
-            for oddity in filter(None, map(secret_oddity, (keys.key, *keys.accept))):
+            for oddity in filter(None, map(secret_warning, (keys.key, *keys.accept))):
                 yield Problem(
                     f"group[{index}].authentication",
                     f"a password has {oddity}; check that all members have the same bytes",

@@ -17,11 +17,11 @@ from typing import Any
 from carp_common.kernel.nft_encoding import extended
 from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig, SidecarConfig
-from carp_protocol.config_agent import Reading
+from carp_protocol.config_agent import AgentConfigResult
 from carp_protocol.effects import State
 from carp_protocol.errors import ConfigError
-from carp_protocol.health import Standing
-from carp_protocol.sync_group import UNABLE
+from carp_protocol.health import HealthStatus
+from carp_protocol.sync_group import UNABLE_DEMOTION
 from carp_sidecar import __version__
 from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import Callback, ControlSocket
@@ -211,7 +211,7 @@ class Daemon:
         for group in self._config.groups:
             # A group that serves must not give way only because its checks have no result yet.
             parked = self._parked.get(group.name)
-            self._add(group, Standing.UNKNOWN if parked else Standing.FAILING)
+            self._add(group, HealthStatus.UNKNOWN if parked else HealthStatus.FAILING)
             if parked:
                 self._runners[group.name].addresses.parking.pick_up(parked)
         self._clients.configure(self._config.groups, self._config.probe_port)
@@ -349,7 +349,7 @@ class Daemon:
 
     # ---- groups -----------------------------------------------------------------------------------------------
 
-    def _add(self, group: GroupConfig, unchecked: Standing = Standing.FAILING) -> None:
+    def _add(self, group: GroupConfig, unchecked: HealthStatus = HealthStatus.FAILING) -> None:
         kept = self._store.state.demotions
         demotions = {_MANUAL: kept[group.name]} if group.name in kept else {}
         runner = self._runners[group.name] = GroupRunner(
@@ -358,7 +358,7 @@ class Daemon:
         runner.use_generation(self._config.generation)
         self._idle_queue.call(partial(self._start_group, runner, unchecked))
 
-    def _start_group(self, runner: GroupRunner, unchecked: Standing) -> None:
+    def _start_group(self, runner: GroupRunner, unchecked: HealthStatus) -> None:
         runner.start(unchecked)
         self._signpost.check_after()
         self._hooks.on_start(runner)
@@ -538,11 +538,11 @@ class Daemon:
             self._report(None, change)
             return refusal
 
-    def _read(self) -> Reading:
+    def _read(self) -> AgentConfigResult:
         """Read the configuration in a thread, because a disk may hang."""
         if self._fed:
             return load_from_agent(self._path, self._config.groups, allow_exec=self._allow_exec)
-        return Reading(config=load(self._path))
+        return AgentConfigResult(config=load(self._path))
 
     def _cannot_change(self, config: SidecarConfig) -> list[str]:
         fixed = ("state_dir", "control_socket")
@@ -615,9 +615,9 @@ class Daemon:
             if group.name not in self._runners:
                 # Before its checks have a result, a new group must not take the others of its sync group away from here.
                 unchecked = (
-                    Standing.UNKNOWN
+                    HealthStatus.UNKNOWN
                     if group.sync_group in running_sync_groups
-                    else Standing.FAILING
+                    else HealthStatus.FAILING
                 )
                 self._add(group, unchecked)
             elif group != (before := self._runners[group.name].placement.given):
@@ -682,7 +682,7 @@ class Daemon:
         return "; ".join(filter(None, refusals)) or None
 
     async def demote(self, group: str | None, amount: int | None) -> str | None:
-        chosen, more = self._chosen(group), UNABLE if amount is None else amount
+        chosen, more = self._chosen(group), UNABLE_DEMOTION if amount is None else amount
         wanted = [(runner, _demotion_with(runner, amount)) for runner in chosen]
         wanted += [
             (runner, min(254, runner.engine.demotions.total + more))

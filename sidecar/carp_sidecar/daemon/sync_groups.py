@@ -9,7 +9,7 @@ from functools import partial
 
 from carp_protocol.effects import State
 from carp_protocol.fitness import Fitness
-from carp_protocol.sync_group import UNABLE, Situation, SyncGroup, shared_fitness
+from carp_protocol.sync_group import UNABLE_DEMOTION, SyncedGroupState, SyncGroup, shared_fitness
 from carp_sidecar.group.runner import SYNC_GROUP, GroupRunner
 from carp_sidecar.runtime.timers import IdleQueue
 
@@ -101,7 +101,10 @@ class SyncGroups:
         others = (
             ()
             if for_good
-            else (other.succession.prepare(demotion=UNABLE) for other in self.tied_to(runners))
+            else (
+                other.succession.prepare(demotion=UNABLE_DEMOTION)
+                for other in self.tied_to(runners)
+            )
         )
         successors = await asyncio.gather(
             *(runner.succession.prepare() for runner in runners), *others
@@ -166,10 +169,10 @@ def _share(runners: Sequence[GroupRunner], amounts: Sequence[int], fitness: Fitn
             runner.demote(SYNC_GROUP, amount, fitness)
 
 
-def _situation(runner: GroupRunner, now: float) -> Situation:
+def _situation(runner: GroupRunner, now: float) -> SyncedGroupState:
     engine = runner.engine
     refused = now < engine.restraint.refused_until and not engine.state.holds_addresses
-    return Situation(
+    return SyncedGroupState(
         demotions={
             name: amount or 0 for name, amount in engine.demotions.items() if name != SYNC_GROUP
         },

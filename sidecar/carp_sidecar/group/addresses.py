@@ -13,7 +13,7 @@ from functools import partial
 from ipaddress import ip_address
 
 from carp_protocol.effects import AddAddresses, State
-from carp_protocol.ownership import Possession
+from carp_protocol.ownership import AddressState
 from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.group.lease import Lease
 from carp_sidecar.group.parking import Parking
@@ -103,7 +103,7 @@ class Addresses:
         group.ownership.changed(
             group.now(), more=(plan.take, plan.mac) != (former.take, former.mac)
         )
-        if plan.routes != former.routes and group.ownership.state is Possession.HELD:
+        if plan.routes != former.routes and group.ownership.state is AddressState.HELD:
             self.routes.replace(plan.routes)
 
     def leave_to_successor(self) -> None:
@@ -190,7 +190,9 @@ class Addresses:
     def stay_behind_the_node(self) -> None:
         """Calico takes the first IPv4 address of a card. If that of the node was added after ours, ours are added again after it."""
         group, plan = self._group, self._group.plan
-        is_master = group.engine.state is State.MASTER and group.ownership.state is Possession.HELD
+        is_master = (
+            group.engine.state is State.MASTER and group.ownership.state is AddressState.HELD
+        )
         if not (
             self._services.store.state.calico and is_master and plan and plan.device == plan.parent
         ):
@@ -211,7 +213,7 @@ class Addresses:
 
     def _missing(self) -> set[str]:
         plan = self._group.plan
-        if not plan or self._group.ownership.state is not Possession.HELD:
+        if not plan or self._group.ownership.state is not AddressState.HELD:
             return set()
         return set(plan.addresses) - self._refused - held(self._services.netlink.snapshot, plan)
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from carp_protocol.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_protocol.errors import BadPacket
-from carp_protocol.health import Standing, Thresholds
+from carp_protocol.health import HealthStatus, Thresholds
 from carp_sidecar.group.health_http import Answer, request, server_name
 from carp_sidecar.kernel.links import Links
 from carp_sidecar.packets.names import look_up
@@ -54,7 +54,7 @@ class _Attempt(NamedTuple):
 class CheckState:
     """One check: its thresholds and the message of its last attempt."""
 
-    def __init__(self, check: HealthCheck, before: Standing) -> None:
+    def __init__(self, check: HealthCheck, before: HealthStatus) -> None:
         """``before``: what counts until the check has a result."""
         self.check = check
         self.thresholds = Thresholds(check.success_threshold, check.failure_threshold)
@@ -66,13 +66,13 @@ class CheckState:
         self._before = before
 
     @property
-    def standing(self) -> Standing:
+    def standing(self) -> HealthStatus:
         """What the check says about the member."""
         if self.thresholds.passing is None:
             return self._before
         if self.thresholds.is_recovering:
-            return Standing.RECOVERING
-        return Standing.PASSING if self.thresholds.passing else Standing.FAILING
+            return HealthStatus.RECOVERING
+        return HealthStatus.PASSING if self.thresholds.passing else HealthStatus.FAILING
 
     def observe(self, passed: bool, message: str, now: float, http_status: int = 0) -> bool:
         """Count one attempt; true if the check passes now and did not before, or the other way round."""
@@ -114,7 +114,9 @@ class HealthChecker:
         self._states: dict[str, CheckState] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
-    def update(self, checks: Sequence[HealthCheck], new: Standing = Standing.UNKNOWN) -> None:
+    def update(
+        self, checks: Sequence[HealthCheck], new: HealthStatus = HealthStatus.UNKNOWN
+    ) -> None:
         """Run exactly these checks. Unchanged ones keep their result and schedule, and changed ones start again.
 
         Until they have a result, the last one of a changed check counts, and a new check counts as ``new``.
@@ -139,7 +141,7 @@ class HealthChecker:
         """``health_checks`` of the status document, in the order of the configuration."""
         return [state.snapshot() for state in self._states.values()]
 
-    def standings(self) -> list[tuple[HealthCheck, Standing]]:
+    def standings(self) -> list[tuple[HealthCheck, HealthStatus]]:
         """What each check says about the member."""
         return [(state.check, state.standing) for state in self._states.values()]
 

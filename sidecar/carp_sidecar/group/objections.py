@@ -13,7 +13,7 @@ from ipaddress import IPv4Address, IPv6Address
 from carp_protocol.election import Rank, own_rank
 from carp_protocol.errors import BadPacket
 from carp_protocol.messages import Kind, Origin
-from carp_protocol.sync_group import UNABLE
+from carp_protocol.sync_group import UNABLE_DEMOTION
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.wanted import OwnAddress
 from carp_sidecar.group.wire import Wire
@@ -75,4 +75,4 @@ class Objections:
         return self.taken != former
 
     def _rank(self) -> Rank:
-        return own_rank(self._group.config, UNABLE, 0)
+        return own_rank(self._group.config, UNABLE_DEMOTION, 0)

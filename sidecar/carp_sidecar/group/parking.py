@@ -21,8 +21,8 @@ from dataclasses import replace
 from ipaddress import ip_address
 
 from carp_protocol.effects import State
-from carp_protocol.fitness import SERIOUS, Fitness
-from carp_protocol.ownership import Possession
+from carp_protocol.fitness import FAILING_DEMOTION, Fitness
+from carp_protocol.ownership import AddressState
 from carp_protocol.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.kernel.requests import encode_address_add
@@ -53,7 +53,9 @@ class Parking:
     def is_possible(self) -> bool:
         """Whether this member serves as master. The groups of a sync group could part, and carp(4) waits only for its own interval."""
         engine = self._group.engine
-        is_serving = engine.state is State.MASTER and self._group.ownership.state is Possession.HELD
+        is_serving = (
+            engine.state is State.MASTER and self._group.ownership.state is AddressState.HELD
+        )
         return (
             is_serving
             and engine.strict is not None
@@ -64,7 +66,9 @@ class Parking:
         """Send the last adverts. Returns False if a backup has taken over because of them, or if this member cannot serve any more."""
         group = self._group
         engine = group.engine
-        group.breaker.call(engine.set_demotion, _DEMOTION, SERIOUS, group.now(), Fitness.RECOVERING)
+        group.breaker.call(
+            engine.set_demotion, _DEMOTION, FAILING_DEMOTION, group.now(), Fitness.RECOVERING
+        )
         group.breaker.call(group.process)
         await asyncio.sleep(HANDOVER_LIMIT_S)
         if self.is_possible:
@@ -110,7 +114,7 @@ class Parking:
         group = self._group
         engine = group.engine
         is_decided = (
-            group.ownership.state is Possession.HELD or engine.master is not None or engine.closed
+            group.ownership.state is AddressState.HELD or engine.master is not None or engine.closed
         )
         if is_decided or group.now() >= self._pick_up_until:
             unused = [removal for removal in self._removals if not group.services.is_used(removal)]

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from carp_protocol.config import GroupConfig, HostPorts, MacAddress, PeerMode
 from carp_protocol.effects import State
-from carp_protocol.ownership import Possession
+from carp_protocol.ownership import AddressState
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.carriers import CARRIER, Carriers
 from carp_sidecar.group.device import Device
@@ -371,8 +371,8 @@ class Placement:
         elif choice.obstacle:
             situation = group.engine.state, group.ownership.state
             is_at_rest = situation in (
-                (State.MASTER, Possession.HELD),
-                (State.BACKUP, Possession.FREE),
+                (State.MASTER, AddressState.HELD),
+                (State.BACKUP, AddressState.FREE),
             )
             if not is_at_rest:
                 return  # This move is not urgent, so it waits for the end of a takeover.

@@ -11,10 +11,10 @@ from carp_protocol.effects import (
     Effect,
     PacketRejected,
     Prepare,
+    ReportProblem,
     SplitBrain,
     State,
     StateChanged,
-    Trouble,
 )
 from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.group.state import GroupState
@@ -53,7 +53,7 @@ class Reports:
             case AddressConflict():
                 group.statistics.conflict(effect.owner, group.now())
                 self._report("address-conflict", mac=effect.owner)
-            case Trouble():
+            case ReportProblem():
                 group.log(logging.ERROR if effect.severe else logging.WARNING, effect.sentence)
             case DemotionChanged():
                 self._report("demotion", total=effect.total, excluded=effect.excluded)

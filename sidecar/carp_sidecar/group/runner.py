@@ -18,9 +18,9 @@ from carp_protocol.effects import State
 from carp_protocol.engine import Engine
 from carp_protocol.failure_detector import ProbeAnswer
 from carp_protocol.fitness import Fitness
-from carp_protocol.health import Standing, health_demotions, health_fitness
+from carp_protocol.health import HealthStatus, health_demotions, health_fitness
 from carp_protocol.messages import Origin
-from carp_protocol.ownership import Ownership, Possession
+from carp_protocol.ownership import AddressState, Ownership
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.breaker import Breaker, contained
 from carp_sidecar.group.health import HealthChecker
@@ -135,7 +135,7 @@ class GroupRunner:
     # ---- from the user ----------------------------------------------------------------------------------------
 
     @contained
-    def start(self, unchecked: Standing = Standing.FAILING) -> None:
+    def start(self, unchecked: HealthStatus = HealthStatus.FAILING) -> None:
         """Start the health checks at once, and the election as soon as the interface exists.
 
         ``unchecked``: what a health check counts as until it has a result.
@@ -382,7 +382,7 @@ class GroupRunner:
         wanted, plan = self._group.wanted, self._group.plan
         if self.engine.closed or not (wanted and plan):
             return
-        if self.ownership.state is Possession.HELD:
+        if self.ownership.state is AddressState.HELD:
             self.addresses.routes.restore(plan.routes, self._now())
         else:
             self.addresses.keep_device_down()
@@ -429,7 +429,7 @@ class GroupRunner:
             self.breaker.call(self.addresses.parking.review)
         urgency = Urgency.ADVERT if self.engine.state.holds_addresses else Urgency.ELECTION
         self._services.timers.set(self, self.ownership.next_timer(), urgency)
-        if self.engine.closed and self.ownership.state is Possession.FREE:
+        if self.engine.closed and self.ownership.state is AddressState.FREE:
             self._closed.set()
         if self.config.sync_group:
             self._sync()

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 
 from carp_protocol.effects import State, SuccessorReady
-from carp_protocol.fitness import handover_obstacle
+from carp_protocol.fitness import handover_error
 from carp_protocol.preparation import PREPARE_LIMIT_S
 from carp_protocol.strict import Peer
 from carp_sidecar.group.state import GroupState
@@ -67,7 +67,7 @@ class Succession:
 
     def _obstacle_of(self, peer: Peer) -> str:
         own = self._group.engine.demotions.fitness
-        return handover_obstacle(
+        return handover_error(
             own, peer.fitness, peer.demotion, _name(peer), prepares=bool(self._group.config.prepare)
         )
 

@@ -20,7 +20,7 @@ from carp_protocol.effects import MasterDead
 from carp_protocol.errors import BadPacket
 from carp_protocol.failure_detector import ProbeAnswer
 from carp_protocol.messages import Origin
-from carp_protocol.rate_limit import Budgets
+from carp_protocol.rate_limit import KeyedTokenBucket
 from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.packets.mac_test import ALONE, find_obstacle
@@ -71,7 +71,7 @@ class Interface:
         self._watched: dict[Member, Collection[str]] = {}
         self._memberships: dict[Member, socket.socket] = {}
         self._own_addresses = own_addresses
-        self._confirmations = Budgets(rate_per_s=1, burst=2)
+        self._confirmations = KeyedTokenBucket(rate_per_s=1, burst=2)
         self._loop, self._responder = loop, responder
         self._mac_test: asyncio.Task[str] | None = None
         self.sockets.start(loop, self._on_frame, self._on_rejected, partial(on_gone, link.index))

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from carp_protocol.config import Exec, Fence, GroupConfig
-from carp_protocol.config_agent import Reading, read_agent_document
+from carp_protocol.config_agent import AgentConfigResult, read_agent_document
 
 
 def entry(name: str, number: int, **fields: Any) -> dict[str, Any]:
@@ -19,11 +19,11 @@ def entry(name: str, number: int, **fields: Any) -> dict[str, Any]:
     } | fields
 
 
-def read(*groups: dict[str, Any], running: tuple[GroupConfig, ...] = (), **settings: Any) -> Reading:
+def read(*groups: dict[str, Any], running: tuple[GroupConfig, ...] = (), **settings: Any) -> AgentConfigResult:
     return read_agent_document({"group": list(groups)} | settings, load_key=lambda _path: b"", running=running)
 
 
-def addresses(reading: Reading) -> dict[str, list[str]]:
+def addresses(reading: AgentConfigResult) -> dict[str, list[str]]:
     return {group.name: [str(address) for address in group.addresses] for group in reading.config.groups}
 
 

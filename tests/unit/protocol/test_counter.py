@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from carp_protocol.counter import Counter, Identity
 from carp_protocol.election import Demotions
-from carp_protocol.rate_limit import Budgets, TokenBucket
+from carp_protocol.rate_limit import KeyedTokenBucket, TokenBucket
 
 EPOCH = 1 << 32
 
@@ -78,13 +78,13 @@ def test_what_must_be_apart_is_apart_within_a_burst_too() -> None:
 
 
 def test_a_flood_in_one_name_leaves_the_others_theirs() -> None:
-    budgets = Budgets(rate_per_s=1, burst=2)
+    budgets = KeyedTokenBucket(rate_per_s=1, burst=2)
     assert sum(budgets.take("loud", 1.0) for _ in range(1000)) == 2
     assert budgets.take("quiet", 1.0)
 
 
 def test_budgets_are_bounded_and_forget_who_was_silent_longest() -> None:
-    budgets = Budgets(rate_per_s=1, burst=1)
+    budgets = KeyedTokenBucket(rate_per_s=1, burst=1)
     assert budgets.take("first", 0.0)
     for name in range(300):
         budgets.take(name, 0.0)

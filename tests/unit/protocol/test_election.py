@@ -8,7 +8,16 @@ from hypothesis import strategies as st
 
 from carp_protocol.config import Authentication, Dialect, Mode
 from carp_protocol.effects import Reason, State
-from carp_protocol.election import TRANSITIONS, Rank, as_backup, as_master, gives_way, may, next_state, own_rank
+from carp_protocol.election import (
+    TRANSITIONS,
+    Rank,
+    is_valid_transition,
+    next_state,
+    own_rank,
+    should_step_down,
+    step_down_reason,
+    takeover_reason,
+)
 from carp_protocol.fitness import Fitness
 from simulation.members import make_config
 
@@ -43,14 +52,14 @@ MASTER_DEMOTED = [
 
 @pytest.mark.parametrize("name, mine, his, common, openbsd", MASTER, ids=[row[0] for row in MASTER])
 def test_master_hears_master(name: str, mine: Rank, his: Rank, common: bool, openbsd: bool) -> None:
-    assert gives_way(mine, his, Mode.COMPATIBLE, COMMON) is common
-    assert gives_way(mine, his, Mode.COMPATIBLE, OPENBSD) is openbsd
-    assert as_master(mine, his, Mode.COMPATIBLE, COMMON) is (Reason.BETTER_MASTER if common else None)
+    assert should_step_down(mine, his, Mode.COMPATIBLE, COMMON) is common
+    assert should_step_down(mine, his, Mode.COMPATIBLE, OPENBSD) is openbsd
+    assert step_down_reason(mine, his, Mode.COMPATIBLE, COMMON) is (Reason.BETTER_MASTER if common else None)
 
 
 @pytest.mark.parametrize("name, mine, his, goes", MASTER_DEMOTED, ids=[row[0] for row in MASTER_DEMOTED])
 def test_openbsd_master_hears_master_with_demotion(name: str, mine: Rank, his: Rank, goes: bool) -> None:
-    assert gives_way(mine, his, Mode.COMPATIBLE, OPENBSD) is goes
+    assert should_step_down(mine, his, Mode.COMPATIBLE, OPENBSD) is goes
 
 
 PREEMPTED, DEMOTED, SLOW, LEAVES = (
@@ -82,8 +91,8 @@ BACKUP = [
 def test_backup_hears_master(
     name: str, mine: Rank, his: Rank, preempting: Reason | None, patient: Reason | None
 ) -> None:
-    assert as_backup(mine, his, Mode.COMPATIBLE, preempt=True) is preempting
-    assert as_backup(mine, his, Mode.COMPATIBLE, preempt=False) is patient
+    assert takeover_reason(mine, his, Mode.COMPATIBLE, preempt=True) is preempting
+    assert takeover_reason(mine, his, Mode.COMPATIBLE, preempt=False) is patient
 
 
 STRICT = st.builds(
@@ -102,7 +111,7 @@ SAID = st.sampled_from([None, 0, 1, 300])
 @given(STRICT, STRICT, SAID, SAID)
 def test_of_two_strict_masters_exactly_one_goes(one: Rank, other: Rank, mine: int | None, his: int | None) -> None:
     masters = one._replace(provisional_s=mine), other._replace(provisional_s=his)
-    goes = [gives_way(*pair, Mode.STRICT, COMMON) for pair in (masters, masters[::-1])]
+    goes = [should_step_down(*pair, Mode.STRICT, COMMON) for pair in (masters, masters[::-1])]
     assert goes.count(True) == (one != other or {mine, his} in ({0, 1}, {0, 300}))
 
 
@@ -120,15 +129,15 @@ def test_an_established_master_meets_a_provisional_one(
     name: str, mine: tuple[int, int, int | None], his: tuple[int, int, int | None], goes: bool
 ) -> None:
     one, other = (Rank(1, advskew, demotion, 7, provisional_s) for demotion, advskew, provisional_s in (mine, his))
-    assert gives_way(one, other, Mode.STRICT, COMMON) is goes
-    assert gives_way(other, one, Mode.STRICT, COMMON) is not goes
+    assert should_step_down(one, other, Mode.STRICT, COMMON) is goes
+    assert should_step_down(other, one, Mode.STRICT, COMMON) is not goes
 
 
 @given(STRICT, STRICT)
 def test_a_strict_backup_takes_over_only_from_a_master_that_then_gives_way(one: Rank, other: Rank) -> None:
-    reason = as_backup(one, other, Mode.STRICT, preempt=True)
-    assert (reason is not None) == gives_way(other, one, Mode.STRICT, COMMON)
-    patient = as_backup(one, other, Mode.STRICT, preempt=False)
+    reason = takeover_reason(one, other, Mode.STRICT, preempt=True)
+    assert (reason is not None) == should_step_down(other, one, Mode.STRICT, COMMON)
+    patient = takeover_reason(one, other, Mode.STRICT, preempt=False)
     is_worse = (other.fitness.level, other.demotion) > (one.fitness.level, one.demotion)
     assert patient is (Reason.MASTER_DEMOTED if is_worse else None)
 
@@ -142,7 +151,10 @@ def test_of_two_compatible_masters_at_least_one_goes(
     one: tuple[int, int], other: tuple[int, int], dialect: Dialect
 ) -> None:
     first, second = rank(*one), rank(*other)
-    goes = [gives_way(first, second, Mode.COMPATIBLE, dialect), gives_way(second, first, Mode.COMPATIBLE, dialect)]
+    goes = [
+        should_step_down(first, second, Mode.COMPATIBLE, dialect),
+        should_step_down(second, first, Mode.COMPATIBLE, dialect),
+    ]
     assert goes.count(True) == (1 if one != other else 2)
 
 
@@ -185,7 +197,7 @@ def test_every_state_that_holds_addresses_can_lose_the_link_be_late_and_fail() -
 
 def test_transitions_that_are_not_in_the_table_cannot_happen() -> None:
     for state, reason in product(State, Reason):
-        if not may(state, reason):
+        if not is_valid_transition(state, reason):
             with pytest.raises(KeyError):
                 next_state(state, reason)
 

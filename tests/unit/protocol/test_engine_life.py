@@ -21,7 +21,7 @@ from carp_protocol.effects import (
 from carp_protocol.messages import Kind
 from carp_protocol.packet import decode_untrusted
 from carp_protocol.preemption import Suspension
-from carp_protocol.sync_group import APART, UNABLE
+from carp_protocol.sync_group import APART_DEMOTION, UNABLE_DEMOTION
 from carp_protocol.timing import HANDOVER_LIMIT_S
 from simulation.members import Member, cluster, parse, run_together, talk
 
@@ -441,7 +441,7 @@ def test_a_member_without_the_first_group_of_a_sync_group_leaves_the_others_wher
     """The master gives way to the host that has the first group. A third host would have to give way as well."""
     one, other = pair(preemption=Preemption(enabled=True))
     other.engine.restraint.waits_for_first = True
-    one.engine.set_demotion("sync-group", APART, one.now)
+    one.engine.set_demotion("sync-group", APART_DEMOTION, one.now)
     run_together([one, other], 5)
     assert (one.state(), other.state()) == (State.MASTER, State.BACKUP)
     one.engine.set_demotion("health", 10, one.now)
@@ -462,7 +462,7 @@ def test_a_successor_that_cannot_serve_another_group_of_the_sync_group_gives_the
     sync_group: str, master: int
 ) -> None:
     one, other = pair(sync_group=sync_group)
-    other.engine.set_demotion("sync-group", UNABLE, other.now)
+    other.engine.set_demotion("sync-group", UNABLE_DEMOTION, other.now)
     one.engine.handover(one.now)
     run_together([one, other], 5)
     assert [member.number for member in (one, other) if member.state() is State.MASTER] == [master]

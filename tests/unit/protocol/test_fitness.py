@@ -8,10 +8,10 @@ from carp_protocol.config import HealthCheck, Mode, Preemption, TcpSocket
 from carp_protocol.counter import Identity
 from carp_protocol.effects import State
 from carp_protocol.election import Rank
-from carp_protocol.fitness import Fitness, handover_obstacle
-from carp_protocol.health import Standing, health_demotions, health_fitness
+from carp_protocol.fitness import Fitness, handover_error
+from carp_protocol.health import HealthStatus, health_demotions, health_fitness
 from carp_protocol.preemption import FORCED_S
-from carp_protocol.sync_group import Situation, shared_fitness
+from carp_protocol.sync_group import SyncedGroupState, shared_fitness
 from carp_protocol.timing import HANDOVER_LIMIT_S, timing_of
 from simulation.members import Member, cluster, make_config, run_together
 from simulation.previous import PreviousEngine
@@ -140,14 +140,14 @@ def test_beside_a_compatible_group_of_its_sync_group_only_demotions_count():
 @pytest.mark.parametrize(
     "checks, required, fitness",
     [
-        ([(128, Standing.FAILING)], 0, FAILING),
-        ([(None, Standing.FAILING)], 0, FAILING),
-        ([(None, Standing.RECOVERING)], 0, RECOVERING),
-        ([(128, Standing.UNKNOWN)], 0, ABLE),
-        ([(127, Standing.FAILING)], 0, ABLE),
-        ([(64, Standing.FAILING), (64, Standing.FAILING)], 0, FAILING),
-        ([(64, Standing.FAILING), (64, Standing.RECOVERING)], 0, RECOVERING),
-        ([(128, Standing.FAILING), (128, Standing.PASSING)], 1, ABLE),
+        ([(128, HealthStatus.FAILING)], 0, FAILING),
+        ([(None, HealthStatus.FAILING)], 0, FAILING),
+        ([(None, HealthStatus.RECOVERING)], 0, RECOVERING),
+        ([(128, HealthStatus.UNKNOWN)], 0, ABLE),
+        ([(127, HealthStatus.FAILING)], 0, ABLE),
+        ([(64, HealthStatus.FAILING), (64, HealthStatus.FAILING)], 0, FAILING),
+        ([(64, HealthStatus.FAILING), (64, HealthStatus.RECOVERING)], 0, RECOVERING),
+        ([(128, HealthStatus.FAILING), (128, HealthStatus.PASSING)], 1, ABLE),
     ],
 )
 def test_checks_that_demote_by_less_than_the_default_are_a_preference(checks, required, fitness):
@@ -173,11 +173,11 @@ def test_checks_that_demote_by_less_than_the_default_are_a_preference(checks, re
     ],
 )
 def test_a_planned_move_needs_a_successor_that_can_serve(master, successor, demotion, prepares, words):
-    assert handover_obstacle(master, successor, demotion, "b", prepares=prepares) == words
+    assert handover_error(master, successor, demotion, "b", prepares=prepares) == words
 
 
 def test_the_groups_of_a_sync_group_have_the_fitness_of_the_worst():
-    fine = Situation({}, unable=False, is_master=True, follows=False)
+    fine = SyncedGroupState({}, unable=False, is_master=True, follows=False)
     assert shared_fitness([fine, fine._replace(demotions={"manual": 200})]) is ABLE
     assert shared_fitness([fine, fine._replace(fitness=RECOVERING)]) is RECOVERING
     assert shared_fitness([fine, fine._replace(unable=True)]) is UNREACHABLE

@@ -7,9 +7,9 @@ import pytest
 
 from carp_protocol import health
 from carp_protocol.config import HealthCheck, TcpSocket
-from carp_protocol.health import Standing, Thresholds, health_demotions
+from carp_protocol.health import HealthStatus, Thresholds, health_demotions
 
-P, F, R, U = Standing.PASSING, Standing.FAILING, Standing.RECOVERING, Standing.UNKNOWN
+P, F, R, U = HealthStatus.PASSING, HealthStatus.FAILING, HealthStatus.RECOVERING, HealthStatus.UNKNOWN
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def check(name: str, demotion: int | None = 128) -> HealthCheck:
     ],
 )
 def test_checks_demote_a_member_when_too_few_pass(
-    standings: tuple[Standing, ...], required: int, demoted: bool, expected: tuple[int, ...]
+    standings: tuple[HealthStatus, ...], required: int, demoted: bool, expected: tuple[int, ...]
 ) -> None:
     checks = [(check(str(index)), standing) for index, standing in enumerate(standings)]
     assert tuple(health_demotions(checks, required, demoted=demoted).values()) == expected

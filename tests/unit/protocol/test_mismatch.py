@@ -20,7 +20,7 @@ from carp_protocol.config import (
     TcpSocket,
 )
 from carp_protocol.election import Rank
-from carp_protocol.interop import doubtful_settings, rank_warnings
+from carp_protocol.interop import interop_warnings, rank_warnings
 from carp_protocol.messages import MasterSeen
 from carp_protocol.mismatch import search_untrusted
 from carp_protocol.packet import Header
@@ -120,7 +120,7 @@ CHECKED = {"health_checks": (HealthCheck(name="web", action=TcpSocket(port=80)),
     ],
 )
 def test_doubtful_settings(config, expected):
-    assert [setting for setting, _ in doubtful_settings(config)] == expected
+    assert [setting for setting, _ in interop_warnings(config)] == expected
 
 
 @pytest.mark.parametrize(

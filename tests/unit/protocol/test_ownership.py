@@ -12,11 +12,11 @@ from carp_protocol.effects import (
     LeaveToSuccessor,
     Reason,
     RemoveAddresses,
+    ReportProblem,
     State,
     StateChanged,
-    Trouble,
 )
-from carp_protocol.ownership import TRANSITIONS, Ownership, Possession
+from carp_protocol.ownership import TRANSITIONS, AddressState, Ownership
 from simulation.members import Member, cluster, talk
 
 V4, V6 = "10.0.0.100", "fd00::100"
@@ -45,7 +45,7 @@ class Owner:
 
     def troubles(self) -> list[str]:
         """The sentences for the log."""
-        return [effect.sentence for effect in self.seen if isinstance(effect, Trouble)]
+        return [effect.sentence for effect in self.seen if isinstance(effect, ReportProblem)]
 
     def reasons(self) -> list[Reason]:
         return [effect.reason for effect in self.seen if isinstance(effect, StateChanged)]
@@ -75,7 +75,7 @@ def owner() -> Owner:
     """A member that became master alone; its kernel has been asked."""
     made = Owner(Member.make(advertisement_interval_s=0.2).start())
     made.advance(0.1)
-    assert made.ownership.state is Possession.TAKING
+    assert made.ownership.state is AddressState.TAKING
     return made
 
 
@@ -92,14 +92,14 @@ def successor(*addresses: str) -> Owner:
 
 
 def test_every_state_that_waits_has_a_way_out() -> None:
-    assert set(TRANSITIONS) == set(Possession)
+    assert set(TRANSITIONS) == set(AddressState)
     reached = {state for ways in TRANSITIONS.values() for state in ways.values()}
-    assert reached == set(Possession)
+    assert reached == set(AddressState)
 
 
 def test_from_the_election_to_the_kernel_and_back(owner: Owner) -> None:
     assert owner.added() == [AddressesHeld]
-    assert owner.ownership.state is Possession.HELD
+    assert owner.ownership.state is AddressState.HELD
     owner.member.engine.link_changed(False, owner.member.now)
     assert owner.look() == [RemoveAddresses]
     assert owner.removed() == [AddressesFree]
@@ -132,7 +132,7 @@ def test_a_successor_does_not_stay_silent_for_long() -> None:
 def test_a_kernel_that_refuses_or_says_nothing_costs_the_mastership(owner: Owner, says_nothing: bool) -> None:
     owner.advance(0.51) if says_nothing else owner.added("the kernel refused it")
     assert owner.reasons()[-1] is Reason.ADDRESS_FAILED
-    assert owner.ownership.state is Possession.DROPPING
+    assert owner.ownership.state is AddressState.DROPPING
     assert owner.ownership.refusal
     assert owner.troubles() == [owner.ownership.refusal]
 
@@ -142,7 +142,7 @@ def test_answers_to_earlier_requests_mean_nothing(owner: Owner) -> None:
     owner.ownership.changed(owner.member.now, more=True)
     assert owner.look() == [AddAddresses]
     owner.ownership.added(first, owner.member.now, "refused")
-    assert owner.ownership.state is Possession.TAKING
+    assert owner.ownership.state is AddressState.TAKING
     assert owner.added() == [AddressesHeld]
 
 
@@ -155,7 +155,7 @@ def test_the_kernel_is_asked_until_it_has_removed_the_addresses(owner: Owner) ->
         fail()
         owner.advance(0.5)
         assert owner.request == before + 1
-        assert owner.ownership.state is Possession.DROPPING
+        assert owner.ownership.state is AddressState.DROPPING
     assert owner.removed() == [AddressesFree]
 
 

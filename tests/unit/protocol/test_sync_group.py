@@ -1,15 +1,15 @@
 """What the groups of a sync group demote one another by."""
 
-from carp_protocol.sync_group import UNABLE, Situation, SyncGroup
+from carp_protocol.sync_group import UNABLE_DEMOTION, SyncedGroupState, SyncGroup
 from simulation.members import Member
 
-FINE = Situation(demotions={}, unable=False, is_master=True, follows=False)
-BACKUP = Situation(demotions={}, unable=False, is_master=False, follows=True)
+FINE = SyncedGroupState(demotions={}, unable=False, is_master=True, follows=False)
+BACKUP = SyncedGroupState(demotions={}, unable=False, is_master=False, follows=True)
 
 
 def test_a_group_without_a_link_demotes_the_others() -> None:
     lost = FINE._replace(unable=True, is_master=False)
-    assert SyncGroup().shared_demotions([lost, FINE, FINE], 1.0, 0.0) == [0, UNABLE, UNABLE]
+    assert SyncGroup().shared_demotions([lost, FINE, FINE], 1.0, 0.0) == [0, UNABLE_DEMOTION, UNABLE_DEMOTION]
 
 
 def test_all_groups_of_a_host_have_the_same_demotion_in_the_end() -> None:
@@ -25,7 +25,7 @@ def test_all_groups_of_a_host_have_the_same_demotion_in_the_end() -> None:
 def test_maintenance_of_a_host_counts_once_and_less_than_a_group_that_another_one_cannot_serve() -> None:
     """Otherwise the other host would take over the rest, although neither has all groups then."""
     assert SyncGroup().shared_demotions([FINE._replace(demotions={"configuration": 200})] * 2, 1.0, 0.0) == [0, 0]
-    assert SyncGroup().shared_demotions([BACKUP, BACKUP._replace(unable=True)], 1.0, 0.0) == [UNABLE, 0]
+    assert SyncGroup().shared_demotions([BACKUP, BACKUP._replace(unable=True)], 1.0, 0.0) == [UNABLE_DEMOTION, 0]
 
 
 def test_groups_that_are_apart_for_long_follow_the_first() -> None:
@@ -53,4 +53,4 @@ def test_no_sum_of_demotions_hides_that_groups_are_apart_or_that_one_cannot_be_s
     sick = FINE._replace(demotions={"health/provider": 128, "health/dns": 128})
     assert advertised([FINE, sick]) == [252, 252]
     assert advertised([BACKUP, sick]) == [253, 253]
-    assert advertised([BACKUP._replace(unable=True), sick])[1] == UNABLE
+    assert advertised([BACKUP._replace(unable=True), sick])[1] == UNABLE_DEMOTION

@@ -25,7 +25,7 @@ from carp_protocol.effects import (
     StateChanged,
 )
 from carp_protocol.engine import Engine
-from carp_protocol.ownership import Ownership, Possession
+from carp_protocol.ownership import AddressState, Ownership
 from carp_protocol.packet import HEADER_LENGTH, decode_untrusted
 
 Input = Callable[[Engine, float], object]
@@ -138,7 +138,7 @@ class Host:
             self.outbox.append(packet)
         self.timer = ownership.next_timer()
         if (
-            ownership.state in (Possession.HELD, Possession.FREE)
+            ownership.state in (AddressState.HELD, AddressState.FREE)
             and engine.state.holds_addresses != self.holds
         ):
             raise Violation(
@@ -157,7 +157,7 @@ class Host:
             ownership.added(effect.request, now, "the kernel refused")
         else:
             ownership.added(effect.request, now)
-            self.holds = ownership.state is Possession.HELD
+            self.holds = ownership.state is AddressState.HELD
 
     def _carry_out(self, effect: Effect, ownership: Ownership, now: float) -> None:
         self.effects.append((now, effect))
