@@ -9,37 +9,37 @@ validation: {links: {not_found: warn, anchors: warn, absolute_links: warn, unrec
 nav:
   - Home: README.md
   - Use:
-      - Install: docs/install.md
-      - Distributions: docs/distributions.md
-      - Services: docs/services.md
-      - Connections that survive: docs/detour.md
-      - Clients that only listen: docs/silent-clients.md
-      - Behind an ingress controller: docs/ingress.md
-      - Every node serves: docs/spread.md
-      - Groups in Kubernetes: docs/kubernetes.md
-      - Control plane: docs/control-plane.md
+      - Install: docs/how-to/install.md
+      - Distributions: docs/how-to/distributions.md
+      - Services: docs/how-to/services.md
+      - Connections that survive: docs/explanation/detour.md
+      - Clients that only listen: docs/explanation/silent-clients.md
+      - Behind an ingress controller: docs/how-to/ingress.md
+      - Every node serves: docs/how-to/spread.md
+      - Groups in Kubernetes: docs/how-to/groups.md
+      - Control plane: docs/tutorials/control-plane.md
       - Two gateways: examples/gateway/README.md
   - Choose and move:
-      - How it works: docs/how-it-works.md
-      - Comparison: docs/comparison.md
-      - Measurements: docs/measurements.md
-      - From MetalLB or kube-vip: docs/migrate-services.md
-      - From keepalived: docs/migrate-from-keepalived.md
-      - From a BSD, a firewall or ucarp: docs/import-bsd.md
+      - How it works: docs/explanation/how-it-works.md
+      - Comparison: docs/explanation/comparison.md
+      - Measurements: docs/explanation/measurements.md
+      - From MetalLB or kube-vip: docs/how-to/migrate-services.md
+      - From keepalived: docs/how-to/migrate-from-keepalived.md
+      - From a BSD, a firewall or ucarp: docs/how-to/import-bsd.md
   - Operate:
-      - Troubleshooting: docs/troubleshooting.md
-      - Commands: docs/commands.md
-      - Monitoring: docs/monitoring.md
-      - Security: docs/security.md
+      - Troubleshooting: docs/how-to/troubleshooting.md
+      - Commands: docs/reference/commands.md
+      - Monitoring: docs/how-to/monitoring.md
+      - Security: docs/explanation/security.md
       - Changes: CHANGELOG.md
   - Networks:
-      - Hypervisors, switches, clouds: docs/networks.md
-      - kube-proxy, CNI, firewalls: docs/kubernetes-networking.md
-      - OPNsense, BSD, ucarp: docs/interop.md
+      - Hypervisors, switches, clouds: docs/how-to/networks.md
+      - kube-proxy, CNI, firewalls: docs/how-to/kubernetes-networking.md
+      - OPNsense, BSD, ucarp: docs/how-to/interop.md
   - Reference:
-      - CarpGroup and CarpPool: docs/api-reference.md
-      - Configuration of hosts: docs/configuration.md
+      - CarpGroup and CarpPool: docs/reference/api.md
+      - Configuration of hosts: docs/reference/configuration.md
       - Helm values: charts/kubecarp/README.md
-      - Control socket: docs/control-socket.md
-      - Protocol: docs/protocol.md
+      - Control socket: docs/reference/control-socket.md
+      - Protocol: docs/reference/protocol.md
   - Contribute: CONTRIBUTING.md

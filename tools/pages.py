@@ -36,7 +36,7 @@ def reference() -> str:
     lines = [
         "# Reference of the API",
         "",
-        "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the [old names](../CHANGELOG.md#old-names).",
+        "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the [old names](../../CHANGELOG.md#old-names).",
         "Selectors and conditions have the usual fields of Kubernetes. CarpNode is internal, and `kubectl explain carpnode` describes it.",
     ]
     for crd in CRDS:
@@ -156,8 +156,10 @@ PAGES: dict[str, Callable[[], str]] = {
         for path in (*markdown_pages(), *VERSIONED)
         if path != "CHANGELOG.md"
     },
-    "docs/api-reference.md": reference,
-    "docs/configuration.md": lambda: with_settings(page("docs/configuration.md")),
+    "docs/reference/api.md": reference,
+    "docs/reference/configuration.md": lambda: with_settings(
+        page("docs/reference/configuration.md")
+    ),
     **{
         path: partial(chart_file, path)
         for path in ("charts/kubecarp/Chart.yaml", "charts/kubecarp/values.yaml")

@@ -1,4 +1,4 @@
-"""Writes the tables of keys in docs/configuration.md from the table of settings."""
+"""Writes the tables of keys in docs/reference/configuration.md from the table of settings."""
 
 __all__ = ["with_settings"]
 

@@ -126,7 +126,7 @@ sidecar:
   #metricsPort: 10112
   # -- Port of the host at which other members ask whether this sidecar lives (UDP) and fetch its list of clients (TCP); the same on every member of a group
   #probePort: 9112
-  # -- System calls that sidecar and detour may make. A stricter profile: docs/security.md
+  # -- System calls that sidecar and detour may make. A stricter profile: docs/explanation/security.md
   #seccompProfile: {type: RuntimeDefault}
   # -- Requests only. A CPU limit would stop a master in the middle of its interval: never set one
   #resources:
@@ -145,11 +145,11 @@ sidecar:
   #classless: true
 
 #detour:
-  # -- Lead new connections to the addresses of Services around dead nodes, and keep open ones in a handover: docs/detour.md
+  # -- Lead new connections to the addresses of Services around dead nodes, and keep open ones in a handover: docs/explanation/detour.md
   #enabled: true
   # -- Also lead connections to all ClusterIPs around dead nodes, such as those of DNS
   #clusterIPs: false
-  # -- Set the pods of a silent node to not ready, so that ingress controllers avoid them. The operator gets the rights for it: docs/ingress.md
+  # -- Set the pods of a silent node to not ready, so that ingress controllers avoid them. The operator gets the rights for it: docs/how-to/ingress.md
   #markPods: false
   # -- After a node has been silent for so long, clients that wait for its pods are reset. At least `1s`
   #resetAfter: 3s
@@ -208,7 +208,7 @@ prometheus:
     # -- Labels by which your Prometheus selects rules
     labels: {}
     # -- Where you publish the troubleshooting page. The `runbook_url` of each alert names a section there
-    #runbookUrl: docs/troubleshooting.md
+    #runbookUrl: docs/how-to/troubleshooting.md
     alerts:
       # -- No node serves a group
       noMaster: {enabled: true, labels: {severity: critical}}

@@ -1,4 +1,4 @@
-"""The sidecar's control socket (docs/control-socket.md): commands, and a connection that follows its status for as long as it lives.
+"""The sidecar's control socket (docs/reference/control-socket.md): commands, and a connection that follows its status for as long as it lives.
 
 It asks for the whole status after each event, so it need not understand events.
 """

@@ -1,4 +1,4 @@
-"""Strict adverts: the CARP header, then a 56-byte extension and a filler, one digest over all (docs/protocol.md).
+"""Strict adverts: the CARP header, then a 56-byte extension and a filler, one digest over all (docs/reference/protocol.md).
 
 The counter of a sender must grow. If a sender is not on record, because it or we have restarted, its packets change nothing until it
 has answered a challenge: it has to return 64 random bits in a signed packet. So recordings change nothing, even after all members have

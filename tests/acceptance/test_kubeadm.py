@@ -1,4 +1,4 @@
-"""docs/control-plane.md, followed with kubeadm: the address is there before the cluster, and moves when an API server or a node dies."""
+"""docs/tutorials/control-plane.md, followed with kubeadm: the address is there before the cluster, and moves when an API server or a node dies."""
 
 import re
 import shlex
@@ -28,7 +28,7 @@ pytestmark = [
 ]
 
 EXAMPLE = "examples/kubeadm"
-PAGE = "docs/control-plane.md"
+PAGE = "docs/tutorials/control-plane.md"
 (COPY,) = code_blocks(PAGE, "1. Copy the image and a key to the nodes")
 STATIC_POD, INIT = code_blocks(PAGE, "2. Start the cluster")
 (STATUS,) = code_blocks(PAGE, "3. Add the other nodes")

@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.timeout(420),
 ]
 
-PAGE = "docs/migrate-services.md"
+PAGE = "docs/how-to/migrate-services.md"
 MOVES = {"MetalLB": code_blocks(PAGE, "Replace MetalLB"), "kube-vip": code_blocks(PAGE, "Replace kube-vip")}
 QUESTION_MS = 10.0
 SILENT_MS = 200.0

@@ -123,7 +123,7 @@ def test_every_alert_has_a_switch() -> None:
 
 def exported() -> set[str]:
     """Every metric that documentation and operator know, with the suffixes of a histogram."""
-    names = set(re.findall(r"^\| `(carp_\w+)` \|", (ROOT / "docs" / "monitoring.md").read_text(), re.MULTILINE))
+    names = set(re.findall(r"^\| `(carp_\w+)` \|", (ROOT / "docs/how-to/monitoring.md").read_text(), re.MULTILINE))
     operator = Metrics().text(World()).decode()
     names |= set(re.findall(r"^# TYPE (\w+)", operator, re.MULTILINE))
     return names | {f"{name}_bucket" for name in names} | {"up"}
@@ -139,6 +139,6 @@ def test_an_alert_reads_metrics_that_exist_and_says_what_to_do(alert: dict[str, 
     )
     assert set(alert["annotations"]) == {"summary", "description", "runbook_url"}
     page, _, section = alert["annotations"]["runbook_url"].partition("#")
-    titles = re.findall(r"^## (.+)$", (ROOT / "docs" / "troubleshooting.md").read_text(), re.MULTILINE)
+    titles = re.findall(r"^## (.+)$", (ROOT / "docs/how-to/troubleshooting.md").read_text(), re.MULTILINE)
     assert page == "$RUNBOOK"
     assert section in {re.sub(r"[^a-z -]", "", title.lower()).replace(" ", "-") for title in titles}

@@ -156,7 +156,7 @@ def test_check_warns_of_unicast_with_the_virtual_mac(lab):
 
 
 def test_the_examples_of_the_manual_do_not_tie():
-    page = (Path(__file__).parents[2] / "docs/interop.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/how-to/interop.md").read_text()
     spec = yaml.safe_load(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])["spec"]
     ours = [255 - entry["priority"] for entry in spec["priorities"]]
     theirs = {int(advskew) for advskew in re.findall(r"vhid[ =]1 .*advskew[ =](\d+)", page)}

@@ -1,6 +1,6 @@
 """keepalived on the same wire with the same number: VRRP and CARP share protocol, group and MAC prefix, and nothing else.
 
-Also the move from one to the other, with the files and in the order of docs/migrate-from-keepalived.md.
+Also the move from one to the other, with the files and in the order of docs/how-to/migrate-from-keepalived.md.
 """
 
 import re
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("keepalived")]
 
 VRRP_ADDRESS = "10.77.0.120"
 SAME_NUMBER = 5
-KEEPALIVED_CONF, SIDECAR_TOML = code_blocks("docs/migrate-from-keepalived.md", "Translate the configuration")[:2]
+KEEPALIVED_CONF, SIDECAR_TOML = code_blocks("docs/how-to/migrate-from-keepalived.md", "Translate the configuration")[:2]
 
 
 @pytest.mark.parametrize("priority", [255, pytest.param(1, marks=pytest.mark.acceptance)])

@@ -1,4 +1,4 @@
-"""Somebody on the network without the key: docs/security.md says what each attack does, and these tests show it on a real kernel.
+"""Somebody on the network without the key: docs/explanation/security.md says what each attack does, and these tests show it on a real kernel.
 
 tests/virtual/test_network_faults.py has altered and replayed adverts.
 """

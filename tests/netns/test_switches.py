@@ -1,4 +1,4 @@
-"""What switches and hypervisors do to frames, and which setting is the way out: docs/networks.md says the same in words."""
+"""What switches and hypervisors do to frames, and which setting is the way out: docs/how-to/networks.md says the same in words."""
 
 import time
 from collections.abc import Iterator

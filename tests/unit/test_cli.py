@@ -585,7 +585,7 @@ def test_the_path_to_run_imports_nothing_heavy(tmp_path: Path) -> None:
 
 
 def test_the_socket_documentation_lists_every_command_reason_and_field() -> None:
-    text = (ROOT / "docs" / "control-socket.md").read_text()
+    text = (ROOT / "docs/reference/control-socket.md").read_text()
     for command in ("status", "watch", "reload", "handover", "demote", "undemote", "resign"):
         assert f"| `{command}` |" in text
     for reason in Reason:

@@ -20,7 +20,7 @@ from carp_sidecar.cli import build_parser
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [
     ROOT / "README.md",
-    *ROOT.glob("docs/*.md"),
+    *ROOT.glob("docs/**/*.md"),
     *ROOT.glob("examples/**/*.md"),
     ROOT / "charts/kubecarp/README.md",
 ]

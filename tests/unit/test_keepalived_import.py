@@ -297,7 +297,7 @@ def test_a_sync_group_may_list_its_members_without_a_block():
 
 
 def test_the_page_shows_what_the_command_writes() -> None:
-    old, new, listed = code_blocks("docs/migrate-from-keepalived.md", "Translate the configuration")[:3]
+    old, new, listed = code_blocks("docs/how-to/migrate-from-keepalived.md", "Translate the configuration")[:3]
     toml, report = convert("/etc/keepalived/keepalived.conf", old, host="a", read_files=lambda _: [])
     assert toml == new
     [(line, keyword, why)] = report.left

@@ -127,7 +127,9 @@ def test_sections_that_tests_read_have_code() -> None:
     ],
 )  # fmt: skip
 def test_the_runbook_of_a_released_alert_exists(anchor: str) -> None:
+    """Installed alerts still name the place that the page had before 0.4.0."""
     assert anchor in anchors(ROOT / "docs/troubleshooting.md")
+    assert anchor in anchors(ROOT / "docs/how-to/troubleshooting.md")
 
 
 @pytest.mark.parametrize("program", COMMANDS)

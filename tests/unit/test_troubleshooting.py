@@ -1,4 +1,4 @@
-"""Installed alerts link to docs/troubleshooting.md, and users search it for the reasons that they see."""
+"""Installed alerts link to docs/how-to/troubleshooting.md, and users search it for the reasons that they see."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 
 from lab.manifests import REFUSED_LATER
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs" / "troubleshooting.md").read_text()
+PAGE = (Path(__file__).resolve().parents[2] / "docs/how-to/troubleshooting.md").read_text()
 
 RELEASED_ANCHORS = (
     # The alerts of 211f64c have no links. These are the ones of 09c477a.

@@ -60,7 +60,7 @@ rbac:
   oldAgents: true
 prometheus:
   prometheusRule:
-    runbookUrl: docs/troubleshooting.md
+    runbookUrl: docs/how-to/troubleshooting.md
     alerts:
       unserved:
         enabled: true

@@ -69,7 +69,7 @@ def _entry() -> Schema:
     check["demotion"] = _CHECK_DEMOTION
     del check["httpGet"]["properties"]["headers"]["items"]["required"]
     return record(
-        "One group, in the sidecar's terms (docs/configuration.md).",
+        "One group, in the sidecar's terms (docs/reference/configuration.md).",
         fields,
         required=("name", "vhid", "addresses", "authentication"),
     )
@@ -126,7 +126,7 @@ _STATUS_GROUP = record(
             enum=["Init", "Backup", "Master", "Handover"],
         ),
         "since": time("When it entered the state."),
-        "reason": text("Why (docs/control-socket.md).", longest=64),
+        "reason": text("Why (docs/reference/control-socket.md).", longest=64),
         "interface": text("The interface.", longest=15),
         "interfaceState": text("Up, Down or Missing.", longest=7, enum=["Up", "Down", "Missing"]),
         "source": text(
@@ -249,7 +249,7 @@ _SPREAD = record(
     },
 )
 _DETOUR = record(
-    "How this node keeps the connections of Services alive (docs/detour.md).",
+    "How this node keeps the connections of Services alive (docs/explanation/detour.md).",
     {
         "active": boolean("The detour can work on this node."),
         "reason": text("Why it cannot.", longest=1024),

@@ -170,7 +170,7 @@ def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
         yield Finding(
             Level.NOTE,
             "markPods",
-            f"{sentence}; set {values} in the chart, as docs/ingress.md describes",
+            f"{sentence}; set {values} in the chart, as docs/how-to/ingress.md describes",
         )
 
 

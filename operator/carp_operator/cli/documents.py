@@ -1,6 +1,6 @@
 """What ``-o json`` and ``-o yaml`` print: documents for programs. Fields are added, never renamed or removed. No IO.
 
-``docs/commands.md`` describes them.
+``docs/reference/commands.md`` describes them.
 """
 
 __all__ = ["as_text", "event_documents", "group_document", "spread_documents", "status_document"]

@@ -429,8 +429,8 @@ def _next_steps(
     yield f"    install -D -m 644 {name} {config_path}"
     if pods:
         yield f"    install -D -m 600 {POD_FILE} {MANIFEST_FOLDER}/{POD_FILE}      (on nodes that join a cluster, after `kubeadm join`)"
-        yield "  Talos has no shell, so put key and configuration into machine.files, and the pod into machine.pods (docs/distributions.md)"
+        yield "  Talos has no shell, so put key and configuration into machine.files, and the pod into machine.pods (docs/how-to/distributions.md)"
     else:
         yield f"    carp-sidecar check {config_path}"
         yield "    systemctl enable --now carp-sidecar      (examples/systemd; a drop-in for the state directory is in examples/kubeadm)"
-    yield "  for the control plane of kubeadm, follow docs/control-plane.md"
+    yield "  for the control plane of kubeadm, follow docs/tutorials/control-plane.md"

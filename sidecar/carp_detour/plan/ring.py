@@ -220,7 +220,7 @@ def handover_warnings(
         yield (
             f"open connections of {_listed(unreached)} are reset if an address moves from there to this node, because packets with the "
             "source address of a client do not get there and back; check source filters, and the firewall and rp_filter of both nodes "
-            "(docs/detour.md)"
+            "(docs/explanation/detour.md)"
         )
     # Only the master of an address reports the next two faults, or every node would repeat them.
     if outside := held - sources.keys():

@@ -1,4 +1,4 @@
-"""The control socket: newline-delimited JSON over a unix socket of mode 0600, or 0660 for an agent (docs/control-socket.md)."""
+"""The control socket: newline-delimited JSON over a unix socket of mode 0600, or 0660 for an agent (docs/reference/control-socket.md)."""
 
 __all__ = [
     "DEFAULT_DEMOTION",

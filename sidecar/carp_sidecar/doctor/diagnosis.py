@@ -1,6 +1,6 @@
 """Finds the problems of a network in the reports of its members. No IO.
 
-A problem is one sentence about what happens and one about what to change. docs/networks.md says more about each product.
+A problem is one sentence about what happens and one about what to change. docs/how-to/networks.md says more about each product.
 """
 
 __all__ = ["VIRTUAL_MACS", "Kind", "Report", "diagnose"]

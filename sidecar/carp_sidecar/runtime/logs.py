@@ -33,7 +33,7 @@ _QUOTED = frozenset(' "=')
 
 
 def log_change(logger: logging.Logger, change: Mapping[str, Any]) -> None:
-    """Log a change of the daemon (docs/control-socket.md) in one line, as a warning if a person should look."""
+    """Log a change of the daemon (docs/reference/control-socket.md) in one line, as a warning if a person should look."""
     loud = (
         change["event"] in LOUD_EVENTS
         or change.get("passing") is False

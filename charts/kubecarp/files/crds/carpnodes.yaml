@@ -71,7 +71,7 @@ spec:
                 x-kubernetes-list-type: atomic
                 items:
                   type: object
-                  description: One group, in the sidecar's terms (docs/configuration.md).
+                  description: One group, in the sidecar's terms (docs/reference/configuration.md).
                   required:
                   - name
                   - vhid
@@ -558,7 +558,7 @@ spec:
                         description: A VHID.
               detour:
                 type: object
-                description: How this node keeps the connections of Services alive (docs/detour.md).
+                description: How this node keeps the connections of Services alive (docs/explanation/detour.md).
                 properties:
                   active:
                     type: boolean
@@ -780,7 +780,7 @@ spec:
                     reason:
                       type: string
                       maxLength: 64
-                      description: Why (docs/control-socket.md).
+                      description: Why (docs/reference/control-socket.md).
                     interface:
                       type: string
                       maxLength: 15
