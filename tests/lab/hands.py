@@ -9,13 +9,13 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Self, TypeVar
 
+from carp_common import frames
 from carp_protocol.config import GroupConfig, MacAddress
 from carp_sidecar.kernel import address_plan, macvlan
 from carp_sidecar.kernel.links import Change, ChangeKind, Link
 from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias
 from carp_sidecar.kernel.netlink import Netlink, Task
 from carp_sidecar.kernel.requests import encode_device_sysctls
-from carp_common import frames
 from carp_sidecar.packets.sockets import PacketSockets
 from lab.network import Host, Lab
 
