@@ -9,6 +9,12 @@ MOVED_MODULES = {
     "carp_agent.logs": "carp_common.logs",
     "carp_agent.times": "carp_common.times",
     "carp_detour.plan.view": "carp_common.detour_view",
+    "carp_operator.plan.memory": "carp_operator.plan.planner_cache",
+    "carp_operator.plan.service_register": "carp_operator.plan.service_allocator",
+    "carp_operator.plan.service_remarks": "carp_operator.plan.service_warnings",
+    "carp_operator.plan.service_trial": "carp_operator.plan.service_feasibility",
+    "carp_operator.plan.silences": "carp_operator.plan.silent_hosts",
+    "carp_operator.plan.spread_wishes": "carp_operator.plan.spread_requests",
     "carp_protocol.output": "carp_common.output",
     "carp_protocol.sealed_keys": "carp_common.sealed_keys",
     "carp_protocol.timeline": "carp_common.timeline",
@@ -60,8 +66,126 @@ MOVED_NAMES = {
     "carp_detour.plan.slots": {
         "SLOTS": "carp_common.detour_view:SLOTS",
     },
+    "carp_operator.api.conditions": {
+        "writable": "carp_operator.api.conditions:storable_text",
+    },
+    "carp_operator.api.group": {
+        "HANDOVER_LIFE_S": "carp_operator.api.group:HANDOVER_TTL_S",
+        "MadeFor": "carp_operator.api.group:ServiceGroupInfo",
+        "read_unreadable": "carp_operator.api.group:unreadable_group",
+    },
+    "carp_operator.api.old_spellings": {
+        "entry_of_today": "carp_operator.api.old_spellings:upgrade_entry",
+        "spec_of_today": "carp_operator.api.old_spellings:upgrade_spec",
+    },
+    "carp_operator.api.schema": {
+        "IP_NETWORK": "carp_operator.api.schema:MAX_CIDR_LENGTH",
+    },
     "carp_operator.cli.completion": {
         "main": "carp_compat.adapters:complete_kubectl",
+    },
+    "carp_operator.plan.allocation": {
+        "Running": "carp_operator.plan.allocation:CurrentAllocation",
+        "Supply": "carp_operator.plan.allocation:VhidCandidates",
+        "supply_of": "carp_operator.plan.allocation:vhid_candidates",
+    },
+    "carp_operator.plan.avoided_hosts": {
+        "tell_avoided": "carp_operator.plan.avoided_hosts:avoidance_events",
+    },
+    "carp_operator.plan.continuity": {
+        "objection_to": "carp_operator.plan.continuity:refuse_placement",
+        "stand_ins": "carp_operator.plan.continuity:substitute_members",
+        "wanted_members": "carp_operator.plan.continuity:desired_member_count",
+        "why_nobody_serves": "carp_operator.plan.continuity:refuse_unservable",
+    },
+    "carp_operator.plan.decision": {
+        "carry_on": "carp_operator.plan.decision:keep_running_version",
+    },
+    "carp_operator.plan.entries": {
+        "is_stamped": "carp_operator.plan.entries:has_valid_version",
+        "spelled_for": "carp_operator.plan.entries:entries_for_agent",
+    },
+    "carp_operator.plan.events": {
+        "tell_complaints": "carp_operator.plan.events:warning_events",
+        "tell_handover": "carp_operator.plan.events:handover_events",
+        "tell_keys": "carp_operator.plan.events:key_events",
+        "tell_transitions": "carp_operator.plan.events:transition_events",
+    },
+    "carp_operator.plan.marks": {
+        "Choice": "carp_operator.plan.marks:PodSelection",
+        "tell_marks": "carp_operator.plan.marks:pods_marked_event",
+    },
+    "carp_operator.plan.masters": {
+        "ANSWER_S": "carp_operator.plan.masters:ROLL_CALL_TIMEOUT_S",
+        "Claims": "carp_operator.plan.masters:MasterClaims",
+        "Masters": "carp_operator.plan.masters:MasterStatus",
+        "recall_claims": "carp_operator.plan.masters:claims_from_status",
+    },
+    "carp_operator.plan.memory": {
+        "GroupMemory": "carp_operator.plan.planner_cache:CachedGroup",
+        "Memory": "carp_operator.plan.planner_cache:PlannerCache",
+    },
+    "carp_operator.plan.networks": {
+        "Place": "carp_operator.plan.networks:Placement",
+        "carrier": "carp_operator.plan.networks:find_interface",
+        "need_of_node_address": "carp_operator.plan.networks:why_node_address_is_needed",
+        "place_of": "carp_operator.plan.networks:placement_of",
+        "place_of_entry": "carp_operator.plan.networks:placement_of_entry",
+    },
+    "carp_operator.plan.ranks": {
+        "Balance": "carp_operator.plan.ranks:RankBalancer",
+    },
+    "carp_operator.plan.rollout": {
+        "pool_obstacle": "carp_operator.plan.rollout:pool_rollout_condition",
+        "with_obstacle": "carp_operator.plan.rollout:with_rollout_condition",
+    },
+    "carp_operator.plan.service_groups": {
+        "Place": "carp_operator.plan.service_groups:PoolPlacement",
+        "place": "carp_operator.plan.service_groups:place_addresses",
+    },
+    "carp_operator.plan.service_records": {
+        "Record": "carp_operator.plan.service_records:AddressRecord",
+        "Records": "carp_operator.plan.service_records:AddressRecords",
+    },
+    "carp_operator.plan.service_register": {
+        "Register": "carp_operator.plan.service_allocator:AddressAllocator",
+    },
+    "carp_operator.plan.service_remarks": {
+        "find_remark": "carp_operator.plan.service_warnings:find_warning",
+    },
+    "carp_operator.plan.service_requests": {
+        "run_reassign": "carp_operator.plan.service_requests:reassign_hint",
+    },
+    "carp_operator.plan.service_search": {
+        "Search": "carp_operator.plan.service_search:AddressSearch",
+    },
+    "carp_operator.plan.service_statuses": {
+        "release": "carp_operator.plan.service_statuses:release_write",
+    },
+    "carp_operator.plan.service_trial": {
+        "Trial": "carp_operator.plan.service_feasibility:FeasibilityCheck",
+    },
+    "carp_operator.plan.shares": {
+        "Sharing": "carp_operator.plan.shares:SpreadStatus",
+        "sharing_of": "carp_operator.plan.shares:evaluate_spread",
+    },
+    "carp_operator.plan.silences": {
+        "Jury": "carp_operator.plan.silent_hosts:Quorum",
+        "Silences": "carp_operator.plan.silent_hosts:SilenceTracker",
+        "Verdict": "carp_operator.plan.silent_hosts:MarkDecision",
+    },
+    "carp_operator.plan.spread_wishes": {
+        "Wishes": "carp_operator.plan.spread_requests:SpreadRequests",
+    },
+    "carp_operator.plan.status": {
+        "Complaint": "carp_operator.plan.status:WarningKey",
+        "complaints_of": "carp_operator.plan.status:member_warnings",
+    },
+    "carp_operator.plan.stored": {
+        "Altered": "carp_operator.plan.stored:AlteredWrite",
+    },
+    "carp_operator.plan.unserved": {
+        "Patience": "carp_operator.plan.unserved:OutageDebouncer",
     },
     "carp_protocol.config": {
         "SHORTEST_GATED_S": "carp_protocol.config:SHORTEST_FENCED_S",

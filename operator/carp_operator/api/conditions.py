@@ -1,6 +1,6 @@
 """Conditions as the API conventions want them: the time of a transition changes only with the status."""
 
-__all__ = ["Condition", "find_condition", "merge_conditions", "writable"]
+__all__ = ["Condition", "find_condition", "merge_conditions", "storable_text"]
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -52,13 +52,13 @@ def merge_conditions(
                 "observedGeneration": generation,
                 "lastTransitionTime": old["lastTransitionTime"] if same else time,
                 "reason": str(condition.reason),
-                "message": writable(condition.message),
+                "message": storable_text(condition.message),
             }
         )
     return merged
 
 
-def writable(text: str, longest: int = _LONGEST_MESSAGE) -> str:
+def storable_text(text: str, longest: int = _LONGEST_MESSAGE) -> str:
     """Text that the API server stores as it is sent: whole characters, and at most ``longest`` bytes."""
     data = text.encode(errors="replace")
     if len(data) > longest:

@@ -1,8 +1,17 @@
 """A CarpGroup as typed values. The API server has checked it against the schema; what slipped through raises BadObject."""
 
 __all__ = [
-    "HANDOVER_LIFE_S", "CarpGroup", "GroupStatus", "HandoverRequest", "MadeFor", "MasterRecord",
-    "format_time", "parse_time", "read_addresses", "read_group", "read_unreadable",
+    "HANDOVER_TTL_S",
+    "CarpGroup",
+    "GroupStatus",
+    "HandoverRequest",
+    "MasterRecord",
+    "ServiceGroupInfo",
+    "format_time",
+    "parse_time",
+    "read_addresses",
+    "read_group",
+    "unreadable_group",
 ]  # fmt: skip
 
 import contextlib
@@ -35,7 +44,7 @@ from .old_spellings import read_old_handover, spec_of_today, without_prefix
 from .selector import Selector
 from .settings import read_config
 
-HANDOVER_LIFE_S = 120.0
+HANDOVER_TTL_S = 120.0
 """A request to hand over is for now. After an outage of the API server it is void."""
 _LONGEST_ID = 63
 _LONGEST_NAME = 253
@@ -80,7 +89,7 @@ class HandoverRequest:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MadeFor:
+class ServiceGroupInfo:
     """What the operator knows of a group that it made for Services."""
 
     pool: str
@@ -118,7 +127,7 @@ class CarpGroup:
     rotate_key: str = ""
     handover: HandoverRequest | None = None
     status: GroupStatus = field(default_factory=GroupStatus)
-    made: MadeFor | None = None
+    made: ServiceGroupInfo | None = None
     """For Services, by the operator; None: a user wrote it."""
     unreadable: str = ""
     """Why this version of the operator cannot read the spec. Only the name, the uid and the status are known then."""
@@ -199,7 +208,7 @@ def read_group(body: Mapping[str, Any]) -> CarpGroup:
         raise BadObject(f"CarpGroup {name} cannot be read: {_reason(error)}") from error
 
 
-def _read_made(metadata: Mapping[str, Any], spec: Mapping[str, Any]) -> MadeFor | None:
+def _read_made(metadata: Mapping[str, Any], spec: Mapping[str, Any]) -> ServiceGroupInfo | None:
     labels = metadata.get("labels") or {}
     if POOL_LABEL not in labels or not labels.items() >= MANAGED_BY.items():
         return None
@@ -215,7 +224,7 @@ def _read_made(metadata: Mapping[str, Any], spec: Mapping[str, Any]) -> MadeFor 
         if labels.get(SPREAD_LABEL) == SPREAD_ON
         else []
     )
-    return MadeFor(
+    return ServiceGroupInfo(
         pool=labels[POOL_LABEL],
         version=str(metadata.get("resourceVersion", "")),
         spec=spec,
@@ -236,7 +245,7 @@ def _reason(error: Exception) -> str:
     return str(error) if isinstance(error, ValueError) else f"{type(error).__name__}: {error}"
 
 
-def read_unreadable(body: Mapping[str, Any], why: str) -> CarpGroup:
+def unreadable_group(body: Mapping[str, Any], why: str) -> CarpGroup:
     """A group of which ``read_group`` could not read the spec: enough to leave alone what runs, and to say why."""
     metadata, spec = body["metadata"], body.get("spec")
     return CarpGroup(
@@ -280,7 +289,7 @@ def _read_handover(
     if at is None or not identity or not identity.isprintable():
         return None
     written = _written_at(managers)
-    is_new = written is not None and abs(written - at) < HANDOVER_LIFE_S
+    is_new = written is not None and abs(written - at) < HANDOVER_TTL_S
     force = annotations.get(HANDOVER_FORCE_ANNOTATION) == text
     return HandoverRequest(
         id=identity[:_LONGEST_ID],

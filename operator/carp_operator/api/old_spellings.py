@@ -2,9 +2,9 @@
 
 __all__ = [
     "entry_for_first_agent",
-    "entry_of_today",
     "read_old_handover",
-    "spec_of_today",
+    "upgrade_entry",
+    "upgrade_spec",
     "without_prefix",
 ]
 
@@ -34,7 +34,7 @@ def without_prefix(address: object) -> str:
     return str(address).partition("/")[0]
 
 
-def spec_of_today(spec: Json, metadata: Json) -> tuple[dict[str, Any], list[str]]:
+def upgrade_spec(spec: Json, metadata: Json) -> tuple[dict[str, Any], list[str]]:
     """The spec of a CarpGroup without old spellings, and a sentence about each one that it had."""
     today, notices = _respell(spec, GROUP, "spec")
     written = list(spec.get("addresses") or ())
@@ -107,7 +107,7 @@ def read_old_handover(text: str) -> tuple[str, str, str] | None:
         return None
 
 
-def entry_of_today(entry: Json) -> dict[str, Any]:
+def upgrade_entry(entry: Json) -> dict[str, Any]:
     """An entry of a CarpNode without old spellings. Its version stays, because it means the same."""
     today, _ = _respell(entry, GROUP, "")
     return today | {"addresses": list(map(without_prefix, entry["addresses"]))}

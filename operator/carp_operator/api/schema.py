@@ -2,9 +2,9 @@
 
 __all__ = [
     "DURATION",
-    "IP_NETWORK",
     "IS_ADDRESS",
     "LABEL_SELECTOR",
+    "MAX_CIDR_LENGTH",
     "RULES",
     "Schema",
     "atomic_list",
@@ -27,7 +27,7 @@ Schema = dict[str, Any]
 
 DURATION = r"^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$"
 """Durations as people write them: 200ms, 1s, 1m30s."""
-IP_NETWORK = 49
+MAX_CIDR_LENGTH = 49
 """The longest text of an IPv6 address with its prefix length."""
 RULES = "x-kubernetes-validations"
 

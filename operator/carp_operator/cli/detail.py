@@ -12,7 +12,7 @@ from rich.text import Text
 from carp_common.output import shell_word
 from carp_operator.api.node import Node
 from carp_operator.api.reasons import ConditionType, SpreadReason
-from carp_operator.plan.shares import Sharing
+from carp_operator.plan.shares import SpreadStatus
 from carp_protocol.config import MacAddress, PeerMode
 
 from .findings import Finding, Level
@@ -45,7 +45,7 @@ class Detail:
     nodes: Mapping[str, Node]
     services: Mapping[str, list[str]] = field(default_factory=dict)
     """By address: the Services that have it, as namespace/name."""
-    spread: Mapping[str, Sharing] = field(default_factory=dict)
+    spread: Mapping[str, SpreadStatus] = field(default_factory=dict)
     """By address."""
 
 
@@ -182,9 +182,9 @@ def _member(member: MemberSeen, detail: Detail, now: float) -> list[object]:
     ]
 
 
-def _shares(spread: Mapping[str, Sharing]) -> Iterator[RenderableType]:
+def _shares(spread: Mapping[str, SpreadStatus]) -> Iterator[RenderableType]:
     """Addresses with the same shares have one table, because a group can have 32."""
-    alike: dict[Sharing, list[str]] = {}
+    alike: dict[SpreadStatus, list[str]] = {}
     for address, sharing in spread.items():
         alike.setdefault(sharing, []).append(address)
     for sharing, addresses in alike.items():

@@ -13,7 +13,7 @@ import yaml
 
 from carp_common.output import json_text
 from carp_operator.api.node import Node
-from carp_operator.plan.shares import Sharing
+from carp_operator.plan.shares import SpreadStatus
 
 from .findings import Finding, Level, Verdict, worst
 from .protections import Protection, Protections, find_protections
@@ -133,7 +133,7 @@ def event_documents(events: Iterable[EventSeen]) -> list[Json]:
     ]
 
 
-def spread_documents(spread: Mapping[str, Sharing]) -> list[Json]:
+def spread_documents(spread: Mapping[str, SpreadStatus]) -> list[Json]:
     """One for each spread address."""
     return [
         {

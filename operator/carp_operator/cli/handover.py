@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import click
 
 from carp_operator.api.errors import OperatorError
-from carp_operator.api.group import HANDOVER_LIFE_S, format_time
+from carp_operator.api.group import HANDOVER_TTL_S, format_time
 from carp_operator.api.names import (
     ENDPOINT_CHECK,
     HANDOVER_ANNOTATION,
@@ -162,7 +162,7 @@ def _request(cluster: Cluster, group: str, to: str, clock: Clock, *, force: bool
     """Write the annotations. Returns the id of the request. If our clock makes the request void, the time is the API server's."""
     now = clock.time()
     there = cluster.annotate_group(group, _annotations(now, to, force=force))
-    if there is not None and abs(there - now) >= HANDOVER_LIFE_S:
+    if there is not None and abs(there - now) >= HANDOVER_TTL_S:
         now = there
         cluster.annotate_group(group, _annotations(now, to, force=force))
     return format_time(now, "milliseconds")

@@ -25,11 +25,11 @@ from carp_operator.api.errors import BadObject
 from carp_operator.api.group import parse_time
 from carp_operator.api.names import ENDPOINT_CHECK, MARKS_PODS_ANNOTATION, POOL_LABEL
 from carp_operator.api.node import CarpNode, Node
-from carp_operator.api.old_spellings import spec_of_today, without_prefix
+from carp_operator.api.old_spellings import upgrade_spec, without_prefix
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType
 from carp_operator.api.service import Service
-from carp_operator.plan.shares import Sharing, sharing_of
+from carp_operator.plan.shares import SpreadStatus, evaluate_spread
 from carp_operator.plan.successor import successor
 from carp_protocol.config import DEFAULT_INTERVAL_S, Dialect, MacAddress, Mode, PeerMode
 from carp_protocol.document import format_duration_s
@@ -238,11 +238,11 @@ class Snapshot:
             None,
         )
 
-    def sharing_of(self, group: GroupSeen) -> dict[str, Sharing]:
+    def sharing_of(self, group: GroupSeen) -> dict[str, SpreadStatus]:
         """By spread address of the group: which nodes serve it."""
         spread = (group.status.get("spread") or {}).get("addresses") or ()
         return {
-            address: sharing_of(address, group.name, group.status, self.carp_nodes)
+            address: evaluate_spread(address, group.name, group.status, self.carp_nodes)
             for address in spread
         }
 
@@ -286,7 +286,7 @@ def see_group(body: Mapping[str, Any]) -> GroupSeen:
 def _see_group(body: Mapping[str, Any]) -> GroupSeen:
     metadata = body.get("metadata") or {}
     status = body.get("status") or {}
-    spec, _ = spec_of_today(
+    spec, _ = upgrade_spec(
         body.get("spec") or {}, metadata
     )  # The condition Accepted already names the old spellings.
     # The plugin may be newer than the operator, whose first release wrote only the old names.

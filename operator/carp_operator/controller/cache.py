@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Any, TypeVar
 
 from carp_operator.api.errors import BadObject
-from carp_operator.api.group import CarpGroup, read_group, read_unreadable
+from carp_operator.api.group import CarpGroup, read_group, unreadable_group
 from carp_operator.api.names import KEY_RING_TYPE, key_ring_name
 from carp_operator.api.node import CarpNode, Node, read_carp_node, read_node
 from carp_operator.api.outages import read_unserved
@@ -20,7 +20,7 @@ from carp_operator.api.pool import read_pool
 from carp_operator.api.service import read_service
 from carp_operator.kube.bodies import read_ring, read_secret
 from carp_operator.plan.keys import KEY_FIELDS
-from carp_operator.plan.stored import Altered, compare
+from carp_operator.plan.stored import AlteredWrite, compare
 from carp_operator.plan.world import Changes, KeyRing, World
 
 _log = logging.getLogger(__name__)
@@ -174,7 +174,7 @@ class Cache:
     def _note_altered_entries(self, node: str, sent: Body, answer: Body) -> None:
         stored_spec = answer.get("spec") or {}
         stored = {entry["name"]: entry for entry in stored_spec.get("groups") or ()}
-        altered: dict[str, Altered] = {}
+        altered: dict[str, AlteredWrite] = {}
         for entry in sent["spec"]["groups"]:
             if difference := compare(entry, stored.get(entry["name"])):
                 altered[entry["name"]] = difference
@@ -190,7 +190,7 @@ class Cache:
             self.world.altered_statuses[group] = difference
             self._log_altered("CarpGroup", [difference])
 
-    def _log_altered(self, kind: str, altered: Iterable[Altered]) -> None:
+    def _log_altered(self, kind: str, altered: Iterable[AlteredWrite]) -> None:
         """Every field once."""
         fields = {f"{field} of {kind}" for one in altered if one.stored for field in one.fields}
         for field in sorted(fields - self._logged):
@@ -280,7 +280,7 @@ class Cache:
         try:
             group = read_group(body)
         except BadObject as error:
-            group = read_unreadable(body, str(error))
+            group = unreadable_group(body, str(error))
         known = self.world.groups.get(name)
         self.world.groups[name] = group
         if known is None or _user_input(group) != _user_input(known):

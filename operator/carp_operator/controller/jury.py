@@ -16,7 +16,7 @@ from carp_operator.api.node import read_carp_node, read_node
 from carp_operator.kube import paths
 from carp_operator.kube.api import ApiError, Json
 from carp_operator.kube.quick_api import QuickApi
-from carp_operator.plan.silences import Jury, Vote, votes_of
+from carp_operator.plan.silent_hosts import Quorum, Vote, votes_of
 
 _PAUSE_S = (0.5, 1.0)
 """Between a failure and the next list."""
@@ -113,10 +113,10 @@ class JuryWatch:
             tasks.create_task(self._ready.run())
             tasks.create_task(self._votes.run())
 
-    def jury(self) -> Jury | None:
+    def jury(self) -> Quorum | None:
         """None while changes do not arrive."""
         if self._ready.is_current and self._votes.is_current:
-            return Jury(frozenset(self._ready.values), dict(self._votes.values))
+            return Quorum(frozenset(self._ready.values), dict(self._votes.values))
         return None
 
     def uid_of(self, node: str) -> str:

@@ -32,8 +32,8 @@ from carp_operator.kube.api import Api, ApiError, Json
 from carp_operator.kube.bodies import event_body
 from carp_operator.kube.quick_api import QuickApi, open_quick_api
 from carp_operator.metrics import Metrics
-from carp_operator.plan.marks import choose_pods, tell_marks
-from carp_operator.plan.silences import Silences, Verdict
+from carp_operator.plan.marks import choose_pods, pods_marked_event
+from carp_operator.plan.silent_hosts import MarkDecision, SilenceTracker
 
 from .jury import JuryWatch
 
@@ -93,7 +93,7 @@ class _Marker:
         self._changed = asyncio.Event()
         self._watch = JuryWatch(api, self._changed.set)
         self._writes = asyncio.Semaphore(_WRITES_AT_ONCE)
-        self._silences = Silences()
+        self._silences = SilenceTracker()
         self._hosts_in_work: set[str] = set()
 
     async def run(self) -> None:
@@ -115,7 +115,7 @@ class _Marker:
     def _still_holds(self, host: str) -> bool:
         return host in self._silences.judge(self._watch.jury(), time.monotonic(), time.time())
 
-    async def _carry_out(self, verdict: Verdict) -> None:
+    async def _carry_out(self, verdict: MarkDecision) -> None:
         """One attempt. ``run`` starts another one while the verdict holds, which is for a minute at most."""
         try:
             await self._attempt(verdict)
@@ -131,7 +131,7 @@ class _Marker:
         self._hosts_in_work.remove(verdict.host)
         self._changed.set()
 
-    async def _attempt(self, verdict: Verdict) -> None:
+    async def _attempt(self, verdict: MarkDecision) -> None:
         began_s = time.monotonic()
         pods, endpoints, services = await asyncio.gather(
             self._pods_on(verdict.host), self._endpoints(), self._services()
@@ -206,11 +206,11 @@ class _Marker:
         self._metrics.pod_marks.labels("ok").inc()
         return True
 
-    async def _report(self, verdict: Verdict, needed: int) -> None:
+    async def _report(self, verdict: MarkDecision, needed: int) -> None:
         """The pods are counted in the API server, because other replicas have marked some of them."""
         try:
             marked = sum(pod.is_marked for pod in await self._pods_on(verdict.host))
-            event = tell_marks(verdict, self._watch.uid_of(verdict.host), marked, needed)
+            event = pods_marked_event(verdict, self._watch.uid_of(verdict.host), marked, needed)
             _log.warning("%s: %s: %s", verdict.host, event.reason, event.note)
             await self._api.create(
                 paths.events("default"),

@@ -38,7 +38,7 @@ from carp_operator.metrics import Metrics
 from carp_operator.plan.events import Event
 from carp_operator.plan.keys import keys_for
 from carp_operator.plan.planner import CarpNodeWrite, Plan, Planner
-from carp_operator.plan.service_fights import StatusWrite
+from carp_operator.plan.service_backoff import StatusWrite
 from carp_operator.plan.services import GroupWrite, ServicePlan, ServicePlanner
 from carp_operator.plan.world import Changes, KeyRing
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from carp_common.times import write_time
-from carp_operator.api.conditions import writable
+from carp_operator.api.conditions import storable_text
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import (
     ASSIGNED_CONDITION,
@@ -191,7 +191,7 @@ def event_body(event: Event, namespace: str, instance: str, now: float) -> Json:
         "reportingInstance": instance[:128],
         "action": event.action,
         "reason": str(event.reason),
-        "note": writable(event.note),
+        "note": storable_text(event.note),
         "type": "Warning" if event.warning else "Normal",
         "regarding": regarding | ({"namespace": event.namespace} if event.namespace else {}),
     }

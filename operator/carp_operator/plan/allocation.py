@@ -4,7 +4,7 @@ What runs goes on running: a group keeps the VHID and the addresses it runs with
 object (creation time, then uid). So the outcome depends on nothing but the objects, and two operators come to the same.
 """
 
-__all__ = ["Claim", "Running", "Supply", "allocate", "supply_of"]
+__all__ = ["Claim", "CurrentAllocation", "VhidCandidates", "allocate", "vhid_candidates"]
 
 import zlib
 from collections import defaultdict
@@ -19,7 +19,7 @@ from .world import Refusal, World
 
 
 @dataclass(frozen=True, slots=True)
-class Running:
+class CurrentAllocation:
     """What a group has already."""
 
     vhid: int | None = None
@@ -35,11 +35,11 @@ class Claim:
 
     group: CarpGroup
     networks: frozenset[str]
-    running: Running = Running()
+    running: CurrentAllocation = CurrentAllocation()
 
 
 @dataclass(frozen=True, slots=True)
-class Supply:
+class VhidCandidates:
     """The VHIDs for groups that name none."""
 
     order: Sequence[int]
@@ -47,7 +47,7 @@ class Supply:
     """By network: those that nodes receive adverts for, such as from a router or another cluster."""
 
 
-def supply_of(world: World) -> Supply:
+def vhid_candidates(world: World) -> VhidCandidates:
     """Routers count up from 1, so the operator counts down, from a number in the upper half of its range.
 
     That number follows from the uids of the Nodes. So two clusters most likely differ even if neither has advertised yet.
@@ -62,16 +62,16 @@ def supply_of(world: World) -> Supply:
     if (
         not uid
     ):  # `kubectl carp render` has no cluster, and has to give the same numbers in every release.
-        return Supply(upwards, in_use)
+        return VhidCandidates(upwards, in_use)
     downwards = upwards[::-1]
     start = zlib.crc32(uid.encode()) % ((len(downwards) + 1) // 2)
-    return Supply([*downwards[start:], *downwards[:start]], in_use)
+    return VhidCandidates([*downwards[start:], *downwards[:start]], in_use)
 
 
 def allocate(
     claims: Iterable[Claim],
     node_addresses: Mapping[str, str],
-    supply: Supply,
+    supply: VhidCandidates,
     refused: Mapping[str, Refusal],
 ) -> dict[str, int | Refusal]:
     """The VHID of each group, or why it gets none.
@@ -152,7 +152,7 @@ class _Vhids:
             for network in claim.running.networks or claim.networks:
                 self._taken[network].setdefault(vhid, claim.group.name)
 
-    def take(self, claim: Claim, supply: Supply) -> int | Refusal:
+    def take(self, claim: Claim, supply: VhidCandidates) -> int | Refusal:
         """Take the VHID that the group names, else the one that it had, else the first free one. Or say why it gets none."""
         given = claim.group.vhid
         had = claim.running.vhid
@@ -193,7 +193,7 @@ class _Vhids:
             self._taken[network][wanted] = claim.group.name
         return wanted
 
-    def _first_free(self, claim: Claim, supply: Supply) -> int | None:
+    def _first_free(self, claim: Claim, supply: VhidCandidates) -> int | None:
         """One that no other group has on the networks of the claim, and that no router or other cluster advertises there."""
         in_use = {vhid for network in claim.networks for vhid in supply.in_use.get(network, ())}
         return next(

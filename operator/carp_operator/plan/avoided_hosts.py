@@ -1,6 +1,6 @@
 """Which hosts the detours avoid. A Node gets one Event when the first of them begins, and one when the last has ended."""
 
-__all__ = ["Avoidance", "find_avoided", "tell_avoided"]
+__all__ = ["Avoidance", "avoidance_events", "find_avoided"]
 
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -33,7 +33,7 @@ def find_avoided(
     return found
 
 
-def tell_avoided(
+def avoidance_events(
     nodes: Mapping[str, Node], before: Mapping[str, Avoidance], now: Mapping[str, Avoidance]
 ) -> Iterator[Event]:
     for host in sorted((before.keys() ^ now.keys()) & nodes.keys()):

@@ -6,10 +6,10 @@ other settings or an address leaves its group.
 
 __all__ = [
     "choose_members",
-    "objection_to",
-    "stand_ins",
-    "wanted_members",
-    "why_nobody_serves",
+    "desired_member_count",
+    "refuse_placement",
+    "refuse_unservable",
+    "substitute_members",
     "working_nodes",
 ]
 
@@ -77,7 +77,7 @@ def _has_link(world: World, group: CarpGroup, node: str, interface: Interface | 
     return report is None or report.interface_state == "Up"
 
 
-def why_nobody_serves(world: World, group: CarpGroup, membership: Membership) -> Refusal | None:
+def refuse_unservable(world: World, group: CarpGroup, membership: Membership) -> Refusal | None:
     """None if a node that the group selects can have its addresses now."""
     for node, interface in membership.nodes.items():
         if (
@@ -93,9 +93,9 @@ def why_nobody_serves(world: World, group: CarpGroup, membership: Membership) ->
     return membership.refusal() or Refusal(Reason.NO_ELIGIBLE_NODE, sentence)
 
 
-def objection_to(world: World, group: CarpGroup, membership: Membership) -> Refusal | None:
+def refuse_placement(world: World, group: CarpGroup, membership: Membership) -> Refusal | None:
     """Why the group does not go to these members: there are none, or it would leave a working place for places that do not work."""
-    refusal = why_nobody_serves(world, group, membership)
+    refusal = refuse_unservable(world, group, membership)
     if refusal is None or not membership.nodes:
         return refusal
     for node, entry in world.entries(group).items():
@@ -109,7 +109,7 @@ def objection_to(world: World, group: CarpGroup, membership: Membership) -> Refu
     return None
 
 
-def wanted_members(group: CarpGroup) -> int:
+def desired_member_count(group: CarpGroup) -> int:
     """A group that follows pods needs all nodes, because a pod may start on any of them while no operator runs.
 
     A group with a spread address gets all nodes too. But with unicast, each further member would change the entries of the others.
@@ -126,7 +126,7 @@ def choose_members(
     balance: Balance,
 ) -> set[str]:
     """The members among ``candidates``. Only healthy nodes count towards the limit, and none of those that are ``present`` leaves."""
-    wanted = wanted_members(group)
+    wanted = desired_member_count(group)
     if len(candidates) <= wanted:
         return set(candidates)
     health = {node: _health(world, group, node) for node in candidates}
@@ -163,7 +163,9 @@ def _fill(
     return members
 
 
-def stand_ins(world: World, group: CarpGroup, held: Mapping[str, Mapping[str, Any]]) -> set[str]:
+def substitute_members(
+    world: World, group: CarpGroup, held: Mapping[str, Mapping[str, Any]]
+) -> set[str]:
     """Nodes that join the running version of a refused group, so that it does not die with its members. ``held``: its entries.
 
     The former selector is unknown, so they have to match the present one, and be on the network where the group runs.

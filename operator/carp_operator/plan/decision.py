@@ -1,6 +1,6 @@
 """What one group should run: on which nodes, with which ranks and keys. Or, when its newest version is refused, what goes on running."""
 
-__all__ = ["Decision", "carry_on", "decide"]
+__all__ = ["Decision", "decide", "keep_running_version"]
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -121,7 +121,7 @@ def _known_ranks(
     }
 
 
-def carry_on(
+def keep_running_version(
     world: World,
     group: CarpGroup,
     refusal: Refusal,

@@ -4,11 +4,11 @@ __all__ = [
     "Entry",
     "demotion_of",
     "entries_for",
-    "is_stamped",
+    "entries_for_agent",
+    "has_valid_version",
     "refresh_entry",
     "refuse_invalid",
     "source_address",
-    "spelled_for",
     "with_addresses",
     "with_handover",
     "with_members",
@@ -30,7 +30,7 @@ from carp_operator.api.names import (
     key_ring_name,
 )
 from carp_operator.api.node import CarpNode, Interface, Node
-from carp_operator.api.old_spellings import entry_for_first_agent, entry_of_today
+from carp_operator.api.old_spellings import entry_for_first_agent, upgrade_entry
 from carp_operator.api.reasons import Reason
 from carp_protocol.config import Mode, PeerMode
 from carp_protocol.config_writer import camel, group_to_document
@@ -172,7 +172,7 @@ def refresh_entry(
     authentication = entry["authentication"] | {"owner": owner}
     if ring and not ring.keys.keys() >= set(authentication.get("accept", ())):
         authentication["accept"] = [name for name in authentication["accept"] if name in ring.keys]
-    entry = entry_of_today(entry) | {"authentication": authentication}
+    entry = upgrade_entry(entry) | {"authentication": authentication}
     if entry.get("demotion", 0) == demotion:
         return {
             key: value for key, value in entry.items() if key != "handover"
@@ -191,7 +191,7 @@ def with_addresses(
     ]
     if left == entry["addresses"]:
         return entry
-    return _stamp_again(entry_of_today(entry) | {"addresses": left}) if left else None
+    return _stamp_again(upgrade_entry(entry) | {"addresses": left}) if left else None
 
 
 def with_members(
@@ -201,7 +201,7 @@ def with_members(
     nodes: Mapping[str, Node],
 ) -> dict[str, Mapping[str, Any]]:
     """The entries that run on, and copies of them for further members."""
-    model = entry_of_today(held[min(held)])
+    model = upgrade_entry(held[min(held)])
     entries = {
         name: held.get(name) or _stamp_again(model | {"advskew": member.advskew})
         for name, member in members.items()
@@ -212,7 +212,7 @@ def with_members(
         for name, addresses in _peers_of(group, members, nodes, held).items():
             if addresses:
                 peers = {"mode": PeerMode.UNICAST.value, "addresses": addresses}
-                entries[name] = _stamp_again(entry_of_today(entries[name]) | {"peers": peers})
+                entries[name] = _stamp_again(upgrade_entry(entries[name]) | {"peers": peers})
     return entries
 
 
@@ -241,9 +241,9 @@ def _stamp(entry: Entry, common: str) -> Entry:
     }
 
 
-def is_stamped(entry: Mapping[str, Any]) -> bool:
+def has_valid_version(entry: Mapping[str, Any]) -> bool:
     """Whether an operator of this version has written the entry as it stands."""
-    entry = entry_of_today(entry)
+    entry = upgrade_entry(entry)
     kept = {
         key: value for key, value in entry.items() if key not in {"version", "demotion", "handover"}
     }
@@ -259,7 +259,7 @@ def with_handover(entry: Entry, request: HandoverRequest, to: str) -> Entry:
     }
 
 
-def spelled_for(node: CarpNode | None, entries: Mapping[str, Entry]) -> Mapping[str, Entry]:
+def entries_for_agent(node: CarpNode | None, entries: Mapping[str, Entry]) -> Mapping[str, Entry]:
     """The entries as the node's agent reads them. A group that needs a later agent stays as it is there until the node has one."""
     if node is None or not node.has_first_agent:
         return entries

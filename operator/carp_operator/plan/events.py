@@ -3,7 +3,7 @@
 An Event's name follows from what it says, so an operator that restarts, or a second one, writes the same object again.
 """
 
-__all__ = ["Event", "tell_complaints", "tell_handover", "tell_keys", "tell_transitions"]
+__all__ = ["Event", "handover_events", "key_events", "transition_events", "warning_events"]
 
 import hashlib
 from collections.abc import Mapping
@@ -65,7 +65,7 @@ class Event:
         return f"{self.group}.{digest[:16]}"
 
 
-def tell_transitions(
+def transition_events(
     group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str = ""
 ) -> list[Event]:
     """What the new status says that the one before did not. ``outside``: the address of a master that is no node."""
@@ -81,7 +81,7 @@ def tell_transitions(
     return [event for event in found if event]
 
 
-def tell_complaints(
+def warning_events(
     group: CarpGroup, before: Mapping[Complaint, str], now: Mapping[Complaint, str], time: str
 ) -> list[Event]:
     """An Event for every complaint that was not there before."""
@@ -92,7 +92,7 @@ def tell_complaints(
     ]
 
 
-def tell_keys(group: CarpGroup, before: KeyRing | None, now: KeyRing) -> list[Event]:
+def key_events(group: CarpGroup, before: KeyRing | None, now: KeyRing) -> list[Event]:
     """What a new key ring means to a user: a key was made, or its replacement is complete."""
     place = f"Secret {key_ring_name(group.name)} in the operator's namespace"
     if before is None or before.owner != now.owner:
@@ -113,7 +113,7 @@ def tell_keys(group: CarpGroup, before: KeyRing | None, now: KeyRing) -> list[Ev
     return []
 
 
-def tell_handover(
+def handover_events(
     group: CarpGroup, before: Mapping[str, str], now: Mapping[str, str]
 ) -> list[Event]:
     """An Event for every refusal of the handover that was asked for; refusals by node."""

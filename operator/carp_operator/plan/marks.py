@@ -1,6 +1,6 @@
 """Decides which pods of a silent host are set to not ready, and words the Event about them."""
 
-__all__ = ["Choice", "choose_pods", "tell_marks"]
+__all__ = ["PodSelection", "choose_pods", "pods_marked_event"]
 
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
@@ -12,7 +12,7 @@ from .events import Event
 from .silences import Verdict
 
 
-class Choice(NamedTuple):
+class PodSelection(NamedTuple):
     """Of the ready pods of a host that are in a Service."""
 
     to_mark: list[Pod]
@@ -26,7 +26,7 @@ def choose_pods(
     living_hosts: Collection[str],
     local_services: Collection[tuple[str, str]],
     unready_services: Collection[tuple[str, str]] = (),
-) -> Choice:
+) -> PodSelection:
     """``pods`` are those of the silent host, and ``endpoints`` those of the whole cluster.
 
     ``local_services`` have a traffic policy Local, with which a node drops connections rather than use a pod on another node.
@@ -50,7 +50,7 @@ def choose_pods(
         for endpoint in here
         if (endpoint.port.namespace, endpoint.port.service) in local_services
     }
-    return Choice(
+    return PodSelection(
         to_mark=[candidates[uid] for uid in sorted(in_services - needed)],
         needed=[candidates[uid] for uid in sorted(needed)],
     )
@@ -68,7 +68,7 @@ def _is_elsewhere(
     return endpoint.pod_uid not in pods_here
 
 
-def tell_marks(verdict: Verdict, node_uid: str, marked: int, needed: int) -> Event:
+def pods_marked_event(verdict: Verdict, node_uid: str, marked: int, needed: int) -> Event:
     """Replicas that mark together come to the same words, and so to one Event."""
     note = f"{marked} of the pods of {verdict.host} {'is' if marked == 1 else 'are'} set to not ready, because most nodes find it silent"
     if needed:

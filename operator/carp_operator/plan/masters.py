@@ -11,7 +11,14 @@ The clocks of nodes may differ by any amount. So the operator remembers when it 
 is of its own clock. What nodes say about time only orders claims that it sees for the first time, until the roll call has settled it.
 """
 
-__all__ = ["ANSWER_S", "SETTLE_S", "Claims", "Masters", "find_masters", "recall_claims"]
+__all__ = [
+    "ROLL_CALL_TIMEOUT_S",
+    "SETTLE_S",
+    "MasterClaims",
+    "MasterStatus",
+    "claims_from_status",
+    "find_masters",
+]
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -23,7 +30,7 @@ from carp_operator.api.reasons import ConditionType
 
 SETTLE_S = 1.0
 """A handover overlaps by milliseconds and reports are written at most once a second: sooner a second master means nothing."""
-ANSWER_S = 5.0
+ROLL_CALL_TIMEOUT_S = 5.0
 """A living agent answers a roll call within about a second. Until then the newest claim counts without an answer."""
 _LONG_AGO = float("-inf")
 _LINK_LOCAL = "fe80:"
@@ -32,7 +39,7 @@ _STEPPED_DOWN = {"Handover", "Backup"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Claims:
+class MasterClaims:
     """Who calls itself master, and what the operator has done to find out who is. Losing it costs another roll call."""
 
     said: tuple[tuple[str, str], ...] = ()
@@ -48,7 +55,7 @@ class Claims:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Masters:
+class MasterStatus:
     """The outcome."""
 
     node: str = ""
@@ -65,11 +72,11 @@ class Masters:
     """Roll calls to raise, by node."""
     again_in_s: float | None = None
     """Look again by then, although nothing may have been reported."""
-    claims: Claims = field(default_factory=Claims, compare=False)
+    claims: MasterClaims = field(default_factory=MasterClaims, compare=False)
     """What to remember until then."""
 
 
-def recall_claims(status: GroupStatus) -> Claims:
+def claims_from_status(status: GroupStatus) -> MasterClaims:
     """What an operator before this one knew, as far as it is in the status."""
     masters = {
         member["node"]
@@ -78,7 +85,7 @@ def recall_claims(status: GroupStatus) -> Claims:
     }
     masters |= {status.master.node} if status.master else set()
     split = find_condition(status.raw, ConditionType.SPLIT_BRAIN).get("status") == "True"
-    return Claims(masters=tuple(masters), answered=frozenset(masters if split else ()))
+    return MasterClaims(masters=tuple(masters), answered=frozenset(masters if split else ()))
 
 
 def find_masters(
@@ -86,11 +93,11 @@ def find_masters(
     nodes: Mapping[str, Node],
     carp_nodes: Mapping[str, CarpNode],
     now: float,
-    before: Claims | None = None,
-) -> Masters:
+    before: MasterClaims | None = None,
+) -> MasterStatus:
     """``reports`` of one group by node; ``now`` in seconds by the clock that was used for ``before``, the claims of the last outcome."""
     heard = _heard(reports, nodes)
-    claims = _update(before or Claims(), reports, nodes, carp_nodes, heard, now)
+    claims = _update(before or MasterClaims(), reports, nodes, carp_nodes, heard, now)
     settled_in_s = claims.changed_at + SETTLE_S - now
     is_settling = settled_in_s > 0
     again_in_s = settled_in_s if is_settling else None
@@ -99,19 +106,19 @@ def find_masters(
         # An advert without a source address may be that of a node whose report is on its way.
         may_be_a_node = external in _NO_ADDRESS and is_settling
         if external and not may_be_a_node:
-            return Masters(external=external, claims=claims)
-        return Masters(changing=is_settling, again_in_s=again_in_s, claims=claims)
+            return MasterStatus(external=external, claims=claims)
+        return MasterStatus(changing=is_settling, again_in_s=again_in_s, claims=claims)
     newest, *others = claims.masters
     if not others:
-        return Masters(node=newest, claims=claims)
+        return MasterStatus(node=newest, claims=claims)
     if is_settling:  # The others have probably stepped down, and their reports are on their way.
-        return Masters(node=newest, again_in_s=again_in_s, claims=claims)
+        return MasterStatus(node=newest, again_in_s=again_in_s, claims=claims)
     return _decide_by_roll_call(claims, nodes, carp_nodes, now)
 
 
 def _decide_by_roll_call(
-    claims: Claims, nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], now: float
-) -> Masters:
+    claims: MasterClaims, nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], now: float
+) -> MasterStatus:
     """Several nodes have claimed to be master for too long. Ask them, and judge by the answers so far."""
     newest = claims.masters[0]
     # A roll call is written into the CarpNode, and the operator writes none whose Node is gone.
@@ -122,13 +129,13 @@ def _decide_by_roll_call(
         name: call for name, (call, _) in claims.calls.items() if carp_nodes[name].roll_call < call
     }
     waits_s = {
-        name: called_at + ANSWER_S - now
+        name: called_at + ROLL_CALL_TIMEOUT_S - now
         for name, (_, called_at) in claims.calls.items()
         if name not in claims.answered
     }
     newest_may_still_answer = waits_s.get(newest, 0.0) > 0
     if newest_may_still_answer:
-        return Masters(
+        return MasterStatus(
             node=newest, roll_calls=roll_calls, again_in_s=waits_s[newest], claims=claims
         )
     proven = [name for name in claims.masters if name in claims.answered]
@@ -140,7 +147,7 @@ def _decide_by_roll_call(
         sorted(name for name, wait_s in waits_s.items() if wait_s <= 0 and name != master)
     )
     again_in_s = min((wait_s for wait_s in waits_s.values() if wait_s > 0), default=None)
-    return Masters(
+    return MasterStatus(
         node=master,
         rivals=rivals,
         unresponsive=unresponsive,
@@ -151,13 +158,13 @@ def _decide_by_roll_call(
 
 
 def _update(
-    before: Claims,
+    before: MasterClaims,
     reports: Mapping[str, GroupReport],
     nodes: Mapping[str, Node],
     carp_nodes: Mapping[str, CarpNode],
     heard: set[str],
     now: float,
-) -> Claims:
+) -> MasterClaims:
     """The claims as the reports are now. One that is new makes it a new question, which everybody has to answer."""
     master_since = {
         name: report.since for name, report in reports.items() if report.state == "Master"
@@ -170,7 +177,7 @@ def _update(
     became_master_again = {name for name, _ in new} & {name for name, _ in before.said}
     has_new_claim = set(masters) - set(before.masters) or became_master_again.intersection(masters)
     if has_new_claim:
-        return Claims(said=said, masters=masters, changed_at=now)
+        return MasterClaims(said=said, masters=masters, changed_at=now)
     # No remembered time may lie in the future. Otherwise a clock that is set back would prolong the waits.
     changed_at = min(before.changed_at, now)
     calls = {
@@ -185,7 +192,7 @@ def _update(
             for name in before.masters
         )
         changed_at = now if stepped_down else _LONG_AGO
-    return Claims(
+    return MasterClaims(
         said=said,
         masters=masters,
         changed_at=changed_at,
@@ -217,7 +224,7 @@ def _credible(
     return credible
 
 
-def _call(claims: Claims, carp_nodes: Mapping[str, CarpNode], now: float) -> Claims:
+def _call(claims: MasterClaims, carp_nodes: Mapping[str, CarpNode], now: float) -> MasterClaims:
     """Asks everybody once, and notes who has answered. A question counts from when it was written."""
     calls = dict(claims.calls)
     for name in carp_nodes.keys() - claims.answered:

@@ -1,6 +1,13 @@
 """Where a group sends its adverts: on which interface of a node, and on which networks. VHIDs must be unique there, and only there."""
 
-__all__ = ["Place", "carrier", "need_of_node_address", "networks_of", "place_of", "place_of_entry"]
+__all__ = [
+    "Placement",
+    "find_interface",
+    "networks_of",
+    "placement_of",
+    "placement_of_entry",
+    "why_node_address_is_needed",
+]
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,7 +22,7 @@ from carp_protocol.config_reader import pattern_problem
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Placement:
     """What the interface is found by: its name, a pattern, or else the subnet that holds the first address."""
 
     interface: str | None
@@ -28,18 +35,18 @@ class Place:
     """Those of ``network``. They identify a VLAN that has another name, or an address, on other nodes."""
 
 
-def place_of(group: CarpGroup) -> Place:
+def placement_of(group: CarpGroup) -> Placement:
     subnets = tuple(map(str, group.config.network.subnets))
-    return Place(
+    return Placement(
         group.interface,
         group.interface_pattern,
         group.addresses,
-        not need_of_node_address(group),
+        not why_node_address_is_needed(group),
         subnets,
     )
 
 
-def need_of_node_address(group: CarpGroup) -> str:
+def why_node_address_is_needed(group: CarpGroup) -> str:
     """Why the group cannot use an interface without an address, as a phrase with the remedy; empty if it can."""
     network = group.config.network
     if not network or not all(
@@ -51,10 +58,10 @@ def need_of_node_address(group: CarpGroup) -> str:
     return ""
 
 
-def place_of_entry(entry: Mapping[str, Any]) -> Place:
+def placement_of_entry(entry: Mapping[str, Any]) -> Placement:
     """Where an entry of a CarpNode runs."""
     subnets = tuple((entry.get("network") or {}).get("subnets") or ())
-    return Place(
+    return Placement(
         entry.get("interface"),
         entry.get("interfacePattern"),
         read_addresses(entry["addresses"]),
@@ -63,7 +70,7 @@ def place_of_entry(entry: Mapping[str, Any]) -> Place:
     )
 
 
-def carrier(place: Place, interfaces: Sequence[Interface]) -> Interface | None:
+def find_interface(place: Placement, interfaces: Sequence[Interface]) -> Interface | None:
     """The interface that a sidecar takes, by the same rule as its own; ``interfaces`` by name."""
     if place.interface:
         return next(
@@ -96,7 +103,7 @@ def carrier(place: Place, interfaces: Sequence[Interface]) -> Interface | None:
     return best
 
 
-def networks_of(place: Place, interfaces: Iterable[Interface | None]) -> frozenset[str]:
+def networks_of(place: Placement, interfaces: Iterable[Interface | None]) -> frozenset[str]:
     """Names of its broadcast domains: the subnets of its members' interfaces; or the place itself while no member has reported any."""
     reported = frozenset[str]().union(
         *(one.networks or {f"interface {one.name}", *place.subnets} for one in interfaces if one)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from carp_operator.api.group import (
-    HANDOVER_LIFE_S,
+    HANDOVER_TTL_S,
     CarpGroup,
     HandoverRequest,
     format_time,
@@ -343,7 +343,7 @@ class Planner:
             asked_at = draft.now if saw_it_arrive else request.at
             known.asked = request.id, asked_at
             known.asked_master = ""
-        left_s = HANDOVER_LIFE_S - abs(
+        left_s = HANDOVER_TTL_S - abs(
             draft.now - asked_at
         )  # A request from the future is as void as an old one.
         receipts = {

@@ -5,7 +5,7 @@ the group takes a rank that is free: one that a node has left, else one below th
 the best of the fewest groups; the second best follows in the same way, so that the groups of a node that dies spread over the others.
 """
 
-__all__ = ["MAX_MEMBERS", "WIDEST_STEP", "Balance", "rank_members", "shuffled"]
+__all__ = ["MAX_MEMBERS", "WIDEST_STEP", "RankBalancer", "rank_members", "shuffled"]
 
 import hashlib
 from collections import Counter
@@ -20,7 +20,7 @@ _LOWEST = 254
 _NO_RANKS: Mapping[str, int] = MappingProxyType({})
 
 
-class Balance:
+class RankBalancer:
     """Which node is the best of which group, and which one the second best. It follows from the ranks, so losing it costs nothing."""
 
     def __init__(self) -> None:
@@ -61,7 +61,7 @@ def rank_members(
     *,
     before: Mapping[str, int] = _NO_RANKS,
     waiting: Iterable[str] = (),
-    balance: Balance | None = None,
+    balance: RankBalancer | None = None,
 ) -> dict[str, int]:
     """advskew by node, best first; no two alike but for priority 0. Of more than 255 nodes only the best are members.
 
@@ -69,7 +69,7 @@ def rank_members(
     The best rank is left free for one of them if it is its turn; otherwise the node whose agent is the first to report would be the best
     of all groups. ``balance`` is brought up to date; without one the order is a hash of group and node.
     """
-    balance = Balance() if balance is None else balance
+    balance = RankBalancer() if balance is None else balance
     balance.forget(group)
     nodes = set(nodes)
     waiting = set(waiting)

@@ -4,7 +4,13 @@
 while Reconciling is True and fails if Stalled is. So both forms are written, and Ready can stay True while the addresses work.
 """
 
-__all__ = ["has_rolled_out", "pool_obstacle", "reconciling", "stalled", "with_obstacle"]
+__all__ = [
+    "has_rolled_out",
+    "pool_rollout_condition",
+    "reconciling",
+    "stalled",
+    "with_rollout_condition",
+]
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -36,7 +42,7 @@ def has_rolled_out(status: Mapping[str, Any], generation: int) -> bool:
     )
 
 
-def with_obstacle(
+def with_rollout_condition(
     before: Mapping[str, Any],
     conditions: Sequence[Condition],
     obstacle: Condition | None,
@@ -56,7 +62,7 @@ def with_obstacle(
     return merged
 
 
-def pool_obstacle(
+def pool_rollout_condition(
     pool: CarpPool,
     ready: Condition,
     groups: Iterable[CarpGroup],

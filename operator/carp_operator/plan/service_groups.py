@@ -12,11 +12,11 @@ group releases the address. Both steps stand in the objects, so an operator may 
 __all__ = [
     "MAX_ADDRESSES",
     "Layout",
-    "Place",
     "PlannedGroup",
+    "PoolPlacement",
     "endpoint_port_of",
     "new_name",
-    "place",
+    "place_addresses",
 ]
 
 from collections import defaultdict
@@ -42,7 +42,7 @@ _MOST_SPREAD = 32
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class PoolPlacement:
     """What the addresses of a group have in common, apart from their network."""
 
     pool: str
@@ -54,7 +54,7 @@ class Place:
 class PlannedGroup:
     """A group as it should be."""
 
-    place: Place
+    place: PoolPlacement
     settings: Mapping[str, Any]
     objection: str = ""
     """Why it could not serve with the settings of its pool."""
@@ -72,8 +72,8 @@ class Layout:
     """The group to which each address belongs. An address that moves is in its former group too."""
 
 
-def place(
-    wanted: Mapping[Address, Place],
+def place_addresses(
+    wanted: Mapping[Address, PoolPlacement],
     made: Mapping[str, CarpGroup],
     world: World,
     subnets: Subnets,
@@ -95,7 +95,7 @@ class _Placing:
 
     def __init__(
         self,
-        wanted: Mapping[Address, Place],
+        wanted: Mapping[Address, PoolPlacement],
         made: Mapping[str, CarpGroup],
         world: World,
         subnets: Subnets,
@@ -119,7 +119,7 @@ class _Placing:
         self._without_vhid = [
             group for group in world.groups.values() if _reason(group) == Reason.VHIDS_EXHAUSTED
         ]
-        self._open: defaultdict[tuple[Place, str, str], list[str]] = defaultdict(list)
+        self._open: defaultdict[tuple[PoolPlacement, str, str], list[str]] = defaultdict(list)
         """Groups that take further addresses, by ``_kind``."""
         self.groups = {name: self._updated(group) for name, group in self._made.items()}
         self.targets: dict[Address, str] = {}
@@ -139,7 +139,9 @@ class _Placing:
         }
         # Where all of its addresses go, the group goes, and nothing is away for a moment.
         where = (
-            places.pop() if len(places) == 1 else Place(group.made.pool, endpoint_port_of(group))
+            places.pop()
+            if len(places) == 1
+            else PoolPlacement(group.made.pool, endpoint_port_of(group))
         )
         former = settings_of(group)
         pool = self._world.pools.get(where.pool)
@@ -154,7 +156,7 @@ class _Placing:
                 )
         return PlannedGroup(where, settings, objection)
 
-    def _kind(self, group: PlannedGroup, address: Address) -> tuple[Place, str, str]:
+    def _kind(self, group: PlannedGroup, address: Address) -> tuple[PoolPlacement, str, str]:
         """Addresses of one kind can share a group. One that cannot be served must not join others that can."""
         network = "" if group.settings.get("interface") else self._subnets.holding(address)
         return group.place, network, group.objection

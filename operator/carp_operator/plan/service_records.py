@@ -5,7 +5,7 @@ Services of its addresses in another one, so it can keep them for Services that 
 the uid of the group, so a group with another uid comes from a backup.
 """
 
-__all__ = ["Record", "Records", "record_text"]
+__all__ = ["AddressRecord", "AddressRecords", "record_text"]
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
@@ -25,7 +25,7 @@ _PATIENCE_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class AddressRecord:
     """A Service has an address."""
 
     address: Address
@@ -36,7 +36,7 @@ class Record:
     """Only in a record from a backup, until the Service has the address again. Seconds since 1970."""
 
 
-class Records:
+class AddressRecords:
     """Those of all groups, for one plan."""
 
     def __init__(
@@ -46,8 +46,8 @@ class Records:
         now: float = 0.0,
     ) -> None:
         self._now = now
-        self._records: dict[str, dict[Address, Record]] = {}
-        self.kept: list[Record] = []
+        self._records: dict[str, dict[Address, AddressRecord]] = {}
+        self.kept: list[AddressRecord] = []
         """Records from a backup whose Services do not have their addresses again."""
         services = services or {}
         for group in groups:
@@ -61,7 +61,7 @@ class Records:
         self.patient = {key: deadline for key, deadline in deadlines.items() if now < deadline}
         """Restored Services that still wait for the rest of the backup, and until when."""
 
-    def _add(self, record: Record, service: Service | None) -> None:
+    def _add(self, record: AddressRecord, service: Service | None) -> None:
         if record.kept_until and self._is_awaited(record, service):
             self.kept.append(record)
         else:
@@ -70,7 +70,7 @@ class Records:
             )  # The restore is over for this Service, so it is an ordinary record from now on.
         self._records.setdefault(record.service, {})[record.address] = record
 
-    def _is_awaited(self, record: Record, service: Service | None) -> bool:
+    def _is_awaited(self, record: AddressRecord, service: Service | None) -> bool:
         if service is None:
             return self._now < record.kept_until
         version = record.address.version
@@ -79,7 +79,7 @@ class Records:
         )
         return service.is_load_balancer and is_missing
 
-    def of(self, service: Service) -> Mapping[Address, Record]:
+    def of(self, service: Service) -> Mapping[Address, AddressRecord]:
         return self._records.get(service.key, {})
 
     def has_new_share(self, service: Service) -> bool:
@@ -91,7 +91,7 @@ class Records:
             if address in records
         )
 
-    def still_kept(self) -> list[Record]:
+    def still_kept(self) -> list[AddressRecord]:
         """Those whose time has not run out."""
         return [record for record in self.kept if self._now < record.kept_until]
 
@@ -101,7 +101,7 @@ class Records:
 
     def after(
         self, given: Iterable[tuple[Service, Iterable[Address]]]
-    ) -> dict[Address, list[Record]]:
+    ) -> dict[Address, list[AddressRecord]]:
         """The records to store when the Services are ``given`` these addresses."""
         records = {(record.address, record.service): record for record in self.still_kept()}
         for service, addresses in given:
@@ -114,16 +114,16 @@ class Records:
             }
             for address in addresses:
                 kept_until = before[address].kept_until if address in before else 0.0
-                records[address, service.key] = Record(
+                records[address, service.key] = AddressRecord(
                     address, service.key, service.share, kept_until
                 )
-        by_address: dict[Address, list[Record]] = {}
+        by_address: dict[Address, list[AddressRecord]] = {}
         for record in sorted(records.values(), key=lambda record: record.service):
             by_address.setdefault(record.address, []).append(record)
         return by_address
 
 
-def record_text(records: Iterable[Record], uid: str) -> str:
+def record_text(records: Iterable[AddressRecord], uid: str) -> str:
     """The annotation of a group. ``uid``: empty for a group that is yet to be created."""
     entries = []
     for record in records:
@@ -136,7 +136,7 @@ def record_text(records: Iterable[Record], uid: str) -> str:
     return json.dumps({"uid": uid, "services": entries}, separators=(",", ":"))
 
 
-def _read(group: CarpGroup) -> Iterator[Record]:
+def _read(group: CarpGroup) -> Iterator[AddressRecord]:
     """Groups of earlier releases have no records. What cannot be read is left out, and written again from the statuses."""
     assert group.made is not None
     try:
@@ -150,7 +150,7 @@ def _read(group: CarpGroup) -> Iterator[Record]:
                 else parse_time(entry.get("keptUntil", ""))
             )
             if address in group.addresses:
-                yield Record(
+                yield AddressRecord(
                     address, str(entry["service"]), str(entry.get("share", "")), kept_until or 0.0
                 )
     except (KeyError, TypeError, ValueError, AttributeError, RecursionError):

@@ -1,6 +1,6 @@
 """What a Service asks for, in our annotations and in those of other load balancers, and the answer if it cannot have that."""
 
-__all__ = ["Waiting", "read_requests", "run_reassign", "with_foreign_requests"]
+__all__ = ["Waiting", "read_requests", "reassign_hint", "with_foreign_requests"]
 
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
@@ -25,7 +25,7 @@ class Waiting:
     message: str
 
 
-def run_reassign(service: Service) -> str:
+def reassign_hint(service: Service) -> str:
     """The remedy in many sentences."""
     return f"run `kubectl carp reassign {service.key}`"
 

@@ -3,7 +3,7 @@
 A Service that is deleted and made again should get the same address. So its former one comes first, and then one that its name decides.
 """
 
-__all__ = ["Search"]
+__all__ = ["AddressSearch"]
 
 import hashlib
 from collections.abc import Sequence
@@ -24,7 +24,7 @@ _LARGEST_DRAW = 512
 """Up to this size, all addresses of a pool are compared for each new Service."""
 
 
-class Search:
+class AddressSearch:
     """For one plan, in which no address becomes free again."""
 
     def __init__(self, register: Register) -> None:

@@ -1,12 +1,12 @@
 """What the status of a Service should say: its addresses, the condition kubecarp.io/AddressAssigned, and the annotation for a restore."""
 
-__all__ = ["ServiceWrite", "release", "status_write"]
+__all__ = ["ServiceWrite", "release_write", "status_write"]
 
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from carp_operator.api.conditions import writable
+from carp_operator.api.conditions import storable_text
 from carp_operator.api.names import ASSIGNED_CONDITION
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service, last_addresses_text
@@ -105,7 +105,7 @@ def _shown(
 
 def _of_served(service: Service, shown: tuple[Address, ...], remark: Waiting | None) -> _Verdict:
     if remark and remark.reason in _HARMLESS:
-        return _Verdict(True, remark.reason, writable(f"{_names(shown)}: {remark.message}"))
+        return _Verdict(True, remark.reason, storable_text(f"{_names(shown)}: {remark.message}"))
     if remark:
         return _Verdict(False, remark.reason, _keeps(shown, remark))
     if service.condition.get("reason") == ServiceReason.KEPT and shown == service.addresses:
@@ -116,7 +116,7 @@ def _of_served(service: Service, shown: tuple[Address, ...], remark: Waiting | N
 
 def _of_waiting(service: Service, shown: tuple[Address, ...], waiting: Waiting) -> _Verdict:
     if not shown:
-        return _Verdict(False, waiting.reason, writable(waiting.message))
+        return _Verdict(False, waiting.reason, storable_text(waiting.message))
     if service.reassigned and len(shown) == len(service.addresses):
         return _Verdict(
             True, ServiceReason.KEPT, _keeps(shown, waiting)
@@ -126,7 +126,7 @@ def _of_waiting(service: Service, shown: tuple[Address, ...], waiting: Waiting) 
 
 def _keeps(shown: Sequence[Address], why: Waiting) -> str:
     """Agents of 0.2.0 recognize their addresses by these first two words, so they must not change."""
-    return writable(f"it keeps {_names(shown)}: {why.message}")
+    return storable_text(f"it keeps {_names(shown)}: {why.message}")
 
 
 def _names(addresses: Sequence[Address]) -> str:
@@ -149,7 +149,7 @@ def _last_text(
     return last_addresses_text([*shown, *former], waits=waits)
 
 
-def release(service: Service) -> ServiceWrite:
+def release_write(service: Service) -> ServiceWrite:
     """For a Service that is not ours any more. One that only lacks a pool may get its former address when the pool is restored."""
     may_return = service.is_load_balancer and not service.addresses
     last_text = (

@@ -1,6 +1,6 @@
 """Which share of a spread address each member serves, and why the master serves alone. The operator and ``kubectl carp`` both ask."""
 
-__all__ = ["Share", "Sharing", "sharing_of"]
+__all__ = ["Share", "SpreadStatus", "evaluate_spread"]
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -47,7 +47,7 @@ class Share:
 
 
 @dataclass(frozen=True, slots=True)
-class Sharing:
+class SpreadStatus:
     """How one address is served."""
 
     reason: SpreadReason
@@ -56,9 +56,9 @@ class Sharing:
     """Empty while the master has not reported any."""
 
 
-def sharing_of(
+def evaluate_spread(
     address: str, group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]
-) -> Sharing:
+) -> SpreadStatus:
     """``status``: that of the group. Only the report of its master counts, because a former one may have died with its last report."""
     spread = status.get("spread") or {}
     master = (status.get("master") or {}).get("node", "")
@@ -67,25 +67,25 @@ def sharing_of(
         or master not in carp_nodes
         or not status.get("readyCount")
     ):
-        return Sharing(
+        return SpreadStatus(
             SpreadReason.PENDING,
             f"waiting for CarpGroup {group} to have a master and ready members",
         )
     detour = carp_nodes[master].detour
     if not detour.reported or detour.reason:
-        return Sharing(
+        return SpreadStatus(
             SpreadReason.DETOUR_OFF,
             f"the detour of the master is off: {detour.reason}" if detour.reason else _NO_DETOUR,
         )
     report = detour.spread.get(address)
     if problem := _problem(detour, report):
-        return Sharing(SpreadReason.DETOUR_PROBLEM, problem)
+        return SpreadStatus(SpreadReason.DETOUR_PROBLEM, problem)
     # The operator lists the best ready members whose InternalIP is on the group's interface. It lists none if the group has a
     # ``network`` of its own, or if the master's InternalIP is elsewhere. There are ready members, so only the network can be the cause.
     if not spread.get("nodes"):
-        return Sharing(SpreadReason.OTHER_NETWORK, _NO_NETWORK)
+        return SpreadStatus(SpreadReason.OTHER_NETWORK, _NO_NETWORK)
     if report is None:
-        return Sharing(SpreadReason.PENDING, _NO_REPORT)
+        return SpreadStatus(SpreadReason.PENDING, _NO_REPORT)
     # What the master reports about a node replaces what is only concluded from the status.
     shares = {share.node: share for share in _unlisted(group, status, carp_nodes)}
     shares |= {share.node: share for share in _listed(report)}
@@ -161,7 +161,7 @@ def _lacks_pod(carp_node: CarpNode, group: str) -> bool:
     return group in carp_node.groups and ENDPOINT_CHECK in carp_node.groups[group].failing_checks
 
 
-def _judge(shares: tuple[Share, ...]) -> Sharing:
+def _judge(shares: tuple[Share, ...]) -> SpreadStatus:
     """The sentence does not name the master, so that a handover changes no condition."""
     nodes_by_fault = {
         fault: [share.node for share in shares if share.reason == fault] for fault in _REMEDIES
@@ -172,17 +172,17 @@ def _judge(shares: tuple[Share, ...]) -> Sharing:
     ]
     serving = sum(share.percent > 0 for share in shares)
     if serving > 1:
-        return Sharing(
+        return SpreadStatus(
             SpreadReason.SPREAD,
             "; ".join([f"{serving} nodes serve the address", *faults, *_other_causes(shares)]),
             shares,
         )
     if left_out:
         most_lasting = next(iter(left_out))  # They are in the order of _REMEDIES.
-        return Sharing(SpreadReason(most_lasting), "; ".join(faults), shares)
+        return SpreadStatus(SpreadReason(most_lasting), "; ".join(faults), shares)
     if any(share.reason == SpreadReason.PENDING for share in shares):
-        return Sharing(SpreadReason.PENDING, _NO_REPORT, shares)
-    return Sharing(SpreadReason.ONE_NODE, _ONE_NODE, shares)
+        return SpreadStatus(SpreadReason.PENDING, _NO_REPORT, shares)
+    return SpreadStatus(SpreadReason.ONE_NODE, _ONE_NODE, shares)
 
 
 def _other_causes(shares: tuple[Share, ...]) -> Iterator[str]:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from carp_operator.api.conditions import writable
+from carp_operator.api.conditions import storable_text
 from carp_operator.api.group import CarpGroup, format_time
 from carp_operator.api.names import (
     ASSIGNED_CONDITION,
@@ -136,6 +136,6 @@ def _condition(sharing: Sharing, before: Mapping[str, Any], now: float) -> dict[
         "type": SPREAD_CONDITION,
         "status": status,
         "reason": str(sharing.reason),
-        "message": writable(sharing.message),
+        "message": storable_text(sharing.message),
         "lastTransitionTime": changed or format_time(now),
     }

@@ -1,6 +1,6 @@
 """From the reports of the nodes to the status of a group: who has it, who could have it, and what is wrong, in sentences."""
 
-__all__ = ["Complaint", "StatusInput", "build_status", "complaints_of", "outages_of"]
+__all__ = ["StatusInput", "WarningKey", "build_status", "member_warnings", "outages_of"]
 
 import functools
 from collections.abc import Iterator, Mapping, Sequence
@@ -25,7 +25,7 @@ from .successor import successor
 from .unserved import find_outages, fitness_of, unserved_condition
 from .world import Member, Refusal
 
-Complaint = tuple[Reason, str, str]
+WarningKey = tuple[Reason, str, str]
 """Reason, node and subject: what makes it the same complaint as before."""
 
 _READY_STATES = {"Master", "Backup", "Handover"}
@@ -478,7 +478,7 @@ def _degraded(given: StatusInput, ready: list[str]) -> Condition:
 
 def _problems(given: StatusInput, ready: list[str]) -> list[Refusal]:
     """What wants a look, the most urgent first."""
-    found = [Refusal(reason, message) for (reason, _, _), message in complaints_of(given).items()]
+    found = [Refusal(reason, message) for (reason, _, _), message in member_warnings(given).items()]
     found.sort(key=lambda problem: _URGENCY.index(problem.reason))
     found = [
         *_used_as_node_address(given),
@@ -580,9 +580,9 @@ def _has_check(entry: Mapping[str, Any], name: str) -> bool:
 _URGENCY = (Reason.ADDRESS_TAKEN, Reason.AUTHENTICATION_FAILED, Reason.HEALTH_CHECK_FAILED)
 
 
-def complaints_of(given: StatusInput) -> dict[Complaint, str]:
+def member_warnings(given: StatusInput) -> dict[WarningKey, str]:
     """What members complain of, in sentences."""
-    found: dict[Complaint, str] = {}
+    found: dict[WarningKey, str] = {}
     for name, report in given.reports.items():
         if name not in given.members or not _alive(given, name):
             continue

@@ -1,6 +1,6 @@
 """What the API server has stored otherwise than it was sent. An old CustomResourceDefinition drops new fields without a word."""
 
-__all__ = ["Altered", "compare"]
+__all__ = ["AlteredWrite", "compare"]
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from typing import Any
 
 
 @dataclass(frozen=True, slots=True)
-class Altered:
+class AlteredWrite:
     """Part of an object as it was sent, and as it came back."""
 
     sent: Mapping[str, Any]
@@ -26,9 +26,9 @@ class Altered:
         return tuple(sorted(_differences(self.sent, self.stored, "")))
 
 
-def compare(sent: Mapping[str, Any], stored: Mapping[str, Any] | None) -> Altered | None:
+def compare(sent: Mapping[str, Any], stored: Mapping[str, Any] | None) -> AlteredWrite | None:
     """None if everything was stored as it was sent."""
-    return None if sent == stored else Altered(sent, stored or {})
+    return None if sent == stored else AlteredWrite(sent, stored or {})
 
 
 def _differences(sent: object, stored: object, path: str) -> Iterator[str]:

@@ -5,7 +5,7 @@ the one about the new pod. So an outage has to last before the status of the gro
 read that status, and therefore agree.
 """
 
-__all__ = ["Patience", "find_outages", "fitness_of", "unserved_condition"]
+__all__ = ["OutageDebouncer", "find_outages", "fitness_of", "unserved_condition"]
 
 from collections.abc import Iterable, Mapping, Sequence
 from http import HTTPStatus
@@ -23,7 +23,7 @@ _PATIENCE_S = 4.0
 """Checks, reports and writes add up to 2 s, and users should know within 10 s on a busy cluster too."""
 
 
-class Patience:
+class OutageDebouncer:
     """Holds back the outages of one group until they have lasted. Each Service has its own time."""
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import Node
 from carp_operator.api.reasons import Reason
-from carp_operator.plan.allocation import Claim, Running, Supply, allocate, supply_of
+from carp_operator.plan.allocation import Claim, CurrentAllocation, VhidCandidates, allocate, vhid_candidates
 from carp_operator.plan.world import Refusal, World
 from lab.pieces import group
 from lab.world import Cluster
@@ -28,7 +28,7 @@ def claim(
     where: tuple[str, ...] = (),
 ) -> Claim:
     """Of a group; ``vhid``, ``addresses`` and ``where``: what it runs with already."""
-    return Claim(one, frozenset(networks or (NET,)), Running(vhid, frozenset(addresses), frozenset(where)))
+    return Claim(one, frozenset(networks or (NET,)), CurrentAllocation(vhid, frozenset(addresses), frozenset(where)))
 
 
 def run(
@@ -38,11 +38,13 @@ def run(
     first: int = 1,
     last: int = 255,
 ) -> dict[str, Any]:
-    return allocate(claims, own or {}, Supply(range(first, last + 1)), refused or {})
+    return allocate(claims, own or {}, VhidCandidates(range(first, last + 1)), refused or {})
 
 
 def test_clusters_begin_at_different_high_numbers_and_can_use_all():
-    orders = [supply_of(World(nodes={"a": Node(name="a", uid=f"cluster-{number}")})).order for number in range(100)]
+    orders = [
+        vhid_candidates(World(nodes={"a": Node(name="a", uid=f"cluster-{number}")})).order for number in range(100)
+    ]
     assert all(order[0] >= 128 and sorted(order) == list(range(1, 256)) for order in orders)
     assert len({order[0] for order in orders}) > 40
 
@@ -304,7 +306,9 @@ def test_what_was_allocated_is_allocated_again(claims: list[Claim]) -> None:
         vhid = outcome[one.group.name]
         accepted = isinstance(vhid, int)
         written.append(
-            Claim(one.group, one.networks, Running(vhid, one.group.address_texts, one.networks)) if accepted else one
+            Claim(one.group, one.networks, CurrentAllocation(vhid, one.group.address_texts, one.networks))
+            if accepted
+            else one
         )
     again = run(*written)
     for one in claims:

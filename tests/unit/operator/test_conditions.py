@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from carp_operator.api.conditions import Condition, merge_conditions, writable
+from carp_operator.api.conditions import Condition, merge_conditions, storable_text
 from carp_operator.api.reasons import ConditionType, Reason
 
 EARLIER, NOW = "2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"
@@ -70,5 +70,5 @@ def test_a_message_is_cut_where_the_schema_would_refuse_it() -> None:
 
 
 def test_text_is_cut_by_bytes_and_between_characters():
-    assert writable("語" * 100_000) == "語" * 340 + "..."
-    assert writable("half of \ud83d") == "half of ?"
+    assert storable_text("語" * 100_000) == "語" * 340 + "..."
+    assert storable_text("half of \ud83d") == "half of ?"

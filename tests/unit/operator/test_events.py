@@ -7,7 +7,7 @@ import pytest
 
 from carp_operator.api.reasons import EventReason
 from carp_operator.controller.cache import Kind
-from carp_operator.plan.events import Event, tell_transitions
+from carp_operator.plan.events import Event, transition_events
 from carp_protocol.effects import State
 from carp_protocol.election import TRANSITIONS
 from lab.pieces import group, report
@@ -287,7 +287,7 @@ def test_every_way_to_become_master_has_its_words() -> None:
             {"type": kind, "status": "True", "reason": "x", "message": "x"} for kind in ("Accepted", "SplitBrain")
         ]
         before = group(status={"conditions": conditions, "master": {"node": "b"}})
-        (event,) = tell_transitions(before, status | {"conditions": conditions}, {"a": report(reason=why)})
+        (event,) = transition_events(before, status | {"conditions": conditions}, {"a": report(reason=why)})
         assert why not in event.note, "a word for programs is no sentence"
 
 
@@ -297,7 +297,7 @@ def test_an_unknown_way_is_told_as_it_is() -> None:
         for kind in ("Accepted", "SplitBrain")
     ]
     status = {"master": {"node": "a"}, "summary": {"addresses": "x"}, "conditions": conditions}
-    (event,) = tell_transitions(group(status={"conditions": conditions}), status, {"a": report(reason="coin-tossed")})
+    (event,) = transition_events(group(status={"conditions": conditions}), status, {"a": report(reason="coin-tossed")})
     assert event.note == "a has x: coin-tossed"
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from carp_operator.api.group import HANDOVER_LIFE_S, format_time
+from carp_operator.api.group import HANDOVER_TTL_S, format_time
 from carp_operator.controller.cache import Kind
 from lab.world import NODES, Cluster
 
@@ -39,7 +39,7 @@ def test_a_handover_is_passed_on_to_the_master_until_it_is_done(cluster: Cluster
     assert passed_on(cluster) == {
         master: {"id": identity, "requestedAt": cluster.time, "to": f"10.77.0.{NODES.index(to) + 1}"}
     }
-    assert plan.again_in_s == HANDOVER_LIFE_S
+    assert plan.again_in_s == HANDOVER_TTL_S
     assert cluster.writes == [(Kind.CARP_NODE, master)]
     assert cluster.condition("web", "Programmed")[0] == "True", "nothing else runs than before"
     cluster.agents[master].seen["web"] = {"handover": {"id": identity, "result": "Started"}}
@@ -86,7 +86,7 @@ def test_a_handover_to_the_best(cluster: Cluster) -> None:
 def test_a_handover_that_nobody_carried_out_is_taken_back(cluster: Cluster) -> None:
     ask(cluster)
     cluster.reconcile()
-    cluster.now += HANDOVER_LIFE_S
+    cluster.now += HANDOVER_TTL_S
     cluster.reconcile()
     assert passed_on(cluster) == {}
     assert cluster.plan().again_in_s is None
@@ -96,14 +96,14 @@ def test_nor_is_taking_it_back_forgotten_when_it_cannot_be_written(cluster: Clus
     ask(cluster)
     cluster.reconcile()
     cluster.reconcile()
-    cluster.now += HANDOVER_LIFE_S
+    cluster.now += HANDOVER_TTL_S
     cluster.reconcile(lambda kind, _: kind is Kind.CARP_NODE)
     assert passed_on(cluster) != {}
     cluster.reconcile()
     assert passed_on(cluster) == {}
 
 
-@pytest.mark.parametrize("late_s", [HANDOVER_LIFE_S, -HANDOVER_LIFE_S])
+@pytest.mark.parametrize("late_s", [HANDOVER_TTL_S, -HANDOVER_TTL_S])
 def test_an_old_handover_is_not_carried_out_nor_one_of_the_future(cluster: Cluster, late_s: float) -> None:
     at = cluster.time
     cluster.now += late_s
@@ -124,7 +124,7 @@ def test_a_wrong_clock_of_the_operator_makes_no_new_request_old(cluster: Cluster
     cluster.put(Kind.GROUP, body | {"metadata": body["metadata"] | annotated})
     plan = cluster.reconcile()
     assert bool(passed_on(cluster)) == (not age_s)
-    assert plan.again_in_s == (None if age_s else HANDOVER_LIFE_S)
+    assert plan.again_in_s == (None if age_s else HANDOVER_TTL_S)
 
 
 def test_a_handover_that_was_done_is_not_done_again(cluster: Cluster) -> None:

@@ -10,7 +10,7 @@ from carp_operator.controller import marker
 from carp_operator.kube import paths
 from carp_operator.kube.api import ApiError
 from carp_operator.metrics import Metrics
-from carp_operator.plan import silences
+from carp_operator.plan import silent_hosts
 from unit.fake_daemon import until
 
 READY = {"conditions": [{"type": "Ready", "status": "True"}]}
@@ -59,7 +59,7 @@ class Api:
 
 
 async def test_a_pod_stays_ready_if_its_kubelet_has_written_it_since_it_was_read(monkeypatch):
-    monkeypatch.setattr(silences, "_WAIT_S", 0)
+    monkeypatch.setattr(silent_hosts, "_WAIT_S", 0)
     monkeypatch.setattr(marker, "open_quick_api", contextlib.nullcontext)
     api = Api()
     async with marker.marking(api, Metrics(), enabled=True):

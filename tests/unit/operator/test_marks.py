@@ -11,7 +11,7 @@ from carp_operator.api.pod import read_endpoints, read_local_services, read_pod,
 from carp_operator.controller import marker
 from carp_operator.metrics import Metrics
 from carp_operator.plan.marks import choose_pods
-from carp_operator.plan.silences import Jury, Silences, votes_of
+from carp_operator.plan.silent_hosts import Quorum, SilenceTracker, votes_of
 
 EPOCH_S = 1_800_000_000
 
@@ -27,7 +27,7 @@ class Cluster:
         self.restart()
 
     def restart(self):
-        self.silences = Silences()
+        self.silences = SilenceTracker()
         self.judge()
 
     def report(self, voters, hosts="", state="Silent", since_s=None):
@@ -37,10 +37,10 @@ class Cluster:
             self.votes[voter] = votes_of(read_carp_node({"metadata": {"name": voter}, "status": {"detour": detour}}))
 
     def judge(self):
-        return self.silences.judge(Jury(self.ready, self.votes), self.now_s, EPOCH_S + self.now_s)
+        return self.silences.judge(Quorum(self.ready, self.votes), self.now_s, EPOCH_S + self.now_s)
 
     def living(self):
-        return "".join(sorted(self.silences.living_hosts(Jury(self.ready, self.votes), self.now_s)))
+        return "".join(sorted(self.silences.living_hosts(Quorum(self.ready, self.votes), self.now_s)))
 
     def marked_after(self, seconds):
         self.judge()
@@ -316,7 +316,7 @@ async def test_two_false_alarms_in_a_row_leave_each_client_its_last_pod(monkeypa
     )
     replica = marker._Marker(api, Metrics())
     replica._silences = cluster.silences
-    replica._watch = SimpleNamespace(jury=lambda: Jury(cluster.ready, cluster.votes), uid_of=str)
+    replica._watch = SimpleNamespace(jury=lambda: Quorum(cluster.ready, cluster.votes), uid_of=str)
     for host in "cd":
         cluster.report("ab", host)
         cluster.judge()

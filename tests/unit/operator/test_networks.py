@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from carp_operator.api.node import Interface
-from carp_operator.plan.networks import carrier, networks_of, place_of, place_of_entry
+from carp_operator.plan.networks import find_interface, networks_of, placement_of, placement_of_entry
 from lab.pieces import group, interface
 
 ETH0 = interface("eth0", "10.77.0.1/24", "fd77::1/64")
@@ -33,12 +33,12 @@ ALL = (ENS3, ETH0, ETH1)
 def test_by_the_subnet_of_the_first_address(
     address: str, interfaces: tuple[Interface, ...], expected: Interface | None
 ) -> None:
-    assert carrier(place_of(group("web", address, "192.0.2.7")), interfaces) == expected
+    assert find_interface(placement_of(group("web", address, "192.0.2.7")), interfaces) == expected
 
 
 def test_by_name_whatever_its_subnets_are() -> None:
-    assert carrier(place_of(group("web", "198.51.100.1", interface={"name": "eth1"})), ALL) == ETH1
-    assert carrier(place_of(group("web", "10.77.0.9", interface={"name": "eth7"})), ALL) is None
+    assert find_interface(placement_of(group("web", "198.51.100.1", interface={"name": "eth1"})), ALL) == ETH1
+    assert find_interface(placement_of(group("web", "10.77.0.9", interface={"name": "eth7"})), ALL) is None
 
 
 @pytest.mark.parametrize(
@@ -52,18 +52,18 @@ def test_by_name_whatever_its_subnets_are() -> None:
     ],
 )
 def test_by_pattern(pattern: str, address: str, expected: Interface | None) -> None:
-    assert carrier(place_of(group("web", address, interface={"pattern": pattern})), ALL) == expected
+    assert find_interface(placement_of(group("web", address, interface={"pattern": pattern})), ALL) == expected
 
 
 def test_a_hostile_pattern_is_not_searched() -> None:
     slow = group("web", interface={"pattern": "(((e*)*)*)*x"})
     started = time.process_time()
-    assert carrier(place_of(slow), [interface("e" * 15, "10.77.0.1/24")]) is None
+    assert find_interface(placement_of(slow), [interface("e" * 15, "10.77.0.1/24")]) is None
     assert time.process_time() - started < 0.5
 
 
 def test_networks_are_those_of_the_interfaces() -> None:
-    assert networks_of(place_of(group("web", "10.77.0.9")), [ETH0, None, ETH0]) == {"10.77.0.0/24", "fd77::/64"}
+    assert networks_of(placement_of(group("web", "10.77.0.9")), [ETH0, None, ETH0]) == {"10.77.0.0/24", "fd77::/64"}
 
 
 @pytest.mark.parametrize(
@@ -77,11 +77,11 @@ def test_networks_while_no_member_has_told_any(
     addresses: tuple[str, ...], interface_name: str | None, expected: set[str]
 ) -> None:
     spec: dict[str, Any] = {"interface": {"name": interface_name}} if interface_name else {}
-    assert networks_of(place_of(group("web", *addresses, **spec)), [None]) == expected
+    assert networks_of(placement_of(group("web", *addresses, **spec)), [None]) == expected
 
 
 def test_an_entry_of_a_carp_node_has_a_place_too() -> None:
     for spec in ({"name": "eth1"}, {"pattern": "^e"}, {}):
-        of_group = place_of(group("web", "10.77.0.9", interface=spec))
+        of_group = placement_of(group("web", "10.77.0.9", interface=spec))
         entry = {"addresses": ["10.77.0.9"], "interface": of_group.interface, "interfacePattern": of_group.pattern}
-        assert place_of_entry(entry) == of_group
+        assert placement_of_entry(entry) == of_group

@@ -4,7 +4,7 @@ import pytest
 
 from carp_operator.api.old_spellings import entry_for_first_agent
 from carp_operator.controller.cache import Kind
-from carp_operator.plan.entries import is_stamped
+from carp_operator.plan.entries import has_valid_version
 from lab.service_world import ServiceWorld
 
 ADDRESS, ETH1 = "198.51.100.10", {"name": "eth1"}
@@ -92,7 +92,7 @@ def test_a_member_asks_kube_proxy_in_the_family_of_the_service(world, family, of
     world.rest()
     entry = world.entries("lan-1")["a"]
     assert entry["healthChecks"][0]["httpGet"]["host"] == asked
-    assert is_stamped(entry)
+    assert has_valid_version(entry)
 
 
 @pytest.mark.parametrize(

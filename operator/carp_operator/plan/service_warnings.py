@@ -1,6 +1,6 @@
 """What is wrong although a Service has its addresses. Only a user can change that, because the remedy may be another address."""
 
-__all__ = ["find_remark"]
+__all__ = ["find_warning"]
 
 from collections.abc import Iterator, Sequence
 
@@ -15,7 +15,7 @@ from .service_requests import Waiting, run_reassign
 from .service_sharing import why_not_shared
 
 
-def find_remark(
+def find_warning(
     register: Register, service: Service, addresses: Sequence[Address]
 ) -> Waiting | None:
     """The most serious one. Call it when all Services have their addresses."""

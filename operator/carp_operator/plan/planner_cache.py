@@ -4,7 +4,7 @@ A plan of 1000 groups on 100 nodes takes 1.3 s if it computes everything, and a 
 memory a plan takes longer and says the same: what has to last stands in the objects.
 """
 
-__all__ = ["GroupMemory", "Memory", "lacks_status"]
+__all__ = ["CachedGroup", "PlannerCache", "lacks_status"]
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
@@ -25,7 +25,7 @@ from .world import Changes, Refusal, World
 
 
 @dataclass(slots=True)
-class GroupMemory:
+class CachedGroup:
     """One group at the last look."""
 
     membership: Membership
@@ -67,11 +67,11 @@ class GroupMemory:
         return len(self.membership.nodes) > wanted_members(self.claim.group)
 
 
-class Memory:
+class PlannerCache:
     """All groups, and what all CarpNodes should hold."""
 
     def __init__(self) -> None:
-        self.groups: dict[str, GroupMemory] = {}
+        self.groups: dict[str, CachedGroup] = {}
         self.entries: defaultdict[str, dict[str, Entry]] = defaultdict(dict)
         """By node and group."""
         self.written: set[str] = set()

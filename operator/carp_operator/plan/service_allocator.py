@@ -1,6 +1,6 @@
 """Which Service has which address while a plan is being made, and the rules for whether a Service may have an address."""
 
-__all__ = ["Register"]
+__all__ = ["AddressAllocator"]
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,7 +15,7 @@ from .service_requests import Waiting, run_reassign
 from .service_sharing import can_share, common_port, why_not_shared
 
 
-class Register:
+class AddressAllocator:
     """``namespaces``: their labels. ``others``: the addresses of Services that another program serves, and whose they are."""
 
     def __init__(

@@ -1,6 +1,6 @@
 """Which addresses several nodes should serve. A Service's annotation overrides its pool, and Services that share an address must agree."""
 
-__all__ = ["Wishes"]
+__all__ = ["SpreadRequests"]
 
 from collections.abc import Iterable, Mapping
 
@@ -13,7 +13,7 @@ from .service_addresses import Address, Assignment
 from .service_groups import Place
 
 
-class Wishes:
+class SpreadRequests:
     """Lasts for one plan. ``places``: every address that a group should have."""
 
     def __init__(

@@ -1,6 +1,6 @@
 """Holds back the writes to Services that another controller keeps undoing. No IO."""
 
-__all__ = ["ServiceFights", "StatusWrite"]
+__all__ = ["ServiceWriteBackoff", "StatusWrite"]
 
 from collections.abc import Hashable, Iterable
 from typing import TypeVar
@@ -18,7 +18,7 @@ StatusWrite = ServiceWrite | SpreadWrite | UnservedWrite
 _W = TypeVar("_W", bound=StatusWrite)
 
 
-class ServiceFights:
+class ServiceWriteBackoff:
     """For one plan, call ``begin`` and then ``allowed``. Call ``note`` after each successful write."""
 
     def __init__(self) -> None:

@@ -1,6 +1,6 @@
 """Whether a group for Services can serve an address: asked before the group is written, and read from its status afterwards."""
 
-__all__ = ["Trial", "accepted_condition", "settings_of"]
+__all__ = ["FeasibilityCheck", "accepted_condition", "settings_of"]
 
 import json
 from collections.abc import Iterable, Mapping
@@ -10,7 +10,7 @@ from typing import Any
 
 from carp_operator.api.conditions import find_condition
 from carp_operator.api.errors import BadObject
-from carp_operator.api.group import CarpGroup, read_group, read_unreadable
+from carp_operator.api.group import CarpGroup, read_group, unreadable_group
 from carp_operator.api.reasons import ConditionType, Reason
 
 from .continuity import why_nobody_serves, working_nodes
@@ -22,7 +22,7 @@ from .subnets import Subnets
 from .world import World
 
 
-class Trial:
+class FeasibilityCheck:
     """Lasts for one plan. It looks at the nodes once for all addresses that have the same settings and subnet."""
 
     def __init__(self, world: World, subnets: Subnets) -> None:
@@ -125,4 +125,4 @@ def _model(settings: Mapping[str, Any], address: Address) -> CarpGroup:
     try:
         return read_group(body)
     except BadObject as error:
-        return read_unreadable(body, str(error))
+        return unreadable_group(body, str(error))

@@ -5,7 +5,7 @@ with a living kubelet that sets its pods to ready again. The votes that a replic
 know what its predecessor did with them.
 """
 
-__all__ = ["Jury", "Silences", "Verdict", "Vote", "votes_of"]
+__all__ = ["MarkDecision", "Quorum", "SilenceTracker", "Vote", "votes_of"]
 
 import math
 from collections.abc import Collection, Mapping
@@ -30,7 +30,7 @@ class Vote(NamedTuple):
     since: str
 
 
-class Jury(NamedTuple):
+class Quorum(NamedTuple):
     """The nodes that are ready, and the votes of each node that has a detour. A vote is False while its host answers again."""
 
     ready: Collection[str]
@@ -61,7 +61,7 @@ class Jury(NamedTuple):
         return {name for name in self.votes if name in self.ready}
 
 
-class Verdict(NamedTuple):
+class MarkDecision(NamedTuple):
     """The pods of this host are to be marked."""
 
     host: str
@@ -83,18 +83,18 @@ def votes_of(node: CarpNode) -> dict[Vote, bool] | None:
     }
 
 
-class Silences:
+class SilenceTracker:
     """Call ``judge`` after each change of the jury, and after ``wait_s``. ``now_s`` is monotonic, and ``unix_s`` is the time of day."""
 
     def __init__(self) -> None:
         self._has_begun = False
         self._spent: set[Vote] = set()
         self._due_s: dict[str, float] = {}
-        self._settled: dict[Verdict, set[str]] = {}
+        self._settled: dict[MarkDecision, set[str]] = {}
         self._recovered_s: dict[str, float] = {}
         """For each host with a verdict, when its pods can be ready again."""
 
-    def judge(self, jury: Jury | None, now_s: float, unix_s: float) -> dict[str, Verdict]:
+    def judge(self, jury: Quorum | None, now_s: float, unix_s: float) -> dict[str, MarkDecision]:
         """The verdicts that hold now, by host. Each is repeated until it is closed.
 
         There is no jury while reports do not arrive. Afterwards the nodes have a new second to take back what is no longer true.
@@ -110,14 +110,14 @@ class Silences:
             accused = self._accused(jury, unix_s)
         self._due_s = {host: self._due_s.get(host, now_s + _WAIT_S) for host in accused}
         verdicts = {
-            host: Verdict(host, votes)
+            host: MarkDecision(host, votes)
             for host, votes in accused.items()
             if self._due_s[host] <= now_s
         }
         self._recovered_s |= dict.fromkeys(verdicts, math.inf)
         return verdicts
 
-    def living_hosts(self, jury: Jury, now_s: float) -> set[str]:
+    def living_hosts(self, jury: Quorum, now_s: float) -> set[str]:
         """The hosts whose pods can stand in for marked ones.
 
         EndpointSlices follow a mark late, and not at all while no controller manager leads. So they may still list the pods of a host
@@ -132,14 +132,14 @@ class Silences:
         """Until time alone brings the next verdict; None if it will not."""
         return min((due_s - now_s for due_s in self._due_s.values() if due_s > now_s), default=None)
 
-    def settled_pods(self, verdict: Verdict) -> set[str]:
+    def settled_pods(self, verdict: MarkDecision) -> set[str]:
         """For the caller to fill: the uids of pods that get no further write in this silence, if marking takes several attempts."""
         for earlier, pods in self._settled.items():
             if earlier.votes & verdict.votes:
                 return pods
         return self._settled.setdefault(verdict, set())
 
-    def close(self, verdict: Verdict) -> None:
+    def close(self, verdict: MarkDecision) -> None:
         """Its pods are marked."""
         self._spent |= verdict.votes
 
@@ -156,7 +156,7 @@ class Silences:
             if any(map(matters, verdict.votes))
         }
 
-    def _follow_recoveries(self, jury: Jury, now_s: float) -> None:
+    def _follow_recoveries(self, jury: Quorum, now_s: float) -> None:
         """The time of a recovery begins when the silence ends."""
         silent = jury.silent_hosts()
         for host, recovered_s in list(self._recovered_s.items()):
@@ -165,7 +165,7 @@ class Silences:
             elif host not in silent:
                 self._recovered_s[host] = min(recovered_s, now_s + _RECOVERY_S)
 
-    def _accused(self, jury: Jury, unix_s: float) -> dict[str, frozenset[Vote]]:
+    def _accused(self, jury: Quorum, unix_s: float) -> dict[str, frozenset[Vote]]:
         silent = jury.silent_hosts()
         if 2 * len(silent) > len(
             jury.ready
@@ -178,7 +178,7 @@ class Silences:
         return {host: votes for host, votes in usable.items() if jury.is_majority(host, votes)}
 
 
-def _all_votes(jury: Jury) -> set[Vote]:
+def _all_votes(jury: Quorum) -> set[Vote]:
     return {vote for votes in jury.votes.values() for vote in votes}
 
 
