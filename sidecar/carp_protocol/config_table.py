@@ -17,7 +17,18 @@ __all__ = [
 ]
 
 from . import config
-from .config_kinds import Choice, Duration, Flag, ListOf, Number, Old, Reach, Setting, Table, Text
+from .config_kinds import (
+    Choice,
+    Duration,
+    Flag,
+    ListOf,
+    Number,
+    OldSpelling,
+    Scope,
+    Setting,
+    Table,
+    Text,
+)
 
 MAX_ADDRESSES = 32
 MAX_PATTERN = 64
@@ -65,9 +76,9 @@ _EXEC = Table(
 HEALTH_CHECK = Table(
     config.HealthCheck,
     Setting("name", _NAME, "A name that no other check of the group has."),
-    Setting("period", Duration(), "Time between two runs.", old=Old("periodSeconds", Number(1, 3600), "{}s".format)),
-    Setting("timeout", Duration(), "Time that one run may take.", old=Old("timeoutSeconds", Number(1, 3600), "{}s".format)),
-    Setting("initial_delay", Duration(), "Time before the first run.", old=Old("initialDelaySeconds", Number(0, 3600), "{}s".format)),
+    Setting("period", Duration(), "Time between two runs.", old=OldSpelling("periodSeconds", Number(1, 3600), "{}s".format)),
+    Setting("timeout", Duration(), "Time that one run may take.", old=OldSpelling("timeoutSeconds", Number(1, 3600), "{}s".format)),
+    Setting("initial_delay", Duration(), "Time before the first run.", old=OldSpelling("initialDelaySeconds", Number(0, 3600), "{}s".format)),
     Setting("success_threshold", Number(1, 1000),
             "Runs in a row that must pass. A check that fails again soon after it recovered has to pass for longer, up to five minutes.",
             filled_in=True),
@@ -94,10 +105,10 @@ AUTHENTICATION = Table(
             filled_in=True),
     Setting("dialect", Choice(config.Dialect),
             "In Compatible mode, OpenBSD if all other members run OpenBSD. That system compares demotion before advskew."),
-    Setting("key_file", Text(), "The file with the key that signs the adverts.", Reach.FILE, part_of="key", left_out="required"),
-    Setting("key", Text(), "The key itself, instead of key_file.", Reach.FILE, part_of="key"),
-    Setting("accept_key_files", _TEXTS, "Files with further keys that this host accepts.", Reach.FILE, part_of="accept"),
-    Setting("accept_keys", _TEXTS, "Further keys that this host accepts.", Reach.FILE, part_of="accept"),
+    Setting("key_file", Text(), "The file with the key that signs the adverts.", Scope.FILE, part_of="key", left_out="required"),
+    Setting("key", Text(), "The key itself, instead of key_file.", Scope.FILE, part_of="key"),
+    Setting("accept_key_files", _TEXTS, "Files with further keys that this host accepts.", Scope.FILE, part_of="accept"),
+    Setting("accept_keys", _TEXTS, "Further keys that this host accepts.", Scope.FILE, part_of="accept"),
 )
 _PREEMPTION = Table(
     config.Preemption,
@@ -110,7 +121,7 @@ PEERS = Table(
             "Multicast, or Unicast for networks that filter multicast. Multicast goes to 224.0.0.18 and ff02::12. Unicast goes to every "
             "other member, whose addresses the operator fills in.",
             filled_in=True),
-    Setting("addresses", ListOf(Text(64), most=255), "With Unicast, the address of every other member.", Reach.CARP_NODE),
+    Setting("addresses", ListOf(Text(64), most=255), "With Unicast, the address of every other member.", Scope.CARP_NODE),
 )
 NETWORK = Table(
     config.Network,
@@ -122,31 +133,31 @@ NETWORK = Table(
 
 GROUP = Table(
     config.GroupConfig,
-    Setting("name", _NAME, "The name of the group, 1 to 63 letters, digits, hyphens, underscores and dots.", Reach.CARP_NODE),
+    Setting("name", _NAME, "The name of the group, 1 to 63 letters, digits, hyphens, underscores and dots.", Scope.CARP_NODE),
     Setting("vhid", Number(1, 255), "The virtual host ID, unique on the network, also among VRRP routers."),
     Setting("addresses", ListOf(Text(49), most=MAX_ADDRESSES, least=1),
             "The virtual addresses, 1 to 32, IPv4 and IPv6 mixed. They move together."),
-    Setting("interface", _INTERFACE, "The name of the interface that carries the group.", Reach.CARP_NODE, left_out="found by subnet"),
+    Setting("interface", _INTERFACE, "The name of the interface that carries the group.", Scope.CARP_NODE, left_out="found by subnet"),
     Setting("interface_pattern", Text(MAX_PATTERN, shortest=1),
             "A regular expression for the name of the interface, such as ^en. Of several matches the one whose subnet holds the first "
             "address is taken, else the first by name.",
-            Reach.CARP_NODE),
+            Scope.CARP_NODE),
     Setting("priority", Number(0, 255), "The highest priority wins, and 0 never becomes master.",
-            Reach.FILE, part_of="advskew", left_out="255"),
-    Setting("advskew", Number(0, 255), "Instead of the priority, the same on CARP's scale (255 - priority).", Reach.CARP_NODE),
+            Scope.FILE, part_of="advskew", left_out="255"),
+    Setting("advskew", Number(0, 255), "Instead of the priority, the same on CARP's scale (255 - priority).", Scope.CARP_NODE),
     Setting("advertisement_interval", Duration(),
             "Time between two adverts, 10ms to 60s in Strict mode. Compatible: whole seconds, 1s to 254s.",
-            Reach.CARP_POOL, left_out="200ms, or 1s in Compatible mode"),
+            Scope.CARP_POOL, left_out="200ms, or 1s in Compatible mode"),
     Setting("authentication", AUTHENTICATION, "How adverts are signed.", left_out="required", filled_in=True),
     Setting("mac_address", Choice(config.MacAddress),
             "Which MAC the addresses answer from. Virtual: 00:00:5e:00:01:VHID, so ARP caches stay right in a failover. "
             "Interface: the interface's own, for networks that refuse a second MAC. Auto: the virtual one where it works.",
-            Reach.CARP_POOL, old=Old("virtualMAC", Flag(), lambda on: "Virtual" if on else "Interface", key="virtual_mac")),
+            Scope.CARP_POOL, old=OldSpelling("virtualMAC", Flag(), lambda on: "Virtual" if on else "Interface", key="virtual_mac")),
     Setting("preemption", _PREEMPTION,
             "Whether a better member takes the addresses from a worse master. Off, a node that comes back leaves them where they are. "
             "A member that is demoted (health check, maintenance) gives way in either case.",
-            Reach.CARP_POOL, filled_in=True, dispensable=True),
-    Setting("peers", PEERS, "How adverts reach the other members.", Reach.CARP_POOL, filled_in=True),
+            Scope.CARP_POOL, filled_in=True, dispensable=True),
+    Setting("peers", PEERS, "How adverts reach the other members.", Scope.CARP_POOL, filled_in=True),
     Setting("health_checks", ListOf(HEALTH_CHECK, most=8),
             "Checks that each member runs on itself. They are much like Kubernetes probes. A member is demoted until its checks pass.",
             dispensable=True),
@@ -159,33 +170,33 @@ GROUP = Table(
     Setting("network", NETWORK,
             "How replies reach clients, for a VLAN in which the nodes have no address or no default route. Only replies from the "
             "addresses of the group take these ways, and only where they would take the node's default route.",
-            Reach.CARP_POOL),
-    Setting("routes", _TEXTS, "Routes that this host has while it is the master.", Reach.FILE),
-    Setting("rules", _TEXTS, "Routing rules that this host has while it is the master.", Reach.FILE),
-    Setting("advert_interface", _INTERFACE, "The interface that carries the adverts.", Reach.FILE, left_out="that of the addresses"),
-    Setting("ignore_carrier", Flag(), "Serve although the interface has no carrier.", Reach.FILE),
+            Scope.CARP_POOL),
+    Setting("routes", _TEXTS, "Routes that this host has while it is the master.", Scope.FILE),
+    Setting("rules", _TEXTS, "Routing rules that this host has while it is the master.", Scope.FILE),
+    Setting("advert_interface", _INTERFACE, "The interface that carries the adverts.", Scope.FILE, left_out="that of the addresses"),
+    Setting("ignore_carrier", Flag(), "Serve although the interface has no carrier.", Scope.FILE),
     Setting("detection", Choice(config.Detection),
             "How a backup finds out that a master whose advert is late is dead. Probe: it asks the master's host and sidecar. DeadTime: it "
             "waits until three are missing.",
-            Reach.CARP_POOL, left_out="Probe, or DeadTime in Compatible mode", dispensable=True,
-            old=Old("suspicion", Flag(), lambda on: "Probe" if on else "DeadTime", key="suspicion")),
-    Setting("demotion", Number(0, 254), "A standing demotion, such as for maintenance.", Reach.CARP_NODE),
+            Scope.CARP_POOL, left_out="Probe, or DeadTime in Compatible mode", dispensable=True,
+            old=OldSpelling("suspicion", Flag(), lambda on: "Probe" if on else "DeadTime", key="suspicion")),
+    Setting("demotion", Number(0, 254), "A standing demotion, such as for maintenance.", Scope.CARP_NODE),
     Setting("fence", Choice(config.Fence),
             "How a master that hangs is cut off. Auto: by nftables, before the next master takes over, if the kernel has it and "
             "the interval is at least 50ms. Otherwise, and with Lifetime, its addresses expire within 3 s. "
             "Required: nodes without nftables do not become master.",
-            Reach.CARP_POOL, filled_in=True, dispensable=True),
+            Scope.CARP_POOL, filled_in=True, dispensable=True),
     Setting("host_ports", Choice(config.HostPorts),
             "Whether programs that listen on all addresses of the host, such as sshd, can be reached at the virtual ones. With Closed, "
             "ping and Services still work. It needs nftables in the kernel of the nodes.",
-            Reach.CARP_POOL, filled_in=True, dispensable=True),
+            Scope.CARP_POOL, filled_in=True, dispensable=True),
     Setting("reset_after", Duration(endless=NEVER),
             "How long a former master may be silent before its TCP clients are reset, at least 600ms, or Never. Without this, a client "
             "that only waits or listens does not learn of a failover. The members need TCP port 9112 between them.",
-            Reach.CARP_POOL, left_out="3s, or Never for a group with routes or a sync group", dispensable=True),
-    Setting("hook", _TEXTS, "A program to run when the state changes.", Reach.FILE, dispensable=True),
-    Setting("prepare", _TEXTS, "A program that the next master runs before a planned handover.", Reach.FILE, dispensable=True),
+            Scope.CARP_POOL, left_out="3s, or Never for a group with routes or a sync group", dispensable=True),
+    Setting("hook", _TEXTS, "A program to run when the state changes.", Scope.FILE, dispensable=True),
+    Setting("prepare", _TEXTS, "A program that the next master runs before a planned handover.", Scope.FILE, dispensable=True),
     Setting("version", Text(63), "Any text, which the status repeats. The operator changes it whenever the entry changes.",
-            Reach.CARP_NODE),
+            Scope.CARP_NODE),
 )
 # fmt: on

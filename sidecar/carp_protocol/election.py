@@ -10,7 +10,7 @@ A member is BACKUP as long as a master advertises. A MASTER has the addresses an
 negotiate. Each compares the rank in an advert with its own by the same rule, so both come to the same conclusion: the worse
 master steps down, and the better one goes on. In Strict mode, the comparison is a total order (``fitness``, then demotion, then
 advskew, then sender id). carp(4) has no tie-break (CARP.md 3.4).
-There, ``gives_way`` holds for both of two equal masters, and ``tie`` decides.
+There, ``should_step_down`` holds for both of two equal masters, and ``tie`` decides.
 
 A Strict master is provisional for five minutes if no other master was there when it started, or if that one
 fell silent soon after. It may have booted behind a switch port that did not forward yet, or before the hosts that should
@@ -46,7 +46,7 @@ from .config import Dialect, GroupConfig, Mode
 from .effects import Reason, State
 from .fitness import Fitness, is_fitter, worst
 from .packet import BOW_OUT
-from .sync_group import MOST_WHILE_ABLE, SHARED
+from .sync_group import MAX_ORDINARY_DEMOTION, SHARED_DEMOTION_NAME
 
 DEMOTED_ADVSKEW = 240
 """What FreeBSD, NetBSD and ucarp send when demoted, and never more (CARP.md 3.6)."""
@@ -142,10 +142,12 @@ class Demotions:
             self._amounts.pop(name, None)
         else:
             self._amounts[name] = amount
-        own = sum(amount or 0 for cause, amount in self._amounts.items() if cause != SHARED)
+        own = sum(
+            amount or 0 for cause, amount in self._amounts.items() if cause != SHARED_DEMOTION_NAME
+        )
         if self.is_in_sync_group:
-            own = min(own, MOST_WHILE_ABLE)
-        self.total = min(_MAX_DEMOTION, own + (self._amounts.get(SHARED) or 0))
+            own = min(own, MAX_ORDINARY_DEMOTION)
+        self.total = min(_MAX_DEMOTION, own + (self._amounts.get(SHARED_DEMOTION_NAME) or 0))
         self.excluded = None in self._amounts.values()
         return (self.total, self.excluded, self.ranked_fitness) != before
 
@@ -157,7 +159,9 @@ class Demotions:
     @property
     def own_fitness(self) -> Fitness:
         """The fitness without what the other groups of a sync group share."""
-        return worst(fitness for cause, fitness in self._fitness.items() if cause != SHARED)
+        return worst(
+            fitness for cause, fitness in self._fitness.items() if cause != SHARED_DEMOTION_NAME
+        )
 
     def fitness_of(self, name: str) -> Fitness:
         """What the reason of this name implies."""

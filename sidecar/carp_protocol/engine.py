@@ -37,20 +37,20 @@ from .election import (
     Demotions,
     Rank,
     Takeover,
-    as_backup,
-    as_master,
-    gives_way,
-    may,
+    is_valid_transition,
     next_state,
     own_rank,
+    should_step_down,
+    step_down_reason,
+    takeover_reason,
 )
 from .errors import BadPacket
 from .failure_detector import FailureDetector, ProbeAnswer
 from .fitness import Fitness, is_fitter
 from .messages import Kind, MasterSeen, Message, Origin, Trust
 from .packet import BOW_OUT, decode_untrusted
-from .preemption import FORCED_S, PROVISIONAL_S, Restraint
-from .preparation import Assignment, Preparation
+from .preemption import FORCED_S, PROVISIONAL_S, PreemptionHoldOff
+from .preparation import Preparation, SuccessorProgress
 from .rate_limit import TokenBucket
 from .strict import StrictCodec
 from .tie import TIE_WAIT_S, Tie, TieAction
@@ -134,13 +134,13 @@ class Engine:
         self._solicit_at: float | None = None
         self._solicits_left = self._successor_id = 0
         self._advertised_at = self._provisional_until = 0.0
-        self.restraint = Restraint()
+        self.restraint = PreemptionHoldOff()
         self._lost_link_as_master = False
         """Whether this member was master when it lost its link. Its host lives, so no other member would consider it dead."""
         self._closing = self._dead_held = False
         self._foreign_owner = ""
         self._preparation: Preparation | None = None
-        self._assignment: Assignment | None = None
+        self._assignment: SuccessorProgress | None = None
         self._derive()
 
     def start(self, now: float, up_since: float | None = None) -> None:
@@ -254,7 +254,7 @@ class Engine:
 
     def addresses_failed(self, now: float) -> None:
         """This host cannot have the addresses, so the member steps down."""
-        if may(self.state, Reason.ADDRESS_FAILED):
+        if is_valid_transition(self.state, Reason.ADDRESS_FAILED):
             self._send(self._codec.bow_out(self._rank, 0), now)
             self.restraint.refused(now)  # or it would take over and fail again and again
             self._change(Reason.ADDRESS_FAILED, now)
@@ -489,7 +489,7 @@ class Engine:
         current = self._assignment
         if current is None or not (current.answer is Kind.PREPARING or current.is_for(question)):
             answer = Kind.PREPARING if self.config.prepare else Kind.PREPARED
-            current = self._assignment = Assignment(
+            current = self._assignment = SuccessorProgress(
                 question.rank.sender_id, question.master_for_s, answer
             )
             self._effects += [Prepare()] if self.config.prepare else []
@@ -516,9 +516,9 @@ class Engine:
             return
         mine = self._current_rank(now)
         rules = self.config.authentication.mode, self.config.authentication.dialect
-        loses = gives_way(mine, message.rank, *rules)
+        loses = should_step_down(mine, message.rank, *rules)
         action = TieAction.STEP_DOWN if loses else TieAction.STAY
-        if loses and gives_way(message.rank, mine, *rules):
+        if loses and should_step_down(message.rank, mine, *rules):
             rival = _seen(self.rival, message, origin, now)
             action = self._tie.receive_advert(rival, self.sources, self._own_dead_time_s, now)
         self._note_overlap(message, origin, now, won=action is not TieAction.STEP_DOWN)
@@ -660,7 +660,10 @@ class Engine:
         ):
             return False
         authentication = self.config.authentication
-        return as_master(self._rank, master, authentication.mode, authentication.dialect) is None
+        return (
+            step_down_reason(self._rank, master, authentication.mode, authentication.dialect)
+            is None
+        )
 
     def _reason_to_take_over(self, master: Rank, now: float, *, preempt: bool) -> Reason | None:
         """Why this backup takes over from a master of this rank; None: it does not."""
@@ -671,7 +674,9 @@ class Engine:
         if is_fitter(self._rank.fitness, master.fitness) and self.restraint.overlooks_fitness(now):
             master = master._replace(fitness=None)
         tolerated = self.restraint.tolerated_demotion(self.demotions.total, now)
-        return as_backup(self._rank, master, self.config.authentication.mode, preempt, tolerated)
+        return takeover_reason(
+            self._rank, master, self.config.authentication.mode, preempt, tolerated
+        )
 
     def _knows_fitter_member(self, now: float) -> bool:
         if self.strict is None or self._rank.fitness is Fitness.ABLE:
@@ -879,7 +884,7 @@ class Engine:
             self._bidding.outbid(self._timing.interval_s, now)
 
     def _is_outranked_by(self, backup: Rank) -> bool:
-        return gives_way(self._rank, backup, Mode.STRICT, self.config.authentication.dialect)
+        return should_step_down(self._rank, backup, Mode.STRICT, self.config.authentication.dialect)
 
     def _take_over(self, reason: Reason, noticed_at: float, now: float) -> None:
         self._takeover, self.noticed_at = None, noticed_at

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from enum import Enum
 
 from .config import HealthCheck
-from .fitness import SERIOUS, Fitness, of_checks
+from .fitness import FAILING_DEMOTION, Fitness, fitness_of_checks
 
 _QUIET_S = 600.0
 """A check that fails this long after it has recovered is not flapping."""
@@ -101,8 +101,8 @@ def health_fitness(
     sums = dict.fromkeys(HealthStatus, 0)
     for check, standing in standings:
         amount = demotions[check.name]
-        sums[standing] += SERIOUS if amount is None else amount
-    return of_checks(sums[HealthStatus.FAILING], sums[HealthStatus.RECOVERING])
+        sums[standing] += FAILING_DEMOTION if amount is None else amount
+    return fitness_of_checks(sums[HealthStatus.FAILING], sums[HealthStatus.RECOVERING])
 
 
 def _demotion(check: HealthCheck, standing: HealthStatus) -> int | None:

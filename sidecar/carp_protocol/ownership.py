@@ -40,13 +40,13 @@ from .effects import (
     Reason,
     ReleaseAddresses,
     RemoveAddresses,
+    ReportProblem,
     State,
     StateChanged,
     TakeAddresses,
-    Trouble,
 )
 from .engine import Engine
-from .rate_limit import Budgets
+from .rate_limit import KeyedTokenBucket
 from .timing import timing_of, widest_rank_delay_s
 
 KERNEL_DEMOTION_NAME = "kernel"
@@ -150,7 +150,7 @@ class Ownership:
         self._decided_at: float | None = None
         """When this member became master; None: the kernel has answered since."""
         self._reason = Reason.STARTED
-        self._losses = Budgets(rate_per_s=1, burst=10)
+        self._losses = KeyedTokenBucket(rate_per_s=1, burst=10)
         """For each address, because a program that removes all of them at once has removed each one once."""
         self._refusals = 0
         self._refused_at = 0.0
@@ -266,10 +266,12 @@ class Ownership:
         if self.state is not AddressState.HELD or not self._engine.state.holds_addresses:
             return  # what is lost together is added together
         if self._losses.take(what, now):
-            self._effects.append(Trouble(f"{what} by another program; putting it back"))
+            self._effects.append(ReportProblem(f"{what} by another program; putting it back"))
             self._engine.addresses_lost(now)
         else:
-            self._effects.append(Trouble(f"{what} again and again; stepping down", severe=True))
+            self._effects.append(
+                ReportProblem(f"{what} again and again; stepping down", severe=True)
+            )
             self._engine.addresses_failed(now)
 
     def claimed(self, mac: str, now: float) -> None:
@@ -420,10 +422,10 @@ class Ownership:
         self._incomplete = some_held and (stayed or (soon and self._refusals > _PATIENCE))
         self.refusal = refusal
         if not stayed:
-            self._effects.append(Trouble(refusal, severe=True))
+            self._effects.append(ReportProblem(refusal, severe=True))
         if self._incomplete and not stayed:
             self._effects.append(
-                Trouble(
+                ReportProblem(
                     "no other member can be master, so this one serves only the addresses that its kernel accepted"
                 )
             )

@@ -9,7 +9,7 @@ from .config import Preemption
 from .effects import Reason
 from .election import DEMOTED_ADVSKEW, Rank
 from .fitness import Fitness
-from .sync_group import APART, UNABLE
+from .sync_group import APART_DEMOTION, UNABLE_DEMOTION
 
 PROVISIONAL_S = 300.0
 """A master that has found no other one since it started, or since its link came up, is provisional for this long."""
@@ -68,11 +68,11 @@ class PreemptionHoldOff:
 
     def succeeded_by(self, demotion: int, *, is_synced: bool) -> None:
         """Another member has taken over. A successor that cannot serve all groups of a sync group does not keep this one."""
-        is_accepted = self.handed_over and not (is_synced and demotion >= UNABLE)
+        is_accepted = self.handed_over and not (is_synced and demotion >= UNABLE_DEMOTION)
         self.successor_demotion = demotion if is_accepted else 0
 
     def master_advertised(self, source: str, rank: Rank, now: float) -> None:
-        """A handover accepts the successor as it was. Trouble that it gets later counts as if there had been no handover."""
+        """A handover accepts the successor as it was. ReportProblem that it gets later counts as if there had been no handover."""
         self.successor_demotion = min(self.successor_demotion, rank.demotion)
         if rank.fitness is Fitness.ABLE:
             self.forced_until = 0.0
@@ -146,4 +146,4 @@ class PreemptionHoldOff:
         if now < self.refused_until:
             return _ANY_DEMOTION
         # A master that is apart from the first group of its sync group gives way only to the master of that group.
-        return max(self.successor_demotion, own + APART if self.waits_for_first else 0)
+        return max(self.successor_demotion, own + APART_DEMOTION if self.waits_for_first else 0)

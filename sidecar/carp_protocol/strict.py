@@ -31,7 +31,7 @@ from .packet import (
     signed_part,
     with_digest,
 )
-from .rate_limit import Budgets
+from .rate_limit import KeyedTokenBucket
 
 _LAYOUT = struct.Struct("!BBHIQIIQQQQ")
 _VERSION = 1
@@ -180,8 +180,8 @@ class StrictCodec:
         """An address of the group that this host has as its own. Every packet names it, so that no other member takes it."""
         self.objections: dict[int, tuple[IPv4Address | IPv6Address, float]] = {}
         """By sender id: the own address that the last packet of a peer named, and when."""
-        self._answers = Budgets(rate_per_s=5, burst=8)
-        self._questions = Budgets(rate_per_s=5, burst=5, gap_s=_QUESTION_GAP_S)
+        self._answers = KeyedTokenBucket(rate_per_s=5, burst=8)
+        self._questions = KeyedTokenBucket(rate_per_s=5, burst=5, gap_s=_QUESTION_GAP_S)
         self._challenged: set[int] = set()
         """Unknown senders that were asked to prove that they live and have not answered yet. They count as if they had."""
         self._challenge = 0

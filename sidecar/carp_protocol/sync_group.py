@@ -85,7 +85,7 @@ class SyncGroup:
     def _demotion_for_being_apart(
         self, situations: Sequence[SyncedGroupState], interval_s: float, now: float
     ) -> int:
-        """APART if this host has been master of some groups for a while, although another host has the first one."""
+        """APART_DEMOTION if this host has been master of some groups for a while, although another host has the first one."""
         is_apart = situations[0].follows and any(situation.is_master for situation in situations)
         if not is_apart:
             self._apart_since = None
