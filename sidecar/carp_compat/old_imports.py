@@ -23,13 +23,17 @@ MOVED_MODULES = {
     "carp_sidecar.breaker": "carp_sidecar.group.breaker",
     "carp_sidecar.calico": "carp_sidecar.host.calico",
     "carp_sidecar.carriers": "carp_sidecar.group.carriers",
-    "carp_sidecar.concerns": "carp_sidecar.daemon.concerns",
+    "carp_sidecar.concerns": "carp_sidecar.daemon.group_index",
     "carp_sidecar.config_file": "carp_sidecar.daemon.config_file",
     "carp_sidecar.console.connection": "carp_common.control_connection",
     "carp_sidecar.console.webserver": "carp_common.webserver",
+    "carp_sidecar.daemon.concerns": "carp_sidecar.daemon.group_index",
     "carp_sidecar.device": "carp_sidecar.group.device",
     "carp_sidecar.event_text": "carp_sidecar.runtime.event_text",
     "carp_sidecar.fence": "carp_sidecar.host.fence",
+    "carp_sidecar.group.objections": "carp_sidecar.group.own_address_guard",
+    "carp_sidecar.group.wanted": "carp_sidecar.group.desired",
+    "carp_sidecar.group.wire": "carp_sidecar.group.sender",
     "carp_sidecar.guardian_link": "carp_sidecar.guardian.link",
     "carp_sidecar.health": "carp_sidecar.group.health",
     "carp_sidecar.hooks": "carp_sidecar.group.hooks",
@@ -276,20 +280,74 @@ MOVED_NAMES = {
     "carp_protocol.user_text": {
         "secret_oddity": "carp_protocol.user_text:secret_warning",
     },
+    "carp_sidecar.calico": {
+        "Signpost": "carp_sidecar.host.calico:DecoyInterface",
+        "found_before_the_node": "carp_sidecar.host.calico:vips_before_node_address",
+        "mac_obstacle": "carp_sidecar.host.calico:virtual_mac_error",
+    },
+    "carp_sidecar.carriers": {
+        "Carriers": "carp_sidecar.group.carriers:CarrierMonitor",
+        "Verdict": "carp_sidecar.group.carriers:LinkStatus",
+    },
+    "carp_sidecar.concerns": {
+        "Concerns": "carp_sidecar.daemon.group_index:GroupIndex",
+    },
     "carp_sidecar.daemon": {
         "Daemon": "carp_sidecar.daemon.daemon:Daemon",
+    },
+    "carp_sidecar.daemon.concerns": {
+        "Concerns": "carp_sidecar.daemon.group_index:GroupIndex",
+    },
+    "carp_sidecar.event_text": {
+        "LOUD_EVENTS": "carp_sidecar.runtime.event_text:WARNING_EVENTS",
     },
     "carp_sidecar.group": {
         "FENCE": "carp_sidecar.group.runner:FENCE",
         "GroupRunner": "carp_sidecar.group.runner:GroupRunner",
         "SYNC_GROUP": "carp_sidecar.group.runner:SYNC_GROUP",
     },
+    "carp_sidecar.group.carriers": {
+        "Carriers": "carp_sidecar.group.carriers:CarrierMonitor",
+        "Verdict": "carp_sidecar.group.carriers:LinkStatus",
+    },
+    "carp_sidecar.group.health_http": {
+        "Answer": "carp_sidecar.group.health_http:StatusParser",
+    },
+    "carp_sidecar.group.mismatches": {
+        "Mismatches": "carp_sidecar.group.mismatches:MismatchAnalyzer",
+    },
+    "carp_sidecar.group.objections": {
+        "Objections": "carp_sidecar.group.own_address_guard:OwnAddressGuard",
+    },
+    "carp_sidecar.group.reports": {
+        "Reports": "carp_sidecar.group.reports:EventReporter",
+    },
+    "carp_sidecar.group.wanted": {
+        "Host": "carp_sidecar.group.desired:HostSnapshot",
+        "Wanted": "carp_sidecar.group.desired:DesiredState",
+        "wanted_state": "carp_sidecar.group.desired:desired_state",
+        "without": "carp_sidecar.group.desired:without_addresses",
+    },
+    "carp_sidecar.group.wire": {
+        "Wire": "carp_sidecar.group.sender:Sender",
+    },
     "carp_sidecar.guardian": {
         "Cleanup": "carp_sidecar.guardian.supervisor:Cleanup",
         "Connection": "carp_sidecar.guardian.supervisor:Connection",
-        "Orders": "carp_sidecar.guardian.supervisor:Orders",
+        "Orders": "carp_sidecar.guardian.supervisor:CleanupStore",
         "close_early": "carp_sidecar.guardian.supervisor:close_early",
         "supervise": "carp_sidecar.guardian.supervisor:supervise",
+    },
+    "carp_sidecar.guardian.supervisor": {
+        "Orders": "carp_sidecar.guardian.supervisor:CleanupStore",
+    },
+    "carp_sidecar.host.calico": {
+        "Signpost": "carp_sidecar.host.calico:DecoyInterface",
+        "found_before_the_node": "carp_sidecar.host.calico:vips_before_node_address",
+        "mac_obstacle": "carp_sidecar.host.calico:virtual_mac_error",
+    },
+    "carp_sidecar.host.servers": {
+        "Servers": "carp_sidecar.host.servers:ServerInspector",
     },
     "carp_sidecar.keepalived.values": {
         "demotion": "carp_compat.adapters:demotion_of_weight",
@@ -312,6 +370,15 @@ MOVED_NAMES = {
     },
     "carp_sidecar.packets.frames": {
         "ArpObjection": "carp_common.frames:ArpDefense",
+    },
+    "carp_sidecar.runtime.event_text": {
+        "LOUD_EVENTS": "carp_sidecar.runtime.event_text:WARNING_EVENTS",
+    },
+    "carp_sidecar.runtime.timers": {
+        "Owner": "carp_sidecar.runtime.timers:TimerOwner",
+    },
+    "carp_sidecar.timers": {
+        "Owner": "carp_sidecar.runtime.timers:TimerOwner",
     },
 }
 """For each old module, the names that have left it, as ``module:name``. The old module may still exist, have moved, or be gone."""

@@ -21,7 +21,7 @@ from carp_protocol.config import Mode
 from carp_protocol.errors import BadPacket
 from carp_protocol.messages import Origin
 from carp_protocol.packet import decode_untrusted, looks_like_vrrp_untrusted
-from carp_sidecar.group.health_http import Answer
+from carp_sidecar.group.health_http import StatusParser
 from carp_sidecar.packets.probe import _DATAGRAM, Responder
 from simulation.members import GROUP_ADDRESS, PASSWORD, Member
 from vectors.pcap import VECTORS, ip_payloads
@@ -173,7 +173,7 @@ def status_lines() -> list[bytes]:
 
 
 def _status_of(pieces: list[bytes]) -> int | None:
-    answer = Answer(range(200, 400))
+    answer = StatusParser(range(200, 400))
     with contextlib.suppress(BadPacket):
         for piece in [*pieces, b""]:
             if (status := answer.feed_untrusted(piece)) is not None:

@@ -24,7 +24,7 @@ from carp_protocol.config import (
 )
 from carp_protocol.effects import State
 from carp_protocol.health import HealthStatus, Thresholds
-from carp_sidecar.group.wanted import Host, wanted_state
+from carp_sidecar.group.desired import HostSnapshot, desired_state
 from carp_sidecar.kernel.address_plan import Missing
 from carp_sidecar.kernel.links import Address, Link, Links
 from simulation.bsd_members import BsdHost, FreeBsd
@@ -104,14 +104,14 @@ class Machine:
         links.replace(
             [ETH0], [Address(index=2, address=address_of(self.number), prefix=24, family=4)] if self.has_address else []
         )
-        wanted = wanted_state(self.config, self.picture(links), self.wanted)
+        wanted = desired_state(self.config, self.picture(links), self.wanted)
         self.wanted = None if isinstance(wanted, Missing) else wanted
         if self.wanted:
             self.apply_wanted()
         self.world.do(self.number, lambda engine, now: engine.link_changed(self.wanted is not None, now))
 
     def picture(self, links):
-        return Host(links, defaultdict(int), "", lacks_route=self.lacks_route, last_subnets=self.last_subnets)
+        return HostSnapshot(links, defaultdict(int), "", lacks_route=self.lacks_route, last_subnets=self.last_subnets)
 
     def apply_wanted(self):
         self.last_subnets = "eth0", self.wanted.subnets

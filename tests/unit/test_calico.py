@@ -2,7 +2,7 @@
 
 from ipaddress import IPv6Interface
 
-from carp_sidecar.host.calico import _node_addresses, found_before_the_node
+from carp_sidecar.host.calico import _node_addresses, vips_before_node_address
 from carp_sidecar.kernel.links import Address, Link, Links
 
 CARD, LATER = (
@@ -22,12 +22,12 @@ def test_an_old_kernel_lists_a_link_by_the_last_byte_of_its_index():
 def test_a_complete_list_corrects_the_order_after_lost_reports():
     links = Links()
     links.replace([CARD], [OWN, VIRTUAL])
-    assert found_before_the_node(links, CARD.index) == set()
+    assert vips_before_node_address(links, CARD.index) == set()
     links.replace([CARD], [VIRTUAL, OWN])
-    assert found_before_the_node(links, CARD.index) == {VIRTUAL.address}
+    assert vips_before_node_address(links, CARD.index) == {VIRTUAL.address}
 
 
 def test_a_virtual_address_stays_where_the_node_has_only_a_link_local_one():
     links = Links()
     links.replace([CARD], [VIRTUAL, Address(index=2, address="169.254.0.1", prefix=16, family=4)])
-    assert found_before_the_node(links, CARD.index) == set()
+    assert vips_before_node_address(links, CARD.index) == set()

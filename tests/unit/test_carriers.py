@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import cast
 
 from carp_protocol.config import GroupConfig
-from carp_sidecar.group.carriers import Carriers, Verdict
+from carp_sidecar.group.carriers import CarrierMonitor, LinkStatus
 from carp_sidecar.kernel.links import Link
 
 GROUP = GroupConfig(name="web", vhid=1, addresses=(ip_address("10.0.0.9"),), ignore_carrier=True)
@@ -22,11 +22,11 @@ class Clock:
     def __init__(self) -> None:
         timer = SimpleNamespace(cancel=lambda: None)
         loop = SimpleNamespace(time=lambda: self.now, call_later=lambda *_: timer)
-        self.carriers = Carriers(cast(AbstractEventLoop, loop), lambda: None)
+        self.carriers = CarrierMonitor(cast(AbstractEventLoop, loop), lambda: None)
 
     def judge(
         self, now: float, link: Link, adverts: Link, *, group: GroupConfig = GROUP, is_master: bool = False
-    ) -> Verdict:
+    ) -> LinkStatus:
         self.now = now
         return self.carriers.judge(group, link, adverts, is_master=is_master, ask=self.ask)
 

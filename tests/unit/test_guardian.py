@@ -13,7 +13,7 @@ import pytest
 from carp_protocol.ownership import YIELDING_S
 from carp_protocol.timing import HANDOVER_LIMIT_S
 from carp_sidecar.guardian import supervisor
-from carp_sidecar.guardian.supervisor import LINGER_S, SUCCESSOR_LIMIT_S, Cleanup, Orders
+from carp_sidecar.guardian.supervisor import LINGER_S, SUCCESSOR_LIMIT_S, Cleanup, CleanupStore
 
 SOURCES = Path(__file__).resolve().parents[2] / "sidecar"
 TIMEOUT_S = 20
@@ -33,7 +33,7 @@ def test_the_guardian_waits_for_a_successor_as_long_as_the_sidecar() -> None:
 
 
 def test_a_sidecar_that_is_killed_in_the_middle_of_a_write_leaves_a_whole_version() -> None:
-    orders = Orders()
+    orders = CleanupStore()
     orders.write([], bytes(500))
     for trial in range(30):
         pid = os.fork()

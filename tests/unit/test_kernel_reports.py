@@ -11,7 +11,7 @@ import pytest
 
 from carp_protocol.config import Authentication, GroupConfig, HealthCheck, LinkUp
 from carp_protocol.routes import Route
-from carp_sidecar.daemon.concerns import Concerns
+from carp_sidecar.daemon.group_index import GroupIndex
 from carp_sidecar.kernel.links import Address, ChangeKind, Link, Links
 from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.packets import sockets
@@ -88,7 +88,7 @@ POD = replace(ETH0, index=7, name="cali1", kind="veth")
 
 
 def concerned(change, links):
-    return set(Concerns(GROUPS).of(change, links))
+    return set(GroupIndex(GROUPS).of(change, links))
 
 
 @pytest.mark.parametrize(

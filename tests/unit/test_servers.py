@@ -10,7 +10,7 @@ import pytest
 from carp_protocol.config import HostPorts
 from carp_protocol.routes import Rule
 from carp_sidecar.host import servers
-from carp_sidecar.host.servers import Servers, udp_ports
+from carp_sidecar.host.servers import ServerInspector, udp_ports
 from carp_sidecar.kernel import survey
 from carp_sidecar.kernel.bound_sockets import BoundSocket
 from carp_sidecar.kernel.rule_sets import RuleSet
@@ -26,7 +26,7 @@ def _no_sockets(monkeypatch):
 
 
 def surveyed(sockets=(), rule_sets=()):
-    return Servers(survey=SimpleNamespace(sockets=sockets, rule_sets=rule_sets))
+    return ServerInspector(survey=SimpleNamespace(sockets=sockets, rule_sets=rule_sets))
 
 
 def obstacle(picture, *items, now=0.0, answers_for_all=True, **fields):

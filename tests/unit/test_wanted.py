@@ -9,14 +9,14 @@ import pytest
 from carp_protocol.config import MacAddress, PeerMode, Peers
 from carp_protocol.fitness import Fitness
 from carp_protocol.routes import Route
-from carp_sidecar.group.wanted import Host, Wanted, wanted_state
+from carp_sidecar.group.desired import DesiredState, HostSnapshot, desired_state
 from unit.test_address_plan import ETH0, STATE_DIR, address, group, link, macvlan, snapshot
 
 OWN = address("10.0.0.1/24")
 
 
 def judge(config, *items, former=None, sysctls=()):
-    return wanted_state(config, Host(snapshot(*items), defaultdict(int, sysctls), STATE_DIR), former)
+    return desired_state(config, HostSnapshot(snapshot(*items), defaultdict(int, sysctls), STATE_DIR), former)
 
 
 def test_a_broadcast_address_is_refused_unless_that_would_take_other_addresses_away():
@@ -72,8 +72,8 @@ def test_only_a_setting_that_keeps_clients_away_demotes_the_member(path, value, 
 @pytest.mark.parametrize("fields", [{}, {"hook": ("/usr/local/bin/add-route",)}, {"sync_group": "gateway"}])
 def test_a_backup_needs_no_route_that_may_come_with_the_takeover(fields):
     """Otherwise it would be worse than a master whose health check fails."""
-    host = Host(snapshot(ETH0), defaultdict(int), STATE_DIR, lacks_route=True)
-    assert bool(wanted_state(replace(group(), **fields), host).demotion) == (not fields)
+    host = HostSnapshot(snapshot(ETH0), defaultdict(int), STATE_DIR, lacks_route=True)
+    assert bool(desired_state(replace(group(), **fields), host).demotion) == (not fields)
 
 
 def test_a_group_stays_with_the_cable_while_only_wifi_has_the_subnet():
@@ -106,7 +106,7 @@ def test_a_group_that_began_on_wifi_goes_to_the_cable_when_wifi_is_off():
 def test_an_address_that_keepalived_still_has_is_not_the_own_one_of_the_host(text, own, runs):
     config = replace(group(text.partition("/")[0]), subnets=(ip_interface(text),))
     wanted = judge(config, ETH0, *map(address, own), address(text))
-    assert isinstance(wanted, Wanted) is runs
+    assert isinstance(wanted, DesiredState) is runs
     assert not runs or ip_interface("198.51.100.10/29").network not in wanted.subnets, (
         "keepalived will take that subnet away"
     )
@@ -125,12 +125,12 @@ def test_an_address_that_keepalived_still_has_is_not_the_own_one_of_the_host(tex
 )
 def test_a_lost_subnet_is_an_obstacle_unless_the_group_brings_all_routes(fields, own, is_lost):
     links = snapshot(ETH0, link(3, "eth1"), *map(address, own))
-    host = Host(
+    host = HostSnapshot(
         links, defaultdict(int), STATE_DIR, lacks_route=None, last_subnets=("eth0", (ip_network("10.0.0.0/24"),))
     )
     config = replace(group("10.0.0.9"), **fields)
-    assert wanted_state(config, host).fitness.is_unable is is_lost
-    assert not wanted_state(config, host._replace(lacks_route=False)).obstacles
+    assert desired_state(config, host).fitness.is_unable is is_lost
+    assert not desired_state(config, host._replace(lacks_route=False)).obstacles
 
 
 @pytest.mark.parametrize(
@@ -147,16 +147,16 @@ def test_a_lost_subnet_is_an_obstacle_unless_the_group_brings_all_routes(fields,
 )
 def test_with_unicast_a_member_needs_an_address_at_which_adverts_arrive(peer, items, runs):
     config = replace(group(), peers=Peers(mode=PeerMode.UNICAST, addresses=(peer,)))
-    assert isinstance(judge(config, link(1, "lo"), ETH0, *items), Wanted) is runs
+    assert isinstance(judge(config, link(1, "lo"), ETH0, *items), DesiredState) is runs
 
 
 def test_a_further_subnet_does_not_replace_the_one_of_the_unicast_peers():
     config = replace(group("10.0.0.9"), peers=Peers(mode=PeerMode.UNICAST, addresses=("10.0.0.2",)))
-    host = Host(snapshot(ETH0, address("192.168.9.2/24")), defaultdict(int), STATE_DIR)
-    assert isinstance(wanted_state(config, host), Wanted)
+    host = HostSnapshot(snapshot(ETH0, address("192.168.9.2/24")), defaultdict(int), STATE_DIR)
+    assert isinstance(desired_state(config, host), DesiredState)
     assert (
         "no address at which the adverts"
-        in wanted_state(config, host._replace(last_subnets=("eth0", (ip_network("10.0.0.0/24"),)))).reason
+        in desired_state(config, host._replace(last_subnets=("eth0", (ip_network("10.0.0.0/24"),)))).reason
     )
 
 
@@ -210,6 +210,6 @@ NO_IPV6 = {"ipv6/conf/eth0/disable_ipv6": 1}
 def test_a_host_is_limited_as_long_as_some_clients_reach_it(addresses, own, trouble, fitness):
     config = replace(group(*addresses), mac_address=MacAddress.INTERFACE)
     subnets = "eth0", (ip_network("10.0.0.0/24"), ip_network("fd00::/64"))
-    host = Host(snapshot(ETH0, *map(address, own)), {}, STATE_DIR, last_subnets=subnets)._replace(**trouble)
-    wanted = wanted_state(config, host._replace(sysctls=defaultdict(int, host.sysctls)))
+    host = HostSnapshot(snapshot(ETH0, *map(address, own)), {}, STATE_DIR, last_subnets=subnets)._replace(**trouble)
+    wanted = desired_state(config, host._replace(sysctls=defaultdict(int, host.sysctls)))
     assert (wanted.fitness, wanted.demotion) == (fitness, 192)

@@ -27,9 +27,9 @@ from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import Callback, ControlSocket
 from carp_sidecar.console.endpoints import Endpoints
 from carp_sidecar.daemon.client_roles import missing_addresses, role_of
-from carp_sidecar.daemon.concerns import Concerns
 from carp_sidecar.daemon.config_file import load, load_from_agent
 from carp_sidecar.daemon.departure import REPORT_LIMIT_S, Departure
+from carp_sidecar.daemon.group_index import GroupIndex
 from carp_sidecar.daemon.hook_calls import HookCalls
 from carp_sidecar.daemon.host_changes import HostChanges
 from carp_sidecar.daemon.status import group_status, vhids_in_use
@@ -38,12 +38,12 @@ from carp_sidecar.group.device import apply_settings
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.guardian.supervisor import STOP_LIMIT_S
-from carp_sidecar.host.calico import Signpost
+from carp_sidecar.host.calico import DecoyInterface
 from carp_sidecar.host.fence import Fence
 from carp_sidecar.host.host_ports import HostPorts
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.host.interface import Interface
-from carp_sidecar.host.servers import Servers
+from carp_sidecar.host.servers import ServerInspector
 from carp_sidecar.host.state_file import StateDir, StateStore
 from carp_sidecar.host.vhid_users import LISTEN_S
 from carp_sidecar.kernel.address_plan import choose_interface, parked_removals, sweep
@@ -126,7 +126,7 @@ class Daemon:
             lambda name: role_of(self._runners.get(name), self._netlink.snapshot),
             partial(missing_addresses, self._netlink.snapshot),
         )
-        self._signpost = Signpost(
+        self._signpost = DecoyInterface(
             self._netlink,
             self._store,
             owner(config.state_dir),
@@ -169,7 +169,7 @@ class Daemon:
             report=self._report,
             identity_changed=self._identity_changed,
             sync=self._sync_groups.changed,
-            servers=Servers(self._responders.keys),
+            servers=ServerInspector(self._responders.keys),
         )
 
     # ---- life -------------------------------------------------------------------------------------------------
@@ -197,7 +197,7 @@ class Daemon:
         self._store.state.parked = ()
         self._store.save()
         await self._netlink.start()
-        self._changes.configure(Concerns(self._config.groups))
+        self._changes.configure(GroupIndex(self._config.groups))
         self._changes.start(listens_everywhere=self._fed)
         self._listened_at = self._loop.time() + LISTEN_S
         self._sweep()
@@ -555,7 +555,7 @@ class Daemon:
     async def _apply(self, config: SidecarConfig) -> None:
         """Change what differs from ``config``. There may be hundreds of groups, so this works in steps and lets adverts pass."""
         concerns = await self._loop.run_in_executor(
-            self._reader, in_slices, self._loop, Concerns, config.groups
+            self._reader, in_slices, self._loop, GroupIndex, config.groups
         )
         self._changes.configure(concerns)
         old = self._config

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, cast
 
-from carp_sidecar.daemon.concerns import Concerns
+from carp_sidecar.daemon.group_index import GroupIndex
 from carp_sidecar.daemon.listeners import Listeners
 from carp_sidecar.daemon.status import interface_status, sorted_interfaces
 from carp_sidecar.group.runner import GroupRunner
@@ -39,7 +39,7 @@ class HostChanges:
         self._services, self._links = services, services.netlink.snapshot
         self._runners, self._open_interfaces, self._report = runners, open_interfaces, report
         self._listeners, self._listens_everywhere = Listeners(services), False
-        self._concerns = Concerns(())
+        self._concerns = GroupIndex(())
         self._own_addresses: frozenset[str] | None = None
         self._shown: dict[int, dict[str, Any]] = {}
         """The interfaces of the status, by index."""
@@ -66,7 +66,7 @@ class HostChanges:
         if self._listens_everywhere:
             self._listeners.keep([interface["name"] for interface in self._reported])
 
-    def configure(self, concerns: Concerns) -> None:
+    def configure(self, concerns: GroupIndex) -> None:
         self._concerns, self._own_addresses = concerns, None
 
     def interfaces(self) -> list[dict[str, Any]]:

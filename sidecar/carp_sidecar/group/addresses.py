@@ -18,10 +18,10 @@ from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.group.lease import Lease
 from carp_sidecar.group.parking import Parking
 from carp_sidecar.group.route_keeper import RouteKeeper
+from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
-from carp_sidecar.group.wire import Wire
 from carp_sidecar.guardian.supervisor import Cleanup
-from carp_sidecar.host.calico import found_before_the_node
+from carp_sidecar.host.calico import vips_before_node_address
 from carp_sidecar.kernel.address_plan import AddressPlan, held, refusal
 from carp_sidecar.kernel.links import Address, Link
 from carp_sidecar.kernel.macvlan import set_down
@@ -34,7 +34,7 @@ _SETTLED_S = 1.0
 class Addresses:
     """The addresses and routes of one group in the kernel, and whether its device is up."""
 
-    def __init__(self, group: GroupState, wire: Wire, lease: Lease) -> None:
+    def __init__(self, group: GroupState, wire: Sender, lease: Lease) -> None:
         self.routes = RouteKeeper(group.config.name, group.services, group.breaker)
         self.parking = Parking(group)
         self._group, self._wire, self._lease = group, wire, lease
@@ -197,7 +197,7 @@ class Addresses:
             self._services.store.state.calico and is_master and plan and plan.device == plan.parent
         ):
             return
-        misplaced = found_before_the_node(
+        misplaced = vips_before_node_address(
             self._services.netlink.snapshot, plan.parent
         ).intersection(plan.addresses)
         if moves := [

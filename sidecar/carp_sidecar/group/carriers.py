@@ -8,7 +8,7 @@ whether a host has the address, and takes over only if none answers. That networ
 asking. If another host answers again, the master that took over without adverts steps down, and the other one announces the addresses.
 """
 
-__all__ = ["CARRIER", "Carriers", "Verdict"]
+__all__ = ["CARRIER", "CarrierMonitor", "LinkStatus"]
 
 import asyncio
 from collections.abc import Callable
@@ -30,14 +30,14 @@ _RIVAL_S = 1.2
 """After a series of this length, a master steps down. By then the other one has had a series too."""
 
 
-class Verdict(NamedTuple):
+class LinkStatus(NamedTuple):
     """Whether the member may be master, and whether it takes part in the election at all."""
 
     may_serve: bool
     is_connected: bool
 
 
-class Carriers:
+class CarrierMonitor:
     """The carriers of one group, from the time when it finds its interfaces."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, judge_again: Callable[[], None]) -> None:
@@ -63,7 +63,7 @@ class Carriers:
         *,
         is_master: bool,
         ask: Callable[[], None],
-    ) -> Verdict:
+    ) -> LinkStatus:
         """Call this whenever a link has changed. While a carrier is ignored, ``judge_again`` is called four times a second.
 
         ``ask`` sends a question for the address on ``link``.
@@ -76,7 +76,7 @@ class Carriers:
         if config.ignore_carrier and not (link.running and advert_link.running):
             self._timer = self._loop.call_later(_ASK_S, self._judge_again)
         if advert_link.index == link.index:
-            return Verdict(True, is_connected)
+            return LinkStatus(True, is_connected)
         was_cut_off, self._is_cut_off = self._is_cut_off, is_connected and not advert_link.running
         if not was_cut_off:
             self._claimed_since = self._claimed_at = self._loop.time()
@@ -87,7 +87,7 @@ class Carriers:
             may_serve = self._is_unopposed()
             ask()
         self._may_take_over = may_serve and not is_master
-        return Verdict(may_serve, is_connected)
+        return LinkStatus(may_serve, is_connected)
 
     def _is_unopposed(self) -> bool:
         if self._loop.time() - self._claimed_at > _UNANSWERED_S:

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from carp_protocol.config import Exec, HealthCheck, HttpGet, LinkUp, Ping, TcpSocket
 from carp_protocol.errors import BadPacket
 from carp_protocol.health import HealthStatus, Thresholds
-from carp_sidecar.group.health_http import Answer, request, server_name
+from carp_sidecar.group.health_http import StatusParser, request, server_name
 from carp_sidecar.kernel.links import Links
 from carp_sidecar.packets.names import look_up
 from carp_sidecar.packets.ping import ping
@@ -305,7 +305,7 @@ async def _http_get(action: HttpGet, timeout_s: float) -> str:
     tls = _unverified_tls() if action.scheme.upper() == "HTTPS" else None
     name = server_name(action) if tls else None
     passing = action.statuses or range(200, 400)
-    answer, status = Answer(passing), None
+    answer, status = StatusParser(passing), None
     reader, writer = await _connect(
         action, timeout_s, ssl=tls, server_hostname=name, limit=_READ_BYTES
     )

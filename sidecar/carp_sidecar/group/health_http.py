@@ -3,7 +3,7 @@
 People copy their checks from the probes of pods, so a server that passes the kubelet's probe should pass ours.
 """
 
-__all__ = ["Answer", "request", "server_name"]
+__all__ = ["StatusParser", "request", "server_name"]
 
 import re
 from collections.abc import Container
@@ -92,7 +92,7 @@ def server_name(action: HttpGet) -> str:
     )  # RFC 6066 forbids the dot, and servers in Go end the handshake.
 
 
-class Answer:
+class StatusParser:
     """Finds the status in the bytes from a server. It skips interim answers such as 103 Early Hints (RFC 9110, 15.2)."""
 
     def __init__(self, passing: Container[int]) -> None:

@@ -1,6 +1,6 @@
 """Finds out why another host has other digests than this member, in the pauses between more urgent work."""
 
-__all__ = ["Mismatches"]
+__all__ = ["MismatchAnalyzer"]
 
 import logging
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ _SHOWN_S = 2.5 * _PAUSE_S
 _GUESSES_AT_ONCE = 8
 
 
-class Mismatches:
+class MismatchAnalyzer:
     """Examines one advert at a time."""
 
     def __init__(self, group: GroupState) -> None:

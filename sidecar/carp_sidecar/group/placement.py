@@ -15,15 +15,22 @@ from carp_protocol.config import GroupConfig, HostPorts, MacAddress, PeerMode
 from carp_protocol.effects import State
 from carp_protocol.ownership import AddressState
 from carp_sidecar.group.addresses import Addresses
-from carp_sidecar.group.carriers import CARRIER, Carriers
+from carp_sidecar.group.carriers import CARRIER, CarrierMonitor
+from carp_sidecar.group.desired import (
+    DesiredState,
+    HostSnapshot,
+    OwnAddress,
+    desired_state,
+    mac_clash,
+    without_addresses,
+)
 from carp_sidecar.group.device import Device
 from carp_sidecar.group.mac_choice import UNVERIFIED, MacChoice
-from carp_sidecar.group.objections import Objections
+from carp_sidecar.group.own_address_guard import OwnAddressGuard
 from carp_sidecar.group.route_watch import RouteWatch
+from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
-from carp_sidecar.group.wanted import Host, OwnAddress, Wanted, mac_clash, wanted_state, without
-from carp_sidecar.group.wire import Wire
-from carp_sidecar.host.calico import mac_obstacle
+from carp_sidecar.host.calico import virtual_mac_error
 from carp_sidecar.kernel.address_plan import Missing, choose_interface, find_device
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.macvlan import owner
@@ -44,7 +51,7 @@ class Placement:
     """Where and how one group runs on this host."""
 
     def __init__(
-        self, group: GroupState, wire: Wire, addresses: Addresses, objections: Objections
+        self, group: GroupState, wire: Sender, addresses: Addresses, objections: OwnAddressGuard
     ) -> None:
         self.given = group.config
         """The settings as the user wrote them."""
@@ -56,7 +63,7 @@ class Placement:
         self._routes = RouteWatch(group, self.reconcile)
         self._former_port: int | None = None
         self._device = Device(group.config.name, group.services, group.breaker)
-        self._carriers: Carriers | None = None
+        self._carriers: CarrierMonitor | None = None
         self._planned_for: tuple[object, ...] = ()
         self._retry: asyncio.TimerHandle | None = None
         self._rules_due: float | None = None
@@ -116,18 +123,18 @@ class Placement:
             self._sysctls.clear()
             self.reconcile()
 
-    def _wanted(self) -> Wanted | Missing:
+    def _wanted(self) -> DesiredState | Missing:
         group = self._group
         if group.breaker.problem:
             return Missing(group.breaker.problem)
         taken = frozenset(
             address for address in self._objections.taken if address in self.given.addresses
         )
-        group.config = without(self.mac_choice.apply(self.given), taken)
+        group.config = without_addresses(self.mac_choice.apply(self.given), taken)
         links = group.services.netlink.snapshot
         if (card := links.named(self.given.interface or "")) and card.port_of is not None:
             self._former_port = card.index
-        host = Host(
+        host = HostSnapshot(
             links,
             self._sysctls,
             owner(group.services.state_dir),
@@ -137,16 +144,16 @@ class Placement:
             former_port=self._former_port,
             has_lost_default_route=self._routes.has_lost_default_route,
         )
-        return wanted_state(group.config, host, group.wanted)
+        return desired_state(group.config, host, group.wanted)
 
     # ---- coming and going -------------------------------------------------------------------------------------
 
-    def _enter(self, wanted: Wanted) -> bool:
+    def _enter(self, wanted: DesiredState) -> bool:
         if trouble := self._wire.open(wanted.link, wanted.advert_link):
             self._wait_for(trouble)
             self._retry_later()
             return False
-        self._carriers = Carriers(
+        self._carriers = CarrierMonitor(
             self._group.services.loop, self._group.breaker.around(self._judge_links)
         )
         self.waiting_for = ""
@@ -211,7 +218,7 @@ class Placement:
 
     # ---- what the group needs on its interface ----------------------------------------------------------------
 
-    def _furnish(self, wanted: Wanted) -> None:
+    def _furnish(self, wanted: DesiredState) -> None:
         """Go as far as is possible now: the MAC, then its device, then the plan."""
         group = self._group
         former = group.wanted
@@ -264,7 +271,7 @@ class Placement:
             self._addresses.renew_bow_outs()
         group.engine.set_demotion(HOST, wanted.demotion, group.now(), wanted.fitness)
 
-    def _plan(self, wanted: Wanted, device: int) -> None:
+    def _plan(self, wanted: DesiredState, device: int) -> None:
         """Encode everything that a takeover needs, unless that is done."""
         group, config = self._group, self._group.config
         inputs = config, wanted.link.name, wanted.link.mac, device, wanted.routes
@@ -281,7 +288,7 @@ class Placement:
         if former and group.engine.state.holds_addresses:
             self._addresses.change(former, group.plan)
 
-    def _make_device(self, wanted: Wanted) -> None:
+    def _make_device(self, wanted: DesiredState) -> None:
         """A group that comes from the MAC of the interface keeps its plan meanwhile, so that a master answers all the time."""
         group = self._group
         if group.plan and group.plan.macvlan is not None:
@@ -312,7 +319,7 @@ class Placement:
 
     # ---- the MAC, if the user leaves it to the sidecar --------------------------------------------------------
 
-    def _choose_mac(self, wanted: Wanted) -> None:
+    def _choose_mac(self, wanted: DesiredState) -> None:
         group, link, interface = self._group, wanted.link, self._wire.interface
         if not interface:
             return
@@ -384,7 +391,7 @@ class Placement:
         choice.obstacle = obstacle
         self.reconcile()
 
-    def _mac_obstacle_of_host(self, wanted: Wanted) -> str:
+    def _mac_obstacle_of_host(self, wanted: DesiredState) -> str:
         """Why clients would reach this host worse with the virtual MAC, although the network carries it."""
         group, services = self._group, self._group.services
         links = services.netlink.snapshot
@@ -394,7 +401,7 @@ class Placement:
         )
         return (
             wanted.mac_obstacle
-            or mac_obstacle(services.store.state, self._sysctls)
+            or virtual_mac_error(services.store.state, self._sysctls)
             or mac_clash(group.config, links, wanted.link)
             or services.servers.obstacle(
                 group.config, links, wanted.link, group.now(), answers_for_all=answers_for_all

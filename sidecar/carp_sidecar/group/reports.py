@@ -1,6 +1,6 @@
 """Counts what happens to one group, and makes events of it for the log, the hooks and ``carp-sidecar watch``."""
 
-__all__ = ["Reports"]
+__all__ = ["EventReporter"]
 
 import logging
 from typing import Any
@@ -21,7 +21,7 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.runtime.logs import iso_time
 
 
-class Reports:
+class EventReporter:
     """Changes nothing on the wire or in the kernel."""
 
     def __init__(self, group: GroupState) -> None:

@@ -23,16 +23,16 @@ from carp_protocol.messages import Origin
 from carp_protocol.ownership import AddressState, Ownership
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.breaker import Breaker, contained
+from carp_sidecar.group.desired import DesiredState
 from carp_sidecar.group.health import HealthChecker
 from carp_sidecar.group.lease import Lease
-from carp_sidecar.group.mismatches import Mismatches
-from carp_sidecar.group.objections import Objections
+from carp_sidecar.group.mismatches import MismatchAnalyzer
+from carp_sidecar.group.own_address_guard import OwnAddressGuard
 from carp_sidecar.group.placement import Placement
-from carp_sidecar.group.reports import Reports
+from carp_sidecar.group.reports import EventReporter
+from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.succession import Succession
-from carp_sidecar.group.wanted import Wanted
-from carp_sidecar.group.wire import Wire
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.address_plan import AddressPlan, moves
 from carp_sidecar.kernel.links import Address, Link
@@ -77,14 +77,14 @@ class GroupRunner:
             config=config,
         )
         self.statistics = group.statistics
-        self._reports = Reports(group)
+        self._reports = EventReporter(group)
         self._lease = Lease(group)
-        self.wire = Wire(group, self)
+        self.wire = Sender(group, self)
         self.addresses = Addresses(group, self.wire, self._lease)
-        self._objections = Objections(group, Wire(group, self))
+        self._objections = OwnAddressGuard(group, Sender(group, self))
         self.placement = Placement(group, self.wire, self.addresses, self._objections)
         self.succession = Succession(group)
-        self.mismatches = Mismatches(group)
+        self.mismatches = MismatchAnalyzer(group)
         self.health = HealthChecker(
             services.netlink.snapshot,
             self.breaker.around(self._reports.health),
@@ -106,7 +106,7 @@ class GroupRunner:
         return self._group.config
 
     @property
-    def wanted(self) -> Wanted | None:
+    def wanted(self) -> DesiredState | None:
         return self._group.wanted
 
     @property

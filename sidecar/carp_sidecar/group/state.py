@@ -11,8 +11,8 @@ from carp_protocol.config import GroupConfig
 from carp_protocol.engine import Engine
 from carp_protocol.ownership import Ownership
 from carp_sidecar.group.breaker import Breaker
+from carp_sidecar.group.desired import DesiredState
 from carp_sidecar.group.statistics import Statistics
-from carp_sidecar.group.wanted import Wanted
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.address_plan import AddressPlan
 
@@ -31,7 +31,7 @@ class GroupState:
     """Carries out what ``engine`` and ``ownership`` have decided. Call it after each input for them, but not during an effect."""
     config: GroupConfig
     """With the MAC that the sidecar has chosen."""
-    wanted: Wanted | None = None
+    wanted: DesiredState | None = None
     """None while the group has no interface."""
     plan: AddressPlan | None = None
     """The requests for the addresses; None until the MAC is chosen."""

@@ -6,7 +6,7 @@ them, removes what is left in the kernel, and starts the sidecar again. It does 
 The guardian must stay small, so it imports little, and it forks the sidecar before anything else is imported.
 """
 
-__all__ = ["Cleanup", "Connection", "Orders", "close_early", "supervise"]
+__all__ = ["Cleanup", "CleanupStore", "Connection", "close_early", "supervise"]
 
 import array
 import contextlib
@@ -108,7 +108,7 @@ class Cleanup:
         """Made once, because the orders are written again whenever any group changes."""
 
 
-class Orders:
+class CleanupStore:
     """What the sidecar wants done after its death, in memory that it shares with the guardian.
 
     There are two places. The sidecar writes to the one that is not in use, then switches with one byte. So the guardian finds a whole
@@ -159,7 +159,7 @@ class Connection:
 
     __slots__ = ("lifeline", "orders")
 
-    def __init__(self, lifeline: int, orders: Orders) -> None:
+    def __init__(self, lifeline: int, orders: CleanupStore) -> None:
         self.lifeline = lifeline
         self.orders = orders
 
@@ -168,7 +168,7 @@ def supervise() -> Connection:
     """Start the sidecar and supervise it. Returns in the sidecar only: the guardian ends here, with the sidecar's exit code."""
     signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED)
     name = _name()
-    orders = Orders()
+    orders = CleanupStore()
     pause_s = 0.0
     while True:
         started = time.monotonic()
@@ -233,7 +233,7 @@ def close_early(opened: socket.socket) -> socket.socket:
 class _Sidecar:
     """The child process. Its signals are blocked except in ``wait``."""
 
-    def __init__(self, pid: int, orders: Orders) -> None:
+    def __init__(self, pid: int, orders: CleanupStore) -> None:
         self.stopping = False
         self._pid = pid
         self._orders = orders

@@ -15,7 +15,7 @@ An IPv4 address with the MAC of the interface needs no signpost, as long as it c
 that one again. Then the master restores the order, which also works without IPv6.
 """
 
-__all__ = ["Signpost", "found_before_the_node", "mac_obstacle"]
+__all__ = ["DecoyInterface", "vips_before_node_address", "virtual_mac_error"]
 
 import asyncio
 import contextlib
@@ -76,7 +76,7 @@ class _Survey(NamedTuple):
     """By index, the place of each link in the kernel's list. Empty if the indices give the order."""
 
 
-def found_before_the_node(links: Links, index: int) -> set[str]:
+def vips_before_node_address(links: Links, index: int) -> set[str]:
     """The virtual IPv4 addresses of a card that come before the node's own address there."""
     found: set[str] = set()
     if own_source(links, index, 4) is None:
@@ -89,14 +89,14 @@ def found_before_the_node(links: Links, index: int) -> set[str]:
     return set()
 
 
-def mac_obstacle(state: State, sysctls: Sysctls) -> str:
+def virtual_mac_error(state: State, sysctls: Sysctls) -> str:
     """Why Auto must not choose the virtual MAC, a phrase; empty if it may. A signpost needs IPv6."""
     if state.calico and sysctls["ipv6/conf/default/disable_ipv6"] != 0:
         return "IPv6 is switched off, and Calico could then take the address of a virtual MAC as that of the node"
     return ""
 
 
-class Signpost:
+class DecoyInterface:
     """The signpost of one sidecar. It exists while Calico runs on this host and could find the address of a group."""
 
     def __init__(
@@ -143,7 +143,7 @@ class Signpost:
 
         # The signpost is a macvlan, so it needs an interface below it. Without a ``parent``, this host should have no signpost.
         parent = _exposed_interface(links, self._groups()) if self._store.state.calico else None
-        if parent and mac_obstacle(
+        if parent and virtual_mac_error(
             self._store.state, Sysctls()
         ):  # It shows all addresses as IPv6 ones, and a new device gets no IPv6.
             self._warn_without_ipv6()

@@ -11,7 +11,7 @@ from carp_protocol.config import GroupConfig
 from carp_sidecar.guardian.link import GuardianLink
 from carp_sidecar.host.fence import Fence
 from carp_sidecar.host.interface import Interface
-from carp_sidecar.host.servers import Servers
+from carp_sidecar.host.servers import ServerInspector
 from carp_sidecar.host.state_file import StateStore
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.links import Link
@@ -46,4 +46,4 @@ class HostServices:
     identity_changed: Callable[..., None]
     sync: Callable[[str], None]
     """A group of this sync group may have another state."""
-    servers: Servers = field(default_factory=Servers)
+    servers: ServerInspector = field(default_factory=ServerInspector)

@@ -15,7 +15,7 @@ the host would treat clients differently, so each one counts. A table that names
 A virtual MAC also needs ``arp_ignore`` on the interface, which then stops answering ARP for addresses on the loopback or a dummy device.
 """
 
-__all__ = ["Servers", "udp_ports"]
+__all__ = ["ServerInspector", "udp_ports"]
 
 import math
 from collections.abc import Callable, Collection, Iterator
@@ -47,7 +47,7 @@ _OF_KUBERNETES = ("kube-ipvs0", "kube-dummy-if", "nodelocaldns")
 _STRICT = 1  # a value of rp_filter
 
 
-class Servers:
+class ServerInspector:
     """One picture for all groups of the host. It reads the cheap parts when a group asks, at most every 3 s."""
 
     def __init__(

@@ -1,11 +1,11 @@
 """Sentences for the changes a daemon reports: one wording for the log and for ``watch``. No IO."""
 
-__all__ = ["LOUD_EVENTS", "describe_change", "describe_reason"]
+__all__ = ["WARNING_EVENTS", "describe_change", "describe_reason"]
 
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-LOUD_EVENTS = frozenset({"split-brain", "address-conflict"})
+WARNING_EVENTS = frozenset({"split-brain", "address-conflict"})
 """Changes that are warnings whatever they say."""
 
 _REASONS = {

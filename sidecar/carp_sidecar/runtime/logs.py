@@ -14,7 +14,7 @@ from typing import Any, TextIO
 from carp_common.logs import JsonFormatter, Logs, log_event
 from carp_common.output import escape_unencodable, printable
 from carp_common.times import write_time
-from carp_sidecar.runtime.event_text import LOUD_EVENTS, describe_change
+from carp_sidecar.runtime.event_text import WARNING_EVENTS, describe_change
 
 _SUMMARY_INTERVAL_S = 60.0
 """Seconds between two lines about rejected packets of one group and reason: a flood of forged packets fills no disk."""
@@ -35,7 +35,7 @@ _QUOTED = frozenset(' "=')
 def log_change(logger: logging.Logger, change: Mapping[str, Any]) -> None:
     """Log a change of the daemon (docs/reference/control-socket.md) in one line, as a warning if a person should look."""
     loud = (
-        change["event"] in LOUD_EVENTS
+        change["event"] in WARNING_EVENTS
         or change.get("passing") is False
         or bool(change.get("problems"))
         or change.get("state") in {"down", "missing"}

@@ -9,7 +9,15 @@ A timer of asyncio costs a group 20 us with every advert (measured with 255 grou
 in a heap of our own costs 2 us.
 """
 
-__all__ = ["URGENT_SLICE_S", "IdleQueue", "Owner", "Timers", "Urgency", "in_slices", "new_loop"]
+__all__ = [
+    "URGENT_SLICE_S",
+    "IdleQueue",
+    "TimerOwner",
+    "Timers",
+    "Urgency",
+    "in_slices",
+    "new_loop",
+]
 
 import asyncio
 import contextlib
@@ -59,7 +67,7 @@ class Urgency(IntEnum):
     """Announcements that were sent before."""
 
 
-class Owner(Protocol):
+class TimerOwner(Protocol):
     """Has at most one deadline. A new one replaces the one before."""
 
     armed_for: float | None
@@ -77,13 +85,15 @@ class Timers:
     ) -> None:
         """While the kernel is behind, only masters are called. Further takeovers would time out, and undoing them is still more work."""
         self._loop, self._is_kernel_behind = loop, is_kernel_behind
-        self._heaps: list[list[tuple[float, int, Owner]]] = [[] for _ in Urgency]
+        self._heaps: list[list[tuple[float, int, TimerOwner]]] = [[] for _ in Urgency]
         self._serial = count()
         self._timer: asyncio.TimerHandle | None = None
         self._firing = False
         """The timer is armed for whatever is first when all that is due has been called."""
 
-    def set(self, owner: Owner, due: float | None, urgency: Urgency = Urgency.ELECTION) -> None:
+    def set(
+        self, owner: TimerOwner, due: float | None, urgency: Urgency = Urgency.ELECTION
+    ) -> None:
         """Call ``owner.on_timer`` at ``due``; None: not at all."""
         if due == owner.armed_for:
             return
@@ -115,7 +125,7 @@ class Timers:
             self._firing = False
             self._arm_for_first()
 
-    def _open_heaps(self) -> list[list[tuple[float, int, Owner]]]:
+    def _open_heaps(self) -> list[list[tuple[float, int, TimerOwner]]]:
         return self._heaps[: Urgency.ELECTION] if self._is_kernel_behind() else self._heaps
 
     def _arm_for_first(self) -> None:

@@ -5,7 +5,7 @@ help the others, because it is not signed, and a master that hangs answers too. 
 questions and answers, and these name its address. The others leave that address out for as long as they get such packets.
 """
 
-__all__ = ["Objections"]
+__all__ = ["OwnAddressGuard"]
 
 import contextlib
 from ipaddress import IPv4Address, IPv6Address
@@ -14,18 +14,18 @@ from carp_protocol.election import Rank, own_rank
 from carp_protocol.errors import BadPacket
 from carp_protocol.messages import Kind, Origin
 from carp_protocol.sync_group import UNABLE_DEMOTION
+from carp_sidecar.group.desired import OwnAddress
+from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
-from carp_sidecar.group.wanted import OwnAddress
-from carp_sidecar.group.wire import Wire
 
 _LASTS_S = 30.0
 """An objection is repeated every 3 s. It outlasts a restart of the sidecar that makes it."""
 
 
-class Objections:
+class OwnAddressGuard:
     """The objection of this member, which it sends on a ``wire`` of its own, and those of the others."""
 
-    def __init__(self, group: GroupState, wire: Wire) -> None:
+    def __init__(self, group: GroupState, wire: Sender) -> None:
         self.taken: frozenset[IPv4Address | IPv6Address] = frozenset()
         """The addresses that other members have as their own."""
         self._group, self._wire = group, wire

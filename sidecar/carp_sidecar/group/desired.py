@@ -12,7 +12,14 @@ obstacle     Clients would not reach some of the addresses here. The member cann
 note         The group works, but a person should know.
 """
 
-__all__ = ["Host", "OwnAddress", "Wanted", "mac_clash", "wanted_state", "without"]
+__all__ = [
+    "DesiredState",
+    "HostSnapshot",
+    "OwnAddress",
+    "desired_state",
+    "mac_clash",
+    "without_addresses",
+]
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -37,7 +44,7 @@ _POINT_TO_POINT = 31
 """From this prefix length on, a subnet has no broadcast address and no network address (RFC 3021)."""
 
 
-class Host(NamedTuple):
+class HostSnapshot(NamedTuple):
     """A picture of the host."""
 
     links: Links
@@ -77,7 +84,7 @@ class OwnAddress(Missing):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wanted:
+class DesiredState:
     """What the host should have for one group."""
 
     link: Link
@@ -130,7 +137,9 @@ class Wanted:
         return self.link.index, self.link.vrf, self.advert_link.index, self.advert_link.vrf
 
 
-def wanted_state(config: GroupConfig, host: Host, former: Wanted | None = None) -> Wanted | Missing:
+def desired_state(
+    config: GroupConfig, host: HostSnapshot, former: DesiredState | None = None
+) -> DesiredState | Missing:
     """What ``host`` should have for a group. ``former``: the last result, if the group runs.
 
     The past counts for two things. A group stays on its interface although a start would not choose it, for example because it was
@@ -155,8 +164,12 @@ def wanted_state(config: GroupConfig, host: Host, former: Wanted | None = None) 
 
 
 def _wanted_on(
-    config: GroupConfig, host: Host, link: Link, advert_link: Link, former: Wanted | None
-) -> Wanted:
+    config: GroupConfig,
+    host: HostSnapshot,
+    link: Link,
+    advert_link: Link,
+    former: DesiredState | None,
+) -> DesiredState:
     """The group can run on ``link``. This finds what it needs there, and the obstacles and notes."""
     links = host.links
     networks = _ipv4_networks(links, link)
@@ -204,7 +217,7 @@ def _wanted_on(
         f"{setting} would silence a virtual MAC"
         for setting, _ in _against_virtual_mac(config, host, link)
     )
-    return Wanted(
+    return DesiredState(
         link=link,
         advert_link=advert_link,
         network=address_plan.subnet_of(links, link, config) or former_network,
@@ -230,7 +243,11 @@ def _wanted_on(
 
 
 def _notes(
-    config: GroupConfig, host: Host, link: Link, advert_link: Link, networks: list[IPv4Network]
+    config: GroupConfig,
+    host: HostSnapshot,
+    link: Link,
+    advert_link: Link,
+    networks: list[IPv4Network],
 ) -> Iterator[str]:
     yield from _other_names(config, host.links, link, advert_link)
     yield from _broadcast_addresses(config, networks)
@@ -245,7 +262,7 @@ def _notes(
 
 def _route_obstacles(
     config: GroupConfig,
-    host: Host,
+    host: HostSnapshot,
     link: Link,
     lost: Subnet | None,
     networks: list[IPv4Network],
@@ -270,7 +287,7 @@ def _route_obstacles(
 
 
 def _reasons_to_wait(
-    config: GroupConfig, host: Host, link: Link, advert_link: Link
+    config: GroupConfig, host: HostSnapshot, link: Link, advert_link: Link
 ) -> Iterator[str]:
     broadcasts = [*_broadcast_addresses(config, _ipv4_networks(host.links, link))]
     if len(broadcasts) == len(config.addresses):
@@ -286,7 +303,7 @@ def _reasons_to_wait(
         yield f"{link.name} has left its bridge or bond; the group waits until it is back or has an address, or until a restart"
 
 
-def _receives_adverts(config: GroupConfig, host: Host, advert_link: Link) -> bool:
+def _receives_adverts(config: GroupConfig, host: HostSnapshot, advert_link: Link) -> bool:
     """A member that unicast adverts cannot reach would take the silence for the death of the master."""
     if config.peers.mode is not PeerMode.UNICAST or not config.peers.addresses:
         return True
@@ -331,7 +348,9 @@ def _no_route(link: Link, lost: Subnet | None, networks: list[IPv4Network]) -> s
     return f"{link.name} has {lacking}, so as a master this host could not answer clients: add one"
 
 
-def _spares(config: GroupConfig, links: Links, link: Link, former: Wanted | None) -> frozenset[int]:
+def _spares(
+    config: GroupConfig, links: Links, link: Link, former: DesiredState | None
+) -> frozenset[int]:
     """Of several interfaces in one subnet, a start chooses the first. The group may move to that one, but not to a later one."""
     if address_plan.subnet_of(links, link, config):
         return frozenset(
@@ -342,7 +361,9 @@ def _spares(config: GroupConfig, links: Links, link: Link, former: Wanted | None
     return former.spares if former else frozenset()
 
 
-def without(config: GroupConfig, taken: frozenset[IPv4Address | IPv6Address]) -> GroupConfig:
+def without_addresses(
+    config: GroupConfig, taken: frozenset[IPv4Address | IPv6Address]
+) -> GroupConfig:
     """``config`` without these addresses. If none would be left, it keeps them, and ``wanted_state`` excludes the member."""
     if not taken or taken.issuperset(config.addresses):
         return config
@@ -375,7 +396,7 @@ def mac_clash(config: GroupConfig, links: Links, link: Link) -> str:
     return ""
 
 
-def _demotion(config: GroupConfig, host: Host, obstacles: list[_Obstacle]) -> int | None:
+def _demotion(config: GroupConfig, host: HostSnapshot, obstacles: list[_Obstacle]) -> int | None:
     if host.taken.issuperset(config.addresses):
         return None
     return _OBSTACLE if obstacles else 0
@@ -405,7 +426,7 @@ def _own_address(config: GroupConfig, links: Links, link: Link) -> IPv4Address |
     return None
 
 
-def _interface(config: GroupConfig, links: Links, former: Wanted | None) -> Link | Missing:
+def _interface(config: GroupConfig, links: Links, former: DesiredState | None) -> Link | Missing:
     current = former and links.get(former.link.index)
     if (
         former
@@ -482,7 +503,7 @@ def _foreign_addresses(config: GroupConfig, links: Links, device: Link) -> Itera
         yield f"{device.name} has {', '.join(foreign)}, which the sidecar did not add, so routes of this host may use the device: {advice}"
 
 
-def _strict_filter(config: GroupConfig, host: Host, link: Link) -> Iterator[str]:
+def _strict_filter(config: GroupConfig, host: HostSnapshot, link: Link) -> Iterator[str]:
     """The kernel checks the way back after kube-proxy has redirected a request, so it does not find the routes of ``network``."""
     if not config.network or config.has_virtual_mac or not _has(config, 4):
         return
@@ -491,7 +512,7 @@ def _strict_filter(config: GroupConfig, host: Host, link: Link) -> Iterator[str]
         yield f"a strict rp_filter drops requests to Services on {link.name}: set {setting} to 2, or use the virtual MAC"
 
 
-def _proxy_arp(config: GroupConfig, host: Host, link: Link) -> Iterator[str]:
+def _proxy_arp(config: GroupConfig, host: HostSnapshot, link: Link) -> Iterator[str]:
     """With this setting, a router answers ARP for every address of the subnet that it does not have."""
     if not (_has(config, 4) and host.sysctls[f"ipv4/conf/{link.name}/forwarding"]):
         return
@@ -501,7 +522,7 @@ def _proxy_arp(config: GroupConfig, host: Host, link: Link) -> Iterator[str]:
             yield f"{setting} is 1, so as a backup this host answers ARP for the addresses too, and forwards to the master: set it to 0"
 
 
-def _arp_obstacles(config: GroupConfig, host: Host, link: Link) -> Iterator[str]:
+def _arp_obstacles(config: GroupConfig, host: HostSnapshot, link: Link) -> Iterator[str]:
     if config.mac_address is MacAddress.VIRTUAL:  # Auto has not chosen yet, and will avoid these.
         found = _against_virtual_mac(config, host, link)
     else:
@@ -515,7 +536,9 @@ def _arp_obstacles(config: GroupConfig, host: Host, link: Link) -> Iterator[str]
         yield f"{setting} is {value}, so as a master this host would answer no ARP request: {advice}"
 
 
-def _against_virtual_mac(config: GroupConfig, host: Host, link: Link) -> Iterator[tuple[str, int]]:
+def _against_virtual_mac(
+    config: GroupConfig, host: HostSnapshot, link: Link
+) -> Iterator[tuple[str, int]]:
     """The device has no subnet. And if the host has an address among the clients, the way back is over the interface below."""
     harmful: dict[str, tuple[int, ...]] = {"all/arp_ignore": (_SAME_SUBNET_ONLY, _NEVER)}
     if not (config.subnets or config.network) or address_plan.subnet_of(host.links, link, config):
@@ -524,7 +547,7 @@ def _against_virtual_mac(config: GroupConfig, host: Host, link: Link) -> Iterato
 
 
 def _arp_settings(
-    config: GroupConfig, host: Host, link: Link, harmful: Mapping[str, tuple[int, ...]]
+    config: GroupConfig, host: HostSnapshot, link: Link, harmful: Mapping[str, tuple[int, ...]]
 ) -> Iterator[tuple[str, int]]:
     """The kernel takes the higher of the values for a device and for "all", and the sidecar changes only those of devices."""
     if link.is_tunnel or not _has(config, 4):
@@ -535,7 +558,7 @@ def _arp_settings(
             yield f"net.ipv4.conf.{path.replace('/', '.')}", value
 
 
-def _ipv6_obstacles(config: GroupConfig, host: Host, device: Link) -> Iterator[str]:
+def _ipv6_obstacles(config: GroupConfig, host: HostSnapshot, device: Link) -> Iterator[str]:
     if not _has(config, 6):
         return
     consequence = "so as a master this host would have no IPv6 address"

@@ -1,6 +1,6 @@
 """What one group sends: adverts, questions and announcements, from frames that were encoded before they are needed."""
 
-__all__ = ["Wire"]
+__all__ = ["Sender"]
 
 from collections.abc import Iterable
 
@@ -21,7 +21,7 @@ from carp_sidecar.packets.templates import (
 )
 
 
-class Wire:
+class Sender:
     """Sends nothing before ``open`` and ``encode``, or after ``close``. ``member`` gets what arrives in between."""
 
     def __init__(self, group: GroupState, member: Member) -> None:

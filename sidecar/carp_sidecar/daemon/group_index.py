@@ -5,7 +5,7 @@ and no group is asked. A group too many costs a little time, but one too few mis
 something new, add it here.
 """
 
-__all__ = ["Concerns"]
+__all__ = ["GroupIndex"]
 
 import re
 from bisect import bisect_left
@@ -19,7 +19,7 @@ _KINDS_FOR_ALL = ("", "bridge", "bond", "team")
 """A network card without an address may be on the segment of any group, and the others stand in for their ports. A host has few of them."""
 
 
-class Concerns:
+class GroupIndex:
     """An index of one configuration. It answers with names of groups."""
 
     def __init__(self, groups: Sequence[GroupConfig]) -> None:
