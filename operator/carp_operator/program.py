@@ -27,7 +27,7 @@ from carp_operator.controller.watch import (
     WatchError,
     Watches,
     check_definitions,
-    learn_api_servers,
+    refresh_api_servers,
     relist,
 )
 from carp_operator.endpoints import serve
@@ -108,7 +108,7 @@ class _Term:
 
     async def _reconcile(self) -> None:
         if self._services:
-            await learn_api_servers(self._api, self.cache)
+            await refresh_api_servers(self._api, self.cache)
         # A plan before the first lists would take "not seen yet" for "gone", and remove groups from their nodes.
         for one in self.watches:
             await one.has_listed.wait()

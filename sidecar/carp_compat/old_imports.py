@@ -9,6 +9,7 @@ MOVED_MODULES = {
     "carp_agent.logs": "carp_common.logs",
     "carp_agent.times": "carp_common.times",
     "carp_detour.plan.view": "carp_common.detour_view",
+    "carp_operator.cli.combinations": "carp_operator.cli.cni_checks",
     "carp_operator.plan.memory": "carp_operator.plan.planner_cache",
     "carp_operator.plan.service_register": "carp_operator.plan.service_allocator",
     "carp_operator.plan.service_remarks": "carp_operator.plan.service_warnings",
@@ -85,8 +86,69 @@ MOVED_NAMES = {
     "carp_operator.api.schema": {
         "IP_NETWORK": "carp_operator.api.schema:MAX_CIDR_LENGTH",
     },
+    "carp_operator.cli.combinations": {
+        "of_calico": "carp_operator.cli.cni_checks:check_calico",
+        "of_cilium": "carp_operator.cli.cni_checks:check_cilium",
+        "of_host_endpoints": "carp_operator.cli.cni_checks:check_host_endpoints",
+        "of_kube_proxy": "carp_operator.cli.cni_checks:check_kube_proxy",
+        "of_nodes": "carp_operator.cli.cni_checks:check_nodes",
+    },
     "carp_operator.cli.completion": {
         "main": "carp_compat.adapters:complete_kubectl",
+    },
+    "carp_operator.cli.detail": {
+        "detail_picture": "carp_operator.cli.detail:render_detail",
+    },
+    "carp_operator.cli.findings": {
+        "Verdict": "carp_operator.cli.findings:ClusterStatus",
+        "judge": "carp_operator.cli.findings:evaluate",
+        "judge_pods": "carp_operator.cli.findings:evaluate_pods",
+    },
+    "carp_operator.cli.pending_services": {
+        "waits_for_anybody": "carp_operator.cli.pending_services:is_unclaimed",
+    },
+    "carp_operator.cli.session": {
+        "for_cluster": "carp_operator.cli.session:cluster_options",
+    },
+    "carp_operator.cli.snapshot": {
+        "ConditionSeen": "carp_operator.cli.snapshot:ConditionSnapshot",
+        "EventSeen": "carp_operator.cli.snapshot:EventSnapshot",
+        "GroupSeen": "carp_operator.cli.snapshot:GroupSnapshot",
+        "MemberSeen": "carp_operator.cli.snapshot:MemberSnapshot",
+        "OperatorSeen": "carp_operator.cli.snapshot:OperatorLease",
+        "see_group": "carp_operator.cli.snapshot:read_group_snapshot",
+    },
+    "carp_operator.cli.stuck_pods": {
+        "Obstacle": "carp_operator.cli.stuck_pods:PodProblem",
+        "find_obstacles": "carp_operator.cli.stuck_pods:find_pod_problems",
+    },
+    "carp_operator.cli.terminal": {
+        "Rows": "carp_operator.cli.terminal:CompactTable",
+        "Sentences": "carp_operator.cli.terminal:WrappingTable",
+        "facts": "carp_operator.cli.terminal:fact_table",
+        "prose": "carp_operator.cli.terminal:wrapping_table",
+        "rows": "carp_operator.cli.terminal:compact_table",
+        "sentences": "carp_operator.cli.terminal:message_table",
+    },
+    "carp_operator.cli.text": {
+        "span": "carp_operator.cli.text:format_duration",
+    },
+    "carp_operator.cli.views": {
+        "status_picture": "carp_operator.cli.views:render_status",
+    },
+    "carp_operator.cli.waiting": {
+        "Patience": "carp_operator.cli.waiting:Deadline",
+    },
+    "carp_operator.controller.cache": {
+        "Seen": "carp_operator.controller.cache:SeenVersions",
+    },
+    "carp_operator.controller.watch": {
+        "learn": "carp_operator.controller.watch:fill_cache",
+        "learn_api_servers": "carp_operator.controller.watch:refresh_api_servers",
+    },
+    "carp_operator.kube.api": {
+        "PAGE": "carp_operator.kube.api:PAGE_SIZE",
+        "trusting": "carp_operator.kube.api:make_tls_context",
     },
     "carp_operator.plan.allocation": {
         "Running": "carp_operator.plan.allocation:CurrentAllocation",

@@ -17,10 +17,10 @@ from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import read_group
 from carp_operator.api.node import read_carp_node, read_node
 from carp_operator.cli.documents import as_text, status_document
-from carp_operator.cli.findings import judge
-from carp_operator.cli.snapshot import Snapshot, read_event, read_operator, see_group
+from carp_operator.cli.findings import evaluate
+from carp_operator.cli.snapshot import Snapshot, read_event, read_group_snapshot, read_operator
 from carp_operator.cli.terminal import Screen
-from carp_operator.cli.views import status_picture
+from carp_operator.cli.views import render_status
 from carp_protocol.config import SidecarConfig
 from carp_protocol.config_agent import read_agent_document
 from carp_protocol.config_reader import read_document
@@ -238,16 +238,16 @@ def objects(data: bytes) -> None:
     with contextlib.suppress(OperatorError):
         nodes, carp_nodes = read_node(body["node"]), read_carp_node(body["carpNode"])
         read_event(body["event"])
-        groups = (see_group(body["group"]),)
+        groups = (read_group_snapshot(body["group"]),)
         snapshot = Snapshot(
             groups=groups,
             nodes={nodes.name: nodes},
             carp_nodes={carp_nodes.name: carp_nodes},
             operator=read_operator(body["lease"]),
         )
-        verdict = judge(snapshot, fake.NOW)
+        verdict = evaluate(snapshot, fake.NOW)
         shown = io.StringIO()
-        Screen(shown).show(*status_picture(verdict, snapshot, fake.NOW, wide=True))
+        Screen(shown).show(*render_status(verdict, snapshot, fake.NOW, wide=True))
         assert "\x1b" not in shown.getvalue(), "what is in an object reaches the terminal as a command"
         for output in ("json", "yaml"):
             as_text(status_document(verdict, snapshot), output)

@@ -9,7 +9,7 @@ import pytest
 from carp_operator.api.errors import BadObject
 from carp_operator.api.group import read_group
 from carp_operator.api.node import read_carp_node
-from carp_operator.cli.snapshot import see_group
+from carp_operator.cli.snapshot import read_group_snapshot
 from carp_protocol.config_reader import read_document
 from carp_protocol.errors import ConfigError
 from carp_sidecar.console.control import _line
@@ -62,7 +62,7 @@ def test_a_sentence_with_half_a_character_is_a_line_of_json_all_the_same() -> No
 )
 def test_a_status_of_another_shape_is_a_sentence_of_kubectl_carp(status: dict[str, Any]) -> None:
     with pytest.raises(BadObject, match="a CarpGroup cannot be read"):
-        see_group({"metadata": {"name": "web"}, "spec": {}, "status": status})
+        read_group_snapshot({"metadata": {"name": "web"}, "spec": {}, "status": status})
 
 
 def test_a_number_beyond_all_bounds_is_a_refused_object() -> None:

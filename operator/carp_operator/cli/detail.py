@@ -1,6 +1,6 @@
 """The picture that ``describe`` shows: one group, fact by fact. No IO."""
 
-__all__ = ["Detail", "capture_command", "detail_picture"]
+__all__ = ["Detail", "capture_command", "render_detail"]
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -49,7 +49,7 @@ class Detail:
     """By address."""
 
 
-def detail_picture(detail: Detail, now: float) -> list[RenderableType]:
+def render_detail(detail: Detail, now: float) -> list[RenderableType]:
     """Facts, members, conditions, Events, and how to see it on the wire."""
     group = detail.group
     picture: list[RenderableType] = [facts(_facts(detail, now))]

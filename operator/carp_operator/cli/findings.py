@@ -3,7 +3,7 @@
 DOWN: clients notice. LOOK: it works, and you should look before the next failure. NOTE: worth knowing, nothing is wrong.
 """
 
-__all__ = ["Finding", "Level", "Verdict", "judge", "judge_pods", "worst"]
+__all__ = ["ClusterStatus", "Finding", "Level", "evaluate", "evaluate_pods", "worst"]
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -53,7 +53,7 @@ class Finding:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Verdict:
+class ClusterStatus:
     """The judgement of a whole cluster."""
 
     groups: tuple[GroupSeen, ...]
@@ -157,7 +157,7 @@ def worst(findings: Iterable[Finding]) -> Level:
     return max((finding.level for finding in findings), default=Level.NOTE)
 
 
-def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
+def evaluate(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> ClusterStatus:
     """Everything that is to be said; with ``names``, only of these groups and their nodes. ``now``: seconds since 1970."""
     wanted = set(names)
     silent = snapshot.silent_hosts()
@@ -187,7 +187,7 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
     for name, finding in _of_detours(snapshot, silent, now):
         if name in nodes:
             nodes[name] += (finding,)
-    return Verdict(
+    return ClusterStatus(
         groups=tuple(groups),
         group_findings=found,
         node_findings={name: findings for name, findings in nodes.items() if findings},
@@ -200,7 +200,7 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
         pool_findings={}
         if wanted
         else {one.name: wrong for one in snapshot.pools if (wrong := tuple(_of_pool(one)))},
-        pod_findings=judge_pods(snapshot.obstacles),
+        pod_findings=evaluate_pods(snapshot.obstacles),
         unreported=tuple(
             sorted(
                 name for name in snapshot.nodes or () if not _reports(snapshot.carp_nodes.get(name))
@@ -210,7 +210,7 @@ def judge(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Verdict:
     )
 
 
-def judge_pods(obstacles: Iterable[Obstacle]) -> dict[str, tuple[Finding, ...]]:
+def evaluate_pods(obstacles: Iterable[Obstacle]) -> dict[str, tuple[Finding, ...]]:
     """By workload. Beside ready pods it is a note, because a node or a group that suffers from it has a finding of its own."""
     found: dict[str, tuple[Finding, ...]] = {}
     for obstacle in obstacles:

@@ -8,7 +8,7 @@ __all__ = [
     "FAILED",
     "UNUSABLE",
     "Session",
-    "for_cluster",
+    "cluster_options",
     "output_option",
     "timeout_option",
     "wait_options",
@@ -87,7 +87,7 @@ def _refuse_namespace(
         )
 
 
-def for_cluster(*, hidden: bool = True) -> Callable[[_C], _C]:
+def cluster_options(*, hidden: bool = True) -> Callable[[_C], _C]:
     """Adds the options that choose a cluster; ``hidden``: accepted, and described elsewhere."""
 
     def decorate(command: _C) -> _C:

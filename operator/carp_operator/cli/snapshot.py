@@ -4,16 +4,16 @@ A status is what the operator last wrote. ``Snapshot`` holds what the nodes repo
 """
 
 __all__ = [
-    "ConditionSeen",
-    "ControlPlaneSeen",
-    "EventSeen",
-    "GroupSeen",
-    "MemberSeen",
-    "OperatorSeen",
+    "ConditionSnapshot",
+    "ControlPlaneSnapshot",
+    "EventSnapshot",
+    "GroupSnapshot",
+    "MemberSnapshot",
+    "OperatorLease",
     "Snapshot",
     "read_event",
+    "read_group_snapshot",
     "read_operator",
-    "see_group",
 ]
 
 from collections.abc import Iterable, Mapping
@@ -41,7 +41,7 @@ _Word = TypeVar("_Word", Mode, Dialect, PeerMode, MacAddress)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ConditionSeen:
+class ConditionSnapshot:
     """One condition of a group."""
 
     type: str
@@ -52,7 +52,7 @@ class ConditionSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MemberSeen:
+class MemberSnapshot:
     """One member, by the operator's status."""
 
     node: str
@@ -69,7 +69,7 @@ class MemberSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GroupSeen:
+class GroupSnapshot:
     """One CarpGroup: what was asked for and what is."""
 
     name: str
@@ -101,8 +101,8 @@ class GroupSeen:
     transitions: int = 0
     member_count: int = 0
     ready_count: int = 0
-    members: tuple[MemberSeen, ...] = ()
-    conditions: Mapping[str, ConditionSeen] = field(default_factory=dict)
+    members: tuple[MemberSnapshot, ...] = ()
+    conditions: Mapping[str, ConditionSnapshot] = field(default_factory=dict)
     status: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
     """As the operator wrote it."""
 
@@ -112,11 +112,11 @@ class GroupSeen:
         return bool(self.conditions)
 
     @property
-    def outage(self) -> ConditionSeen | None:
+    def outage(self) -> ConditionSnapshot | None:
         """Why clients get no answer, if the operator knows a reason."""
         return self.conditions.get(ConditionType.UNSERVED)
 
-    def lacks_pod(self, member: MemberSeen) -> bool:
+    def lacks_pod(self, member: MemberSnapshot) -> bool:
         """Whether the group follows the pods of a Service, and the member has no ready one."""
         return (
             bool(self.pool)
@@ -124,7 +124,7 @@ class GroupSeen:
             and member.fitness is Fitness.FAILING
         )
 
-    def why_unable(self, member: MemberSeen) -> str:
+    def why_unable(self, member: MemberSnapshot) -> str:
         """Why clients would get no answer from this member as master; empty if they would."""
         if not member.ready:
             return member.message or member.reason or "not ready"
@@ -137,7 +137,7 @@ class GroupSeen:
         others = [member for member in self.members if member.node != node]
         return bool(others) and all(member.ready and self.lacks_pod(member) for member in others)
 
-    def member(self, node: str) -> MemberSeen | None:
+    def member(self, node: str) -> MemberSnapshot | None:
         return next((member for member in self.members if member.node == node), None)
 
     def best(self, without: set[str]) -> str:
@@ -157,7 +157,7 @@ class GroupSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class EventSeen:
+class EventSnapshot:
     """One Event about a group or a node."""
 
     time: str
@@ -168,7 +168,7 @@ class EventSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OperatorSeen:
+class OperatorLease:
     """The operator's lease: who acts, and when it last said so (seconds since 1970)."""
 
     holder: str
@@ -177,7 +177,7 @@ class OperatorSeen:
 
 
 @dataclass(frozen=True, slots=True)
-class ControlPlaneSeen:
+class ControlPlaneSnapshot:
     """The address of the control plane, if it is that of no node and of no CarpGroup."""
 
     endpoint: ApiEndpoint
@@ -189,25 +189,25 @@ class ControlPlaneSeen:
 class Snapshot:
     """Everything at one moment."""
 
-    groups: tuple[GroupSeen, ...]
+    groups: tuple[GroupSnapshot, ...]
     """By name."""
     nodes: Mapping[str, Node] | None
     """None: the user may not list Nodes."""
     carp_nodes: Mapping[str, CarpNode] = field(default_factory=dict)
-    operator: OperatorSeen | None = None
+    operator: OperatorLease | None = None
     """None: it is unknown, or the operator takes no lease."""
     uninstalled: bool = False
     """The groups have stayed, but neither operator nor agents are deployed. A fresh Lease says more."""
     services: tuple[Service, ...] = ()
     """Those of type LoadBalancer that the user may see."""
     pools: tuple[CarpPool, ...] = ()
-    marks: tuple[EventSeen, ...] = ()
+    marks: tuple[EventSnapshot, ...] = ()
     """The Events about marked pods, the oldest first. They are read only while a host is avoided."""
     obstacles: tuple[Obstacle, ...] = ()
     """What keeps pods of kubecarp from starting."""
-    control_plane: ControlPlaneSeen | None = None
+    control_plane: ControlPlaneSnapshot | None = None
 
-    def group(self, name: str) -> GroupSeen | None:
+    def group(self, name: str) -> GroupSnapshot | None:
         return next((group for group in self.groups if group.name == name), None)
 
     def silent_hosts(self) -> dict[str, str]:
@@ -226,7 +226,7 @@ class Snapshot:
         suspects = _silent(reports.values())
         return _silent(states for name, states in reports.items() if name not in suspects)
 
-    def mark_of(self, host: str, since: str) -> EventSeen | None:
+    def mark_of(self, host: str, since: str) -> EventSnapshot | None:
         """The last Event about the pods of the host in the silence that began then."""
         began = parse_time(since) or 0.0
         return next(
@@ -238,7 +238,7 @@ class Snapshot:
             None,
         )
 
-    def sharing_of(self, group: GroupSeen) -> dict[str, SpreadStatus]:
+    def sharing_of(self, group: GroupSnapshot) -> dict[str, SpreadStatus]:
         """By spread address of the group: which nodes serve it."""
         spread = (group.status.get("spread") or {}).get("addresses") or ()
         return {
@@ -246,7 +246,7 @@ class Snapshot:
             for address in spread
         }
 
-    def services_of(self, group: GroupSeen) -> dict[str, list[str]]:
+    def services_of(self, group: GroupSnapshot) -> dict[str, list[str]]:
         """By address of the group: the Services that have it, as namespace/name. Addresses of no Service are left out."""
         accepted = group.conditions.get(ConditionType.ACCEPTED)
         if accepted is not None and accepted.status == "False" and not group.members:
@@ -275,7 +275,7 @@ def _word(entry: Mapping[str, Any], name: str, otherwise: _Word) -> _Word:
     return next((word for word in type(otherwise) if word.value == entry.get(name)), otherwise)
 
 
-def see_group(body: Mapping[str, Any]) -> GroupSeen:
+def read_group_snapshot(body: Mapping[str, Any]) -> GroupSnapshot:
     """The group in an object of the API server; raises BadObject."""
     try:
         return _see_group(body)
@@ -283,7 +283,7 @@ def see_group(body: Mapping[str, Any]) -> GroupSeen:
         raise BadObject(f"a CarpGroup cannot be read: {type(error).__name__}: {error}") from error
 
 
-def _see_group(body: Mapping[str, Any]) -> GroupSeen:
+def _see_group(body: Mapping[str, Any]) -> GroupSnapshot:
     metadata = body.get("metadata") or {}
     status = body.get("status") or {}
     spec, _ = upgrade_spec(
@@ -307,7 +307,7 @@ def _see_group(body: Mapping[str, Any]) -> GroupSeen:
     interval = _text(status, "advertisementInterval") or _text(
         spec, "advertisementInterval", default_interval
     )
-    return GroupSeen(
+    return GroupSnapshot(
         name=metadata["name"],
         created=_text(metadata, "creationTimestamp"),
         generation=int(metadata.get("generation") or 0),
@@ -343,8 +343,8 @@ def _see_group(body: Mapping[str, Any]) -> GroupSeen:
     )
 
 
-def _see_condition(entry: Mapping[str, Any]) -> ConditionSeen:
-    return ConditionSeen(
+def _see_condition(entry: Mapping[str, Any]) -> ConditionSnapshot:
+    return ConditionSnapshot(
         type=str(entry["type"]),
         status=_text(entry, "status", "Unknown"),
         reason=_text(entry, "reason"),
@@ -353,8 +353,8 @@ def _see_condition(entry: Mapping[str, Any]) -> ConditionSeen:
     )
 
 
-def _see_member(entry: Mapping[str, Any]) -> MemberSeen:
-    return MemberSeen(
+def _see_member(entry: Mapping[str, Any]) -> MemberSnapshot:
+    return MemberSnapshot(
         node=str(entry["node"]),
         state=_text(entry, "state", "Unknown"),
         ready=bool(entry.get("ready")),
@@ -369,10 +369,10 @@ def _see_member(entry: Mapping[str, Any]) -> MemberSeen:
     )
 
 
-def read_event(body: Mapping[str, Any]) -> EventSeen:
+def read_event(body: Mapping[str, Any]) -> EventSnapshot:
     """An Event of events.k8s.io/v1."""
     metadata = body.get("metadata") or {}
-    return EventSeen(
+    return EventSnapshot(
         time=_text(body, "eventTime")
         or _text(body, "deprecatedLastTimestamp")
         or _text(metadata, "creationTimestamp"),
@@ -383,7 +383,7 @@ def read_event(body: Mapping[str, Any]) -> EventSeen:
     )
 
 
-def read_operator(lease: Mapping[str, Any]) -> OperatorSeen | None:
+def read_operator(lease: Mapping[str, Any]) -> OperatorLease | None:
     """The sign of life in the operator's Lease; None if it cannot be read."""
     spec = lease.get("spec") or {}
     renewed = parse_time(spec.get("renewTime") or "")
@@ -391,6 +391,6 @@ def read_operator(lease: Mapping[str, Any]) -> OperatorSeen | None:
         return None
     holder = spec.get("holderIdentity") or ""
     annotations = (lease.get("metadata") or {}).get("annotations") or {}
-    return OperatorSeen(
+    return OperatorLease(
         holder=holder, renewed=renewed, marks_pods=annotations.get(MARKS_PODS_ANNOTATION) == holder
     )

@@ -3,7 +3,7 @@
 Neither the operator nor an agent can report that, and it is the first thing that goes wrong in a new installation.
 """
 
-__all__ = ["PART_OF_KUBECARP", "Obstacle", "Workload", "find_obstacles", "read_workload"]
+__all__ = ["PART_OF_KUBECARP", "PodProblem", "Workload", "find_pod_problems", "read_workload"]
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -32,7 +32,7 @@ class Workload:
 
 
 @dataclass(frozen=True, slots=True)
-class Obstacle:
+class PodProblem:
     """One cause that keeps pods of a workload from starting."""
 
     workload: Workload
@@ -54,18 +54,18 @@ def read_workload(body: Json) -> Workload:
     )
 
 
-def find_obstacles(
+def find_pod_problems(
     workload: Workload, pods: Iterable[Json], refusals: Sequence[tuple[str, str]]
-) -> Iterator[Obstacle]:
+) -> Iterator[PodProblem]:
     """``refusals``: the name of the object and the note of each Event FailedCreate, the oldest first."""
     # The pods of a Deployment are created by a ReplicaSet, whose name begins with that of the Deployment.
     notes = [note for name, note in refusals if name.startswith(workload.name)]
     # An Event stays for an hour, so it counts only while pods are missing.
     if notes and workload.made < workload.wanted:
-        yield Obstacle(workload, "FailedCreate", _why_refused(workload, notes[-1]))
+        yield PodProblem(workload, "FailedCreate", _why_refused(workload, notes[-1]))
     own = [pod for pod in pods if _component(pod) == workload.component]
     if message := next(filter(None, map(_why_unscheduled, own)), ""):
-        yield Obstacle(workload, "Unschedulable", f"no node fits its pod: {message}")
+        yield PodProblem(workload, "Unschedulable", f"no node fits its pod: {message}")
     yield from _of_containers(workload, own)
 
 
@@ -89,7 +89,7 @@ def _why_unscheduled(pod: Json) -> str:
     )
 
 
-def _of_containers(workload: Workload, pods: Iterable[Json]) -> Iterator[Obstacle]:
+def _of_containers(workload: Workload, pods: Iterable[Json]) -> Iterator[PodProblem]:
     """One cause usually stops the pods on all nodes, so the first container stands for all that wait for the same."""
     waiting: dict[str, list[tuple[Json, Json]]] = {}
     for pod in pods:
@@ -101,7 +101,7 @@ def _of_containers(workload: Workload, pods: Iterable[Json]) -> Iterator[Obstacl
     for word, found in waiting.items():
         nodes = listed(sorted({pod["spec"]["nodeName"] for pod, _ in found}))
         pod, container = found[0]
-        yield Obstacle(workload, word, _why_waiting(word, nodes, pod, container))
+        yield PodProblem(workload, word, _why_waiting(word, nodes, pod, container))
 
 
 def _waiting(container: Json) -> Json:

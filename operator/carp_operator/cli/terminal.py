@@ -4,7 +4,16 @@ A table is never cut or wrapped by us, and without a terminal neither is a sente
 window. Knows nothing of what is shown.
 """
 
-__all__ = ["Rows", "Screen", "Sentences", "facts", "prose", "rows", "sentences", "styled"]
+__all__ = [
+    "CompactTable",
+    "Screen",
+    "WrappingTable",
+    "compact_table",
+    "fact_table",
+    "message_table",
+    "styled",
+    "wrapping_table",
+]
 
 import contextlib
 import os
@@ -29,11 +38,11 @@ _FRAME: Mapping[str, Any] = {
 }
 
 
-class Rows(Table):
+class CompactTable(Table):
     """A table of short cells, as wide as they are."""
 
 
-class Sentences(Table):
+class WrappingTable(Table):
     """A table whose last column wraps at words on a terminal."""
 
 
@@ -45,17 +54,17 @@ def styled(cell: object, style: str) -> Text:
     return Text(clean("" if cell is None else cell) or "-", style=style)
 
 
-def rows(headers: Sequence[str], cells: Iterable[Sequence[object]]) -> Rows:
+def compact_table(headers: Sequence[str], cells: Iterable[Sequence[object]]) -> CompactTable:
     """A table of short cells, header first; cells may be ``styled``."""
-    return _filled(Rows(**_FRAME), headers, cells)
+    return _filled(CompactTable(**_FRAME), headers, cells)
 
 
-def prose(headers: Sequence[str], cells: Iterable[Sequence[object]]) -> Sentences:
+def wrapping_table(headers: Sequence[str], cells: Iterable[Sequence[object]]) -> WrappingTable:
     """A table whose last column holds sentences."""
-    return _filled(Sentences(**_FRAME), headers, cells)
+    return _filled(WrappingTable(**_FRAME), headers, cells)
 
 
-def sentences(pairs: Iterable[tuple[str, str, str]]) -> Sentences:
+def message_table(pairs: Iterable[tuple[str, str, str]]) -> WrappingTable:
     """Label, sentence and the style of the label; a label that repeats is left out."""
     before, cells = "", []
     for label, sentence, style in pairs:
@@ -63,18 +72,18 @@ def sentences(pairs: Iterable[tuple[str, str, str]]) -> Sentences:
             (Text(clean(label if label != before else ""), style=style), Text(clean(sentence)))
         )
         before = label
-    return _filled(Sentences(**_FRAME, show_header=False), ("", ""), cells)
+    return _filled(WrappingTable(**_FRAME, show_header=False), ("", ""), cells)
 
 
-def facts(pairs: Iterable[tuple[str, str]]) -> Sentences:
+def fact_table(pairs: Iterable[tuple[str, str]]) -> WrappingTable:
     """Names and values; a name that repeats is left out."""
-    return sentences((f"{name}:", value, "") for name, value in pairs)
+    return message_table((f"{name}:", value, "") for name, value in pairs)
 
 
 def _filled(table: _T, headers: Sequence[str], cells: Iterable[Sequence[object]]) -> _T:
     last = len(headers) - 1
     for number, header in enumerate(headers):
-        wraps = number == last and isinstance(table, Sentences)
+        wraps = number == last and isinstance(table, WrappingTable)
         table.add_column(header, no_wrap=not wraps, overflow="fold")
     for row in cells:
         table.add_row(*(cell if isinstance(cell, Text) else styled(cell, "") for cell in row))
@@ -102,7 +111,7 @@ class Screen:
     def show(self, *things: RenderableType) -> None:
         """Prints, without spaces at the ends of lines."""
         for thing in things:
-            console = self._wide if isinstance(thing, Rows) else self._sentences
+            console = self._wide if isinstance(thing, CompactTable) else self._sentences
             with console.capture() as captured:
                 console.print(thing)
             self.write("\n".join(line.rstrip() for line in captured.get().split("\n")))

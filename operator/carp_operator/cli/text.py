@@ -1,6 +1,6 @@
 """Words and sentences that every command needs: names in a row, counts, ages, the nearest known name. No IO."""
 
-__all__ = ["age", "clean", "count", "listed", "local_time", "span", "unknown"]
+__all__ = ["age", "clean", "count", "format_duration", "listed", "local_time", "unknown"]
 
 import difflib
 from collections.abc import Iterable, Sequence
@@ -17,10 +17,10 @@ _SHOWN = 8
 def age(since: str, now: float) -> str:
     """How long ago, in at most two units, as kubectl does: ``4s``, ``3m12s``, ``9d4h``; empty if it is unknown."""
     then = parse_time(since)
-    return "" if then is None else span(now - then)
+    return "" if then is None else format_duration(now - then)
 
 
-def span(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """A duration in seconds, in at most two units."""
     rest = max(0, int(seconds))
     parts: list[str] = []

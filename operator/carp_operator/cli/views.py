@@ -1,6 +1,6 @@
 """The picture that ``status`` shows, and the lines that ``status --watch`` prints: from verdicts to tables and sentences. No IO."""
 
-__all__ = ["LEVEL_STYLES", "addresses", "differences", "group_line", "status_picture"]
+__all__ = ["LEVEL_STYLES", "addresses", "differences", "group_line", "render_status"]
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
@@ -24,7 +24,7 @@ _HOW_TO_BEGIN = "Services get their groups from a CarpPool. For any other addres
 _NODE_HEADERS = ("NODE", "STATE", "HAS", "NOTE")
 
 
-def status_picture(
+def render_status(
     verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bool = False
 ) -> list[RenderableType]:
     """Verdict, groups, what is wrong in sentences, nodes about which there is something to say."""

@@ -3,7 +3,7 @@
 The address that moves may be the one by which the API server is reached: then the connection breaks just when there is something to see.
 """
 
-__all__ = ["Clock", "Patience"]
+__all__ = ["Clock", "Deadline"]
 
 import time
 from collections.abc import Callable, Iterator
@@ -29,7 +29,7 @@ _LONGEST_LOOK_S = 1.0
 _TOO_MANY, _SERVER_ERROR = 429, 500
 
 
-class Patience:
+class Deadline:
     """``for _ in patience:`` runs at once, then again and again until the time is over, and once more after it."""
 
     def __init__(self, timeout_s: float, clock: Clock = time) -> None:

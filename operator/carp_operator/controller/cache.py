@@ -3,7 +3,7 @@
 A report of a CarpNode changes one group, a heartbeat of a kubelet nothing: telling these apart is what keeps a large cluster cheap.
 """
 
-__all__ = ["Cache", "Kind", "Seen"]
+__all__ = ["Cache", "Kind", "SeenVersions"]
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
@@ -45,7 +45,7 @@ class Kind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class SeenVersions:
     """What the API server had sent of one kind at some moment. A list that is requested afterwards cannot be older."""
 
     kind: Kind
@@ -131,13 +131,13 @@ class Cache:
         """The API server has sent this resourceVersion."""
         self._newest[kind] = max(self._newest.get(kind, 0), _number(version))
 
-    def seen(self, kind: Kind) -> Seen:
+    def seen(self, kind: Kind) -> SeenVersions:
         versions = {
             name: number
             for (known_kind, name), number in self._versions.items()
             if known_kind is kind
         }
-        return Seen(
+        return SeenVersions(
             kind,
             max([self._newest.get(kind, 0), *versions.values()]),
             versions,

@@ -21,7 +21,7 @@ from typing import Any
 import kopf
 
 from carp_operator.api.names import GROUP, VERSION
-from carp_operator.kube.api import PAGE
+from carp_operator.kube.api import PAGE_SIZE
 
 from .cache import Kind
 
@@ -66,7 +66,7 @@ async def configure(settings: kopf.OperatorSettings, **_: Any) -> None:
         None  # It would kill the whole process when only the watches end.
     )
     settings.watching.field_selectors["v1", "secrets"] = SECRET_FIELDS
-    settings.watching.chunk_size = PAGE
+    settings.watching.chunk_size = PAGE_SIZE
     settings.watching.server_timeout = SERVER_TIMEOUT_S
     settings.watching.client_timeout = SERVER_TIMEOUT_S + 30
     settings.watching.connect_timeout = CONNECT_TIMEOUT_S

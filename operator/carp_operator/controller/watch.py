@@ -10,8 +10,8 @@ __all__ = [
     "WatchError",
     "Watches",
     "check_definitions",
-    "learn",
-    "learn_api_servers",
+    "fill_cache",
+    "refresh_api_servers",
     "relist",
 ]
 
@@ -276,7 +276,7 @@ async def check_definitions(api: Api, *, services: bool = False) -> None:
         )
 
 
-async def learn(api: Api, cache: Cache, namespace: str, *, services: bool = False) -> None:
+async def fill_cache(api: Api, cache: Cache, namespace: str, *, services: bool = False) -> None:
     """Fill a cache once, without watches. ApiError."""
     await check_definitions(api, services=services)
     await relist(api, cache, namespace, services=services)
@@ -299,7 +299,7 @@ async def relist(api: Api, cache: Cache, namespace: str, *, services: bool = Fal
             Kind.NAMESPACE: paths.namespaces(),
             Kind.SERVICE: paths.services(),
         }
-        await learn_api_servers(api, cache)
+        await refresh_api_servers(api, cache)
     for kind, path in where.items():
         seen = cache.seen(kind)
         fields = SECRET_FIELDS if kind is Kind.SECRET else ""
@@ -326,7 +326,7 @@ async def _list(api: Api, listing: Listing) -> tuple[list[Json], int]:
             return listing.items, listing.version
 
 
-async def learn_api_servers(api: Api, cache: Cache) -> None:
+async def refresh_api_servers(api: Api, cache: Cache) -> None:
     """Read the addresses of the API servers and of the control plane. Raises ApiError."""
     world = cache.world
     api_servers = await find_api_servers(api)

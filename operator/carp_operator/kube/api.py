@@ -4,14 +4,14 @@ The requests block, so call them in a worker thread.
 """
 
 __all__ = [
-    "PAGE",
+    "PAGE_SIZE",
     "SOCKET_OPTIONS",
     "Api",
     "ApiError",
     "Json",
     "Listing",
-    "pause_s_untrusted",
-    "trusting",
+    "make_tls_context",
+    "retry_after_s_untrusted",
 ]
 
 import contextlib
@@ -59,7 +59,7 @@ if hasattr(socket, "TCP_USER_TIMEOUT"):
 _QUICK_CONNECTS_S = (0.5, 0.5, 1.0, 1.0)
 """The limits of the attempts to connect that come before the usual one. The ClusterIP leads each
 connection to a random API server, also to a dead one, and only a new connection gets a new chance."""
-PAGE = 500
+PAGE_SIZE = 500
 """Objects a list answers with at once: what kubectl asks for."""
 _PATIENCE_S = 10.0
 """A request that the API server puts off is repeated for this long. kubectl tries ten times, usually a second apart."""
@@ -108,7 +108,7 @@ class Listing:
     labels: str = ""
     items: list[Json] = field(default_factory=list)
     version: int = 0
-    limit: str = str(PAGE)
+    limit: str = str(PAGE_SIZE)
     following: str = ""
     """The token of the next page."""
 
@@ -356,7 +356,7 @@ class Api:
             return bytes(response.data)
         except DynamicApiError as error:
             refusal = self._refusal_untrusted(path, error)
-            refusal.retry_after_s = pause_s_untrusted(
+            refusal.retry_after_s = retry_after_s_untrusted(
                 refusal.status, (error.headers or {}).get("Retry-After", "")
             )
             raise refusal from error
@@ -389,7 +389,7 @@ class Api:
         )
 
 
-def pause_s_untrusted(status: int, retry_after: str) -> float:
+def retry_after_s_untrusted(status: int, retry_after: str) -> float:
     """0 if the API server does not ask for another attempt. These are the statuses after which client-go makes one."""
     is_passing = (
         status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
@@ -425,7 +425,7 @@ def _load(configuration: Configuration, kubeconfig: str | None, context: str | N
     load_kubeconfig(kubeconfig, context, configuration)
 
 
-def trusting(configuration: Configuration) -> ssl.SSLContext:
+def make_tls_context(configuration: Configuration) -> ssl.SSLContext:
     """Accepts what kubectl accepts: any certificate of the CA file is an anchor, and an old CA may lack key identifiers.
 
     The default of urllib3 refuses the CAs of many clusters from Python 3.13 on (VERIFY_X509_STRICT).
@@ -470,7 +470,7 @@ def _with_own_contexts(
             self._connect_once()
 
         def _connect_once(self) -> None:
-            self.ssl_context = trusting(configuration)
+            self.ssl_context = make_tls_context(configuration)
             super().connect()
             connected(self.sock.getpeercert() or {})
 

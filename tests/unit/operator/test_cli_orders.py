@@ -8,7 +8,7 @@ import pytest
 
 from carp_operator.api.group import format_time, read_group
 from carp_operator.cli.balance import plan_moves
-from carp_operator.cli.snapshot import see_group
+from carp_operator.cli.snapshot import read_group_snapshot
 from unit.operator.fake_cluster import (
     NODES,
     NOW,
@@ -250,7 +250,7 @@ def test_balance_moves_groups_until_no_node_has_two_more_than_another() -> None:
 
 
 def test_moves_can_be_planned_from_an_iterator() -> None:
-    groups = (see_group(group(f"g{number}", *members("node-a"))) for number in range(3))
+    groups = (read_group_snapshot(group(f"g{number}", *members("node-a"))) for number in range(3))
     assert len(plan_moves(groups)) == 2
 
 

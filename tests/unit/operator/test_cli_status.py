@@ -17,7 +17,7 @@ import yaml
 
 from carp_operator.api.reasons import Reason
 from carp_operator.cli.findings import Level
-from carp_operator.cli.terminal import Screen, rows, sentences
+from carp_operator.cli.terminal import Screen, compact_table, message_table
 from carp_operator.cli.views import LEVEL_STYLES
 from carp_operator.kube import paths
 from unit.operator.fake_cluster import (
@@ -414,7 +414,8 @@ def test_a_terminal_gets_a_picture_that_is_drawn_anew() -> None:
 def test_lines_of_a_file_are_never_cut_nor_padded() -> None:
     file = io.StringIO()
     Screen(file).show(
-        rows(("A", "B"), [("x" * 300, ""), ("y", "z")]), sentences([("label", "word " * 100, LEVEL_STYLES[Level.DOWN])])
+        compact_table(("A", "B"), [("x" * 300, ""), ("y", "z")]),
+        message_table([("label", "word " * 100, LEVEL_STYLES[Level.DOWN])]),
     )
     shown = file.getvalue().splitlines()
     assert shown[1] == "x" * 300 + "   -"

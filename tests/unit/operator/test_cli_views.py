@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from carp_operator.cli.detail import capture_command
-from carp_operator.cli.snapshot import see_group
+from carp_operator.cli.snapshot import read_group_snapshot
 from carp_operator.plan.successor import successor
 from carp_protocol.config import Dialect, Mode
 from unit.operator.fake_cluster import (
@@ -257,7 +257,7 @@ def test_describe_a_group_that_never_ran() -> None:
 
 @pytest.mark.parametrize("addresses", [("10.0.0.5",), ("fd00::5",), ("10.0.0.5", "fd00::5")])
 def test_tcpdump_understands_the_command(addresses: tuple[str, ...]) -> None:
-    command = capture_command(see_group(group("intranet", *members(), addresses=addresses)))
+    command = capture_command(read_group_snapshot(group("intranet", *members(), addresses=addresses)))
     assert command is not None
     expression = command.partition("'")[2].rstrip("'")
     assert command.startswith("tcpdump -nvi eth0 -T carp")
@@ -514,5 +514,5 @@ def test_doctor_merges_what_the_nodes_found(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_the_interface_is_one_word_of_the_capture_command():
-    seen = replace(see_group(group("intranet", *members())), interface="it's;$x")
+    seen = replace(read_group_snapshot(group("intranet", *members())), interface="it's;$x")
     assert shlex.split(capture_command(seen))[2] == "it's;$x"

@@ -7,7 +7,7 @@ import pytest
 
 from carp_operator.api.control_plane import ControlPlane
 from carp_operator.controller.cache import Cache, Kind
-from carp_operator.controller.watch import learn_api_servers
+from carp_operator.controller.watch import refresh_api_servers
 from carp_operator.kube import paths
 from carp_operator.kube.api import ApiError
 from lab.service_world import ServiceWorld
@@ -155,7 +155,7 @@ def names(monkeypatch):
 )
 async def test_where_the_operator_finds_it(names, api, found):
     cache = Cache()
-    await learn_api_servers(api, cache)
+    await refresh_api_servers(api, cache)
     assert cache.world.control_plane == found
     assert cache.take_changes().services == (found != ControlPlane())
 
@@ -163,6 +163,6 @@ async def test_where_the_operator_finds_it(names, api, found):
 async def test_it_stays_reserved_while_the_name_server_is_down(names):
     cache = Cache()
     for _ in range(2):
-        await learn_api_servers(Api("https://api.example.org:6443"), cache)
+        await refresh_api_servers(Api("https://api.example.org:6443"), cache)
         assert cache.world.control_plane == CERTIFIED
         names.clear()

@@ -151,7 +151,7 @@ async def test_each_request_has_the_credentials_of_a_login_plugin(server: Server
 
 async def test_releases_of_helm_are_not_read(server: Server) -> None:
     """Each is a Secret of up to 1 MB."""
-    await watch.learn(server.api, Cache(), "kubecarp")
+    await watch.fill_cache(server.api, Cache(), "kubecarp")
     server.event = {"type": "ERROR", "object": {"kind": "Status", "code": 500, "message": "no leader"}}
     await ends(server)
     assert server.secrets == {"type!=helm.sh/release.v1"}
@@ -172,7 +172,7 @@ async def test_a_kind_that_discovery_does_not_name_yet(server: Server, monkeypat
     """kopf reads it once, and watches what it finds. So the first list waits for it; should it lag all the same, kopf begins again."""
     server.groups_are_known = False
     with pytest.raises(ApiError, match="install the CustomResourceDefinitions"):
-        await watch.learn(server.api, Cache(), "kubecarp")
+        await watch.fill_cache(server.api, Cache(), "kubecarp")
     monkeypatch.setattr(watch, "_FIRST_S", 0.5)
     assert await ends(server) == "the API server has not accepted a watch of carpgroups in time"
 

@@ -1,6 +1,12 @@
 """Settings of kube-proxy and of CNI plugins that do harm together with virtual addresses. No IO."""
 
-__all__ = ["of_calico", "of_cilium", "of_host_endpoints", "of_kube_proxy", "of_nodes"]
+__all__ = [
+    "check_calico",
+    "check_cilium",
+    "check_host_endpoints",
+    "check_kube_proxy",
+    "check_nodes",
+]
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -20,7 +26,7 @@ _DEVICE = "carp123-2"
 _KUBE_PROXY_PORT = 10256
 
 
-def of_nodes(
+def check_nodes(
     nodes: Iterable[Node],
     groups: Sequence[GroupSeen],
     carp_nodes: Mapping[str, CarpNode] | None = None,
@@ -35,7 +41,7 @@ def of_nodes(
                 yield Finding(Level.DOWN, node.name, detected.complaint(node.name, is_own=is_own))
 
 
-def of_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
+def check_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
     """``files``: the data of its ConfigMap, in YAML or JSON."""
     text = re.sub(r"#.*|[\"']", "", "\n".join(files.values()))
     if re.search(r"\bmode:\s*ipvs\b", text) and not re.search(
@@ -49,7 +55,7 @@ def of_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
         )
 
 
-def of_calico(daemon_set: Mapping[str, Any], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
+def check_calico(daemon_set: Mapping[str, Any], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
     """The sidecar protects the default detection, but not every other method."""
     containers = daemon_set["spec"]["template"]["spec"]["containers"]
     settings = {
@@ -102,7 +108,7 @@ def _misleads_calico(method: str, group: GroupSeen, address: str) -> bool:
         return False
 
 
-def of_host_endpoints(
+def check_host_endpoints(
     endpoints: Iterable[Mapping[str, Any]], groups: Sequence[GroupSeen]
 ) -> Iterator[Finding]:
     """A HostEndpoint of Calico covers one interface or all. Packets to a virtual MAC arrive on an interface of their own."""
@@ -127,7 +133,7 @@ def of_host_endpoints(
         )
 
 
-def of_cilium(
+def check_cilium(
     settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSeen]
 ) -> Iterator[Finding]:
     """``settings``: the data of the ConfigMap cilium-config."""
