@@ -1,6 +1,8 @@
-"""Keeps the imports of earlier releases working. ``old_imports`` is the table, and ``finder`` shows it to Python.
+"""Keeps the import paths of earlier kubecarp releases working.
 
-Each package of kubecarp imports this one first. No other code uses an old name.
+``old_imports`` is the table of moved modules and names, and ``finder`` is the import hook that
+applies it. Importing this package installs the hook, so the other packages import it first. The
+code of kubecarp itself uses only current names.
 """
 
 import sys

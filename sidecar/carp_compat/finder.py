@@ -1,6 +1,16 @@
-"""Answers the import of an old module or name with what the table names.
+"""An import hook that redirects old module paths and names to their current places.
 
-The guardian loads this module too, so it imports only what Python needs for any import.
+The table in ``old_imports`` leads to three cases:
+
+* A module has moved as a whole. Its old path becomes an alias in ``sys.modules``.
+* A module still exists, but has lost some names. It is loaded as usual, and gets a module-level
+  ``__getattr__`` (PEP 562) that looks the missing names up in the table.
+* A module is gone, and its names were renamed or went to several places. An empty module with the
+  same ``__getattr__`` stands in for it.
+
+Every process of kubecarp loads this module, including the guardian, the small supervisor process
+that cleans up after a crash. To keep that process small, this module imports only what Python
+needs for any import.
 """
 
 __all__ = ["OldImportFinder"]
@@ -15,68 +25,74 @@ from carp_compat.old_imports import MOVED_MODULES, MOVED_NAMES
 
 
 class OldImportFinder:
-    """An entry of ``sys.meta_path``. It leaves all modules that are not in the table to the other finders."""
+    """A finder for ``sys.meta_path`` that handles only the modules in the table."""
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None, /
     ) -> ModuleSpec | None:
-        """How to load ``fullname``, if it or one of its names has moved."""
+        """Return a spec if the module or one of its names has moved, and None otherwise."""
         if fullname not in MOVED_MODULES and fullname not in MOVED_NAMES:
             return None
         spec = PathFinder.find_spec(fullname, path, target)
         if spec is None or spec.loader is None:
-            return ModuleSpec(fullname, _GoneModuleLoader())  # type: ignore[arg-type]  # importlib.abc would cost the guardian memory
-        # The module is still there. Its loader knows whether that is source or bytecode, so only the empty module is ours.
+            # The loader does not inherit from importlib.abc.Loader, whose import costs memory.
+            return ModuleSpec(fullname, _RemovedModuleLoader())  # type: ignore[arg-type]
+        # The module still has a file. Its own loader knows whether that is source or bytecode, so
+        # we replace only the step that creates the empty module object.
         vars(spec.loader)["create_module"] = _create_module
         return spec
 
 
-class _GoneModuleLoader:
-    """Loads a module that has no file any more."""
+class _RemovedModuleLoader:
+    """Loads a module that no longer has a file."""
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         return _module_with_old_names(spec.name)
 
     def exec_module(self, module: ModuleType) -> None:
-        old = module.__name__
-        if old in MOVED_NAMES:
+        old_module = module.__name__
+        if old_module in MOVED_NAMES:
             return
-        # It has moved whole. Both names then mean one object, so that a program that patches the old one changes the new one.
-        _report(old, MOVED_MODULES[old])
-        sys.modules[old] = import_module(MOVED_MODULES[old])
+        # The module has moved as a whole. Both paths must give the same object, so that a program
+        # that patches the old module also changes the new one.
+        _log_old_name(old_module, MOVED_MODULES[old_module])
+        sys.modules[old_module] = import_module(MOVED_MODULES[old_module])
 
 
 def _create_module(spec: ModuleSpec) -> ModuleType | None:
-    """None stands for an ordinary module. The loader of a zip archive also loads modules that are not in the table."""
+    """Create the module object, or return None to let Python create an ordinary one.
+
+    The second case arises with a zip archive, whose modules all share one loader.
+    """
     return _module_with_old_names(spec.name) if spec.name in MOVED_NAMES else None
 
 
-def _module_with_old_names(old: str) -> ModuleType:
-    """An empty module that asks the table for each name that it lacks."""
-    module = ModuleType(old)
-    vars(module)["__getattr__"] = lambda name: _look_up(old, name)
+def _module_with_old_names(old_module: str) -> ModuleType:
+    """Create an empty module that looks up each missing attribute in the table."""
+    module = ModuleType(old_module)
+    vars(module)["__getattr__"] = lambda name: _look_up(old_module, name)
     return module
 
 
-def _look_up(old: str, name: str) -> object:
-    moved = MOVED_NAMES.get(old, {})
-    successor = MOVED_MODULES.get(old)
+def _look_up(old_module: str, name: str) -> object:
+    moved_names = MOVED_NAMES.get(old_module, {})
+    replacement = MOVED_MODULES.get(old_module)
     if name == "__all__":
-        kept = import_module(successor).__all__ if successor else []
-        return sorted({*kept, *moved})
-    if name in moved:
-        place = moved[name]
-    elif successor and not name.startswith("__"):
-        place = f"{successor}:{name}"
+        current_names = import_module(replacement).__all__ if replacement else []
+        return sorted({*current_names, *moved_names})
+    if name in moved_names:
+        target = moved_names[name]
+    elif replacement and not name.startswith("__"):
+        target = f"{replacement}:{name}"
     else:
-        raise AttributeError(f"module {old!r} has no attribute {name!r}")
-    _report(f"{old}:{name}", place)
-    new_module, _, new_name = place.partition(":")
+        raise AttributeError(f"module {old_module!r} has no attribute {name!r}")
+    _log_old_name(f"{old_module}:{name}", target)
+    new_module, _, new_name = target.partition(":")
     return getattr(import_module(new_module), new_name)
 
 
-def _report(old: str, new: str) -> None:
-    """Log the new place. A DeprecationWarning would end the programs that turn warnings into errors."""
+def _log_old_name(old: str, new: str) -> None:
+    """Log the new path. A DeprecationWarning would stop programs that run with ``-W error``."""
     import logging
 
     logging.getLogger("carp_compat").info("%s is an old name: import %s instead", old, new)

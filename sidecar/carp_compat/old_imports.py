@@ -1,4 +1,9 @@
-"""Where the modules and names of earlier releases are today. Whatever moves gets a row here."""
+"""Maps the import paths of earlier releases to the current ones.
+
+Add a row when you move or rename a module or name that a release has exported. If the replacement
+takes other arguments, write an adapter in the ``compat`` module of its own program, and point the
+row there. The targets are strings, so this package imports none of them until they are used.
+"""
 
 __all__ = ["MOVED_MODULES", "MOVED_NAMES"]
 
@@ -41,6 +46,7 @@ MOVED_MODULES = {
     "carp_sidecar.host_changes": "carp_sidecar.daemon.host_changes",
     "carp_sidecar.host_services": "carp_sidecar.host.host_services",
     "carp_sidecar.interface": "carp_sidecar.host.interface",
+    "carp_sidecar.keepalived.toml": "carp_sidecar.importer.toml",
     "carp_sidecar.kernel.conntrack": "carp_common.kernel.conntrack",
     "carp_sidecar.kernel.netfilter": "carp_common.kernel.netfilter",
     "carp_sidecar.kernel.nft_encoding": "carp_common.kernel.nft_encoding",
@@ -62,11 +68,11 @@ MOVED_MODULES = {
     "carp_sidecar.timers": "carp_sidecar.runtime.timers",
     "carp_sidecar.vhid_users": "carp_sidecar.host.vhid_users",
 }
-"""Modules that no longer have a file, and the module that has their names."""
+"""Maps each module that no longer has a file to the module that replaces it."""
 
 MOVED_NAMES = {
     "carp_agent.logs": {
-        "Log": "carp_compat.agent_log:Log",
+        "Log": "carp_agent.compat:Log",
     },
     "carp_detour.plan.slots": {
         "SLOTS": "carp_common.detour_view:SLOTS",
@@ -94,7 +100,7 @@ MOVED_NAMES = {
         "of_nodes": "carp_operator.cli.cni_checks:check_nodes",
     },
     "carp_operator.cli.completion": {
-        "main": "carp_compat.adapters:complete_kubectl",
+        "main": "carp_operator.cli.compat:complete_kubectl",
     },
     "carp_operator.cli.detail": {
         "detail_picture": "carp_operator.cli.detail:render_detail",
@@ -412,7 +418,7 @@ MOVED_NAMES = {
         "Servers": "carp_sidecar.host.servers:ServerInspector",
     },
     "carp_sidecar.keepalived.values": {
-        "demotion": "carp_compat.adapters:demotion_of_weight",
+        "demotion": "carp_sidecar.keepalived.compat:demotion_of_weight",
     },
     "carp_sidecar.kernel.netfilter": {
         "attributes": "carp_common.kernel.netlink:attributes",
@@ -443,4 +449,7 @@ MOVED_NAMES = {
         "Owner": "carp_sidecar.runtime.timers:TimerOwner",
     },
 }
-"""For each old module, the names that have left it, as ``module:name``. The old module may still exist, have moved, or be gone."""
+"""For each old module, maps its moved or renamed names to ``module:name``.
+
+The old module itself may still exist, may have moved, or may be gone.
+"""

@@ -1,4 +1,8 @@
-"""The log that release 0.2.0 exported as ``carp_agent.logs.Log``."""
+"""The logger class that release 0.2.0 exported as ``carp_agent.logs.Log``.
+
+Only the table in ``carp_compat.old_imports`` refers to this module. New code uses
+``carp_common.logs.Log``.
+"""
 
 __all__ = ["Log"]
 
@@ -8,7 +12,12 @@ from carp_common import logs
 
 
 class Log(logs.Log):
-    """A line is in the file when the method returns, unless the reader hangs. No thread stays behind, because no caller closes it."""
+    """A JSON log that writes synchronously, as it did in release 0.2.0.
+
+    The base class writes from a background thread. Old callers expect each line to be in the file
+    when the method returns, and they never close the log. So this class flushes and stops that
+    thread after every line, unless the reader of the file is blocked.
+    """
 
     def __init__(self, level: str = "info", *, fd: int = 1, name: str = "carp_agent") -> None:
         super().__init__(level, fd=fd, name=name)

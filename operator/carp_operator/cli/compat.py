@@ -1,0 +1,17 @@
+"""Adapters for functions of ``kubectl carp`` that earlier releases exported.
+
+Only the table in ``carp_compat.old_imports`` refers to this module. New code does not use it.
+"""
+
+__all__ = ["complete_kubectl"]
+
+import sys
+from collections.abc import Sequence
+
+from carp_operator.cli.completion import complete
+from carp_operator.cli.main import carp
+
+
+def complete_kubectl(argv: Sequence[str] | None = None) -> int:
+    """Print the shell completions for ``argv``, or for the command line. Returns the exit code."""
+    return complete(carp, sys.argv[1:] if argv is None else argv)
