@@ -14,7 +14,7 @@ from functools import partial
 
 from prometheus_client import CONTENT_TYPE_LATEST
 
-from carp_common.webserver import Page, WebServer
+from carp_common.webserver import HttpResponse, WebServer
 from carp_operator.api.errors import OperatorError
 from carp_protocol.host_port import parse_host_port
 
@@ -44,12 +44,12 @@ async def serve(
     pages = {
         "/healthz": lambda: _verdict(trouble()),
         "/readyz": lambda: _verdict(problem()),
-        "/metrics": lambda: Page(200, metrics(), CONTENT_TYPE_LATEST),
+        "/metrics": lambda: HttpResponse(200, metrics(), CONTENT_TYPE_LATEST),
     }
 
-    def page(path: str, _accept: str) -> Page:
+    def page(path: str, _accept: str) -> HttpResponse:
         if path not in pages:
-            return Page(404, b"not found; this server has /metrics, /healthz and /readyz\n")
+            return HttpResponse(404, b"not found; this server has /metrics, /healthz and /readyz\n")
         return _make_in(loop, pages[path])
 
     try:
@@ -74,7 +74,7 @@ async def serve(
         os.close(stop)
 
 
-def _listen(address: str, page: Callable[[str, str], Page]) -> list[WebServer]:
+def _listen(address: str, page: Callable[[str, str], HttpResponse]) -> list[WebServer]:
     """One server for each address of the host, because a name may have one of each IP version. Raises OSError and ValueError."""
     host, port = parse_host_port(
         address if ":" in address else f":{address}"
@@ -93,16 +93,18 @@ def _listen(address: str, page: Callable[[str, str], Page]) -> list[WebServer]:
     return servers
 
 
-def _make_in(loop: asyncio.AbstractEventLoop, make: Callable[[], Page]) -> Page:
+def _make_in(loop: asyncio.AbstractEventLoop, make: Callable[[], HttpResponse]) -> HttpResponse:
     """The server calls us in its threads, but only the event loop may read what the operator knows."""
-    made: concurrent.futures.Future[Page] = concurrent.futures.Future()
+    made: concurrent.futures.Future[HttpResponse] = concurrent.futures.Future()
 
     def answer() -> None:
         try:
             made.set_result(make())
         except Exception:  # noqa: BLE001 - a defect in a page must not end the operator
             _log.exception("a page failed because of an internal error")
-            made.set_result(Page(500, b"internal error; the log of the operator says more\n"))
+            made.set_result(
+                HttpResponse(500, b"internal error; the log of the operator says more\n")
+            )
 
     try:
         loop.call_soon_threadsafe(answer)
@@ -113,6 +115,6 @@ def _make_in(loop: asyncio.AbstractEventLoop, make: Callable[[], Page]) -> Page:
         return _verdict(f"the event loop did not answer within {_LOOP_ANSWER_S:g} s")
 
 
-def _verdict(reason: str) -> Page:
+def _verdict(reason: str) -> HttpResponse:
     """``reason`` is empty if all is well."""
-    return Page(503, f"{reason}\n".encode()) if reason else Page(200, b"ok\n")
+    return HttpResponse(503, f"{reason}\n".encode()) if reason else HttpResponse(200, b"ok\n")

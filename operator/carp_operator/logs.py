@@ -5,7 +5,7 @@ __all__ = ["configure"]
 import logging
 import sys
 
-from carp_common.logs import JsonFormatter, Logs
+from carp_common.logs import BackgroundLogHandler, JsonFormatter
 from carp_common.output import escape_unencodable, printable
 
 _NOISY = {
@@ -29,7 +29,7 @@ class _Text(logging.Formatter):
 def configure(style: str, level: str) -> None:
     """``style``: json, text, or auto: text on a terminal."""
     escape_unencodable(sys.stdout)
-    handler = Logs(sys.stdout, program="carp_operator")
+    handler = BackgroundLogHandler(sys.stdout, program="carp_operator")
     as_text = style == "text" or (style == "auto" and sys.stdout.isatty())
     handler.setFormatter(_Text() if as_text else JsonFormatter())
     logging.basicConfig(level=level.upper(), handlers=[handler], force=True)

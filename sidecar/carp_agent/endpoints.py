@@ -20,7 +20,7 @@ from carp_agent.kubeapi import Contact
 from carp_common.detour_view import SLOTS
 from carp_common.logs import Log
 from carp_common.times import read_time
-from carp_common.webserver import Page, listen_when_possible
+from carp_common.webserver import HttpResponse, listen_when_possible
 from carp_protocol.host_port import parse_host_port
 
 _HUNG_S = 60.0
@@ -195,6 +195,6 @@ class Endpoints:
         self.bound = server.bound
         server.run(None)
 
-    def _page(self, path: str, _accept: str) -> Page:
+    def _page(self, path: str, _accept: str) -> HttpResponse:
         status, text = page(path, self._stats, time.monotonic())
-        return Page(status, text.encode(), _METRICS)
+        return HttpResponse(status, text.encode(), _METRICS)

@@ -19,7 +19,7 @@ from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
-from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Obstacle, Rank, Spread
+from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Rank, SkipReason, Spread
 
 _ASSIGNED = "kubecarp.io/AddressAssigned"
 _MOST_PODS, _MOST_ENTRIES = 2000, 20_000
@@ -212,7 +212,7 @@ def frontends(
                 policy_local=address.policy_local, has_affinity=service.has_affinity
             )
             if is_too_large:
-                yield frontend._replace(obstacle=Obstacle.TOO_LARGE)
+                yield frontend._replace(obstacle=SkipReason.TOO_LARGE)
                 continue
             pods = _pods(targets.get((port.name, port.protocol), ()), len(address.packed))
             ready = [pod for pod in pods.values() if pod.ready]
@@ -236,7 +236,7 @@ def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]
     served = {
         frontend.address
         for frontend in found
-        if frontend.endpoints or frontend.obstacle is Obstacle.TOO_LARGE
+        if frontend.endpoints or frontend.obstacle is SkipReason.TOO_LARGE
     }
     empty = {frontend.address for frontend in found} - served
     return tuple(text for packed, text in service.assigned if packed in empty)
@@ -295,9 +295,9 @@ def _rank(pod: _Pod, node: str, zone: str) -> Rank:
     return Rank.READY
 
 
-def _obstacle(port: Port, *, lacks_zone: bool) -> Obstacle | None:
+def _obstacle(port: Port, *, lacks_zone: bool) -> SkipReason | None:
     if port.protocol == PROTOCOLS["SCTP"]:
-        return Obstacle.PROTOCOL
+        return SkipReason.PROTOCOL
     if lacks_zone:
-        return Obstacle.UNKNOWN_ZONE
+        return SkipReason.UNKNOWN_ZONE
     return None

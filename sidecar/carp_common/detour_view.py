@@ -15,16 +15,16 @@ __all__ = [
     "Frontend",
     "FrontendKey",
     "Host",
-    "Obstacle",
     "Rank",
+    "SkipReason",
     "Spread",
     "Subnet",
     "View",
+    "address_length",
     "decode_untrusted",
     "encode",
     "encode_frontend",
     "packed",
-    "size_of",
 ]
 
 import io
@@ -57,7 +57,7 @@ class Rank(IntEnum):
     TERMINATING = 3
 
 
-class Obstacle(StrEnum):
+class SkipReason(StrEnum):
     """Why a frontend is left to kube-proxy."""
 
     POLICY_LOCAL = "PolicyLocal"
@@ -102,7 +102,7 @@ class Frontend(NamedTuple):
     """False for a ClusterIP."""
     sources: tuple[IPv4Network | IPv6Network, ...] = ()
     """Who may connect. Empty: everybody."""
-    obstacle: Obstacle | None = None
+    obstacle: SkipReason | None = None
     policy_local: bool = False
     has_affinity: bool = False
 
@@ -176,7 +176,7 @@ class View(NamedTuple):
 
     def sizes(self) -> set[int]:
         """The IP versions of the addresses, as their sizes."""
-        return set(map(size_of, self.addresses))
+        return set(map(address_length, self.addresses))
 
     def node_addresses(self, size: int) -> dict[str, str]:
         """By node, its first InternalIP of this size. A kubelet may mistake the address of a Service for one."""
@@ -187,11 +187,11 @@ class View(NamedTuple):
         return {
             name: address
             for name, address in candidates
-            if size_of(address) == size and address not in of_services
+            if address_length(address) == size and address not in of_services
         }
 
 
-def size_of(address: str) -> int:
+def address_length(address: str) -> int:
     """In bytes."""
     return 16 if ":" in address else 4
 
@@ -259,7 +259,7 @@ def _frontend_untrusted(fields: Any) -> Frontend:
         )
         for text, port, host, rank in fields["endpoints"]
     )
-    obstacle = Obstacle(fields["obstacle"]) if fields["obstacle"] else None
+    obstacle = SkipReason(fields["obstacle"]) if fields["obstacle"] else None
     port = _port_untrusted(fields["port"])
     external, policy_local, has_affinity = (
         bool(fields[name]) for name in ("external", "policy_local", "has_affinity")

@@ -21,7 +21,6 @@ __all__ = [
     "ReceivedAdvert",
     "arp_request",
     "decode_frame_untrusted",
-    "frame_of_tunnel",
     "gratuitous_arp_reply",
     "gratuitous_arp_request",
     "ipv4_frame",
@@ -29,6 +28,7 @@ __all__ = [
     "mac_to_bytes",
     "neighbor_solicitation",
     "unsolicited_neighbor_advert",
+    "wrap_tunnel_packet",
 ]
 
 import struct
@@ -272,7 +272,7 @@ def unsolicited_neighbor_advert(
     return _icmpv6_frame((ALL_NODES_MAC, mac_to_bytes(sender_mac or mac)), target, ALL_NODES, body)
 
 
-def frame_of_tunnel(packet: bytes) -> bytes:
+def wrap_tunnel_packet(packet: bytes) -> bytes:
     """An IP packet that came without an Ethernet header, with an empty one."""
     return bytes(12) + (b"\x86\xdd" if packet[:1] >= b"\x60" else b"\x08\x00") + packet
 

@@ -1,6 +1,6 @@
 """One line per event. A thread writes the lines, so that no election and no other work waits for the reader."""
 
-__all__ = ["LEVELS", "JsonFormatter", "Log", "Logs", "log_event"]
+__all__ = ["LEVELS", "BackgroundLogHandler", "JsonFormatter", "Log", "log_event"]
 
 import logging
 import threading
@@ -51,7 +51,7 @@ class JsonFormatter(logging.Formatter):
         return json_text(line)
 
 
-class Logs(logging.Handler):
+class BackgroundLogHandler(logging.Handler):
     """Formats lines at once, writes them in a thread, and drops them if the reader is too slow.
 
     The number of dropped lines follows as a warning of the logger ``program``, or without one as a bare sentence.
@@ -165,7 +165,7 @@ class Log:
 
     def __init__(self, level: str = "info", *, fd: int = 1, name: str = "carp_agent") -> None:
         stream = open(fd, "w", encoding="utf-8", closefd=False)  # noqa: SIM115 - it lasts as long as the process
-        self._handler = Logs(stream, program=name)
+        self._handler = BackgroundLogHandler(stream, program=name)
         self._handler.setFormatter(JsonFormatter())
         self._logger = logging.Logger(name, LEVELS[level])  # noqa: LOG001 - getLogger would let two logs share their level and file
         self._logger.addHandler(self._handler)

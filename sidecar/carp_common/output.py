@@ -1,6 +1,6 @@
 """Keeps the text of users and of other hosts from acting on a terminal, a log or a shell. All programs print through these."""
 
-__all__ = ["escape_unencodable", "json_text", "printable", "shell_word", "write_document"]
+__all__ = ["escape_unencodable", "json_text", "printable", "shell_quote", "write_document"]
 
 import codecs
 import io
@@ -19,7 +19,7 @@ def printable(text: object) -> str:
     )
 
 
-def shell_word(text: object) -> str:
+def shell_quote(text: object) -> str:
     """``text`` as one argument of a command that the user may paste into a shell."""
     import shlex
 

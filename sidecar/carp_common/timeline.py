@@ -4,7 +4,7 @@ The log of each sidecar has one JSON object per line. Only lines about the group
 programs may write to the same log. The times are those of each member's own clock.
 """
 
-__all__ = ["Failover", "Moment", "groups_in", "last_failover"]
+__all__ = ["Failover", "TimelineEvent", "groups_in", "last_failover"]
 
 import contextlib
 import json
@@ -33,7 +33,7 @@ _EVENTS = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class TimelineEvent:
     """Something that a member saw or did. ``after_s``: seconds since the takeover, negative before it."""
 
     after_s: float
@@ -54,7 +54,7 @@ class Failover:
     began: datetime
     master: str
     reason: str
-    moments: tuple[Moment, ...]
+    moments: tuple[TimelineEvent, ...]
     states: Mapping[str, str]
 
 
@@ -83,7 +83,9 @@ def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | N
         if after_s < earliest_s:
             states[member] = state or states[member]
         elif after_s <= _AFTER_S:
-            moments.append(Moment(after_s, member, str(change.get("msg", change["event"])), state))
+            moments.append(
+                TimelineEvent(after_s, member, str(change.get("msg", change["event"])), state)
+            )
     moments.sort(key=lambda moment: moment.after_s)
     # The sentence is "BACKUP -> MASTER: why". We only show its end, and decide nothing by it.
     reason = str(takeover.get("msg", "")).partition(": ")[2]
@@ -136,12 +138,14 @@ def _was_race(
     )
 
 
-def _silence(master: str, takeover: Mapping[str, Any]) -> Iterator[Moment]:
+def _silence(master: str, takeover: Mapping[str, Any]) -> Iterator[TimelineEvent]:
     """The last advert of the old master and the first question to it, from the fields of the transition."""
     source, silent_s, asked_s = (
         takeover.get(name) for name in ("predecessor", "silent_s", "asked_s")
     )
     if source and isinstance(silent_s, float):
-        yield Moment(-silent_s, master, f"the last advert of {source} before the takeover")
+        yield TimelineEvent(-silent_s, master, f"the last advert of {source} before the takeover")
     if source and isinstance(asked_s, float):
-        yield Moment(-asked_s, master, f"an advert is late: asks {source} whether it is alive")
+        yield TimelineEvent(
+            -asked_s, master, f"an advert is late: asks {source} whether it is alive"
+        )

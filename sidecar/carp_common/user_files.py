@@ -12,7 +12,7 @@ import stat
 import sys
 from pathlib import Path
 
-from carp_common.output import shell_word
+from carp_common.output import shell_quote
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.user_text import to_text
 
@@ -147,7 +147,7 @@ def _how_to_allow(path: str) -> str:
         advice = f"let user {user}, as which this process runs, into its folder"
         return f"run this command with sudo, or {advice}" if user else advice
     if owner == user:
-        return f"run: chmod u+r {shell_word(path)}"
+        return f"run: chmod u+r {shell_quote(path)}"
     if (
         owner == 0
     ):  # Giving root's key away would help this command, and keep the service from reading it.

@@ -4,7 +4,7 @@ Any host may open connections. A client gets a thread only when its request is c
 new one. Kubelet ends a container that does not answer it, so programs of this host also have a socket of their own.
 """
 
-__all__ = ["Page", "WebServer", "listen_when_possible"]
+__all__ = ["HttpResponse", "WebServer", "listen_when_possible"]
 
 import contextlib
 import io
@@ -40,7 +40,7 @@ _THIS_HOST = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
 @dataclass(frozen=True, slots=True)
-class Page:
+class HttpResponse:
     """An HTTP answer."""
 
     status: int
@@ -48,7 +48,7 @@ class Page:
     content_type: str = "text/plain; charset=utf-8"
 
 
-_Pages = Callable[[str, str], Page]
+_Pages = Callable[[str, str], HttpResponse]
 
 
 class WebServer:

@@ -50,12 +50,14 @@ MOVED_MODULES = {
     "carp_sidecar.kernel.conntrack": "carp_common.kernel.conntrack",
     "carp_sidecar.kernel.netfilter": "carp_common.kernel.netfilter",
     "carp_sidecar.kernel.nft_encoding": "carp_common.kernel.nft_encoding",
+    "carp_sidecar.kernel.survey": "carp_sidecar.kernel.interface_scanner",
     "carp_sidecar.listeners": "carp_sidecar.daemon.listeners",
     "carp_sidecar.logs": "carp_sidecar.runtime.logs",
     "carp_sidecar.mac_choice": "carp_sidecar.group.mac_choice",
     "carp_sidecar.measurements": "carp_sidecar.runtime.measurements",
     "carp_sidecar.old_names": "carp_sidecar.runtime.old_names",
     "carp_sidecar.packets.frames": "carp_common.frames",
+    "carp_sidecar.packets.names": "carp_sidecar.packets.resolver",
     "carp_sidecar.permissions": "carp_sidecar.runtime.permissions",
     "carp_sidecar.process": "carp_sidecar.daemon.process",
     "carp_sidecar.route_keeper": "carp_sidecar.group.route_keeper",
@@ -73,9 +75,36 @@ MOVED_MODULES = {
 MOVED_NAMES = {
     "carp_agent.logs": {
         "Log": "carp_agent.compat:Log",
+        "Logs": "carp_common.logs:BackgroundLogHandler",
+    },
+    "carp_common.detour_view": {
+        "Obstacle": "carp_common.detour_view:SkipReason",
+        "size_of": "carp_common.detour_view:address_length",
+    },
+    "carp_common.kernel.conntrack": {
+        "forget": "carp_common.kernel.conntrack:delete_connections",
+    },
+    "carp_common.kernel.socket_buffers": {
+        "widen": "carp_common.kernel.socket_buffers:enlarge_buffers",
+    },
+    "carp_common.logs": {
+        "Logs": "carp_common.logs:BackgroundLogHandler",
+    },
+    "carp_common.output": {
+        "shell_word": "carp_common.output:shell_quote",
+    },
+    "carp_common.timeline": {
+        "Moment": "carp_common.timeline:TimelineEvent",
+    },
+    "carp_common.webserver": {
+        "Page": "carp_common.webserver:HttpResponse",
     },
     "carp_detour.plan.slots": {
         "SLOTS": "carp_common.detour_view:SLOTS",
+    },
+    "carp_detour.plan.view": {
+        "Obstacle": "carp_common.detour_view:SkipReason",
+        "size_of": "carp_common.detour_view:address_length",
     },
     "carp_operator.api.conditions": {
         "writable": "carp_operator.api.conditions:storable_text",
@@ -314,6 +343,9 @@ MOVED_NAMES = {
     "carp_protocol.interop": {
         "doubtful_settings": "carp_protocol.interop:interop_warnings",
     },
+    "carp_protocol.output": {
+        "shell_word": "carp_common.output:shell_quote",
+    },
     "carp_protocol.ownership": {
         "KERNEL": "carp_protocol.ownership:KERNEL_DEMOTION_NAME",
         "Possession": "carp_protocol.ownership:AddressState",
@@ -345,6 +377,9 @@ MOVED_NAMES = {
         "Situation": "carp_protocol.sync_group:SyncedGroupState",
         "UNABLE": "carp_protocol.sync_group:UNABLE_DEMOTION",
     },
+    "carp_protocol.timeline": {
+        "Moment": "carp_common.timeline:TimelineEvent",
+    },
     "carp_protocol.user_text": {
         "secret_oddity": "carp_protocol.user_text:secret_warning",
     },
@@ -357,14 +392,41 @@ MOVED_NAMES = {
         "Carriers": "carp_sidecar.group.carriers:CarrierMonitor",
         "Verdict": "carp_sidecar.group.carriers:LinkStatus",
     },
+    "carp_sidecar.check.access": {
+        "first_closed": "carp_sidecar.check.access:first_inaccessible",
+        "hidden_on_the_way": "carp_sidecar.check.access:first_hidden_folder",
+        "why_closed": "carp_sidecar.check.access:permission_problem",
+        "why_unusable": "carp_sidecar.check.access:access_problem",
+    },
+    "carp_sidecar.check.addresses": {
+        "doubtful_addresses": "carp_sidecar.check.addresses:address_notes",
+    },
+    "carp_sidecar.check.programs": {
+        "program_obstacles": "carp_sidecar.check.programs:program_problems",
+    },
+    "carp_sidecar.check.service": {
+        "start_obstacles": "carp_sidecar.check.service:start_problems",
+    },
     "carp_sidecar.concerns": {
         "Concerns": "carp_sidecar.daemon.group_index:GroupIndex",
+    },
+    "carp_sidecar.console.tables": {
+        "cut": "carp_sidecar.console.tables:truncate",
+    },
+    "carp_sidecar.console.webserver": {
+        "Page": "carp_common.webserver:HttpResponse",
     },
     "carp_sidecar.daemon": {
         "Daemon": "carp_sidecar.daemon.daemon:Daemon",
     },
     "carp_sidecar.daemon.concerns": {
         "Concerns": "carp_sidecar.daemon.group_index:GroupIndex",
+    },
+    "carp_sidecar.doctor.diagnosis": {
+        "Kind": "carp_sidecar.doctor.diagnosis:FrameKind",
+    },
+    "carp_sidecar.doctor.exchange": {
+        "ask_interface": "carp_sidecar.doctor.exchange:interface_ioctl",
     },
     "carp_sidecar.event_text": {
         "LOUD_EVENTS": "carp_sidecar.runtime.event_text:WARNING_EVENTS",
@@ -420,24 +482,58 @@ MOVED_NAMES = {
     "carp_sidecar.keepalived.values": {
         "demotion": "carp_sidecar.keepalived.compat:demotion_of_weight",
     },
+    "carp_sidecar.kernel.address_plan": {
+        "Missing": "carp_sidecar.kernel.address_plan:NoInterface",
+        "Sweep": "carp_sidecar.kernel.address_plan:Leftovers",
+        "has_moved": "carp_sidecar.kernel.address_plan:should_switch_interface",
+        "held": "carp_sidecar.kernel.address_plan:held_addresses",
+        "moves": "carp_sidecar.kernel.address_plan:config_changes_interface",
+        "own_source": "carp_sidecar.kernel.address_plan:advert_source",
+        "refusal": "carp_sidecar.kernel.address_plan:takeover_error",
+        "sweep": "carp_sidecar.kernel.address_plan:find_leftovers",
+    },
+    "carp_sidecar.kernel.conntrack": {
+        "forget": "carp_common.kernel.conntrack:delete_connections",
+    },
+    "carp_sidecar.kernel.macvlan": {
+        "make_signpost": "carp_sidecar.kernel.macvlan:make_decoy",
+        "remove_marked": "carp_sidecar.kernel.macvlan:remove_if_alias_matches",
+    },
     "carp_sidecar.kernel.netfilter": {
         "attributes": "carp_common.kernel.netlink:attributes",
     },
     "carp_sidecar.kernel.reports": {
+        "UNREADABLE": "carp_sidecar.kernel.reports:DECODE_ERRORS",
         "split": "carp_common.kernel.netlink:split",
     },
     "carp_sidecar.kernel.requests": {
         "acknowledgements": "carp_common.kernel.netlink:acknowledgements",
+        "numbered": "carp_sidecar.kernel.requests:join_requests",
+        "remaining_errno": "carp_sidecar.kernel.requests:effective_errno",
     },
     "carp_sidecar.kernel.socket_options": {
-        "widen": "carp_common.kernel.socket_buffers:widen",
+        "widen": "carp_common.kernel.socket_buffers:enlarge_buffers",
+    },
+    "carp_sidecar.kernel.survey": {
+        "Survey": "carp_sidecar.kernel.interface_scanner:InterfaceScanner",
     },
     "carp_sidecar.logs": {
-        "Logs": "carp_common.logs:Logs",
+        "Logs": "carp_common.logs:BackgroundLogHandler",
         "log_event": "carp_common.logs:log_event",
     },
     "carp_sidecar.packets.frames": {
         "ArpObjection": "carp_common.frames:ArpDefense",
+        "frame_of_tunnel": "carp_common.frames:wrap_tunnel_packet",
+    },
+    "carp_sidecar.packets.mac_test": {
+        "ALONE": "carp_sidecar.packets.mac_test:NO_OTHER_MEMBER",
+        "find_obstacle": "carp_sidecar.packets.mac_test:check_virtual_macs",
+    },
+    "carp_sidecar.packets.sockets": {
+        "check_room": "carp_sidecar.packets.sockets:check_file_limit",
+    },
+    "carp_sidecar.packets.templates": {
+        "question_templates": "carp_sidecar.packets.templates:backup_templates",
     },
     "carp_sidecar.runtime.event_text": {
         "LOUD_EVENTS": "carp_sidecar.runtime.event_text:WARNING_EVENTS",

@@ -139,6 +139,6 @@ class _Table:
 
     def _forget(self, keys: Iterable[bytes]) -> None:
         """Some clients, such as that of NFS, connect again from the same port. The old entry would lead them to the dead pod."""
-        conntrack.forget(
+        conntrack.delete_connections(
             self._netfilter, [self._doomed.pop(key) for key in keys if key in self._doomed]
         )

@@ -8,7 +8,7 @@ from functools import cache, partial
 from itertools import count
 from typing import Any
 
-from carp_common.detour_view import FrontendKey, View, packed, size_of
+from carp_common.detour_view import FrontendKey, View, address_length, packed
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import slot_rules as rules
 from carp_detour.kernel.features import Feature, Features
@@ -39,7 +39,7 @@ class Spreader:
         offers = list(offers_of(view))
         self._shares = {}
         for size, table in self._tables.items():
-            of_version = [offer for offer in offers if size_of(offer.address) == size]
+            of_version = [offer for offer in offers if address_length(offer.address) == size]
             addresses = view.node_addresses(size) if of_version else {}
             table.own, table.wanted = addresses.get(view.node, ""), {}
             decide = cache(
@@ -60,7 +60,7 @@ class Spreader:
                 shares |= {
                     address: Share(problem=problem)
                     for address in shares
-                    if size_of(address) == size
+                    if address_length(address) == size
                 }
         held = {address for _, address in addresses}
         self._reports = _reports(

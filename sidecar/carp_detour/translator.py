@@ -116,7 +116,9 @@ class Translator:
         """Connections with the status bit ``unless`` are kept."""
         if not targets:
             return
-        conntrack.forget(self._netfilter, connections_to(self._netfilter, targets, unless=unless))
+        conntrack.delete_connections(
+            self._netfilter, connections_to(self._netfilter, targets, unless=unless)
+        )
 
 
 class _ProxyReader:

@@ -14,7 +14,7 @@ from statistics import median
 from bench.contenders import WIDE, Cell
 from bench.runs import Pair, run
 from bench.successors import measure
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_sidecar.kernel.socket_options import attach, doctor_filter, drop_all
 from lab.namespace import become_root, wait_until
 from lab.network import Lab
@@ -48,7 +48,7 @@ def recorded(host, interface=WIDE):
     frames = []
     with host.namespace.socket(socket.AF_PACKET, socket.SOCK_RAW) as wire:
         attach(wire, doctor_filter(0))
-        widen(wire, receive=256 << 20)
+        enlarge_buffers(wire, receive=256 << 20)
         wire.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMP, 1)
         wire.bind((interface, _ETH_P_ALL))
         yield frames

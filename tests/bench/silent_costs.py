@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from bench import crowd_program
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from lab.network import Lab
 from lab.sidecar import VIP4, Sidecar, group, start_cluster
 from lab.silent_clients import wait_copied, wait_rules
@@ -47,7 +47,7 @@ def _listen_to_adverts(host):
         socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton("224.0.0.18") + socket.inet_aton(host.address())
     )
     listener.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMP, 1)
-    widen(listener, receive=4 << 20)
+    enlarge_buffers(listener, receive=4 << 20)
     return listener
 
 

@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from carp_common.webserver import Page, _Handler
+from carp_common.webserver import HttpResponse, _Handler
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.host.state_file import State, StateDir
 from unit.fake_daemon import FakeDaemon, group_status
@@ -80,8 +80,8 @@ async def _converse(data: bytes) -> bytes:
 # ---- HTTP endpoint --------------------------------------------------------------------------------------------
 
 
-def _page(path: str, accept: str) -> Page:
-    return Page(200 if path == "/metrics" else 404, f"{len(path)} {len(accept)}\n".encode())
+def _page(path: str, accept: str) -> HttpResponse:
+    return HttpResponse(200 if path == "/metrics" else 404, f"{len(path)} {len(accept)}\n".encode())
 
 
 def http_seeds() -> list[bytes]:

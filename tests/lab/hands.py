@@ -83,7 +83,7 @@ class Hands:
         return plan
 
     def held(self, plan: address_plan.AddressPlan) -> frozenset[str]:
-        return address_plan.held(self.netlink.snapshot, plan)
+        return address_plan.held_addresses(self.netlink.snapshot, plan)
 
     async def change(self, kind: ChangeKind, timeout_s: float = TIMEOUT_S) -> Change:
         return await until(lambda: next((one for one in self.changes if one.kind is kind), None), timeout_s)

@@ -68,7 +68,7 @@ def obstacle(lab, monkeypatch):
         monkeypatch.setattr(mac_test, "default_gateway", lambda _interface: gateway)
 
         async def beside_other_work():
-            test = asyncio.create_task(mac_test.find_obstacle("eth0", lab["a"].address(), members))
+            test = asyncio.create_task(mac_test.check_virtual_macs("eth0", lab["a"].address(), members))
             while turn_s and not test.done():
                 time.sleep(turn_s)  # noqa: ASYNC251 - it has to hold up the loop
                 await asyncio.sleep(0)

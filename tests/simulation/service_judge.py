@@ -25,7 +25,7 @@ from carp_protocol.config import (
 from carp_protocol.effects import State
 from carp_protocol.health import HealthStatus, Thresholds
 from carp_sidecar.group.desired import HostSnapshot, desired_state
-from carp_sidecar.kernel.address_plan import Missing
+from carp_sidecar.kernel.address_plan import NoInterface
 from carp_sidecar.kernel.links import Address, Link, Links
 from simulation.bsd_members import BsdHost, FreeBsd
 from simulation.members import PASSWORD, address_of, make_config
@@ -105,7 +105,7 @@ class Machine:
             [ETH0], [Address(index=2, address=address_of(self.number), prefix=24, family=4)] if self.has_address else []
         )
         wanted = desired_state(self.config, self.picture(links), self.wanted)
-        self.wanted = None if isinstance(wanted, Missing) else wanted
+        self.wanted = None if isinstance(wanted, NoInterface) else wanted
         if self.wanted:
             self.apply_wanted()
         self.world.do(self.number, lambda engine, now: engine.link_changed(self.wanted is not None, now))

@@ -127,9 +127,9 @@ def test_names_and_marks_fit_the_kernels_limits() -> None:
 def test_held_is_what_the_kernel_shows_on_a_device_that_is_up() -> None:
     addresses = [address("10.0.0.9/32", 5, ours=True), address("fd77::9/64", 5)]
     plan = address_plan.plan_addresses(group(), ETH0, snapshot(ETH0, macvlan()), MARK)
-    assert address_plan.held(snapshot(ETH0, macvlan(), *addresses), plan) == frozenset()
-    assert address_plan.held(snapshot(ETH0, macvlan(up=True), *addresses), plan) == {"10.0.0.9"}
-    assert address_plan.held(snapshot(ETH0), plan) == frozenset()
+    assert address_plan.held_addresses(snapshot(ETH0, macvlan(), *addresses), plan) == frozenset()
+    assert address_plan.held_addresses(snapshot(ETH0, macvlan(up=True), *addresses), plan) == {"10.0.0.9"}
+    assert address_plan.held_addresses(snapshot(ETH0), plan) == frozenset()
 
 
 def test_the_longest_subnet_chooses_the_interface() -> None:
@@ -164,7 +164,7 @@ def test_a_pattern_chooses_by_subnet_and_then_by_name() -> None:
     assert address_plan.choose_interface(links, group("192.0.2.1", pattern="^en")) == eno1
     assert address_plan.choose_interface(links, group("192.0.2.1", pattern="s")) == ens1
     missing = address_plan.choose_interface(links, group(pattern="^vmx"))
-    assert isinstance(missing, address_plan.Missing)
+    assert isinstance(missing, address_plan.NoInterface)
     assert "^vmx matches" in missing.reason
 
 
@@ -197,10 +197,10 @@ def test_the_interfaces_of_the_status_are_those_with_a_subnet_and_then_the_other
 def test_an_interface_that_is_missing_is_named() -> None:
     links = snapshot(ETH0, address("10.0.0.9/24", 2, ours=True), address("10.0.0.9/32", 2))
     found = address_plan.choose_interface(links, group(interface=None))
-    assert isinstance(found, address_plan.Missing)
+    assert isinstance(found, address_plan.NoInterface)
     assert "10.0.0.9" in found.reason
     found = address_plan.choose_interface(links, group(interface="vmx0"))
-    assert isinstance(found, address_plan.Missing)
+    assert isinstance(found, address_plan.NoInterface)
     assert "vmx0 does not exist" in found.reason
 
 
@@ -218,7 +218,7 @@ def test_an_interface_that_cannot_carry_the_group_is_refused_with_what_to_change
     }
     for name, sentence in sentences.items():
         found = address_plan.choose_interface(links, group(interface=name))
-        assert isinstance(found, address_plan.Missing)
+        assert isinstance(found, address_plan.NoInterface)
         assert sentence in found.reason
     assert address_plan.choose_interface(links, group(pattern="0$")) == ETH0, "a tunnel is the last choice"
     adverts = replace(group(), advert_interface="a-wg0", peers=Peers(mode=PeerMode.UNICAST, addresses=("10.0.0.2",)))
@@ -238,7 +238,7 @@ def test_an_interface_that_cannot_carry_the_group_is_refused_with_what_to_change
     ],
 )
 def test_the_source_of_adverts_is_the_hosts_own(addresses: list[Address], family: int, expected: str | None) -> None:
-    assert address_plan.own_source(snapshot(ETH0, *addresses), 2, family, vips={"10.0.0.50"}) == expected
+    assert address_plan.advert_source(snapshot(ETH0, *addresses), 2, family, vips={"10.0.0.50"}) == expected
 
 
 def test_the_sweep_keeps_what_fits_and_removes_the_rest() -> None:
@@ -254,7 +254,7 @@ def test_the_sweep_keeps_what_fits_and_removes_the_rest() -> None:
         address("10.0.0.99/32", 2, ours=True),
     )
     physical = group("10.0.0.88", name="physical", virtual_mac=False)
-    found = address_plan.sweep(links, STATE_DIR, [(group(), ETH0), (physical, ETH0)])
+    found = address_plan.find_leftovers(links, STATE_DIR, [(group(), ETH0), (physical, ETH0)])
     assert found.addresses == (
         requests.encode_address_del(5, ip_address("10.0.0.9")),
         requests.encode_address_del(2, ip_address("10.0.0.88")),
@@ -268,18 +268,18 @@ def test_an_address_that_exists_was_added_and_one_that_is_missing_removed() -> N
     add, remove = (
         encode(2, ip_address("10.0.0.9")) for encode in (requests.encode_address_add, requests.encode_address_del)
     )
-    assert [requests.remaining_errno(add, error) for error in (errno.EEXIST, errno.ENODEV)] == [0, errno.ENODEV]
-    assert [requests.remaining_errno(remove, error) for error in (errno.ENODEV, errno.EADDRNOTAVAIL, errno.EPERM)] == [
+    assert [requests.effective_errno(add, error) for error in (errno.EEXIST, errno.ENODEV)] == [0, errno.ENODEV]
+    assert [requests.effective_errno(remove, error) for error in (errno.ENODEV, errno.EADDRNOTAVAIL, errno.EPERM)] == [
         0,
         0,
         errno.EPERM,
     ]
-    assert requests.remaining_errno(requests.encode_link_up(2), errno.ENODEV) == errno.ENODEV
+    assert requests.effective_errno(requests.encode_link_up(2), errno.ENODEV) == errno.ENODEV
     routes = address_plan.plan_addresses(
         replace(group(virtual_mac=False), routes=(parse_route("10.9.0.0/16"),)), ETH0, Links(), MARK
     ).routes
-    assert [requests.remaining_errno(routes.add[0], error) for error in (errno.EEXIST, errno.ESRCH)] == [0, errno.ESRCH]
-    assert [requests.remaining_errno(routes.drop[0], error) for error in (errno.ESRCH, errno.EPERM)] == [0, errno.EPERM]
+    assert [requests.effective_errno(routes.add[0], error) for error in (errno.EEXIST, errno.ESRCH)] == [0, errno.ESRCH]
+    assert [requests.effective_errno(routes.drop[0], error) for error in (errno.ESRCH, errno.EPERM)] == [0, errno.EPERM]
 
 
 def test_links_tell_what_changed() -> None:
@@ -334,7 +334,7 @@ NO_IPV6 = "this kernel runs without IPv6: start it with IPv6, or remove the addr
 )
 def test_what_the_kernel_refused_is_said_with_what_helps(errnos: list[int], sentence: str) -> None:
     assert (
-        address_plan.refusal(address_plan.plan_addresses(group(), ETH0, snapshot(ETH0, macvlan()), MARK), errnos)
+        address_plan.takeover_error(address_plan.plan_addresses(group(), ETH0, snapshot(ETH0, macvlan()), MARK), errnos)
         == sentence
     )
 
@@ -355,14 +355,16 @@ def test_a_group_follows_the_subnet_on_which_it_was_placed_and_no_other() -> Non
     narrow = address("10.0.0.1/24")
     for one, other in ((group(interface=None), "10.0.0.2/8"), (group(pattern="^eth"), "192.168.5.2/24")):
         network = address_plan.subnet_of(snapshot(ETH0, eth1, narrow), ETH0, one)
-        assert not address_plan.has_moved(snapshot(ETH0, eth1, narrow, address(other, 3)), ETH0, one, network)
-        assert not address_plan.has_moved(snapshot(ETH0, eth1, address(other, 3)), ETH0, one, network)
-        assert address_plan.has_moved(snapshot(ETH0, eth1, address("10.0.0.1/24", 3)), ETH0, one, network)
-        assert address_plan.has_moved(snapshot(ETH0, eth1, address("10.0.0.1/24", 3)), ETH0, one, None)
+        assert not address_plan.should_switch_interface(
+            snapshot(ETH0, eth1, narrow, address(other, 3)), ETH0, one, network
+        )
+        assert not address_plan.should_switch_interface(snapshot(ETH0, eth1, address(other, 3)), ETH0, one, network)
+        assert address_plan.should_switch_interface(snapshot(ETH0, eth1, address("10.0.0.1/24", 3)), ETH0, one, network)
+        assert address_plan.should_switch_interface(snapshot(ETH0, eth1, address("10.0.0.1/24", 3)), ETH0, one, None)
 
 
 def test_the_interface_of_a_device_is_the_one_in_its_name() -> None:
     """On a macvlan, the kernel reports the device below it as the parent. The ARP settings belong to the macvlan."""
     on_a_macvlan = replace(macvlan("carp7-9"), parent=2)
-    found = address_plan.sweep(snapshot(ETH0, on_a_macvlan), STATE_DIR, [])
+    found = address_plan.find_leftovers(snapshot(ETH0, on_a_macvlan), STATE_DIR, [])
     assert list(found.parents) == [9]

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from carp_protocol.config import Exec, GroupConfig, HealthCheck, SidecarConfig
-from carp_sidecar.check.addresses import doubtful_addresses, read_links
-from carp_sidecar.check.programs import program_obstacles
-from carp_sidecar.check.service import start_obstacles
+from carp_sidecar.check.addresses import address_notes, read_links
+from carp_sidecar.check.programs import program_problems
+from carp_sidecar.check.service import start_problems
 from carp_sidecar.cli import main
 from carp_sidecar.keepalived.command import convert
 from carp_sidecar.kernel.links import Address, Link, Links
@@ -56,7 +56,7 @@ def test_what_a_drop_in_allows_is_no_obstacle():
 
 def state_obstacles(folder, sandbox):
     """Who owns the fake root does not count."""
-    problems = start_obstacles(SidecarConfig(state_dir=folder), [], replace(sandbox, obeys_permissions=False))
+    problems = start_problems(SidecarConfig(state_dir=folder), [], replace(sandbox, obeys_permissions=False))
     return [problem.message for problem in problems]
 
 
@@ -88,7 +88,7 @@ def test_an_exception_for_one_folder_leaves_the_others_as_they_are():
 def test_what_a_drop_in_makes_read_only_is_an_obstacle(drop_in, folder, read_only):
     (said,) = state_obstacles(folder, read_sandbox(drop_in))
     assert f"makes {read_only} read-only" in said
-    assert list(start_obstacles(SidecarConfig(), [], read_sandbox(drop_in))) == [], "the default folders stay writable"
+    assert list(start_problems(SidecarConfig(), [], read_sandbox(drop_in))) == [], "the default folders stay writable"
 
 
 def test_a_read_only_folder_inside_a_writable_one_is_an_obstacle(fake_root):
@@ -96,7 +96,7 @@ def test_a_read_only_folder_inside_a_writable_one_is_an_obstacle(fake_root):
     sandbox = read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": "/srv", "ReadOnlyPaths": "/srv/old"})
     (said,) = state_obstacles("/srv/old/carp", sandbox)
     assert "makes /srv/old read-only" in said
-    assert list(start_obstacles(SidecarConfig(), [], sandbox)) == [], "the default folders stay writable"
+    assert list(start_problems(SidecarConfig(), [], sandbox)) == [], "the default folders stay writable"
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ def test_a_drop_in_that_names_a_missing_folder_is_an_obstacle():
         "/srv/no-carp", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": "-/srv/no-carp"})
     )
     assert "makes / read-only" in said
-    (problem,) = start_obstacles(
+    (problem,) = start_problems(
         SidecarConfig(), [], read_sandbox({"ReadWritePaths": "/usr /srv/no-carp", "User": "carp"})
     )
     assert str(problem).startswith("/srv/no-carp: the systemd unit names it, but it does not exist")
@@ -165,7 +165,7 @@ def test_only_a_shell_reads_a_tilde_as_the_home_folder(words, paths):
     ],
 )
 def test_what_the_unit_keeps_from_the_sidecar_is_an_obstacle(settings, files, said):
-    (problem,) = start_obstacles(SidecarConfig(**settings), files, SHIPPED)
+    (problem,) = start_problems(SidecarConfig(**settings), files, SHIPPED)
     assert said in str(problem)
 
 
@@ -177,11 +177,11 @@ ONLY_PERMISSIONS = Sandbox((), (), obeys_permissions=True)
 @pytest.mark.parametrize("foreign", [".", "lock"])
 def test_a_state_folder_in_which_the_service_cannot_open_its_lock_is_an_obstacle(tmp_path, foreign):
     config = SidecarConfig(state_dir=str(tmp_path))
-    assert list(start_obstacles(config, [], ONLY_PERMISSIONS)) == []
+    assert list(start_problems(config, [], ONLY_PERMISSIONS)) == []
     (tmp_path / foreign).touch()
     (tmp_path / foreign).chmod(0o755)
     os.chown(tmp_path / foreign, 1000, 1000)
-    (problem,) = start_obstacles(config, [], ONLY_PERMISSIONS)
+    (problem,) = start_problems(config, [], ONLY_PERMISSIONS)
     assert f"{tmp_path / foreign} belongs to user 1000" in problem.message
 
 
@@ -197,16 +197,16 @@ def test_a_state_folder_in_which_the_service_cannot_open_its_lock_is_an_obstacle
     ],
 )
 def test_a_file_of_the_wrong_kind_is_an_obstacle(settings, said):
-    (problem,) = start_obstacles(SidecarConfig(**settings), [], NO_LIMITS)
+    (problem,) = start_problems(SidecarConfig(**settings), [], NO_LIMITS)
     assert said in problem.message
 
 
 def test_a_relative_path_begins_in_the_folder_of_the_service(monkeypatch):
     monkeypatch.chdir("/usr")
     config = SidecarConfig(state_dir="srv/no-carp", control_socket="srv/no-carp/control.sock")
-    assert list(start_obstacles(config, [], read_sandbox({"ProtectSystem": "full", "User": "carp"}))) == []
+    assert list(start_problems(config, [], read_sandbox({"ProtectSystem": "full", "User": "carp"}))) == []
     in_usr = read_sandbox({"ProtectSystem": "full", "WorkingDirectory": "/usr"})
-    assert [problem.place for problem in start_obstacles(config, [], in_usr)] == ["state_dir", "control_socket"]
+    assert [problem.place for problem in start_problems(config, [], in_usr)] == ["state_dir", "control_socket"]
 
 
 @pytest.mark.parametrize("setting", ["Group", "SupplementaryGroups"])
@@ -216,7 +216,7 @@ def test_a_group_from_a_drop_in_may_open_the_files_of_others(setting):
 
 def test_a_link_into_a_hidden_folder_is_an_obstacle(tmp_path):
     (tmp_path / "key").symlink_to("/home/admin/key")
-    (problem,) = start_obstacles(SidecarConfig(), [str(tmp_path / "key")], Sandbox(HOMES, (), obeys_permissions=False))
+    (problem,) = start_problems(SidecarConfig(), [str(tmp_path / "key")], Sandbox(HOMES, (), obeys_permissions=False))
     assert "hides /home" in problem.message
 
 
@@ -227,8 +227,8 @@ def test_a_hidden_folder_on_the_way_is_an_obstacle(tmp_path, way):
     (tmp_path / "home/link").symlink_to("../key")
     (tmp_path / "chain").symlink_to(tmp_path / "home/link")
     sandbox = Sandbox((str(tmp_path / "home"),), (), obeys_permissions=False)
-    assert list(start_obstacles(SidecarConfig(), [str(tmp_path / "key")], sandbox)) == []
-    (problem,) = start_obstacles(SidecarConfig(), [f"{tmp_path}/{way}"], sandbox)
+    assert list(start_problems(SidecarConfig(), [str(tmp_path / "key")], sandbox)) == []
+    (problem,) = start_problems(SidecarConfig(), [f"{tmp_path}/{way}"], sandbox)
     assert f"hides {tmp_path}/home" in problem.message
 
 
@@ -237,7 +237,7 @@ def test_a_link_in_a_closed_folder_is_an_obstacle(tmp_path):
     (tmp_path / "closed").mkdir(0o700)
     (tmp_path / "closed/key").symlink_to("/etc/passwd")
     os.chown(tmp_path / "closed", 1000, 1000)
-    (problem,) = start_obstacles(SidecarConfig(), [str(tmp_path / "closed/key")], ONLY_PERMISSIONS)
+    (problem,) = start_problems(SidecarConfig(), [str(tmp_path / "closed/key")], ONLY_PERMISSIONS)
     assert problem.message.endswith("is closed to root under the systemd unit; move the file to /etc/kubecarp")
 
 
@@ -253,7 +253,7 @@ def test_no_advice_takes_a_file_away_from_the_server_that_is_checked(tmp_path):
 @pytest.mark.parametrize("target", ["gone/state", "state"])
 def test_a_state_folder_that_is_a_link_to_nothing_is_an_obstacle(tmp_path, target):
     (tmp_path / "state").symlink_to(target)
-    (problem,) = start_obstacles(SidecarConfig(state_dir=str(tmp_path / "state")), [], NO_LIMITS)
+    (problem,) = start_problems(SidecarConfig(state_dir=str(tmp_path / "state")), [], NO_LIMITS)
     assert f"{tmp_path}/state is not a folder" in problem.message
 
 
@@ -263,10 +263,10 @@ def test_systemd_repairs_the_default_state_folder_only_if_the_folder_itself_is_o
     config = SidecarConfig(state_dir=str(tmp_path))
     (tmp_path / "lock").touch(0o600)
     os.chown(tmp_path / "lock", 1000, 1000)
-    (problem,) = start_obstacles(config, [], ONLY_PERMISSIONS)
+    (problem,) = start_problems(config, [], ONLY_PERMISSIONS)
     assert problem.message.endswith(f"run: chown root {tmp_path}/lock")
     os.chown(tmp_path, 1000, 1000)
-    assert list(start_obstacles(config, [], ONLY_PERMISSIONS)) == []
+    assert list(start_problems(config, [], ONLY_PERMISSIONS)) == []
 
 
 @pytest.fixture
@@ -312,7 +312,7 @@ def test_a_state_that_each_start_loses_is_a_note(config, unit, capsys):
 
 def notes_about(*command, sandbox=NO_LIMITS):
     alive = HealthCheck(name="alive", action=Exec(command=tuple(map(str, command))))
-    return [note.message for note in program_obstacles(SidecarConfig(groups=(group(health_checks=(alive,)),)), sandbox)]
+    return [note.message for note in program_problems(SidecarConfig(groups=(group(health_checks=(alive,)),)), sandbox)]
 
 
 @pytest.mark.parametrize(
@@ -364,13 +364,13 @@ def test_a_file_in_a_line_for_a_shell_counts_too(tmp_path):
 
 def test_the_defaults_and_the_programs_of_the_system_are_no_obstacle():
     config = SidecarConfig(groups=(group(hook=("sh", "-c", "true")),))
-    assert [*start_obstacles(config, ["/etc/passwd"], SHIPPED), *program_obstacles(config, SHIPPED)] == []
+    assert [*start_problems(config, ["/etc/passwd"], SHIPPED), *program_problems(config, SHIPPED)] == []
 
 
 def test_programs_in_hidden_folders_are_named():
     alive = HealthCheck(name="alive", action=Exec(command=("/bin/sh", "/home/admin/alive.sh")))
     config = SidecarConfig(groups=(group(hook=("/root/hook.sh",), health_checks=(alive,)),))
-    assert list(map(str, program_obstacles(config, SHIPPED))) == [
+    assert list(map(str, program_problems(config, SHIPPED))) == [
         "group[0].hook: the service cannot run /root/hook.sh, because the systemd unit hides /root; move the file to /usr/local/bin",
         "group[0].health_checks[0]: names /home/admin/alive.sh, but the systemd unit hides /home; move the file to /usr/local/bin",
     ]
@@ -419,7 +419,7 @@ def test_doubtful_addresses(one, said):
     links.put_link(Link(index=2, name="eth0", mac="02:00:00:00:00:01", up=True, running=True, mtu=1500))
     links.put_link(Link(index=3, name="vpn0", mac="", up=True, running=True, kind="tun"))
     links.put_address(Address(index=2, address="10.77.0.1", prefix=24, family=4))
-    notes = [note.message for note in doubtful_addresses([one], links)]
+    notes = [note.message for note in address_notes([one], links)]
     assert len(notes) == bool(said)
     assert all(said in note for note in notes)
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from carp_sidecar.doctor.diagnosis import Kind, Report, diagnose
+from carp_sidecar.doctor.diagnosis import FrameKind, Report, diagnose
 
 ADDRESS = "10.0.0.9"
 
@@ -21,7 +21,7 @@ def healthy(count: int = 3) -> list[Report]:
         Report(mac(number), chr(97 + number), f"10.0.0.{number + 1}", 1500, announces=True) for number in range(count)
     ]
     for one in reports:
-        one.received = {kind: {other.mac for other in reports if other is not one} for kind in Kind}
+        one.received = {kind: {other.mac for other in reports if other is not one} for kind in FrameKind}
     return reports
 
 
@@ -31,7 +31,7 @@ def test_a_healthy_network_has_no_problem() -> None:
 
 def test_only_the_members_concerned_are_named() -> None:
     reports = healthy()
-    reports[1].received[Kind.MULTICAST].remove(mac(0))
+    reports[1].received[FrameKind.MULTICAST].remove(mac(0))
     (problem,) = diagnose(reports, ADDRESS)
     assert problem.startswith("Multicast to 224.0.0.18 from a does not reach b.")
     reports[2].name = "b"
@@ -41,7 +41,7 @@ def test_only_the_members_concerned_are_named() -> None:
 
 def test_what_is_lost_with_everything_else_is_no_problem_of_its_own() -> None:
     reports = healthy()
-    for kind in Kind:
+    for kind in FrameKind:
         reports[1].received[kind] -= {mac(0)}
     (problem,) = diagnose(reports, ADDRESS)
     assert problem.startswith("Broadcasts of a do not reach b.")

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from carp_common.logs import Logs, log_event
+from carp_common.logs import BackgroundLogHandler, log_event
 from carp_sidecar.runtime import logs
 from carp_sidecar.runtime.logs import RejectedPackets, configure, iso_time, log_change
 from unit.fake_daemon import transition
@@ -29,7 +29,7 @@ def root_logger() -> Iterator[None]:
     before = root.level
     yield
     for handler in list(root.handlers):
-        if isinstance(handler, Logs):
+        if isinstance(handler, BackgroundLogHandler):
             handler.close()
     root.setLevel(before)
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from carp_common.output import shell_word
+from carp_common.output import shell_quote
 
 TEXT = "caf\xe9 \u65e5\U0001f511 \x1b[2J\x9b2J\u202e\nnext \udce9"
 SIDECAR = "from carp_sidecar import logs; logs.configure({!r}, 'info'); logging.info(text)"
@@ -25,8 +25,8 @@ def lines_of(*arguments, encoding):
 
 @pytest.mark.parametrize("word", [TEXT, "", "a b", "$(echo x)`echo y`", "it's", "it's\n\\n\x01f", "*"])
 def test_a_shell_reads_a_word_as_it_was(word):
-    assert shell_word(word).isprintable()
-    assert subprocess.check_output(["bash", "-c", f"printf %s {shell_word(word)}"]) == os.fsencode(word)
+    assert shell_quote(word).isprintable()
+    assert subprocess.check_output(["bash", "-c", f"printf %s {shell_quote(word)}"]) == os.fsencode(word)
 
 
 @pytest.mark.parametrize("encoding", ["ascii", "utf-8"])

@@ -11,7 +11,7 @@ from carp_protocol.config import HostPorts
 from carp_protocol.routes import Rule
 from carp_sidecar.host import servers
 from carp_sidecar.host.servers import ServerInspector, udp_ports
-from carp_sidecar.kernel import survey
+from carp_sidecar.kernel import interface_scanner
 from carp_sidecar.kernel.bound_sockets import BoundSocket
 from carp_sidecar.kernel.rule_sets import RuleSet
 from unit.test_address_plan import ETH0, address, group, link, snapshot
@@ -171,7 +171,9 @@ def test_a_firewall_that_restarts_does_not_move_the_mac():
 
 def test_a_source_rests_after_an_expensive_look_and_keeps_its_result_after_an_error(monkeypatch):
     clock = SimpleNamespace(now=0.0, worked=0.0)
-    monkeypatch.setattr(survey, "time", SimpleNamespace(monotonic=lambda: clock.now, thread_time=lambda: clock.worked))
+    monkeypatch.setattr(
+        interface_scanner, "time", SimpleNamespace(monotonic=lambda: clock.now, thread_time=lambda: clock.worked)
+    )
     looks = []
 
     def read():
@@ -181,7 +183,7 @@ def test_a_source_rests_after_an_expensive_look_and_keeps_its_result_after_an_er
             raise TimeoutError
         return ["found"]
 
-    source = survey._Source(read)
+    source = interface_scanner._Source(read)
     for now in (0, 3, 99, 101):
         clock.now = now
         source.look()

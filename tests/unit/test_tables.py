@@ -3,7 +3,7 @@
 import pytest
 
 from carp_protocol.effects import Reason
-from carp_sidecar.console.tables import clean, cut, format_duration, format_interval, format_table
+from carp_sidecar.console.tables import clean, format_duration, format_interval, format_table, truncate
 from carp_sidecar.console.views import change_line, group_detail, paint_status, status_table
 from carp_sidecar.runtime.event_text import describe_change, describe_reason
 from unit.fake_daemon import group_status, status_document, transition
@@ -67,7 +67,7 @@ def test_paint_adds_no_width() -> None:
     ],
 )
 def test_cut_counts_what_is_seen(width: int, text: str) -> None:
-    assert cut("\x1b[32mMASTER\x1b[0m x y", width) == text
+    assert truncate("\x1b[32mMASTER\x1b[0m x y", width) == text
 
 
 def test_control_characters_never_reach_the_terminal() -> None:

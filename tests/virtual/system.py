@@ -21,7 +21,7 @@ import time
 from functools import partial
 from types import SimpleNamespace
 
-from carp_common.kernel.nft_encoding import extended
+from carp_common.kernel.nft_encoding import extend_transaction
 from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.daemon import daemon  # noqa: F401 - it loads all modules of a running sidecar
@@ -29,7 +29,7 @@ from carp_sidecar.demo.simulated.host import Kernel as Mood
 from carp_sidecar.demo.simulated.world import KERNEL_S
 from carp_sidecar.guardian.supervisor import close_early
 from carp_sidecar.host import fence
-from carp_sidecar.kernel import macvlan, survey
+from carp_sidecar.kernel import interface_scanner, macvlan
 from carp_sidecar.kernel.host_ports import read_host_ports
 from carp_sidecar.kernel.main_routes import destinations_over
 from carp_sidecar.kernel.netlink import Netlink
@@ -196,9 +196,9 @@ def stand_ins(clock, dice):
         (fence._exchange, exchange_with_nftables),
         (Exemptions, lambda _: SimpleNamespace(keep=lambda *_, **__: None)),
         (SilentClients, NoClients),
-        (extended, lambda transaction, _: transaction),
+        (extend_transaction, lambda transaction, _: transaction),
         (read_host_ports, list),
-        (survey.Survey, lambda: SimpleNamespace(sockets=(), rule_sets=())),
+        (interface_scanner.InterfaceScanner, lambda: SimpleNamespace(sockets=(), rule_sets=())),
     ]
 
 

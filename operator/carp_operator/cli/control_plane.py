@@ -8,7 +8,7 @@ __all__ = ["StaticSidecar", "drain_note"]
 import json
 import subprocess
 
-from carp_common.output import shell_word
+from carp_common.output import shell_quote
 from carp_operator.api.errors import OperatorError
 
 from .session import Session
@@ -105,7 +105,7 @@ def drain_note(session: Session, snapshot: Snapshot, node: str) -> str:
         if control_plane.static_pods or (known and _ROLE_LABEL not in known.labels):
             return ""
         return f"{node} may have {host}, the address of the control plane; a drain does not move it, and no static pod of kubecarp serves it"
-    remedy = f"a drain does not move it, but `kubectl carp drain --move {shell_word(node)}` does"
+    remedy = f"a drain does not move it, but `kubectl carp drain --move {shell_quote(node)}` does"
     try:
         addresses = StaticSidecar(session, control_plane.static_pods[node]).addresses()
     except OperatorError as error:

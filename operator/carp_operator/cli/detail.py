@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from rich.console import RenderableType
 from rich.text import Text
 
-from carp_common.output import shell_word
+from carp_common.output import shell_quote
 from carp_operator.api.node import Node
 from carp_operator.api.reasons import ConditionType, SpreadReason
 from carp_operator.plan.shares import SpreadStatus
@@ -230,4 +230,4 @@ def capture_command(group: GroupSeen) -> str | None:
     }
     wanted = [filters[version] for version in sorted(versions)]
     expression = wanted[0] if len(wanted) == 1 else " or ".join(f"({one})" for one in wanted)
-    return f"tcpdump -nvi {shell_word(group.interface or 'any')} -T carp '{expression}'"
+    return f"tcpdump -nvi {shell_quote(group.interface or 'any')} -T carp '{expression}'"

@@ -10,7 +10,7 @@ import click
 from rich.console import RenderableType
 from rich.text import Text
 
-from carp_common.output import shell_word, write_document
+from carp_common.output import shell_quote, write_document
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.node import CarpNode, DetourReport
 from carp_operator.plan.avoided_hosts import find_avoided
@@ -78,7 +78,7 @@ def command(
     """The command."""
     if not (simulated or wait or move):
         raise click.UsageError(
-            f"this only shows what would happen: add --simulate or --wait. To drain the node use `kubectl drain {shell_word(node)}`"
+            f"this only shows what would happen: add --simulate or --wait. To drain the node use `kubectl drain {shell_quote(node)}`"
         )
     snapshot = session.cluster.snapshot()
     screen = Screen()
@@ -110,7 +110,7 @@ def command(
         screen.show(*_picture(drain, control_plane))
         if left:
             screen.say(
-                f"{_carried(node, left)}; `kubectl carp drain --wait {shell_word(node)}` waits for the last one",
+                f"{_carried(node, left)}; `kubectl carp drain --wait {shell_quote(node)}` waits for the last one",
                 "yellow",
             )
         elif wait:
@@ -164,7 +164,7 @@ def _wait(session: Session, screen: Screen, node: str, timeout_s: float) -> None
                 reason = detour.reason or listed(detour.problems) or _IS_IT_ON
                 obstacle = f"{node} does not count its connections: {reason}"
             elif detour.has_addresses:
-                obstacle = f"{node} still serves addresses of Services, as master or with a share; `kubectl cordon {shell_word(node)}` ends that"
+                obstacle = f"{node} still serves addresses of Services, as master or with a share; `kubectl cordon {shell_quote(node)}` ends that"
             elif detour.older_connections:
                 obstacle = _carried(node, detour.older_connections)
             else:

@@ -12,7 +12,7 @@ import click
 import tomli_w
 import yaml
 
-from carp_common.output import json_text, shell_word, write_document
+from carp_common.output import json_text, shell_quote, write_document
 from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
 from carp_protocol.config import MacAddress, Mode
@@ -417,14 +417,14 @@ def _next_steps(
     folder: Path, rendered: Rendered, name: str, config_dir: str, *, pods: bool
 ) -> Iterator[str]:
     """What is left to do by hand."""
-    shown = shell_word(folder)
-    config_path = shell_word(f"{config_dir}/{name}")
+    shown = shell_quote(folder)
+    config_path = shell_quote(f"{config_dir}/{name}")
     yield ""
     yield "next:"
     yield "  once: make the key, and copy it to every node"
     for path, mode in rendered.key_files.items():
         made = "carp-sidecar key" if mode is Mode.STRICT else "echo PASSWORD"
-        yield f"    (umask 077; {made} > {shell_word(path)})"
+        yield f"    (umask 077; {made} > {shell_quote(path)})"
     yield f"  on every node, from {shown}/NODE:"
     yield f"    install -D -m 644 {name} {config_path}"
     if pods:

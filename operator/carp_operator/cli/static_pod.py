@@ -11,7 +11,7 @@ import tomli_w
 import yaml
 
 from carp_common.atomic_files import replace_file
-from carp_common.output import shell_word
+from carp_common.output import shell_quote
 from carp_common.user_files import MB, BadFile, read_bytes
 from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
@@ -174,7 +174,7 @@ def _read_key(root: Path) -> bytes:
     except BadFile as error:
         raise ValueError(f"{_below(root, _KEY)} {error.sentence}") from error
     if mode & 0o077:
-        raise ValueError(f"{_KEY} can be read by others; run: chmod 600 {shell_word(_KEY)}")
+        raise ValueError(f"{_KEY} can be read by others; run: chmod 600 {shell_quote(_KEY)}")
     return secret_bytes(data)
 
 

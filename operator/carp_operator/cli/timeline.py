@@ -8,7 +8,7 @@ from dataclasses import replace
 import click
 
 from carp_common.output import write_document
-from carp_common.timeline import Failover, Moment, last_failover
+from carp_common.timeline import Failover, TimelineEvent, last_failover
 from carp_common.timeline_page import timeline_page
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import parse_time
@@ -71,7 +71,7 @@ def _with_marks(failover: Failover, marks: list[EventSeen]) -> Failover:
     for mark in marks:
         after_s = (parse_time(mark.time) or 0.0) - failover.began.timestamp()
         if earliest_s <= after_s <= latest_s:
-            added.append(Moment(after_s, "operator", mark.note))
+            added.append(TimelineEvent(after_s, "operator", mark.note))
     if not added:
         return failover
     moments = sorted([*failover.moments, *added], key=lambda moment: moment.after_s)

@@ -6,7 +6,7 @@ all connections of the host instead.
 
 __all__ = [
     "ASSURED", "CLOSE_WAIT", "ESTABLISHED", "FIN_WAIT", "SEEN_REPLY", "TIME_WAIT", "TRANSLATED", "Connection", "Direction", "connections",
-    "forget",
+    "delete_connections",
 ]  # fmt: skip
 
 import contextlib
@@ -89,7 +89,7 @@ def connections(
             )
 
 
-def forget(netfilter: Netfilter, unwanted: Iterable[Connection]) -> int:
+def delete_connections(netfilter: Netfilter, unwanted: Iterable[Connection]) -> int:
     """Returns how many they were. The next packet of each counts as the first of a new connection. Raises OSError."""
     # The list is complete before the first request, because ``unwanted`` may come from a dump on the same socket.
     requests = [_deletion(connection) for connection in unwanted]

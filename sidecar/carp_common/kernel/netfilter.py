@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from carp_common.kernel import netlink
 from carp_common.kernel.nft_encoding import transaction
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 
 _NETLINK_NETFILTER = 12
 _TIMEOUT_S = 5.0
@@ -69,6 +69,6 @@ class Netfilter:
             self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, self._protocol)
             self._socket.settimeout(_TIMEOUT_S)
         if len(request) > _USUAL_BYTES:
-            widen(self._socket, send=len(request))
+            enlarge_buffers(self._socket, send=len(request))
         self._socket.send(request)
         return self._socket

@@ -5,7 +5,7 @@ An expression loads a value into a register, or works with what is there. The nu
 
 __all__ = [
     "ACK", "APPEND", "CREATE", "DUMP",
-    "Table", "Type", "attribute", "ct", "element", "expression", "extended", "goto", "lookup", "masked", "match", "message", "meta",
+    "Table", "Type", "attribute", "ct", "element", "expression", "extend_transaction", "goto", "lookup", "masked", "match", "message", "meta",
     "nested", "number", "payload", "registers", "text", "transaction", "verdict",
 ]  # fmt: skip
 
@@ -118,7 +118,7 @@ def transaction(messages: Sequence[bytes]) -> bytes:
     return b"".join([begin, *messages[:-1], last, end])
 
 
-def extended(whole: bytes, messages: Sequence[bytes]) -> bytes:
+def extend_transaction(whole: bytes, messages: Sequence[bytes]) -> bytes:
     """A transaction with more messages at its end. The kernel would ignore a second transaction in the same datagram."""
     *start, end = split(whole)
     return b"".join([*start, *messages, end])

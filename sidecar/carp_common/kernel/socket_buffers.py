@@ -1,6 +1,6 @@
 """Buffers of sockets beyond the limit of the host, which Python does not offer."""
 
-__all__ = ["widen"]
+__all__ = ["enlarge_buffers"]
 
 import contextlib
 import socket
@@ -10,7 +10,7 @@ _SO_SNDBUFFORCE = 32
 _SO_RCVBUFFORCE = 33
 
 
-def widen(target: socket.socket, *, receive: int = 0, send: int = 0) -> None:
+def enlarge_buffers(target: socket.socket, *, receive: int = 0, send: int = 0) -> None:
     """Ask for buffers of these sizes, in bytes. In rootless containers, which lack NET_ADMIN on the host, a limit of the host applies."""
     for size, limited, forced in (
         (receive, socket.SO_RCVBUF, _SO_RCVBUFFORCE),

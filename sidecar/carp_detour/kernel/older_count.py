@@ -85,7 +85,7 @@ class OlderCount:
                 older[identity] = address
             elif connection.tcp_state == conntrack.TIME_WAIT and len(closed) < _MOST_FORGOTTEN:
                 closed.append(connection)
-        conntrack.forget(self._netfilter, closed)
+        conntrack.delete_connections(self._netfilter, closed)
         self._older = older
         self._count_at = time.monotonic() + max(
             _PAUSE_S, _PAUSE_FACTOR * (time.thread_time() - began)

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_detour.kernel.call_rules import BOTH_WAYS, HAS_CLAIMS, ON_LINK_TTL
 from carp_detour.plan import claims
 from carp_detour.plan.calls import ANSWER, RING, TRIAL, Call
@@ -252,7 +252,7 @@ def _icmp_socket(family: socket.AddressFamily, received: int) -> socket.socket:
         channel.setsockopt(
             socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, ON_LINK_TTL
         )  # Neighbor discovery needs it too.
-    widen(channel, receive=_BUFFER_BYTES, send=_BUFFER_BYTES)
+    enlarge_buffers(channel, receive=_BUFFER_BYTES, send=_BUFFER_BYTES)
     return channel
 
 

@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_detour.kernel import ip_rules as ip
 from carp_protocol.packet import checksum
 
@@ -53,7 +53,7 @@ def send(size: int, segments: Iterable[Segment], *, via: bytes = b"") -> None:
         family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW
     ) as channel:
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, _PRIORITY)
-        widen(channel, send=_BUFFER_BYTES)
+        enlarge_buffers(channel, send=_BUFFER_BYTES)
         for segment in segments:
             with contextlib.suppress(
                 OSError

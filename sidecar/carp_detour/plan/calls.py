@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from carp_common.detour_view import View, packed, size_of
+from carp_common.detour_view import View, address_length, packed
 from carp_detour.plan.claims import EVERYTHING, Claims, bit_of
 from carp_detour.plan.verdicts import Answers, Trials
 
@@ -125,7 +125,7 @@ class Calls:
         for address, claims in self._claims.items():
             for (size, source), bits in self._networks.items():
                 may_get_slots = not source and size in self._spread_sizes
-                if size == size_of(address) and (claims.connections & bits or may_get_slots):
+                if size == address_length(address) and (claims.connections & bits or may_get_slots):
                     yield Call(address, TRIAL, source)
 
     def _has_failed(self, call: Call) -> bool:

@@ -17,7 +17,7 @@ from ipaddress import ip_address
 from types import MappingProxyType
 from typing import NamedTuple
 
-from carp_common.detour_view import PROTOCOLS, FrontendKey, View, packed, size_of
+from carp_common.detour_view import PROTOCOLS, FrontendKey, View, address_length, packed
 from carp_detour.plan.claims import Claims, bit_of, unambiguous_bits
 from carp_detour.plan.slots import MOST_HOPS, offers_of
 from carp_detour.plan.verdicts import Verdicts
@@ -58,7 +58,9 @@ class _Node(NamedTuple):
 
 def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False) -> Ring | None:
     """For addresses of this size. The ``is_last`` ring stays while this pod is replaced, so it includes nodes that may claim later."""
-    services = frozenset(packed(address) for address in view.addresses if size_of(address) == size)
+    services = frozenset(
+        packed(address) for address in view.addresses if address_length(address) == size
+    )
     own = view.node_addresses(size).get(view.node)
     if not services or own is None:
         return None
@@ -133,7 +135,7 @@ def _nodes(view: View, verdicts: Verdicts, size: int) -> list[_Node]:
     """In ascending order of their addresses."""
     claims = verdicts.answers.claims
     unambiguous = unambiguous_bits(
-        packed(address) for address in view.addresses if size_of(address) == size
+        packed(address) for address in view.addresses if address_length(address) == size
     )
     others = {
         address: name

@@ -19,8 +19,8 @@ from carp_common.detour_view import (
     SLOTS,
     Frontend,
     FrontendKey,
-    Obstacle,
     Rank,
+    SkipReason,
     View,
     packed,
 )
@@ -76,7 +76,7 @@ def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> O
     if not frontends:
         return Offer(address, problem="it has only SCTP ports, and only TCP and UDP can be spread")
     for frontend in frontends:
-        if frontend.policy_local and frontend.obstacle is Obstacle.TOO_LARGE:
+        if frontend.policy_local and frontend.obstacle is SkipReason.TOO_LARGE:
             return Offer(
                 address,
                 problem=f"{frontend.service} has too many endpoints to follow; use externalTrafficPolicy: Cluster",

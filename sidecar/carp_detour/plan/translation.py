@@ -12,10 +12,10 @@ from carp_common.detour_view import (
     Endpoint,
     Frontend,
     FrontendKey,
-    Obstacle,
+    SkipReason,
     View,
+    address_length,
     packed,
-    size_of,
 )
 from carp_detour.plan.claims import bit_of, unambiguous_bits
 from carp_detour.plan.verdicts import Verdicts
@@ -42,7 +42,7 @@ class Target(NamedTuple):
 class Plan(NamedTuple):
     translated: tuple[Frontend, ...] = ()
     """Each has only the endpoints that get new connections."""
-    skipped: tuple[tuple[str, Obstacle], ...] = ()
+    skipped: tuple[tuple[str, SkipReason], ...] = ()
     """Services for which kube-proxy may still choose an avoided pod."""
     retried: frozenset[Target] = frozenset()
     """Those of TCP that have had no answer are forgotten, so that the client's next attempt reaches another pod."""
@@ -113,7 +113,7 @@ class Planner:
 
     def _sort_frontends(
         self, view: View, avoided: frozenset[str], now: float
-    ) -> tuple[list[Frontend], set[tuple[str, Obstacle]], set[FrontendKey]]:
+    ) -> tuple[list[Frontend], set[tuple[str, SkipReason]], set[FrontendKey]]:
         """Those that we translate, the Services that we have to skip, and the frontends at which a new connection gets a living pod."""
         claims = Counter(frontend.key for frontend in view.frontends)
         with_targets = {target.frontend for target in self._hosts}
@@ -125,7 +125,7 @@ class Planner:
             # The view omits the pods of a Service that is too large, so any of them may be affected.
             is_affected = (
                 now < self._affected_until.get(frontend.key, now)
-                or frontend.obstacle is Obstacle.TOO_LARGE
+                or frontend.obstacle is SkipReason.TOO_LARGE
             )
             if not (is_affected or frontend.key in with_targets):
                 continue
@@ -183,7 +183,7 @@ def _replaced_masters(
     claims = verdicts.answers.claims
     for size in view.sizes():
         unambiguous = unambiguous_bits(
-            packed(address) for address in view.addresses if size_of(address) == size
+            packed(address) for address in view.addresses if address_length(address) == size
         )
         nodes = view.node_addresses(size)
         masters = {
@@ -198,7 +198,7 @@ def _replaced_masters(
             packed(address)
             for one in view.spread
             for address in one.addresses
-            if size_of(address) == size
+            if address_length(address) == size
         )
         moved = [address for address in spread if address in held or taken & bit_of(address)]
         for name in verdicts.silences.overdue.intersection(masters):
@@ -233,15 +233,17 @@ def _chosen(endpoints: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
     return tuple(endpoint for endpoint in candidates if endpoint.rank == best)
 
 
-def _obstacle(frontend: Frontend, living: tuple[Endpoint, ...], claims: int) -> Obstacle | None:
+def _obstacle(frontend: Frontend, living: tuple[Endpoint, ...], claims: int) -> SkipReason | None:
     if frontend.policy_local:
-        return Obstacle.POLICY_LOCAL
+        return SkipReason.POLICY_LOCAL
     if frontend.has_affinity:
-        return Obstacle.SESSION_AFFINITY  # only kube-proxy knows which client is bound to which pod
+        return (
+            SkipReason.SESSION_AFFINITY
+        )  # only kube-proxy knows which client is bound to which pod
     if frontend.obstacle:
         return frontend.obstacle
     if claims > 1:
-        return Obstacle.SHARED_PORT  # we cannot know which Service kube-proxy has preferred
+        return SkipReason.SHARED_PORT  # we cannot know which Service kube-proxy has preferred
     if not living:
-        return Obstacle.NO_OTHER_POD
+        return SkipReason.NO_OTHER_POD
     return None

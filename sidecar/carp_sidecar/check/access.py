@@ -3,14 +3,14 @@
 The end of a path does not decide alone. A link in /home is hidden even if it leads to /etc.
 """
 
-__all__ = ["first_closed", "hidden_on_the_way", "why_closed", "why_unusable"]
+__all__ = ["access_problem", "first_hidden_folder", "first_inaccessible", "permission_problem"]
 
 import os
 import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-from carp_common.output import shell_word
+from carp_common.output import shell_quote
 from carp_sidecar.runtime.sandbox import Sandbox, folder_around
 
 _ROOT = 0
@@ -19,32 +19,32 @@ _MOST_LINKS = 40
 _LETTERS = {os.R_OK: "r", os.W_OK: "w", os.X_OK: "x"}
 
 
-def why_unusable(file: Path, access: int, sandbox: Sandbox, *, better_place: str) -> str:
+def access_problem(file: Path, access: int, sandbox: Sandbox, *, better_place: str) -> str:
     """Why the service cannot read or run a file, and what to do; empty if it can."""
-    if hidden := hidden_on_the_way(file, sandbox):
+    if hidden := first_hidden_folder(file, sandbox):
         return f"the systemd unit hides {hidden}; move the file to {better_place}"
-    closed = first_closed(file, access, sandbox)
+    closed = first_inaccessible(file, access, sandbox)
     if (
         closed and closed.is_dir() and not closed.is_relative_to(os.path.realpath(better_place))
     ):  # Its owner may need it as it is.
         return f"{closed} is closed to root under the systemd unit; move the file to {better_place}"
-    return why_closed(file, access, sandbox)
+    return permission_problem(file, access, sandbox)
 
 
-def hidden_on_the_way(path: Path, sandbox: Sandbox) -> str:
+def first_hidden_folder(path: Path, sandbox: Sandbox) -> str:
     """The first hidden folder that the path leads through or to; empty if there is none."""
     return next(
         filter(None, (folder_around(str(place), sandbox.hidden) for place in _way_to(path))), ""
     )
 
 
-def why_closed(path: Path, access: int, sandbox: Sandbox) -> str:
+def permission_problem(path: Path, access: int, sandbox: Sandbox) -> str:
     """Which permissions stop a root without special rights, and what to do; empty if none do."""
-    closed = first_closed(path, access, sandbox)
+    closed = first_inaccessible(path, access, sandbox)
     if not closed:
         return ""
     found = closed.stat()
-    name = shell_word(str(closed))
+    name = shell_quote(str(closed))
     if found.st_uid != _ROOT:
         return f"{closed} belongs to user {found.st_uid} and is closed to root under the systemd unit; run: chown root {name}"
     letters = (
@@ -55,7 +55,7 @@ def why_closed(path: Path, access: int, sandbox: Sandbox) -> str:
     return f"{closed} has the mode {stat.S_IMODE(found.st_mode):04o}; run: chmod u+{letters} {name}"
 
 
-def first_closed(path: Path, access: int, sandbox: Sandbox) -> Path | None:
+def first_inaccessible(path: Path, access: int, sandbox: Sandbox) -> Path | None:
     """The folder on the way to ``path``, or ``path`` itself, whose permissions stop the service."""
     if not sandbox.obeys_permissions:
         return None

@@ -1,6 +1,6 @@
 """Finds addresses that were probably not meant, such as one from an example or the host's own, and interfaces that cannot have them."""
 
-__all__ = ["doubtful_addresses", "read_links"]
+__all__ = ["address_notes", "read_links"]
 
 import asyncio
 import sys
@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 
 from carp_protocol.config import GroupConfig
 from carp_protocol.errors import Problem
-from carp_sidecar.kernel.address_plan import Missing, choose_interface, own_subnets
+from carp_sidecar.kernel.address_plan import NoInterface, choose_interface, own_subnets
 from carp_sidecar.kernel.links import Links
 
 _POINT_TO_POINT = 31
@@ -35,7 +35,7 @@ def read_links() -> Links | None:
     return asyncio.run(read())
 
 
-def doubtful_addresses(groups: Sequence[GroupConfig], links: Links) -> Iterator[Problem]:
+def address_notes(groups: Sequence[GroupConfig], links: Links) -> Iterator[Problem]:
     """These are only notes, because the file may be for another host, or a router may lead to the address."""
     subnets = {own.network for link in links for own in own_subnets(links, link)}
     interfaces = {
@@ -45,7 +45,7 @@ def doubtful_addresses(groups: Sequence[GroupConfig], links: Links) -> Iterator[
     }
     for index, group in enumerate(groups):
         if (group.interface or group.interface_pattern) and isinstance(
-            found := choose_interface(links, group), Missing
+            found := choose_interface(links, group), NoInterface
         ):
             yield Problem(f"group[{index}].interface", found.reason)
         place = f"group[{index}].addresses"

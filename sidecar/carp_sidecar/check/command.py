@@ -14,9 +14,9 @@ from pathlib import Path
 from carp_common.output import printable
 from carp_protocol.config import SidecarConfig
 from carp_protocol.errors import ConfigError, Problem
-from carp_sidecar.check.addresses import doubtful_addresses, read_links
-from carp_sidecar.check.programs import program_obstacles
-from carp_sidecar.check.service import start_obstacles, unit_notes
+from carp_sidecar.check.addresses import address_notes, read_links
+from carp_sidecar.check.programs import program_problems
+from carp_sidecar.check.service import start_problems, unit_notes
 from carp_sidecar.check.unit import installed_unit
 from carp_sidecar.console.views import check_table, expected_side_effects
 from carp_sidecar.daemon.config_file import DEFAULT_PATH, load
@@ -51,15 +51,15 @@ def _examine(path: str) -> SidecarConfig:
         sandbox = _sandbox_of_a_draft(path)
     key_files: list[str] = []
     config = load(path, on_key_file=key_files.append)
-    obstacles = list(start_obstacles(config, dict.fromkeys([path, *key_files]), sandbox))
+    obstacles = list(start_problems(config, dict.fromkeys([path, *key_files]), sandbox))
     # Only the installed unit is sure to fail. Any other file may be meant for a container, or for `run` in a terminal.
     if unit and obstacles:
         raise ConfigError(obstacles)
-    notes = [*config.notices, *obstacles, *program_obstacles(config, sandbox)]
+    notes = [*config.notices, *obstacles, *program_problems(config, sandbox)]
     if unit:
         notes += unit_notes(config, unit)
     if (links := read_links()) is not None:
-        notes += doubtful_addresses(config.groups, links)
+        notes += address_notes(config.groups, links)
     return replace(config, notices=tuple(notes))
 
 

@@ -1,6 +1,6 @@
 """Finds hooks and checks that the service could not run. It would start, but a check that fails keeps the addresses away."""
 
-__all__ = ["program_obstacles"]
+__all__ = ["program_problems"]
 
 import os
 import re
@@ -11,7 +11,7 @@ from pathlib import Path
 
 from carp_protocol.config import Exec, GroupConfig, SidecarConfig
 from carp_protocol.errors import Problem
-from carp_sidecar.check.access import first_closed, hidden_on_the_way, why_unusable
+from carp_sidecar.check.access import access_problem, first_hidden_folder, first_inaccessible
 from carp_sidecar.runtime.sandbox import HOMES, Sandbox, folder_around, paths_in
 
 _BETTER_PLACE = "/usr/local/bin"
@@ -20,7 +20,7 @@ _FIRST_LINE_BYTES = 256
 """Linux reads no more of a script to find its interpreter."""
 
 
-def program_obstacles(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
+def program_problems(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
     """At most one note for each command."""
     for index, group in enumerate(config.groups):
         for setting, (program, *arguments) in _commands(group):
@@ -50,7 +50,7 @@ def _about_program(program: str, sandbox: Sandbox) -> str:
 
 
 def _why_not_executable(path: Path, sandbox: Sandbox) -> str:
-    if reason := why_unusable(path, os.X_OK, sandbox, better_place=_BETTER_PLACE):
+    if reason := access_problem(path, os.X_OK, sandbox, better_place=_BETTER_PLACE):
         return reason
     try:
         return (
@@ -86,10 +86,10 @@ def _about_arguments(arguments: Sequence[str], sandbox: Sandbox) -> str:
         is_needed = os.path.exists(path) or folder_around(path, HOMES)  # noqa: PTH110 - Path.exists raises in a closed folder
         if not is_needed:
             continue
-        if hidden := hidden_on_the_way(Path(path), sandbox):
+        if hidden := first_hidden_folder(Path(path), sandbox):
             return f"names {path}, but the systemd unit hides {hidden}; move the file to {_BETTER_PLACE}"
         access = os.R_OK if os.path.isfile(path) else os.F_OK  # noqa: PTH113 - as above
-        if closed := first_closed(
+        if closed := first_inaccessible(
             Path(path), access, sandbox
         ):  # It may be the file of a server, which has to stay its owner.
             return f"names {path}, but {closed} is closed to root under the systemd unit; open it to the group root, or do without it"

@@ -1,6 +1,6 @@
 """Finds what works for the user who runs ``check``, but not for the service, because the systemd unit allows less."""
 
-__all__ = ["start_obstacles", "unit_notes"]
+__all__ = ["start_problems", "unit_notes"]
 
 import contextlib
 import os
@@ -10,10 +10,10 @@ from collections.abc import Iterable, Iterator
 from itertools import filterfalse
 from pathlib import Path
 
-from carp_common.output import shell_word
+from carp_common.output import shell_quote
 from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, SidecarConfig
 from carp_protocol.errors import Problem
-from carp_sidecar.check.access import hidden_on_the_way, why_closed, why_unusable
+from carp_sidecar.check.access import access_problem, first_hidden_folder, permission_problem
 from carp_sidecar.check.unit import Unit
 from carp_sidecar.console.control import SOCKET_PATH_BYTES
 from carp_sidecar.runtime.sandbox import HOMES, TEMPORARY, Sandbox, folder_around
@@ -25,12 +25,12 @@ _REMOVE = "remove the setting"
 _CONNECT_S = 1.0
 
 
-def start_obstacles(
+def start_problems(
     config: SidecarConfig, files: Iterable[str], sandbox: Sandbox
 ) -> Iterator[Problem]:
     """What would end the service at its start. ``files``: the configuration and its keys."""
     for file in files:
-        if sentence := why_unusable(
+        if sentence := access_problem(
             Path(file), os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER
         ):
             yield Problem(file, f"the service cannot read it, because {sentence}")
@@ -62,7 +62,7 @@ def start_obstacles(
 def unit_notes(config: SidecarConfig, unit: Unit) -> Iterator[Problem]:
     """What else the user of the installed unit has to know."""
     state_dir = Path(unit.sandbox.working_folder, config.state_dir)
-    if (hidden := hidden_on_the_way(state_dir, unit.sandbox)) in TEMPORARY:
+    if (hidden := first_hidden_folder(state_dir, unit.sandbox)) in TEMPORARY:
         yield Problem(
             "state_dir",
             f"the systemd unit empties {hidden} at each start, so the service would lose its state; {_REMOVE}",
@@ -119,8 +119,8 @@ def _why_no_state(folder: Path, sandbox: Sandbox) -> str:
     if sentence := _why_no_folder(folder, os.R_OK if stays_as_it_is else os.W_OK, sandbox):
         return sentence
     return (
-        why_closed(lock, os.R_OK | os.W_OK, sandbox)
-        if has_lock and not hidden_on_the_way(lock, sandbox)
+        permission_problem(lock, os.R_OK | os.W_OK, sandbox)
+        if has_lock and not first_hidden_folder(lock, sandbox)
         else ""
     )
 
@@ -138,7 +138,7 @@ def _why_no_socket(path: Path, state_dir: Path, sandbox: Sandbox) -> str:
 def _why_no_folder(folder: Path, access: int, sandbox: Sandbox) -> str:
     """Why the service cannot use a folder, or make it if it is missing, and what to do; empty if it can."""
     # A private /tmp is no obstacle here, because the service can make its folder in there.
-    if hidden := hidden_on_the_way(folder, sandbox):
+    if hidden := first_hidden_folder(folder, sandbox):
         return f"the systemd unit hides {hidden}; {_REMOVE}" if hidden in HOMES else ""
     if access == os.W_OK and (read_only := _read_only_around(folder, sandbox)):
         return f"the systemd unit makes {read_only} read-only; {_REMOVE}"
@@ -146,11 +146,11 @@ def _why_no_folder(folder: Path, access: int, sandbox: Sandbox) -> str:
     nearest = next(place for place in (folder, *folder.parents) if os.path.lexists(place))
     if not os.path.isdir(nearest):  # noqa: PTH112 - as above
         return f"{nearest} is not a folder; choose another path"
-    sentence = why_closed(nearest, access | os.X_OK, sandbox)
+    sentence = permission_problem(nearest, access | os.X_OK, sandbox)
     if (
         sentence and nearest != folder
     ):  # That folder has other uses, so its owner and mode should stay.
-        return f"it may not make a folder in {nearest}; run: install -d -m 700 {shell_word(str(folder))}"
+        return f"it may not make a folder in {nearest}; run: install -d -m 700 {shell_quote(str(folder))}"
     return sentence
 
 

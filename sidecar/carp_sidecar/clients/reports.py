@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from carp_common.kernel import netlink
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_common.logs import log_event
 from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.clients.rules import REPORTED_BYTES, Rules
@@ -203,7 +203,7 @@ def _open_log(group: int) -> socket.socket:
         socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER
     )
     try:
-        widen(opened, receive=_BUFFER_BYTES)
+        enlarge_buffers(opened, receive=_BUFFER_BYTES)
         opened.setsockopt(_SOL_NETLINK, _NETLINK_NO_ENOBUFS, 1)
         opened.send(netlink.request(_CONFIGURE, netlink.ACK, body))
         for _, number in netlink.acknowledgements(opened.recv(2 * _BATCH_BYTES)):

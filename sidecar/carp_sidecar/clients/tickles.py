@@ -11,7 +11,7 @@ import socket
 import struct
 from collections.abc import Iterable
 
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_protocol.packet import checksum
 from carp_sidecar.clients.rules import TICKLE_PRIORITY
 from carp_sidecar.clients.table import Record, client_of, is_ipv4, server_of
@@ -65,7 +65,7 @@ def _open_sender(stack: contextlib.ExitStack, server: bytes, scope: int) -> sock
         socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW)
     )
     sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, TICKLE_PRIORITY)
-    widen(sender, send=_BUFFER_BYTES)
+    enlarge_buffers(sender, send=_BUFFER_BYTES)
     sender.bind(
         _socket_address(server, scope)
     )  # Only a bound socket obeys the rules that route by source.

@@ -20,7 +20,7 @@ from carp_protocol.errors import CarpError
 from carp_protocol.reason import Reason
 from carp_sidecar.console import views
 from carp_sidecar.console.demotion_effects import demotion_effects
-from carp_sidecar.console.tables import cut
+from carp_sidecar.console.tables import truncate
 
 _ANSWER_S = 5.0
 """Seconds a daemon may take for an answer; a hung one must not hang the command."""
@@ -321,7 +321,7 @@ def _draw(document: dict[str, Any], changes: deque[str], drawn: int, *, wide: bo
     if changes:
         lines += ["", *changes]
     # A line that wraps would spoil the count of lines to go back.
-    lines = [cut(line, columns - 1) for line in lines]
+    lines = [truncate(line, columns - 1) for line in lines]
     sys.stdout.write(
         (f"\x1b[{drawn}A\r" if drawn else "") + "\x1b[J" + "".join(f"{line}\n" for line in lines)
     )

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Protocol, TypeVar
 
 from carp_common.logs import log_event
-from carp_common.webserver import Page, listen_when_possible
+from carp_common.webserver import HttpResponse, listen_when_possible
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.host_port import parse_host_port
 from carp_sidecar.console.control import StatusSource, groups_in_steps
@@ -118,9 +118,9 @@ class Endpoints:
         )
         server.run(self._wake)
 
-    def page(self, path: str, accept: str) -> Page:
+    def page(self, path: str, accept: str) -> HttpResponse:
         """The answer to GET ``path``; called by the server's threads."""
-        pages: dict[str, Callable[[str], Page]] = {
+        pages: dict[str, Callable[[str], HttpResponse]] = {
             "/metrics": self._metrics,
             "/healthz": self._healthz,
             "/readyz": self._readyz,
@@ -128,35 +128,35 @@ class Endpoints:
         group = _MASTER.fullmatch(path)
         make = (lambda _: self._master(group[1])) if group else pages.get(path)
         if make is None:
-            return Page(
+            return HttpResponse(
                 404,
                 b"not found; this server has /metrics, /healthz, /readyz and /groups/NAME/master\n",
             )
         try:
             return make(accept)
         except LoopHangs as error:
-            return Page(503, f"{error}\n".encode())
+            return HttpResponse(503, f"{error}\n".encode())
         except Exception:  # noqa: BLE001  a defect in a page must not kill its thread with a traceback
             _log.exception("the page %s failed because of an internal error", path)
-            return Page(500, b"internal error; the log of the sidecar says more\n")
+            return HttpResponse(500, b"internal error; the log of the sidecar says more\n")
 
-    def _healthz(self, _accept: str) -> Page:
+    def _healthz(self, _accept: str) -> HttpResponse:
         if self._ask(partial(self._daemon.catch_up, _KERNEL_LIMIT_S)):
-            return Page(200, b"ok\n")
-        return Page(
+            return HttpResponse(200, b"ok\n")
+        return HttpResponse(
             503,
             f"the kernel did not answer netlink requests within {_KERNEL_LIMIT_S:g} s\n".encode(),
         )
 
-    def _readyz(self, _accept: str) -> Page:
+    def _readyz(self, _accept: str) -> HttpResponse:
         problems = _not_ready(self._ask(self._status))
         return (
-            Page(503, "".join(f"{problem}\n" for problem in problems).encode())
+            HttpResponse(503, "".join(f"{problem}\n" for problem in problems).encode())
             if problems
-            else Page(200, b"ok\n")
+            else HttpResponse(200, b"ok\n")
         )
 
-    def _master(self, name: str) -> Page:
+    def _master(self, name: str) -> HttpResponse:
         """200 if this host is the master of the group and its kernel has the addresses."""
 
         async def look() -> tuple[bool, list[dict[str, Any]]]:
@@ -167,11 +167,11 @@ class Endpoints:
 
         answers, groups = self._ask(look)
         if not groups:
-            return Page(404, b"no group of this name runs on this host\n")
+            return HttpResponse(404, b"no group of this name runs on this host\n")
         problem = "" if answers else "the kernel does not answer"
-        return Page(*_describe_master(groups[0], problem))
+        return HttpResponse(*_describe_master(groups[0], problem))
 
-    def _metrics(self, accept: str) -> Page:
+    def _metrics(self, accept: str) -> HttpResponse:
         async def snapshot() -> tuple[dict[str, Any], Measurements]:
             if not await self._daemon.catch_up(_KERNEL_ANSWER_S):
                 log_event(
@@ -184,7 +184,7 @@ class Endpoints:
         status, measurements = self._ask(snapshot)
         assert self._loop  # It has just answered.
         body, content_type = in_slices(self._loop, render, status, measurements, accept)
-        return Page(200, body, content_type)
+        return HttpResponse(200, body, content_type)
 
     async def _status(self) -> dict[str, Any]:
         """The status document, made in steps."""

@@ -1,6 +1,6 @@
 """Plain text out of rows and seconds: aligned columns and durations. Pure; knows nothing of what it shows."""
 
-__all__ = ["clean", "cut", "format_duration", "format_interval", "format_table"]
+__all__ = ["clean", "format_duration", "format_interval", "format_table", "truncate"]
 
 import re
 from collections.abc import Callable, Sequence
@@ -12,7 +12,7 @@ _COLOUR_CODE = re.compile(r"(\x1b\[[0-9;]*m)")
 _UNITS = ((86_400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
-def cut(line: str, width: int) -> str:
+def truncate(line: str, width: int) -> str:
     """The first ``width`` visible characters of a painted line, with all of its colour codes."""
     parts = []
     for number, part in enumerate(_COLOUR_CODE.split(line)):

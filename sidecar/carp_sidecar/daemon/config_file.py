@@ -14,7 +14,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
-from carp_common.output import shell_word
+from carp_common.output import shell_quote
 from carp_common.user_files import MB, BadFile, read_bytes
 from carp_protocol.config import GroupConfig, Mode, SidecarConfig
 from carp_protocol.config_agent import AgentConfigResult, read_agent_document
@@ -109,7 +109,7 @@ def _open(path: str) -> tuple[dict[str, Any], list[Problem], list[Problem]]:
         exposed.append(
             Problem(
                 path,
-                f"holds keys and can be read by everybody (mode {mode:04o}); run: chmod o= {shell_word(path)}",
+                f"holds keys and can be read by everybody (mode {mode:04o}); run: chmod o= {shell_quote(path)}",
             )
         )
     return document, exposed, oddities
@@ -167,13 +167,13 @@ def _load_key(folder: Path, converted: dict[str, bytes], path: str) -> bytes:
     place = str(folder / path)
     try:
         data, mode = read_bytes(
-            place, _MAX_KEY_BYTES, if_missing=how_to_get_a_key(shell_word(place))
+            place, _MAX_KEY_BYTES, if_missing=how_to_get_a_key(shell_quote(place))
         )
     except BadFile as error:
         raise ValueError(f"{place} {error.sentence}") from error
     if mode & 0o077:
         raise ValueError(
-            f"{place} can be read by others (mode {mode:04o}); run: chmod 600 {shell_word(place)}"
+            f"{place} can be read by others (mode {mode:04o}); run: chmod 600 {shell_quote(place)}"
         )
     key = secret_bytes(data)
     if key != data:

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-from carp_common.kernel.nft_encoding import extended
+from carp_common.kernel.nft_encoding import extend_transaction
 from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig, SidecarConfig
 from carp_protocol.config_agent import AgentConfigResult
@@ -46,13 +46,13 @@ from carp_sidecar.host.interface import Interface
 from carp_sidecar.host.servers import ServerInspector
 from carp_sidecar.host.state_file import StateDir, StateStore
 from carp_sidecar.host.vhid_users import LISTEN_S
-from carp_sidecar.kernel.address_plan import choose_interface, parked_removals, sweep
+from carp_sidecar.kernel.address_plan import choose_interface, find_leftovers, parked_removals
 from carp_sidecar.kernel.arp_sysctls import ArpSysctls
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.macvlan import owner, remove, set_down
 from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.packets.probe import Responder
-from carp_sidecar.packets.sockets import check_room
+from carp_sidecar.packets.sockets import check_file_limit
 from carp_sidecar.runtime import logs
 from carp_sidecar.runtime.logs import RejectedPackets, iso_time, log_change
 from carp_sidecar.runtime.measurements import Measurements
@@ -205,7 +205,9 @@ class Daemon:
         self._fence.start()
         if self._fed:
             self._host_ports.start()
-        self._services.guardian.set_tables(extended(self._fence.removal, self._clients.removal))
+        self._services.guardian.set_tables(
+            extend_transaction(self._fence.removal, self._clients.removal)
+        )
         self._renew_at = self._loop.time() + _RENEW_S
         self._loop.call_at(self._renew_at, self._renew)
         for group in self._config.groups:
@@ -284,7 +286,7 @@ class Daemon:
                 self._parked[group.name] = parked_removals(snapshot, state_dir, group, link)
         # An address or a route is known by the request that removes it. The parked ones stay until the election has decided.
         spared = {removal for removals in self._parked.values() for removal in removals}
-        result = sweep(snapshot, state_dir, placed, self._fence.knows, spared)
+        result = find_leftovers(snapshot, state_dir, placed, self._fence.knows, spared)
         for note in result.notes:
             log_event(_log, logging.WARNING, note)
         self._netlink.submit(result.addresses)
@@ -403,7 +405,7 @@ class Daemon:
 
     def _open_interface(self, link: Link) -> Interface:
         if link.index not in self._open_interfaces:
-            check_room(link.name, len(self._open_interfaces))
+            check_file_limit(link.name, len(self._open_interfaces))
             self._open_interfaces[link.index] = Interface(
                 self._loop,
                 link,

@@ -23,7 +23,7 @@ from carp_sidecar.console.side_effects import side_effects
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.group.statistics import Sighting
 from carp_sidecar.host.interface import Interface
-from carp_sidecar.kernel.address_plan import held, own_subnets
+from carp_sidecar.kernel.address_plan import held_addresses, own_subnets
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX
 from carp_sidecar.runtime.logs import iso_time
@@ -90,7 +90,7 @@ def group_status(
     seen = runner.statistics
     link = runner.placement.reported_link
     in_state_s = max(0.0, now - engine.since)
-    really_held = held(snapshot, runner.plan) if runner.plan else frozenset()
+    really_held = held_addresses(snapshot, runner.plan) if runner.plan else frozenset()
     suspended = _preemption_suspended(runner, now)
     # A problem begins with its place. In a configuration from the agent, the place has the name of the group.
     own_problems = [problem for problem in problems if problem.startswith(f"group[{config.name}]")]

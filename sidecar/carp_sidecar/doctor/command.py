@@ -13,7 +13,7 @@ from carp_sidecar.console.tables import clean
 from carp_sidecar.console.views import vhid_list
 from carp_sidecar.doctor.client_port import check_client_port
 from carp_sidecar.doctor.diagnosis import diagnose
-from carp_sidecar.doctor.exchange import ask_interface, exchange
+from carp_sidecar.doctor.exchange import exchange, interface_ioctl
 
 _TEST_S = 3.0
 _SIOCGIFADDR, _SIOCGIFNETMASK = 0x8915, 0x891B  # linux/sockios.h
@@ -76,7 +76,7 @@ def _place(address: str) -> tuple[str, str]:
     for _, name in socket.if_nameindex():
         try:
             own, mask = (
-                socket.inet_ntoa(ask_interface(name, what)[4:8])
+                socket.inet_ntoa(interface_ioctl(name, what)[4:8])
                 for what in (_SIOCGIFADDR, _SIOCGIFNETMASK)
             )
         except OSError:

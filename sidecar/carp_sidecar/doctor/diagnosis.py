@@ -3,7 +3,7 @@
 A problem is one sentence about what happens and one about what to change. docs/how-to/networks.md says more about each product.
 """
 
-__all__ = ["VIRTUAL_MACS", "Kind", "Report", "diagnose"]
+__all__ = ["VIRTUAL_MACS", "FrameKind", "Report", "diagnose"]
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -17,7 +17,7 @@ VIRTUAL_MACS = "00:00:5e:00:01:"
 """How the virtual MACs of all groups begin."""
 
 
-class Kind(StrEnum):
+class FrameKind(StrEnum):
     """The test frames. All but HELLO are like something that a group sends."""
 
     HELLO = "hello"
@@ -55,7 +55,7 @@ class Report:
     spanning_tree: bool = False
     vhid_users: set[str] = field(default_factory=set)
     """The IP addresses that advertise the VHID of the group, or a VRID of the same number."""
-    received: dict[Kind, set[str]] = field(default_factory=dict)
+    received: dict[FrameKind, set[str]] = field(default_factory=dict)
     vhids_in_use: list[dict[str, Any]] = field(default_factory=list)
     """Every number that is advertised on the network. It is not sent to other members, which receive the same adverts."""
 
@@ -64,7 +64,7 @@ class Report:
         senders = sorted(set().union(*self.received.values()))
         masks = {
             one: sum(
-                1 << bit for bit, kind in enumerate(Kind) if one in self.received.get(kind, ())
+                1 << bit for bit, kind in enumerate(FrameKind) if one in self.received.get(kind, ())
             )
             for one in senders
         }
@@ -98,39 +98,39 @@ class Report:
             vhid_users={str(IPv4Address(one)) for one in fields["vhid_users"]},
             received={
                 kind: {mac for mac, mask in masks.items() if mask >> bit & 1}
-                for bit, kind in enumerate(Kind)
+                for bit, kind in enumerate(FrameKind)
             },
         )
 
 
 _Problem = Callable[[str, str, str], str]
 """Makes a sentence of the names of senders and receivers, and of the address or the MTUs."""
-_SENTENCES: dict[Kind, _Problem] = {
-    Kind.HELLO: lambda senders, receivers, _: (
+_SENTENCES: dict[FrameKind, _Problem] = {
+    FrameKind.HELLO: lambda senders, receivers, _: (
         f"Broadcasts of {senders} do not reach {receivers}. Check that all are in the same VLAN, and that no filter separates them."
     ),
-    Kind.UNICAST: lambda senders, receivers, _: (
+    FrameKind.UNICAST: lambda senders, receivers, _: (
         f"IP protocol 112 from {senders} does not reach {receivers}. Allow it in the firewall between them, in OpenStack with "
         "`openstack security group rule create --protocol 112 GROUP`."
     ),
-    Kind.MULTICAST: lambda senders, receivers, _: (
+    FrameKind.MULTICAST: lambda senders, receivers, _: (
         f"Multicast to 224.0.0.18 from {senders} does not reach {receivers}. Exempt this address from IGMP snooping, "
         "or send adverts to each member: `peers: {mode: Unicast}`."
     ),
-    Kind.FROM_VIRTUAL_MAC: lambda senders, receivers, _: (
+    FrameKind.FROM_VIRTUAL_MAC: lambda senders, receivers, _: (
         f"Frames that {senders} sends from a virtual MAC do not reach {receivers}. So groups use the MAC of the interface there. "
         "If you want the virtual MAC, allow it: on VMware accept forged transmits and MAC address changes, on Hyper-V turn on MAC address "
         "spoofing, on Proxmox turn off the MAC filter, and on a switch allow more MACs for each port."
     ),
-    Kind.TO_VIRTUAL_MAC: lambda _, receivers, __: (
+    FrameKind.TO_VIRTUAL_MAC: lambda _, receivers, __: (
         f"Frames to a virtual MAC do not reach {receivers}. So groups use the MAC of the interface there. If you want the virtual MAC, "
         "turn on promiscuous mode or MAC learning in the hypervisor, and with macvtap set `trustGuestRxFilters='yes'`."
     ),
-    Kind.ANNOUNCEMENT: lambda senders, receivers, address: (
+    FrameKind.ANNOUNCEMENT: lambda senders, receivers, address: (
         f"ARP announcements of {address} from {senders} do not reach {receivers}, so clients would not find it. Allow the address at the "
         "port of each member, in ARP inspection, IP source guard or the IP filter of the hypervisor."
     ),
-    Kind.LARGE: lambda senders, receivers, mtus: (
+    FrameKind.LARGE: lambda senders, receivers, mtus: (
         f"Large frames from {senders} do not reach {receivers}. Set the same MTU on all members and the switch: {mtus}."
     ),
 }
@@ -202,29 +202,29 @@ def _lost_frames(
     for kind, sentence in _SENTENCES.items():
         lost = _lost(kind, members)
         if (
-            kind is Kind.MULTICAST
+            kind is FrameKind.MULTICAST
         ):  # Where unicast is lost too, a firewall drops protocol 112, and the advice on multicast would not help.
-            lost -= _lost(Kind.UNICAST, members)
+            lost -= _lost(FrameKind.UNICAST, members)
         if lost:
             senders = _listed({sender for sender, _ in lost}, names)
             receivers = _listed({receiver for _, receiver in lost}, names)
-            yield sentence(senders, receivers, mtus if kind is Kind.LARGE else address)
+            yield sentence(senders, receivers, mtus if kind is FrameKind.LARGE else address)
 
 
-def _lost(kind: Kind, members: Mapping[str, Report]) -> set[tuple[str, str]]:
+def _lost(kind: FrameKind, members: Mapping[str, Report]) -> set[tuple[str, str]]:
     """Sender and receiver of what did not arrive. If even HELLO is lost, the other kinds say nothing."""
     expected = {
         (sender, receiver) for sender in members for receiver in members if sender != receiver
     }
-    if kind is not Kind.HELLO:
-        expected -= _lost(Kind.HELLO, members)
-    if kind is Kind.TO_VIRTUAL_MAC:
+    if kind is not FrameKind.HELLO:
+        expected -= _lost(FrameKind.HELLO, members)
+    if kind is FrameKind.TO_VIRTUAL_MAC:
         # These frames are answers, so only a member whose frames from a virtual MAC have arrived can expect one. An answer of any member
         # is enough. So there is no sender to blame, and the receiver stands for both.
-        arrived = expected - _lost(Kind.FROM_VIRTUAL_MAC, members)
+        arrived = expected - _lost(FrameKind.FROM_VIRTUAL_MAC, members)
         answered = {sender for sender, _ in arrived}
         return {(mac, mac) for mac in answered if not members[mac].received.get(kind)}
-    if kind is Kind.ANNOUNCEMENT:  # A member sends none if a host has the address already.
+    if kind is FrameKind.ANNOUNCEMENT:  # A member sends none if a host has the address already.
         expected = {
             (sender, receiver) for sender, receiver in expected if members[sender].announces
         }

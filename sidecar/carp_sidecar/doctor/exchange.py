@@ -4,7 +4,7 @@ Every member runs this at the same time. Four times a second it sends one frame 
 end every member knows what all have received. The frames use the virtual MAC of VHID 0, which no group can have, so they disturb none.
 """
 
-__all__ = ["ask_interface", "exchange"]
+__all__ = ["exchange", "interface_ioctl"]
 
 import contextlib
 import fcntl
@@ -28,7 +28,7 @@ from carp_common.frames import (
     mac_to_bytes,
 )
 from carp_protocol.errors import BadPacket
-from carp_sidecar.doctor.diagnosis import VIRTUAL_MACS, Kind, Report
+from carp_sidecar.doctor.diagnosis import VIRTUAL_MACS, FrameKind, Report
 from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.socket_options import attach, doctor_filter, receive_mac
 from carp_sidecar.packets.sockets import GROUP_MACS
@@ -58,7 +58,7 @@ _SIOCGIFMTU = 0x8921  # linux/sockios.h
 _ETH_P_ALL = 0x0003  # linux/if_ether.h
 
 
-def ask_interface(name: str, what: int) -> bytes:
+def interface_ioctl(name: str, what: int) -> bytes:
     """The union in a ``struct ifreq`` (netdevice(7)) after the ioctl ``what``. Raises OSError."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         return fcntl.ioctl(any_socket.fileno(), what, struct.pack("40s", name.encode()))[16:]
@@ -107,7 +107,7 @@ class _Exchange:
         # A NIC drops frames to MACs that no program has asked for.
         for wanted in (mac_to_bytes(_VIRTUAL_MAC), *GROUP_MACS, _SPANNING_TREE_MAC):
             receive_mac(self._socket, index, wanted)
-        mtu = int.from_bytes(ask_interface(interface, _SIOCGIFMTU)[:4], sys.byteorder)
+        mtu = int.from_bytes(interface_ioctl(interface, _SIOCGIFMTU)[:4], sys.byteorder)
         self._own = Report(mac, socket.gethostname(), source, mtu)
         self.reports = {mac: self._own}
         self._address, self._vhid = address, vhid
@@ -130,12 +130,12 @@ class _Exchange:
             own.mac,
             BROADCAST_MAC,
             "255.255.255.255",
-            self._text(Kind.HELLO, **own.to_json(), time=time.time()),
+            self._text(FrameKind.HELLO, **own.to_json(), time=time.time()),
         )
         self._datagram(
-            _VIRTUAL_MAC, BROADCAST_MAC, "255.255.255.255", self._text(Kind.FROM_VIRTUAL_MAC)
+            _VIRTUAL_MAC, BROADCAST_MAC, "255.255.255.255", self._text(FrameKind.FROM_VIRTUAL_MAC)
         )
-        multicast = _NO_GROUP + self._text(Kind.MULTICAST)
+        multicast = _NO_GROUP + self._text(FrameKind.MULTICAST)
         self._put(
             ipv4_frame(
                 (GROUP_MAC_IPV4, mac_to_bytes(own.mac)),
@@ -155,10 +155,10 @@ class _Exchange:
                     own.source,
                     other.source,
                     PROTOCOL_CARP,
-                    _NO_GROUP + self._text(Kind.UNICAST),
+                    _NO_GROUP + self._text(FrameKind.UNICAST),
                 )
             )
-            text = self._text(Kind.LARGE)
+            text = self._text(FrameKind.LARGE)
             self._datagram(
                 own.mac,
                 other.mac,
@@ -168,7 +168,7 @@ class _Exchange:
             if own.announces:  # to members only, because clients would send their packets here
                 self._put(
                     arp_request(own.mac, self._address, self._address, other.mac)
-                    + self._text(Kind.ANNOUNCEMENT)
+                    + self._text(FrameKind.ANNOUNCEMENT)
                 )
 
     def receive_until(self, until_s: float) -> None:
@@ -188,9 +188,11 @@ class _Exchange:
             return
         try:
             message, _ = json.JSONDecoder().raw_decode(frame[place:].decode(errors="replace"))
-            kind = Kind(message["kind"])
+            kind = FrameKind(message["kind"])
             mac = mac_from_bytes(mac_to_bytes(message["mac"])[:6])
-            report = Report.of_json_untrusted(message, time.time()) if kind is Kind.HELLO else None
+            report = (
+                Report.of_json_untrusted(message, time.time()) if kind is FrameKind.HELLO else None
+            )
         except (AttributeError, KeyError, OverflowError, RecursionError, TypeError, ValueError):
             return
         is_new = mac not in self.reports
@@ -200,15 +202,15 @@ class _Exchange:
             if is_new:  # The test goes on for its whole time after the last member has appeared.
                 self.appeared_s = time.monotonic()
             self.reports[mac] = report
-        if kind is Kind.FROM_VIRTUAL_MAC:
+        if kind is FrameKind.FROM_VIRTUAL_MAC:
             self._datagram(
                 self._own.mac,
                 _VIRTUAL_MAC,
                 "255.255.255.255",
-                self._text(Kind.TO_VIRTUAL_MAC, to=mac),
+                self._text(FrameKind.TO_VIRTUAL_MAC, to=mac),
             )
         # All members use the same virtual MAC, so an answer names the member that it is for.
-        is_for_another = kind is Kind.TO_VIRTUAL_MAC and message.get("to") != self._own.mac
+        is_for_another = kind is FrameKind.TO_VIRTUAL_MAC and message.get("to") != self._own.mac
         if not is_for_another:
             self._own.received.setdefault(kind, set()).add(mac)
 
@@ -238,7 +240,7 @@ class _Exchange:
             if knows_no_stranger:
                 own.owner = mac_from_bytes(frame[_ARP_SENDER_MAC])
 
-    def _text(self, kind: Kind, **fields: Any) -> bytes:
+    def _text(self, kind: FrameKind, **fields: Any) -> bytes:
         return json.dumps(
             {"kubecarp-doctor": 1, "kind": kind, "mac": self._own.mac, **fields},
             separators=(",", ":"),

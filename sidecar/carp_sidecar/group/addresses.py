@@ -22,7 +22,7 @@ from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.guardian.supervisor import Cleanup
 from carp_sidecar.host.calico import vips_before_node_address
-from carp_sidecar.kernel.address_plan import AddressPlan, held, refusal
+from carp_sidecar.kernel.address_plan import AddressPlan, held_addresses, takeover_error
 from carp_sidecar.kernel.links import Address, Link
 from carp_sidecar.kernel.macvlan import set_down
 from carp_sidecar.kernel.requests import LIFETIME_S, encode_address_add, encode_address_del
@@ -78,7 +78,9 @@ class Addresses:
         self._refused = {
             address for address, error in zip(plan.addresses, by_address, strict=True) if error
         }
-        ownership.added(request, self._group.now(), refusal(plan, taken), some_held=0 in by_address)
+        ownership.added(
+            request, self._group.now(), takeover_error(plan, taken), some_held=0 in by_address
+        )
         self._group.process()
 
     def change(self, former: AddressPlan, plan: AddressPlan) -> None:
@@ -215,7 +217,11 @@ class Addresses:
         plan = self._group.plan
         if not plan or self._group.ownership.state is not AddressState.HELD:
             return set()
-        return set(plan.addresses) - self._refused - held(self._services.netlink.snapshot, plan)
+        return (
+            set(plan.addresses)
+            - self._refused
+            - held_addresses(self._services.netlink.snapshot, plan)
+        )
 
     def _device(self) -> Link | None:
         plan = self._group.plan

@@ -5,7 +5,7 @@ and backups alike. So a condition that you add here holds at all times, and a ba
 
 A finding has one of three weights:
 
-``Missing``  The group cannot run here. It hands over and waits.
+``NoInterface``  The group cannot run here. It hands over and waits.
 obstacle     Clients would not reach some of the addresses here. The member cannot serve, but it stays in the election, because all hosts
              may have the same obstacle, and some addresses are better than none. If some clients are still served, the
              member is LIMITED, which is better than a member whose service is down.
@@ -31,7 +31,7 @@ from carp_protocol.config import GroupConfig, MacAddress, PeerMode
 from carp_protocol.fitness import Fitness
 from carp_sidecar.group.subnet import Subnet, lost_subnet, own_networks, usual_subnets
 from carp_sidecar.kernel import address_plan
-from carp_sidecar.kernel.address_plan import Missing
+from carp_sidecar.kernel.address_plan import NoInterface
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX, is_ours
 from carp_sidecar.kernel.route_requests import NO_ROUTES, RoutePlan
@@ -76,7 +76,7 @@ class _Obstacle(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class OwnAddress(Missing):
+class OwnAddress(NoInterface):
     """The group cannot run because this host has ``address`` as its own. The other members have to learn that."""
 
     address: IPv4Address | IPv6Address
@@ -139,7 +139,7 @@ class DesiredState:
 
 def desired_state(
     config: GroupConfig, host: HostSnapshot, former: DesiredState | None = None
-) -> DesiredState | Missing:
+) -> DesiredState | NoInterface:
     """What ``host`` should have for a group. ``former``: the last result, if the group runs.
 
     The past counts for two things. A group stays on its interface although a start would not choose it, for example because it was
@@ -147,19 +147,19 @@ def desired_state(
     """
     links = host.links
     link = _interface(config, links, former)
-    if isinstance(link, Missing):
+    if isinstance(link, NoInterface):
         return link
     advert_link = address_plan.choose_advert_interface(
         links, config, link, former.advert_link if former else None
     )
-    if isinstance(advert_link, Missing):
+    if isinstance(advert_link, NoInterface):
         return advert_link
     if own := _own_address(config, links, link):
         return OwnAddress(
             f"{own} is the own address of this host; {_NO_HOSTS_ADDRESS}", own, advert_link
         )
     if reason := next(_reasons_to_wait(config, host, link, advert_link), ""):
-        return Missing(reason)
+        return NoInterface(reason)
     return _wanted_on(config, host, link, advert_link, former)
 
 
@@ -225,7 +225,7 @@ def _wanted_on(
         routes=routes,
         silent=tuple(silent),
         sources=tuple(
-            address_plan.own_source(links, advert_link.index, family, virtual)
+            address_plan.advert_source(links, advert_link.index, family, virtual)
             for family in families
         ),
         needs_route=needs_route,
@@ -426,12 +426,16 @@ def _own_address(config: GroupConfig, links: Links, link: Link) -> IPv4Address |
     return None
 
 
-def _interface(config: GroupConfig, links: Links, former: DesiredState | None) -> Link | Missing:
+def _interface(
+    config: GroupConfig, links: Links, former: DesiredState | None
+) -> Link | NoInterface:
     current = former and links.get(former.link.index)
     if (
         former
         and current
-        and not address_plan.has_moved(links, current, config, former.network, former.spares)
+        and not address_plan.should_switch_interface(
+            links, current, config, former.network, former.spares
+        )
     ):
         return address_plan.choose_interface(links, config, current)
     return address_plan.choose_interface(links, config)

@@ -16,8 +16,8 @@ from carp_protocol.errors import BadPacket
 from carp_protocol.health import HealthStatus, Thresholds
 from carp_sidecar.group.health_http import StatusParser, request, server_name
 from carp_sidecar.kernel.links import Links
-from carp_sidecar.packets.names import look_up
 from carp_sidecar.packets.ping import ping
+from carp_sidecar.packets.resolver import look_up
 from carp_sidecar.runtime.subprocesses import run_program
 
 _START_SPREAD_S = 0.1

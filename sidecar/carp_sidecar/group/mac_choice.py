@@ -16,9 +16,9 @@ from dataclasses import replace
 from carp_protocol.config import GroupConfig, MacAddress
 from carp_sidecar.host.interface import Interface
 from carp_sidecar.host.vhid_users import LISTEN_S, VhidUser, VhidUsers
-from carp_sidecar.kernel.address_plan import own_source
+from carp_sidecar.kernel.address_plan import advert_source
 from carp_sidecar.kernel.links import Link, Links
-from carp_sidecar.packets.mac_test import ALONE
+from carp_sidecar.packets.mac_test import NO_OTHER_MEMBER
 
 UNVERIFIED = "the group was running before this host could listen for routers with its number; if there is none, choose the MAC Virtual"
 _ADDRESS_S = 5.0
@@ -74,7 +74,7 @@ class MacChoice:
 
         # No stranger is known. That matters only if the test has passed, or may pass when another member appears.
         self._is_free = self._is_free or users.has_listened(vhid, now)
-        test_may_allow_it = self._test_result in ("", ALONE)
+        test_may_allow_it = self._test_result in ("", NO_OTHER_MEMBER)
         if self._is_free or not test_may_allow_it:
             return self._test_result
 
@@ -122,7 +122,7 @@ class MacChoice:
         """
         if self._began or self._test_result is not None:
             return
-        own = own_source(links, link.index, 4, {str(address) for address in config.addresses})
+        own = advert_source(links, link.index, 4, {str(address) for address in config.addresses})
         if (
             link.is_tunnel
         ):  # It carries IP packets without an Ethernet header, so it has no MAC at all.
@@ -160,7 +160,7 @@ class MacChoice:
     @property
     def is_provisional(self) -> bool:
         """Whether the test has failed only because this member was alone."""
-        return self._test_result == ALONE
+        return self._test_result == NO_OTHER_MEMBER
 
     def test_again(
         self, config: GroupConfig, interface: Interface, links: Links, members: set[str]
@@ -168,7 +168,7 @@ class MacChoice:
         """Test once for each new member. Other CARP programs never answer, and should not get broadcasts without end."""
         if members <= self._tested_with:
             return
-        if own := own_source(
+        if own := advert_source(
             links, interface.index, 4, {str(address) for address in config.addresses}
         ):
             self._tested_with = members

@@ -31,7 +31,7 @@ from carp_sidecar.group.route_watch import RouteWatch
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.host.calico import virtual_mac_error
-from carp_sidecar.kernel.address_plan import Missing, choose_interface, find_device
+from carp_sidecar.kernel.address_plan import NoInterface, choose_interface, find_device
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.macvlan import owner
 from carp_sidecar.kernel.sysctls import Sysctls
@@ -91,7 +91,7 @@ class Placement:
         if self.waiting_for not in ("", _LOOKING):
             return None
         found = choose_interface(group.services.netlink.snapshot, self.given)
-        return None if isinstance(found, Missing) else found
+        return None if isinstance(found, NoInterface) else found
 
     def configure(self, given: GroupConfig) -> None:
         """Use these settings from the next ``reconcile`` on."""
@@ -104,11 +104,11 @@ class Placement:
         if group.engine.closed:
             return
         wanted = self._wanted()
-        if group.wanted and (isinstance(wanted, Missing) or wanted.place != group.wanted.place):
+        if group.wanted and (isinstance(wanted, NoInterface) or wanted.place != group.wanted.place):
             self.leave()
             wanted = self._wanted()  # The choice of the MAC was for the former interface.
         self._objections.make(wanted if isinstance(wanted, OwnAddress) else None)
-        if isinstance(wanted, Missing):
+        if isinstance(wanted, NoInterface):
             self._wait_for(wanted.reason)
         elif group.wanted or self._enter(wanted):
             self._furnish(wanted)
@@ -123,10 +123,10 @@ class Placement:
             self._sysctls.clear()
             self.reconcile()
 
-    def _wanted(self) -> DesiredState | Missing:
+    def _wanted(self) -> DesiredState | NoInterface:
         group = self._group
         if group.breaker.problem:
-            return Missing(group.breaker.problem)
+            return NoInterface(group.breaker.problem)
         taken = frozenset(
             address for address in self._objections.taken if address in self.given.addresses
         )

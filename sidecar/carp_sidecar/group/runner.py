@@ -34,7 +34,7 @@ from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.group.succession import Succession
 from carp_sidecar.host.host_services import HostServices
-from carp_sidecar.kernel.address_plan import AddressPlan, moves
+from carp_sidecar.kernel.address_plan import AddressPlan, config_changes_interface
 from carp_sidecar.kernel.links import Address, Link
 from carp_sidecar.runtime.timers import Urgency
 
@@ -149,7 +149,11 @@ class GroupRunner:
         """Whether the group has to leave and start again with this configuration."""
         config = self.placement.mac_choice.apply(config)
         has_to_move = self.breaker.call(
-            moves, self._services.netlink.snapshot, self.link, self.config, config
+            config_changes_interface,
+            self._services.netlink.snapshot,
+            self.link,
+            self.config,
+            config,
         )
         return has_to_move or _identity(config) != _identity(self.config)
 

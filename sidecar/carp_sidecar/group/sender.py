@@ -15,9 +15,9 @@ from carp_sidecar.packets.announce import Announcer
 from carp_sidecar.packets.sockets import CannotListen
 from carp_sidecar.packets.templates import (
     FrameTemplates,
+    backup_templates,
     forwards_ipv6,
     make_templates,
-    question_templates,
 )
 
 
@@ -117,7 +117,7 @@ class Sender:
 
     def encode_questions(self, advert_link: Link) -> None:
         """Instead of ``encode``, for a member that cannot become master."""
-        self._templates = question_templates(
+        self._templates = backup_templates(
             self._group.config, advert_link, self._group.services.netlink.snapshot
         )
 

@@ -35,7 +35,7 @@ from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig, MacAddress
 from carp_sidecar.host.state_file import State, StateStore
 from carp_sidecar.kernel import macvlan
-from carp_sidecar.kernel.address_plan import own_source
+from carp_sidecar.kernel.address_plan import advert_source
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.netlink import Netlink, Task
 from carp_sidecar.kernel.requests import encode_tentative_add, encode_tentative_del
@@ -79,7 +79,7 @@ class _Survey(NamedTuple):
 def vips_before_node_address(links: Links, index: int) -> set[str]:
     """The virtual IPv4 addresses of a card that come before the node's own address there."""
     found: set[str] = set()
-    if own_source(links, index, 4) is None:
+    if advert_source(links, index, 4) is None:
         return found
     for address in links.addresses(index):
         if address.family == 4 and not address.secondary and _is_global(address):
@@ -130,7 +130,7 @@ class DecoyInterface:
         if self._next_check:
             self._next_check.cancel()
         if self._index is not None:
-            self._netlink.run(partial(macvlan.remove_marked, self._index, self._alias))
+            self._netlink.run(partial(macvlan.remove_if_alias_matches, self._index, self._alias))
 
     def _check(self) -> None:
         """Make, update or remove the signpost. A call takes one step, and the next call finds its result among the links."""
@@ -157,10 +157,10 @@ class DecoyInterface:
         if device and parent:
             self._show(device, _node_addresses(links, self._survey.places))
         elif device:
-            self._run(partial(macvlan.remove_marked, device.index, self._alias))
+            self._run(partial(macvlan.remove_if_alias_matches, device.index, self._alias))
         elif parent:
             self._index = next(index for index in _INDICES if not links.get(index))
-            self._run(partial(macvlan.make_signpost, self._index, parent, self._alias))
+            self._run(partial(macvlan.make_decoy, self._index, parent, self._alias))
 
     def _survey_if_due(self, links: Links) -> None:
         """Other programs can make these requests wait, so a thread asks, and only for what is in doubt."""
@@ -278,7 +278,7 @@ def _exposed_interface(links: Links, groups: Placed) -> Link | None:
             continue
         if group.mac_address is not MacAddress.INTERFACE or _has_ipv6(group):
             return link
-        if link.index not in safe and own_source(links, link.index, 4) is None:
+        if link.index not in safe and advert_source(links, link.index, 4) is None:
             return link
         safe.add(link.index)
     return None

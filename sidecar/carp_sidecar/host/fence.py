@@ -20,7 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from ipaddress import ip_address
 
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_common.logs import log_event
 from carp_sidecar.kernel.nft import HANDOVER, OPEN, FencedGroup, Tables, errnos
 from carp_sidecar.kernel.nft_portmap import Exemptions
@@ -353,7 +353,7 @@ def _exchange(requests: Sequence[bytes]) -> int:
             socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETLINK_NETFILTER
         ) as kernel:
             kernel.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
-            widen(kernel, send=_SEND_BUFFER, receive=_SEND_BUFFER)
+            enlarge_buffers(kernel, send=_SEND_BUFFER, receive=_SEND_BUFFER)
             for request in requests:
                 kernel.sendto(request, (0, 0))
             with contextlib.suppress(BlockingIOError):

@@ -23,7 +23,7 @@ from carp_protocol.messages import Origin
 from carp_protocol.rate_limit import KeyedTokenBucket
 from carp_sidecar.host.vhid_users import VhidUsers
 from carp_sidecar.kernel.links import Link
-from carp_sidecar.packets.mac_test import ALONE, find_obstacle
+from carp_sidecar.packets.mac_test import NO_OTHER_MEMBER, check_virtual_macs
 from carp_sidecar.packets.probe import Prober, Responder
 from carp_sidecar.packets.sockets import PacketSockets, join_solicited_nodes
 
@@ -120,9 +120,11 @@ class Interface:
 
         ``own``: the IPv4 address of the interface.
         """
-        if self._mac_test is None or (self._mac_test.done() and self._mac_test.result() == ALONE):
+        if self._mac_test is None or (
+            self._mac_test.done() and self._mac_test.result() == NO_OTHER_MEMBER
+        ):
             self._mac_test = self._loop.create_task(
-                find_obstacle(self.sockets.name, own, self._responder)
+                check_virtual_macs(self.sockets.name, own, self._responder)
             )
         self._mac_test.add_done_callback(
             lambda test: None if test.cancelled() else done(test.result())

@@ -24,10 +24,10 @@ from ipaddress import IPv4Address, ip_address
 from carp_protocol.config import GroupConfig, HostPorts
 from carp_sidecar.host.udp_servers import ClientPorts, UdpServer, udp_servers
 from carp_sidecar.kernel.address_plan import own_subnets
+from carp_sidecar.kernel.interface_scanner import InterfaceScanner
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import device_name
 from carp_sidecar.kernel.rule_sets import patterns_of
-from carp_sidecar.kernel.survey import Survey
 from carp_sidecar.kernel.sysctls import read_sysctl
 
 _LOOK_S = 3.0
@@ -51,10 +51,12 @@ class ServerInspector:
     """One picture for all groups of the host. It reads the cheap parts when a group asks, at most every 3 s."""
 
     def __init__(
-        self, own_ports: Callable[[], Collection[int]] = tuple, survey: Survey | None = None
+        self,
+        own_ports: Callable[[], Collection[int]] = tuple,
+        survey: InterfaceScanner | None = None,
     ) -> None:
         self._own_ports = own_ports
-        self._survey = survey or Survey()
+        self._survey = survey or InterfaceScanner()
         self._looked_at = self._seen_at = -math.inf
         self._server = ""
         self._udp_servers: list[UdpServer] = []

@@ -2,23 +2,23 @@
 
 __all__ = [
     "AddressPlan",
-    "Missing",
-    "Sweep",
+    "Leftovers",
+    "NoInterface",
+    "advert_source",
     "choose_advert_interface",
     "choose_interface",
+    "config_changes_interface",
     "find_device",
-    "has_moved",
-    "held",
-    "moves",
+    "find_leftovers",
+    "held_addresses",
     "others_in_subnet",
-    "own_source",
     "own_subnets",
     "parked_removals",
     "plan_addresses",
-    "refusal",
     "routes_of",
+    "should_switch_interface",
     "subnet_of",
-    "sweep",
+    "takeover_error",
 ]
 
 import errno
@@ -69,7 +69,7 @@ _LINK_LOCAL = Route(to=IPv6Network("fe80::/64"), metric=1024)
 
 
 @dataclass(frozen=True, slots=True)
-class Missing:
+class NoInterface:
     """No interface can be used now. ``reason`` is a sentence for status and log."""
 
     reason: str
@@ -182,7 +182,7 @@ def find_device(group: GroupConfig, parent: Link, snapshot: Links, own: str) -> 
     return device if (device.kind, device.parent, device.mac, device.vrf) == fitting else None
 
 
-def refusal(plan: AddressPlan, errnos: Sequence[int]) -> str:
+def takeover_error(plan: AddressPlan, errnos: Sequence[int]) -> str:
     """Which part of ``plan.take`` the kernel refused first, as a sentence with a remedy if there is one; empty if none."""
     asked = [*[plan.device_name] * (len(plan.take) - len(plan.addresses)), *plan.addresses]
     what, number = next(
@@ -199,7 +199,7 @@ def refusal(plan: AddressPlan, errnos: Sequence[int]) -> str:
     return f"the kernel refused {what}: {os.strerror(number)}{remedy}"
 
 
-def held(snapshot: Links, plan: AddressPlan) -> frozenset[str]:
+def held_addresses(snapshot: Links, plan: AddressPlan) -> frozenset[str]:
     """Which of the plan's addresses the kernel really holds on a device that is up."""
     device = snapshot.get(plan.device) if plan.device is not None else None
     if device is None or not device.up:
@@ -216,7 +216,7 @@ def _host_prefix(address: Address) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Sweep:
+class Leftovers:
     """What a sidecar has left that was killed together with its guardian."""
 
     addresses: tuple[bytes, ...]
@@ -233,13 +233,13 @@ class Sweep:
     """The devices that groups will use again."""
 
 
-def sweep(
+def find_leftovers(
     snapshot: Links,
     state_dir: str,
     wanted: Iterable[tuple[GroupConfig, Link]],
     was_fenced: Callable[[str], bool] = lambda _: False,
     parked: Collection[bytes] = (),
-) -> Sweep:
+) -> Leftovers:
     """Finds devices and addresses of an earlier run; ``wanted`` are the groups that have an interface now.
 
     A device that fits a wanted group stays, down and without addresses, because its group starts as BACKUP. On an interface without a
@@ -292,7 +292,7 @@ def sweep(
         )
     addresses += _route_removals(snapshot, pairs)
     not_parked = tuple(removal for removal in addresses if removal not in parked)
-    return Sweep(not_parked, tuple(unused), tuple(up), tuple(notes), parents, tuple(kept))
+    return Leftovers(not_parked, tuple(unused), tuple(up), tuple(notes), parents, tuple(kept))
 
 
 def _left_on_interfaces(
@@ -345,10 +345,10 @@ def _delete(item: Address) -> bytes:
 
 def choose_interface(
     snapshot: Links, group: GroupConfig, current: Link | None = None
-) -> Link | Missing:
+) -> Link | NoInterface:
     """The interface of a group, if the group can run there. ``current``: it runs on this one, and has no reason to look for another."""
     found = current or _find_interface(snapshot, group)
-    if isinstance(found, Missing):
+    if isinstance(found, NoInterface):
         return found
     found = _above_ports(snapshot, found)
     return _unusable(found, group, "interface") or found
@@ -362,10 +362,10 @@ def _above_ports(snapshot: Links, link: Link) -> Link:
     return link
 
 
-def _unusable(link: Link, group: GroupConfig, field: str) -> Missing | None:
+def _unusable(link: Link, group: GroupConfig, field: str) -> NoInterface | None:
     """Why ``link``, which ``field`` of the configuration names, cannot carry the group; None if it can."""
     if link.kind == "vrf":
-        return Missing(
+        return NoInterface(
             f"{link.name} is a VRF, which reaches no other member itself; name an interface that belongs to it in `{field}`"
         )
     if link.is_tunnel:
@@ -381,10 +381,12 @@ def _unusable(link: Link, group: GroupConfig, field: str) -> Missing | None:
         )
         advice = f"{' and '.join(needed)}, or name another interface"
         return (
-            Missing(f"{link.name} is a tunnel and has no MAC address: {advice}") if needed else None
+            NoInterface(f"{link.name} is a tunnel and has no MAC address: {advice}")
+            if needed
+            else None
         )
     if not _is_ethernet(link):
-        return Missing(
+        return NoInterface(
             f"{link.name} is not an Ethernet interface, so a group cannot run on it; name another one in `{field}`"
         )
     return None
@@ -392,35 +394,35 @@ def _unusable(link: Link, group: GroupConfig, field: str) -> Missing | None:
 
 def choose_advert_interface(
     snapshot: Links, group: GroupConfig, link: Link, current: Link | None = None
-) -> Link | Missing:
+) -> Link | NoInterface:
     """Where the adverts of a group are sent that has its addresses on ``link``. ``current`` is kept if it was renamed."""
     if group.advert_interface is None:
         return link
     found = snapshot.named(group.advert_interface) or (current and snapshot.get(current.index))
     if found is None:
-        return Missing(
+        return NoInterface(
             f"interface {group.advert_interface} does not exist yet; the group needs it for its adverts"
         )
     found = _above_ports(snapshot, found)
     return _unusable(found, group, "advert_interface") or found
 
 
-def _find_interface(snapshot: Links, group: GroupConfig) -> Link | Missing:
+def _find_interface(snapshot: Links, group: GroupConfig) -> Link | NoInterface:
     """The named interface. Or, among those that the pattern allows, the one with the longest subnet for the first address."""
     first = group.addresses[0]
     if group.interface is not None:
         link = snapshot.named(group.interface)
-        return link or Missing(
+        return link or NoInterface(
             f"interface {group.interface} does not exist yet; the group starts when it does"
         )
     if group.interface_pattern is None:
         best = _by_subnet(snapshot, snapshot.links_with_subnet_of([first]), first)
-        return best or Missing(
+        return best or NoInterface(
             f"no interface has an address in the subnet of {first} yet; add one, or name the interface in `interface`"
         )
     allowed = _matching(snapshot, group.interface_pattern)
     if not allowed:
-        return Missing(
+        return NoInterface(
             f"no interface has a name that {group.interface_pattern} matches yet; the group starts when one does"
         )
     return _by_subnet(snapshot, allowed, first) or allowed[0]
@@ -435,7 +437,9 @@ def _matching(snapshot: Links, pattern: str) -> list[Link]:
     ]
 
 
-def moves(snapshot: Links, link: Link | None, former: GroupConfig, group: GroupConfig) -> bool:
+def config_changes_interface(
+    snapshot: Links, link: Link | None, former: GroupConfig, group: GroupConfig
+) -> bool:
     """Whether the group would use another interface than ``link``. Another name for the same one moves nothing."""
     if (group.interface, group.interface_pattern, group.addresses) == (
         former.interface,
@@ -444,7 +448,7 @@ def moves(snapshot: Links, link: Link | None, former: GroupConfig, group: GroupC
     ):
         return False
     found = choose_interface(snapshot, group)
-    return link is None or isinstance(found, Missing) or found.index != link.index
+    return link is None or isinstance(found, NoInterface) or found.index != link.index
 
 
 def subnet_of(snapshot: Links, link: Link, group: GroupConfig) -> IPv4Network | IPv6Network | None:
@@ -457,7 +461,7 @@ def subnet_of(snapshot: Links, link: Link, group: GroupConfig) -> IPv4Network | 
     return max(found, key=lambda network: network.prefixlen, default=None)
 
 
-def has_moved(
+def should_switch_interface(
     snapshot: Links,
     link: Link,
     group: GroupConfig,
@@ -479,7 +483,7 @@ def has_moved(
             return False
         # An interface may keep its address without a carrier. The group leaves it only for the one that a start would choose.
         first = choose_interface(snapshot, group)
-        if isinstance(first, Missing) or first.index == link.index:
+        if isinstance(first, NoInterface) or first.index == link.index:
             return False
         return first.running and subnet_of(snapshot, first, group) is not None
     if group.interface_pattern and not re.search(group.interface_pattern, link.name):
@@ -489,7 +493,7 @@ def has_moved(
 
     # ``link`` has no subnet for the group, perhaps only until its next DHCP lease. It has moved only if that subnet is elsewhere now.
     found = choose_interface(snapshot, group)
-    if isinstance(found, Missing):
+    if isinstance(found, NoInterface):
         return False
     there = subnet_of(snapshot, found, group)
     is_same_subnet = there is not None and network in (None, there)
@@ -560,7 +564,9 @@ def others_in_subnet(
             yield link
 
 
-def own_source(snapshot: Links, index: int, family: int, vips: Collection[str] = ()) -> str | None:
+def advert_source(
+    snapshot: Links, index: int, family: int, vips: Collection[str] = ()
+) -> str | None:
     """The host's own address for adverts on an interface, never a VIP; IPv6 prefers link-local."""
     own = [
         item

@@ -13,10 +13,10 @@ __all__ = [
     "interface_of",
     "is_ours",
     "make",
-    "make_signpost",
+    "make_decoy",
     "owner",
     "remove",
-    "remove_marked",
+    "remove_if_alias_matches",
     "set_down",
 ]
 
@@ -146,7 +146,7 @@ def _find(routes: IPRoute, name: str) -> Link | None:
     return link_of(bytes(answer.data[answer.offset : answer.offset + answer["header"]["length"]]))
 
 
-def make_signpost(index: int, parent: Link, alias: str, routes: IPRoute) -> None:
+def make_decoy(index: int, parent: Link, alias: str, routes: IPRoute) -> None:
     """Create the device of ``calico.Signpost``. In the mode "source", it receives nothing even if another program sets it up.
 
     No group has VHID 0. The name of a device ends with the interface whose ARP settings it needs. This one needs none, so it names itself.
@@ -164,7 +164,7 @@ def make_signpost(index: int, parent: Link, alias: str, routes: IPRoute) -> None
     routes.link("set", index=index, ifalias=alias, txqlen=_QUEUE_LENGTH)
 
 
-def remove_marked(index: int, alias: str, routes: IPRoute) -> None:
+def remove_if_alias_matches(index: int, alias: str, routes: IPRoute) -> None:
     """Remove a device whose index we chose, unless another sidecar has this index by now."""
     if routes.link("get", index=index)[0].get_attr("IFLA_IFALIAS") == alias:
         remove(index, routes)

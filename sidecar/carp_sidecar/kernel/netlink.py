@@ -35,7 +35,7 @@ from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
 from carp_common.kernel.netlink import acknowledgements, messages, split
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_protocol.errors import CarpError
 from carp_sidecar.kernel import macvlan, reports, requests
 from carp_sidecar.kernel.links import Address, Change, ChangeKind, Link, Links
@@ -253,7 +253,7 @@ class Netlink:
         for message in split(datagram):
             try:
                 found = None if reports.kind_of(message) == NLMSG_DONE else read(message)
-            except reports.UNREADABLE as error:
+            except reports.DECODE_ERRORS as error:
                 self.unreadable += 1
                 if self.unreadable == 1:
                     log.warning(
@@ -475,7 +475,7 @@ class _Channel:
             socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE
         )
         channel.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
-        widen(channel, receive=_RECEIVE_BUFFER, send=_SEND_BUFFER)
+        enlarge_buffers(channel, receive=_RECEIVE_BUFFER, send=_SEND_BUFFER)
         # The kernel's own timeout: Python's would add a poll to each read.
         channel.setsockopt(
             socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("@ll", _ANSWER_TIMEOUT_S, 0)
@@ -495,7 +495,7 @@ class _Channel:
         for start in range(0, len(batch), _SEND_LIMIT):
             answers += self._exchange_once(batch[start : start + _SEND_LIMIT])
         return [
-            requests.remaining_errno(request, error) if error else 0
+            requests.effective_errno(request, error) if error else 0
             for request, error in zip(batch, answers, strict=True)
         ]
 
@@ -507,7 +507,7 @@ class _Channel:
         )
         try:
             self._socket = self._socket or self._open()
-            self._socket.sendto(requests.numbered(batch), (0, 0))
+            self._socket.sendto(requests.join_requests(batch), (0, 0))
             while last not in errnos:
                 data, (sender, _) = self._socket.recvfrom(_READ_SIZE)
                 if sender == 0:
@@ -525,7 +525,7 @@ def _open_monitor() -> socket.socket:
     kind = socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
     monitor = socket.socket(socket.AF_NETLINK, kind, socket.NETLINK_ROUTE)
     try:
-        widen(monitor, receive=_RECEIVE_BUFFER)
+        enlarge_buffers(monitor, receive=_RECEIVE_BUFFER)
         attach(monitor, kernel_change_filter(requests.LIFETIME_S, requests.FENCED_LIFETIME_S))
         monitor.bind((0, _GROUPS))
     except OSError:

@@ -5,11 +5,11 @@ times as long as reading the few that matter here.
 """
 
 __all__ = [
+    "DECODE_ERRORS",
     "DELADDR",
     "DELLINK",
     "NEWADDR",
     "NEWLINK",
-    "UNREADABLE",
     "address_of",
     "destination_of",
     "kind_of",
@@ -25,7 +25,7 @@ from carp_common.kernel import netlink
 from carp_sidecar.kernel.links import Address, Link
 from carp_sidecar.kernel.requests import PROTOCOL_CARP, Sysctl
 
-UNREADABLE = (struct.error, LookupError, ValueError)
+DECODE_ERRORS = (struct.error, LookupError, ValueError)
 """What these functions raise for a message that is too short, or lacks something."""
 
 NEWLINK, DELLINK, NEWADDR, DELADDR = 16, 17, 20, 21  # linux/rtnetlink.h

@@ -9,6 +9,7 @@ __all__ = [
     "LIFETIME_S",
     "PROTOCOL_CARP",
     "Sysctl",
+    "effective_errno",
     "encode_address_add",
     "encode_address_del",
     "encode_device_sysctls",
@@ -17,8 +18,7 @@ __all__ = [
     "encode_link_up",
     "encode_tentative_add",
     "encode_tentative_del",
-    "numbered",
-    "remaining_errno",
+    "join_requests",
 ]
 
 import errno
@@ -143,7 +143,7 @@ def encode_device_sysctls(index: int, settings: Mapping[Sysctl, int]) -> bytes:
     return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + nested(_IFLA_AF_SPEC, family))
 
 
-def numbered(requests: Sequence[bytes]) -> bytearray:
+def join_requests(requests: Sequence[bytes]) -> bytearray:
     """Joins requests to one message. Each has its place as sequence number, and only the last one asks for an acknowledgement.
 
     The kernel carries them out in order and reports each that fails. An acknowledgement for each would cost it a buffer and us a
@@ -160,7 +160,7 @@ def numbered(requests: Sequence[bytes]) -> bytearray:
     return message
 
 
-def remaining_errno(request: bytes, error: int) -> int:
+def effective_errno(request: bytes, error: int) -> int:
     """0 if the error says that there is nothing left to do, because what is asked for exists already or is gone already."""
     kind = HEADER.unpack_from(request)[1]
     added_before = kind in (_NEWADDR, _NEWROUTE, _NEWRULE) and error == errno.EEXIST

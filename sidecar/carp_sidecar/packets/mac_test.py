@@ -8,7 +8,7 @@ Both members may be guests of one hypervisor, of which only the uplink filters. 
 ignore such questions, so their silence counts only if they answer the same question from the MAC of the interface.
 """
 
-__all__ = ["ALONE", "find_obstacle"]
+__all__ = ["NO_OTHER_MEMBER", "check_virtual_macs"]
 
 import asyncio
 import contextlib
@@ -22,7 +22,7 @@ from carp_sidecar.kernel.main_routes import default_gateway
 from carp_sidecar.kernel.socket_options import attach, receive_mac, reply_filter
 from carp_sidecar.packets.probe import Responder
 
-ALONE = "no other member was there to test virtual MACs with"
+NO_OTHER_MEMBER = "no other member was there to test virtual MACs with"
 """The obstacle that says nothing about the network."""
 _NOT_CARRIED = "the network does not carry frames from or to a virtual MAC (tested with {})"
 _ROUNDS, _ROUND_S = 5, 0.05
@@ -36,7 +36,7 @@ _SENDER, _TARGET = slice(28, 32), slice(38, 42)
 _ETH_P_ARP = 0x0806  # linux/if_ether.h
 
 
-async def find_obstacle(interface: str, own: str, responder: Responder) -> str:
+async def check_virtual_macs(interface: str, own: str, responder: Responder) -> str:
     """Why groups on ``interface`` should answer from its own MAC, a phrase. Empty: virtual MACs work.
 
     ``own`` is the IPv4 address of the interface. ``responder`` finds the other members.
@@ -74,7 +74,7 @@ async def _ask_members(
 
     with responder.finder(socket.if_nametoindex(interface), own, found) as search:
         if not await _repeat_until(has_found, search):
-            return ALONE
+            return NO_OTHER_MEMBER
         # The questions get rounds of their own, so that a member that is found late has the time to answer. More may join meanwhile.
         return (
             ""

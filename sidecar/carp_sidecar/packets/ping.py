@@ -8,7 +8,7 @@ import socket
 import struct
 
 from carp_protocol.packet import checksum
-from carp_sidecar.packets.names import look_up
+from carp_sidecar.packets.resolver import look_up
 
 _HEADER = struct.Struct("!BBHHH")  # type, code, checksum, identifier, sequence number
 _ECHO_REQUEST = {socket.AF_INET: 8, socket.AF_INET6: 128}

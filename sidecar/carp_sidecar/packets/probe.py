@@ -15,7 +15,7 @@ import struct
 from collections.abc import Callable, Iterator, Sequence
 
 from carp_common.frames import arp_request, neighbor_solicitation
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_common.logs import log_event
 from carp_protocol.failure_detector import ProbeAnswer
 from carp_sidecar.guardian.supervisor import close_early
@@ -295,7 +295,7 @@ def _open(family: socket.AddressFamily, port: int) -> socket.socket:
         if family == socket.AF_INET:
             opened.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
             opened.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
-            widen(opened, receive=_RECEIVE_BUFFER)
+            enlarge_buffers(opened, receive=_RECEIVE_BUFFER)
         else:
             opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)

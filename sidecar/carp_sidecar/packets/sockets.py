@@ -4,7 +4,13 @@ A packet socket receives before everything else does: before a macvlan of ours t
 host. Nothing here blocks, and no error of the network reaches the caller as an exception.
 """
 
-__all__ = ["GROUP_MACS", "CannotListen", "PacketSockets", "check_room", "join_solicited_nodes"]
+__all__ = [
+    "GROUP_MACS",
+    "CannotListen",
+    "PacketSockets",
+    "check_file_limit",
+    "join_solicited_nodes",
+]
 
 import asyncio
 import contextlib
@@ -31,10 +37,10 @@ from carp_common.frames import (
     Frame,
     ReceivedAdvert,
     decode_frame_untrusted,
-    frame_of_tunnel,
     mac_to_bytes,
+    wrap_tunnel_packet,
 )
-from carp_common.kernel.socket_buffers import widen
+from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_protocol.errors import BadPacket, CarpError
 from carp_sidecar.kernel.socket_options import (
     attach,
@@ -168,7 +174,7 @@ class PacketSockets:
             if frame[6:12] == self._own_mac:
                 self.is_reflected = True
             try:
-                received = decode_frame_untrusted(frame if self.mac else frame_of_tunnel(frame))
+                received = decode_frame_untrusted(frame if self.mac else wrap_tunnel_packet(frame))
             except BadPacket as reason:
                 work += 1
                 self._on_rejected(reason)
@@ -250,7 +256,7 @@ class PacketSockets:
             self._packets.close()
 
 
-def check_room(name: str, others: int) -> None:
+def check_file_limit(name: str, others: int) -> None:
     """Raises CannotListen if the interface does not fit beside ``others``. Without free files, all groups and the status would fail."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     most = max(1, (limit - _OTHER_FILES) // _FILES_PER_INTERFACE)
@@ -277,7 +283,7 @@ def _open_packets(
     )
     try:
         attach(packets, program)
-        widen(packets, receive=_RECEIVE_BUFFER)
+        enlarge_buffers(packets, receive=_RECEIVE_BUFFER)
         packets.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)
         packets.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
         for mac in macs:

@@ -1,6 +1,6 @@
 """The frames that a group sends, encoded before they are needed: headers of adverts, and announcements."""
 
-__all__ = ["FrameTemplates", "forwards_ipv6", "make_templates", "question_templates"]
+__all__ = ["FrameTemplates", "backup_templates", "forwards_ipv6", "make_templates"]
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from carp_common.frames import (
     unsolicited_neighbor_advert,
 )
 from carp_protocol.config import GroupConfig, Mode
-from carp_sidecar.kernel.address_plan import AddressPlan, own_source
+from carp_sidecar.kernel.address_plan import AddressPlan, advert_source
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.sysctls import read_sysctl
 
@@ -67,7 +67,7 @@ def make_templates(
         }  # one advert says it all; carp(4) wants one in each family
     vips = set(plan.addresses)
     sources = [
-        own_source(snapshot, advert_link.index, version, vips) or _UNSPECIFIED[version]
+        advert_source(snapshot, advert_link.index, version, vips) or _UNSPECIFIED[version]
         for version in versions
     ]
     is_router = forwards_ipv6(plan, link)
@@ -83,10 +83,10 @@ def make_templates(
     )
 
 
-def question_templates(config: GroupConfig, advert_link: Link, snapshot: Links) -> FrameTemplates:
+def backup_templates(config: GroupConfig, advert_link: Link, snapshot: Links) -> FrameTemplates:
     """Only what a Strict backup sends."""
     version = config.addresses[0].version
-    source = own_source(snapshot, advert_link.index, version) or _UNSPECIFIED[version]
+    source = advert_source(snapshot, advert_link.index, version) or _UNSPECIFIED[version]
     return FrameTemplates([source], {}, False, (), [AdvertHeader(advert_link.mac, source)])
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, TextIO
 
-from carp_common.logs import JsonFormatter, Logs, log_event
+from carp_common.logs import BackgroundLogHandler, JsonFormatter, log_event
 from carp_common.output import escape_unencodable, printable
 from carp_common.times import write_time
 from carp_sidecar.runtime.event_text import WARNING_EVENTS, describe_change
@@ -100,16 +100,16 @@ def _value(value: object) -> str:
     )
 
 
-def configure(log_format: str, level: str, *, stream: TextIO | None = None) -> Logs:
+def configure(log_format: str, level: str, *, stream: TextIO | None = None) -> BackgroundLogHandler:
     """Log everything to ``stream`` (standard output by default); ``close`` the result at the end. Replaces an earlier one."""
     stream = stream or sys.stdout
     escape_unencodable(stream)
     terminal = stream.isatty()
     root = logging.getLogger()
     for handler in list(root.handlers):
-        if isinstance(handler, Logs):
+        if isinstance(handler, BackgroundLogHandler):
             handler.close()
-    handler = Logs(stream)
+    handler = BackgroundLogHandler(stream)
     if log_format == "text" or (log_format == "auto" and terminal):
         handler.setFormatter(_TextFormatter(colour=terminal, tracebacks=level == "debug"))
     else:

@@ -10,7 +10,7 @@ import os
 import stat
 from pathlib import Path
 
-from carp_common.output import shell_word
+from carp_common.output import shell_quote
 from carp_protocol.errors import CarpError
 
 
@@ -48,7 +48,9 @@ def share_folder(folder: Path, group: int, mode: int) -> None:
         ) from error
     given = found.st_mode >> 3 if found.st_gid == group else found.st_mode
     if mode >> 3 & 0o7 & ~given:
-        sentence = f"run: chgrp {group} {shell_word(folder)} && chmod {mode:o} {shell_word(folder)}"
+        sentence = (
+            f"run: chgrp {group} {shell_quote(folder)} && chmod {mode:o} {shell_quote(folder)}"
+        )
         raise CannotShare(
             f"{folder} exists, but what group {group} may do there is too little; {sentence}"
         )

@@ -3,7 +3,7 @@
 Reading can take a second on a Kubernetes node, so neither the event loop nor the netlink thread may do it, because a takeover needs both.
 """
 
-__all__ = ["Survey"]
+__all__ = ["InterfaceScanner"]
 
 import logging
 import time
@@ -13,7 +13,7 @@ from threading import Event, Thread
 from typing import Any, Generic, TypeVar
 
 from carp_sidecar.kernel.bound_sockets import BoundSocket, bound_sockets
-from carp_sidecar.kernel.reports import UNREADABLE
+from carp_sidecar.kernel.reports import DECODE_ERRORS
 from carp_sidecar.kernel.rule_sets import Nftables, RuleSet, legacy_iptables, policy_rules
 
 _log = logging.getLogger(__name__)
@@ -38,12 +38,12 @@ class _Source(Generic[_T]):
         began = time.thread_time()
         try:
             self.found = self._read()
-        except (OSError, *UNREADABLE) as error:
+        except (OSError, *DECODE_ERRORS) as error:
             _log.debug("%s failed, so its last result stays: %r", self._read.__qualname__, error)
         self._due = time.monotonic() + (time.thread_time() - began) * _REST_PER_WORK
 
 
-class Survey:
+class InterfaceScanner:
     """It looks from the start, so that the picture is there when a group first asks. The thread ends with this object."""
 
     def __init__(self) -> None:
