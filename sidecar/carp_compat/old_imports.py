@@ -240,6 +240,9 @@ MOVED_NAMES = {
         "pool_obstacle": "carp_operator.plan.rollout:pool_rollout_condition",
         "with_obstacle": "carp_operator.plan.rollout:with_rollout_condition",
     },
+    "carp_operator.plan.service_addresses": {
+        "Waiting": "carp_operator.plan.service_requests:AddressProblem",
+    },
     "carp_operator.plan.service_groups": {
         "Place": "carp_operator.plan.service_groups:PoolPlacement",
         "place": "carp_operator.plan.service_groups:place_addresses",
@@ -255,6 +258,7 @@ MOVED_NAMES = {
         "find_remark": "carp_operator.plan.service_warnings:find_warning",
     },
     "carp_operator.plan.service_requests": {
+        "Waiting": "carp_operator.plan.service_requests:AddressProblem",
         "run_reassign": "carp_operator.plan.service_requests:reassign_hint",
     },
     "carp_operator.plan.service_search": {

@@ -24,7 +24,7 @@ from typing import Any
 from carp_common.times import read_time, write_time
 from carp_protocol.config import GroupConfig, Mode, PeerMode
 
-from .conditions import writable
+from .conditions import storable_text
 from .errors import BadObject
 from .names import (
     ENDPOINT_CHECK,
@@ -40,7 +40,7 @@ from .names import (
     SPREAD_LABEL,
     SPREAD_ON,
 )
-from .old_spellings import read_old_handover, spec_of_today, without_prefix
+from .old_spellings import read_old_handover, upgrade_spec, without_prefix
 from .selector import Selector
 from .settings import read_config
 
@@ -172,7 +172,7 @@ def read_group(body: Mapping[str, Any]) -> CarpGroup:
     spec = body.get("spec") or {}
     annotations = metadata.get("annotations") or {}
     try:
-        today, notices = spec_of_today(spec, metadata)
+        today, notices = upgrade_spec(spec, metadata)
         if read_old_handover(annotations.get(HANDOVER_ANNOTATION, "")):
             notices.append(
                 f"JSON in {HANDOVER_ANNOTATION} is an old spelling (write the time there, and the node in {HANDOVER_TO_ANNOTATION})"
@@ -293,7 +293,7 @@ def _read_handover(
     force = annotations.get(HANDOVER_FORCE_ANNOTATION) == text
     return HandoverRequest(
         id=identity[:_LONGEST_ID],
-        to=writable(to, _LONGEST_NAME),
+        to=storable_text(to, _LONGEST_NAME),
         at=at,
         was_new=is_new,
         force=force,

@@ -8,9 +8,9 @@ from carp_protocol.config_table import GROUP
 
 from .outages import MAX_OUTAGES
 from .schema import (
-    IP_NETWORK,
     IS_ADDRESS,
     LABEL_SELECTOR,
+    MAX_CIDR_LENGTH,
     RULES,
     Schema,
     atomic_list,
@@ -32,7 +32,7 @@ MAX_LISTED_MEMBERS = 64
 _IP = "(isIP({0}) ? ip({0}) : cidr({0}).ip())".format
 _ADDRESS = text(
     "An IPv4 or IPv6 address. A prefix length after it is an old spelling without effect; see network.subnets.",
-    longest=IP_NETWORK,
+    longest=MAX_CIDR_LENGTH,
     rules=[
         IS_ADDRESS,
         rule(
@@ -289,7 +289,7 @@ _STATUS = record(
         "interval": text(old_field("advertisementInterval"), longest=32),
         "addresses": items(
             "The addresses it runs with: those of the last accepted version.",
-            text("An address.", longest=IP_NETWORK),
+            text("An address.", longest=MAX_CIDR_LENGTH),
             most=32,
         ),
         "master": record(
@@ -320,7 +320,7 @@ _STATUS = record(
             "Present while several nodes should serve an address of a Service (spread of its CarpPool, or its annotation).",
             {
                 "addresses": items(
-                    "These addresses.", text("An address.", longest=IP_NETWORK), most=32
+                    "These addresses.", text("An address.", longest=MAX_CIDR_LENGTH), most=32
                 ),
                 "nodes": items(
                     "The members that may get a share: ready, least demoted, and with their InternalIP on the interface of the group.",

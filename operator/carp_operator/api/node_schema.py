@@ -8,8 +8,8 @@ from carp_protocol.config_table import GROUP
 from .names import MAX_GROUPS_OF_A_NODE
 from .outages import MAX_OUTAGES
 from .schema import (
-    IP_NETWORK,
     IS_ADDRESS,
+    MAX_CIDR_LENGTH,
     RULES,
     Schema,
     atomic_list,
@@ -154,7 +154,7 @@ _STATUS_GROUP = record(
             record(
                 "One address.",
                 {
-                    "address": text("The address.", longest=IP_NETWORK),
+                    "address": text("The address.", longest=MAX_CIDR_LENGTH),
                     "held": boolean("The kernel holds it."),
                 },
                 required=("address", "held"),
@@ -239,7 +239,9 @@ _SHARE = record(
 _SPREAD = record(
     "Addresses with the same shares.",
     {
-        "addresses": items("The addresses.", text("An address.", longest=IP_NETWORK), most=1024),
+        "addresses": items(
+            "The addresses.", text("An address.", longest=MAX_CIDR_LENGTH), most=1024
+        ),
         "nodes": items(
             "The nodes that may serve them; with policy Local, those that have a ready pod.",
             _SHARE,
@@ -338,7 +340,7 @@ _STATUS = record(
                     "state": text("Up or Down.", longest=4),
                     "addresses": items(
                         "The node's own addresses on it.",
-                        text("An address.", longest=IP_NETWORK),
+                        text("An address.", longest=MAX_CIDR_LENGTH),
                         most=64,
                     ),
                     "vhidsInUse": items(
@@ -373,7 +375,7 @@ _STATUS = record(
         ),
         "gateways": items(
             "Routers behind the node's default routes.",
-            text("An address.", longest=IP_NETWORK),
+            text("An address.", longest=MAX_CIDR_LENGTH),
             most=16,
         ),
         "groups": atomic_list(

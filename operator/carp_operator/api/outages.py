@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from .conditions import writable
+from .conditions import storable_text
 from .names import UNSERVED_CONDITION
 
 MAX_OUTAGES = 128
@@ -24,7 +24,7 @@ class Outage:
     """As namespace/name. Empty: all addresses of the group."""
 
     def entry(self) -> dict[str, str]:
-        return {"reason": str(self.reason), "message": writable(self.message)} | (
+        return {"reason": str(self.reason), "message": storable_text(self.message)} | (
             {"service": self.service} if self.service else {}
         )
 

@@ -24,8 +24,8 @@ from carp_protocol.config import PeerMode
 
 from .entries import demotion_of
 from .membership import Membership
-from .networks import carrier, networks_of, place_of_entry
-from .ranks import MAX_MEMBERS, Balance, shuffled
+from .networks import find_interface, networks_of, placement_of_entry
+from .ranks import MAX_MEMBERS, RankBalancer, shuffled
 from .world import Refusal, World
 
 _SHARED_MEMBERS = 8
@@ -101,7 +101,7 @@ def refuse_placement(world: World, group: CarpGroup, membership: Membership) -> 
     for node, entry in world.entries(group).items():
         if not _works(world, node):
             continue
-        former = carrier(place_of_entry(entry), world.carp_nodes[node].interfaces)
+        former = find_interface(placement_of_entry(entry), world.carp_nodes[node].interfaces)
         if node not in membership.nodes or (
             former != membership.nodes[node] and _has_link(world, group, node, former)
         ):
@@ -123,7 +123,7 @@ def choose_members(
     group: CarpGroup,
     candidates: Collection[str],
     present: Iterable[str],
-    balance: Balance,
+    balance: RankBalancer,
 ) -> set[str]:
     """The members among ``candidates``. Only healthy nodes count towards the limit, and none of those that are ``present`` leaves."""
     wanted = desired_member_count(group)
@@ -148,7 +148,7 @@ def _fill(
     health: Mapping[str, _Health],
     present: Iterable[str],
     wanted: int,
-    balance: Balance,
+    balance: RankBalancer,
 ) -> set[str]:
     """Add nodes until ``wanted`` members are healthy. If there are too few of those, the next best fill the places."""
     members = set(present)
@@ -181,12 +181,12 @@ def substitute_members(
     if healthy_members >= _MASTER_AND_BACKUP:
         return set()
     # One entry stands for all. We take that of the first node by name, so that every plan takes the same.
-    place = place_of_entry(held[min(held)])
+    place = placement_of_entry(held[min(held)])
     networks = networks_of(
-        place, [carrier(place, world.carp_nodes[node].interfaces) for node in held]
+        place, [find_interface(place, world.carp_nodes[node].interfaces) for node in held]
     )
     for node in working_nodes(world) - held.keys():
-        interface = carrier(place, world.carp_nodes[node].interfaces)
+        interface = find_interface(place, world.carp_nodes[node].interfaces)
         # A node with priority 0 never becomes master, so it could not stand in.
         is_allowed = (
             group.node_selector.matches(world.nodes[node].labels)
@@ -194,5 +194,5 @@ def substitute_members(
         )
         if interface and is_allowed and networks & networks_of(place, [interface]):
             health[node] = _health(world, group, node)
-    members = _fill(group, health, held, _MASTER_AND_BACKUP, Balance())
+    members = _fill(group, health, held, _MASTER_AND_BACKUP, RankBalancer())
     return members - held.keys()

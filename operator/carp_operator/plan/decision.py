@@ -10,20 +10,20 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.reasons import Reason
 from carp_protocol.config import Mode
 
-from .continuity import choose_members, stand_ins
+from .continuity import choose_members, substitute_members
 from .entries import (
     Entry,
     demotion_of,
     entries_for,
-    is_stamped,
+    has_valid_version,
     refresh_entry,
     with_addresses,
     with_members,
 )
 from .keys import next_ring, source_key
 from .membership import Membership
-from .networks import carrier, place_of_entry
-from .ranks import Balance, rank_members
+from .networks import find_interface, placement_of_entry
+from .ranks import RankBalancer, rank_members
 from .world import KeyRing, Member, Refusal, World
 
 
@@ -53,7 +53,7 @@ def decide(
     membership: Membership,
     before: Decision | None,
     make_key: Callable[[Mode], bytes],
-    balance: Balance | None,
+    balance: RankBalancer | None,
     leader: Decision | None = None,
 ) -> Decision:
     """For a group that is accepted. ``before``: what was decided last, to restore what a person has changed or deleted.
@@ -69,7 +69,9 @@ def decide(
         priorities = {node: 255 - member.advskew for node, member in leader.members.items()}
     # A node with a priority gets a place even if the group limits its members. Not so with priority 0, which never becomes master.
     named = [node for node, priority in priorities.items() if priority]
-    chosen = choose_members(world, group, membership.nodes, [*known, *named], balance or Balance())
+    chosen = choose_members(
+        world, group, membership.nodes, [*known, *named], balance or RankBalancer()
+    )
     ranks = rank_members(
         group.name, chosen, priorities, before=known, waiting=membership.waiting, balance=balance
     )
@@ -117,7 +119,7 @@ def _known_ranks(
     return {
         **stored,
         **known,
-        **{node: rank for node, rank in news.items() if is_stamped(held[node])},
+        **{node: rank for node, rank in news.items() if has_valid_version(held[node])},
     }
 
 
@@ -127,7 +129,7 @@ def keep_running_version(
     refusal: Refusal,
     membership: Membership,
     before: Decision | None,
-    balance: Balance | None,
+    balance: RankBalancer | None,
 ) -> Decision:
     """For a group whose newest version is refused: what runs goes on as it is."""
     entries, members = {}, {}
@@ -159,14 +161,16 @@ def _running_entries(world: World, group: CarpGroup) -> Mapping[str, Mapping[str
             for node, entry in held.items()
             if (rest := with_addresses(entry, group.addresses))
         }
-    joining = stand_ins(world, group, held) if group.name in world.rings else set()
+    joining = substitute_members(world, group, held) if group.name in world.rings else set()
     if not joining:
         return held
-    place = place_of_entry(held[min(held)])
+    place = placement_of_entry(held[min(held)])
     priorities = {node: 255 - entry.get("advskew", 0) for node, entry in held.items()}
     members = {
         node: Member(
-            node=node, advskew=advskew, interface=carrier(place, world.carp_nodes[node].interfaces)
+            node=node,
+            advskew=advskew,
+            interface=find_interface(place, world.carp_nodes[node].interfaces),
         )
         for node, advskew in rank_members(group.name, [*held, *joining], priorities).items()
     }

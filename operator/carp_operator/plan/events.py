@@ -15,7 +15,7 @@ from carp_operator.api.names import key_ring_name
 from carp_operator.api.node import GroupReport
 from carp_operator.api.reasons import ConditionType, EventReason, Reason
 
-from .status import Complaint
+from .status import WarningKey
 from .world import KeyRing, key_number
 
 _PLANNED = {
@@ -82,7 +82,7 @@ def transition_events(
 
 
 def warning_events(
-    group: CarpGroup, before: Mapping[Complaint, str], now: Mapping[Complaint, str], time: str
+    group: CarpGroup, before: Mapping[WarningKey, str], now: Mapping[WarningKey, str], time: str
 ) -> list[Event]:
     """An Event for every complaint that was not there before."""
     return [

@@ -9,7 +9,7 @@ from carp_operator.api.pod import Endpoint, Pod, ServicePort
 from carp_operator.api.reasons import EventReason
 
 from .events import Event
-from .silences import Verdict
+from .silent_hosts import MarkDecision
 
 
 class PodSelection(NamedTuple):
@@ -68,7 +68,7 @@ def _is_elsewhere(
     return endpoint.pod_uid not in pods_here
 
 
-def pods_marked_event(verdict: Verdict, node_uid: str, marked: int, needed: int) -> Event:
+def pods_marked_event(verdict: MarkDecision, node_uid: str, marked: int, needed: int) -> Event:
     """Replicas that mark together come to the same words, and so to one Event."""
     note = f"{marked} of the pods of {verdict.host} {'is' if marked == 1 else 'are'} set to not ready, because most nodes find it silent"
     if needed:

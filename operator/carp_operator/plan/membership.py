@@ -16,7 +16,7 @@ from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.node import Interface
 from carp_operator.api.reasons import Reason
 
-from .networks import carrier, need_of_node_address, place_of, place_of_entry
+from .networks import find_interface, placement_of, placement_of_entry, why_node_address_is_needed
 from .world import Refusal, World
 
 _NOT_SELECTED, _NOT_REPORTING = (
@@ -82,24 +82,24 @@ def _judge(group: CarpGroup, world: World, name: str) -> Interface | str | None:
     entry = world.entry(group, name)
     if group.unreadable:  # Its selector and its interface are unknown, so it stays where it runs.
         return (
-            carrier(place_of_entry(entry), carp_node.interfaces)
+            find_interface(placement_of_entry(entry), carp_node.interfaces)
             if carp_node and entry
             else _UNREADABLE
         )
     if not group.node_selector.matches(world.nodes[name].labels):
         return _NOT_SELECTED
     if carp_node:
-        place = place_of(group)
-        if interface := carrier(place, carp_node.interfaces):
+        place = placement_of(group)
+        if interface := find_interface(place, carp_node.interfaces):
             return interface
         # With routes of its own, a group can use an interface without an address. So this search finds one that lacks only that.
-        if bare := carrier(replace(place, has_routes=True), carp_node.interfaces):
+        if bare := find_interface(replace(place, has_routes=True), carp_node.interfaces):
             # A member that has lost its address may get it back. But a change must not take the routes from one that depends on them.
             has_lost_address = runs_here(group, entry) and "network" not in (entry or ())
             return (
                 None
                 if has_lost_address
-                else f"without an address on {bare.name}, so {need_of_node_address(group)}"
+                else f"without an address on {bare.name}, so {why_node_address_is_needed(group)}"
             )
     if runs_here(group, entry):
         return None  # It stays a member, because its interface or its report may be missing only for a while.

@@ -20,19 +20,19 @@ from carp_operator.api.group import (
 from carp_operator.api.node import GroupReport
 from carp_protocol.config import Mode
 
-from .allocation import Claim, Running, allocate, supply_of
-from .avoided_hosts import Avoidance, find_avoided, tell_avoided
-from .continuity import objection_to, working_nodes
-from .decision import Decision, carry_on, decide
-from .entries import Entry, refuse_invalid, source_address, spelled_for, with_handover
-from .events import Event, tell_complaints, tell_handover, tell_keys, tell_transitions
+from .allocation import Claim, CurrentAllocation, allocate, vhid_candidates
+from .avoided_hosts import Avoidance, avoidance_events, find_avoided
+from .continuity import refuse_placement, working_nodes
+from .decision import Decision, decide, keep_running_version
+from .entries import Entry, entries_for_agent, refuse_invalid, source_address, with_handover
+from .events import Event, handover_events, key_events, transition_events, warning_events
 from .keys import keys_for, source_key
-from .masters import find_masters, recall_claims
+from .masters import claims_from_status, find_masters
 from .membership import Membership, runs_here, select_members
-from .memory import GroupMemory, Memory, lacks_status
-from .networks import carrier, networks_of, place_of, place_of_entry
-from .ranks import Balance
-from .status import StatusInput, build_status, complaints_of, outages_of
+from .networks import find_interface, networks_of, placement_of, placement_of_entry
+from .planner_cache import CachedGroup, PlannerCache, lacks_status
+from .ranks import RankBalancer
+from .status import StatusInput, build_status, member_warnings, outages_of
 from .world import Changes, KeyRing, Refusal, World
 
 _AFTER_EVERY_ADVSKEW = 256
@@ -86,8 +86,8 @@ class Planner:
 
     def __init__(self, make_key: Callable[[Mode], bytes], *, balanced: bool = True) -> None:
         self._make_key = make_key
-        self._balance = Balance() if balanced else None
-        self._memory = Memory()
+        self._balance = RankBalancer() if balanced else None
+        self._memory = PlannerCache()
         self._avoided: dict[str, Avoidance] = {}
         """Empty at first, because the operator before this one may have died with the host. An Event that it has written stays one."""
 
@@ -134,7 +134,7 @@ class Planner:
         avoided = find_avoided(world.nodes, world.carp_nodes)
         avoided_before = self._avoided
         self._avoided = avoided
-        draft.events.extend(tell_avoided(world.nodes, avoided_before, avoided))
+        draft.events.extend(avoidance_events(world.nodes, avoided_before, avoided))
 
         # 5. Which CarpNodes differ from all this?
         for name in undecided:
@@ -193,19 +193,19 @@ class Planner:
     def _update_group(self, world: World, group: CarpGroup, membership: Membership) -> None:
         known = self._memory.groups.get(group.name)
         invalid = known.invalid if known and known.claim.group is group else refuse_invalid(group)
-        place = place_of(group)
+        place = placement_of(group)
         # Without a member: where it would be, so that its VHID is there when a member comes back.
         interfaces = membership.nodes.values() or [
-            carrier(place, one.interfaces) for one in world.carp_nodes.values()
+            find_interface(place, one.interfaces) for one in world.carp_nodes.values()
         ]
         networks = networks_of(place, interfaces)
         claim = Claim(group, networks, _running(world, group, membership, networks))
         if known is None:
-            self._memory.groups[group.name] = GroupMemory(membership, claim, invalid)
+            self._memory.groups[group.name] = CachedGroup(membership, claim, invalid)
         else:
             known.membership, known.claim, known.invalid = membership, claim, invalid
         source = source_key(group, world.secrets, world.rings.get(group.name))
-        objection = invalid or objection_to(world, group, membership)
+        objection = invalid or refuse_placement(world, group, membership)
         self._memory.groups[group.name].objection = objection or (
             source if isinstance(source, Refusal) else None
         )
@@ -217,7 +217,10 @@ class Planner:
         }
         own = {address: node.name for node in world.nodes.values() for address in node.addresses}
         outcomes = allocate(
-            (known.claim for known in self._memory.groups.values()), own, supply_of(world), refused
+            (known.claim for known in self._memory.groups.values()),
+            own,
+            vhid_candidates(world),
+            refused,
         )
         changed = {
             name
@@ -245,14 +248,14 @@ class Planner:
             )
         else:
             assert known.outcome is not None
-            decision = carry_on(
+            decision = keep_running_version(
                 world, group, known.outcome, known.membership, known.decision, self._balance
             )
         held = world.rings.get(name)
         known.has_next_key_step = held is not None and decision.ring not in (None, held)
         if decision.ring is not None and decision.ring != held:
             draft.rings.append((group, decision.ring))
-            draft.events += tell_keys(group, held, decision.ring)
+            draft.events += key_events(group, held, decision.ring)
         self._mark_nodes(world, name, draft)
         known.decision = decision
         self._memory.set_entries(name, decision.entries)
@@ -276,7 +279,7 @@ class Planner:
         reports = {
             node: one.groups[name] for node, one in world.carp_nodes.items() if name in one.groups
         }
-        claims_before = known.masters or recall_claims(
+        claims_before = known.masters or claims_from_status(
             group.status
         )  # An operator that has just started has only the status.
         masters = find_masters(reports, world.nodes, world.carp_nodes, draft.now, claims_before)
@@ -306,11 +309,11 @@ class Planner:
         )
         if lacks_status(world, name, status) and not awaits_successor:
             draft.statuses.append((name, status))
-            draft.events += tell_transitions(group, status, reports, masters.external)
-        complaints = complaints_of(given)
+            draft.events += transition_events(group, status, reports, masters.external)
+        complaints = member_warnings(given)
         # At the first look nothing counts as new, or every restart of the operator would repeat the Events.
         complaints_before = complaints if known.complaints is None else known.complaints
-        draft.events += tell_complaints(group, complaints_before, complaints, time)
+        draft.events += warning_events(group, complaints_before, complaints, time)
         known.complaints = complaints
         for node, call in masters.roll_calls.items():
             draft.calls[node] = max(call, draft.calls.get(node, 0))
@@ -363,7 +366,7 @@ class Planner:
             refusals[master] = wrong_target
         # At the first look nothing counts as new, or every restart of the operator would repeat the Events.
         refusals_before = refusals if known.refusals is None else known.refusals
-        draft.events += tell_handover(group, refusals_before, refusals)
+        draft.events += handover_events(group, refusals_before, refusals)
         known.refusals = refusals
         if not is_open or wrong_target or master not in known.decision.entries:
             return None
@@ -388,7 +391,7 @@ class Planner:
         for node in concerned & writable:
             current = world.carp_nodes.get(node)
             owner = world.nodes[node].uid
-            wanted = spelled_for(current, self._memory.entries[node])
+            wanted = entries_for_agent(current, self._memory.entries[node])
             held = current.spec_groups if current else {}
             names = held.keys() | wanted.keys() if node in whole else draft.touched[node]
             differing = [name for name in names if held.get(name) != wanted.get(name)]
@@ -431,7 +434,7 @@ class Planner:
 
 def _running(
     world: World, group: CarpGroup, membership: Membership, networks: frozenset[str]
-) -> Running:
+) -> CurrentAllocation:
     """What the group has, by its status and by what stands in CarpNodes: either may be written without the other."""
     entries = world.entries(group)
     outdated = {
@@ -443,13 +446,13 @@ def _running(
     occupied: frozenset[str] = networks if runs_as_wanted_somewhere else frozenset()
     # A group that moves uses its VHID on the former network until the last entry there is gone.
     for node, entry in outdated.items():
-        place = place_of_entry(entry)
-        occupied |= networks_of(place, [carrier(place, world.carp_nodes[node].interfaces)])
+        place = placement_of_entry(entry)
+        occupied |= networks_of(place, [find_interface(place, world.carp_nodes[node].interfaces)])
     vhid = group.status.vhid or next((entry["vhid"] for entry in entries.values()), None)
     address_lists = {tuple(entry["addresses"]) for entry in entries.values()}
     texts = {text for address_list in address_lists for text in address_list}
     in_entries = set(map(str, read_addresses(texts)))
-    return Running(vhid, group.status.addresses | in_entries, occupied)
+    return CurrentAllocation(vhid, group.status.addresses | in_entries, occupied)
 
 
 def _advert_source(

@@ -14,13 +14,13 @@ from typing import Any
 from carp_operator.api.group import CarpGroup
 
 from .allocation import Claim
-from .continuity import wanted_members
+from .continuity import desired_member_count
 from .decision import Decision
 from .entries import Entry
-from .masters import Claims
+from .masters import MasterClaims
 from .membership import Membership
-from .status import Complaint
-from .unserved import Patience
+from .status import WarningKey
+from .unserved import OutageDebouncer
 from .world import Changes, Refusal, World
 
 
@@ -45,11 +45,11 @@ class CachedGroup:
     """The last plan wrote its status or its key ring, and the API server has not shown them yet."""
     has_next_key_step: bool = False
     """Its key ring was changed, so its rotation may go on."""
-    masters: Claims | None = None
+    masters: MasterClaims | None = None
     """Which members called themselves master."""
     has_deadline: bool = False
     """Its status may change without any report."""
-    complaints: Mapping[Complaint, str] | None = None
+    complaints: Mapping[WarningKey, str] | None = None
     """What Events have said already."""
     refusals: Mapping[str, str] | None = None
     """Why nodes refused the handover that was asked for, by node."""
@@ -57,14 +57,14 @@ class CachedGroup:
     """The id of that handover, and when it was asked for, by the clock of the operator."""
     asked_master: str = ""
     """The node to which that handover was passed on."""
-    patience: Patience = field(default_factory=Patience)
+    patience: OutageDebouncer = field(default_factory=OutageDebouncer)
 
     @property
     def depends_on_health(self) -> bool:
         """Whether other nodes join when members fail. Most groups have every node that they can have."""
         if isinstance(self.outcome, Refusal):
             return bool(self.entries)
-        return len(self.membership.nodes) > wanted_members(self.claim.group)
+        return len(self.membership.nodes) > desired_member_count(self.claim.group)
 
 
 class PlannerCache:

@@ -12,10 +12,10 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType, PoolReason
 
-from .rollout import pool_obstacle, with_obstacle
+from .rollout import pool_rollout_condition, with_rollout_condition
 from .service_addresses import Address, Assignment, Pools
+from .service_feasibility import FeasibilityCheck
 from .service_groups import Layout
-from .service_trial import Trial
 
 _SHOWN = 32
 _LARGEST = 2**53
@@ -28,7 +28,7 @@ def pool_statuses(
     layout: Layout,
     stored: Mapping[str, CarpGroup],
     unwritten: Collection[str],
-    trial: Trial,
+    trial: FeasibilityCheck,
     time: str,
 ) -> dict[str, dict[str, Any]]:
     """The whole status of each pool. ``unwritten``: groups that are not ``stored`` as the layout has them. ``time`` is now, RFC 3339."""
@@ -49,7 +49,7 @@ def pool_statuses(
         )
         ready = _ready(pool, pools, objection)
         groups = [stored[name] for name in names & stored.keys()]
-        obstacle = pool_obstacle(pool, ready, groups, names.intersection(unwritten), trial)
+        obstacle = pool_rollout_condition(pool, ready, groups, names.intersection(unwritten), trial)
         statuses[pool.name] = _status(
             pool, ready, obstacle, len(assigned[pool.name]), sorted(outside[pool.name]), time
         )
@@ -73,7 +73,7 @@ def _objections(layout: Layout, pools: Pools) -> dict[str, str]:
     return objections
 
 
-def _objection_in_advance(pool: CarpPool, pools: Pools, trial: Trial) -> str:
+def _objection_in_advance(pool: CarpPool, pools: Pools, trial: FeasibilityCheck) -> str:
     """Why the first Service of the pool could not be served. It tries both ends of each range, and one that works is enough."""
     objection = ""
     for version, address_at in ((4, IPv4Address), (6, IPv6Address)):
@@ -109,7 +109,7 @@ def _status(
         "summary": f"{assigned}/{total}",
         "outside": outside[:_SHOWN],
         "outsideCount": len(outside),
-        "conditions": with_obstacle(
+        "conditions": with_rollout_condition(
             pool.status, [ready], obstacle, generation=pool.generation, time=time
         ),
     }

@@ -20,7 +20,7 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType, PoolReason, Reason
 
-from .service_trial import Trial
+from .service_feasibility import FeasibilityCheck
 
 _OBSTACLES = (ConditionType.STALLED, ConditionType.RECONCILING)
 
@@ -67,7 +67,7 @@ def pool_rollout_condition(
     ready: Condition,
     groups: Iterable[CarpGroup],
     unwritten: Iterable[str],
-    trial: Trial,
+    trial: FeasibilityCheck,
 ) -> Condition | None:
     """A pool runs when the ``groups`` that are made from it do. ``unwritten``: those of them that still have to be created or changed."""
     # A refusal ends without a user if nodes have only not reported yet or do not work. Then a deployment tool should wait, not fail.

@@ -4,7 +4,7 @@ Services without a status get what is recorded for them, as after a restore. Ser
 others, the oldest first. This file has the order of these steps. ``service_register`` has the rules that all of them obey.
 """
 
-__all__ = ["Address", "Assignment", "Pools", "Waiting", "assign"]
+__all__ = ["Address", "AddressProblem", "Assignment", "Pools", "assign"]
 
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass
@@ -14,13 +14,13 @@ from carp_operator.api.names import LOAD_BALANCER_CLASS
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 
+from .service_allocator import AddressAllocator
 from .service_exchanges import Move, find_exchanges
 from .service_pools import Address, Pools
-from .service_register import Register
-from .service_remarks import find_remark
-from .service_requests import Waiting, read_requests, run_reassign, with_foreign_requests
-from .service_search import Search
+from .service_requests import AddressProblem, read_requests, reassign_hint, with_foreign_requests
+from .service_search import AddressSearch
 from .service_sharing import may_stay_together
+from .service_warnings import find_warning
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,9 +28,9 @@ class Assignment:
     """What one Service gets."""
 
     addresses: tuple[Address, ...] = ()
-    waiting: Waiting | None = None
+    waiting: AddressProblem | None = None
     """For its address, or for that of another IP version."""
-    remark: Waiting | None = None
+    remark: AddressProblem | None = None
     """What is wrong although it has its addresses. Only a user can change that."""
 
 
@@ -59,7 +59,7 @@ def assign(
         elif service.is_load_balancer:
             others |= dict.fromkeys(service.addresses, f"an address of Service {service.key}")
 
-    register = Register(pools, namespaces, others, everyone)
+    register = AddressAllocator(pools, namespaces, others, everyone)
     steps = _Steps(register)
     steps.give_back(ours)
     steps.exchange(ours)
@@ -82,19 +82,21 @@ def _is_ours(service: Service, pools: Pools, *, is_wanted: bool) -> bool:
     return is_wanted and not service.is_foreign and all(map(pools.is_ours, service.addresses))
 
 
-def _assignment(register: Register, service: Service, waiting: Waiting | None) -> Assignment:
+def _assignment(
+    register: AddressAllocator, service: Service, waiting: AddressProblem | None
+) -> Assignment:
     given = register.given(service)
     addresses = tuple(given[version] for version in service.versions if version in given)
-    return Assignment(addresses, waiting, find_remark(register, service, addresses))
+    return Assignment(addresses, waiting, find_warning(register, service, addresses))
 
 
 class _Steps:
     """Each public method is one step for all Services, which come the oldest first."""
 
-    def __init__(self, register: Register) -> None:
+    def __init__(self, register: AddressAllocator) -> None:
         self._register = register
         self._records = register.pools.records
-        self._search = Search(register)
+        self._search = AddressSearch(register)
 
     # ---- what Services have already ---------------------------------------------------------------------------
 
@@ -176,7 +178,7 @@ class _Steps:
     def _wanted_move(self, service: Service) -> Move | None:
         """None unless it wants to leave an address, and only other Services can be in its way."""
         wishes = read_requests(service)
-        if isinstance(wishes, Waiting) or service.namespace not in self._register.namespaces:
+        if isinstance(wishes, AddressProblem) or service.namespace not in self._register.namespaces:
             return None
         given = self._register.given(service)
         wants = frozenset(wishes.values()).difference(given.values())
@@ -184,7 +186,7 @@ class _Steps:
         is_refused = any(self._register.refuse_address(address, service) for address in wants)
         return Move(service, leaves, wants) if leaves and not is_refused else None
 
-    def complete(self, services: list[Service]) -> list[tuple[Service, Waiting | None]]:
+    def complete(self, services: list[Service]) -> list[tuple[Service, AddressProblem | None]]:
         """Give each the addresses that it lacks, or asks for by now, or say why not. Until then it keeps the one that it has."""
         # Those that want a certain address choose first, or chance could give it to another Service.
         former = self._register.pools.former
@@ -202,11 +204,11 @@ class _Steps:
             self._register.invite(service)
         return outcomes
 
-    def _complete(self, service: Service) -> Waiting | None:
+    def _complete(self, service: Service) -> AddressProblem | None:
         if service.namespace not in self._register.namespaces:
             return None  # The news of a new namespace is on the way, and with it who may use which pool.
         wishes = read_requests(service)
-        if isinstance(wishes, Waiting):
+        if isinstance(wishes, AddressProblem):
             return wishes
         if service.key in self._records.patient and (waiting := self._wait_for_backup(service)):
             return waiting
@@ -214,7 +216,7 @@ class _Steps:
             self._join(service, version)
         return self._fill(service, wishes)
 
-    def _wait_for_backup(self, service: Service) -> Waiting | None:
+    def _wait_for_backup(self, service: Service) -> AddressProblem | None:
         """Its pool may not be restored yet. And what it waited for before may belong to a Service that is not restored yet."""
         unknown = [
             address
@@ -226,8 +228,8 @@ class _Steps:
         awaited = (
             f"a CarpPool with its former address {unknown[0]}" if unknown else "the other Services"
         )
-        sentence = f"it comes from a backup, and waits up to two minutes for {awaited}; {run_reassign(service)} to end the wait"
-        return Waiting(ServiceReason.RESTORING, sentence)
+        sentence = f"it comes from a backup, and waits up to two minutes for {awaited}; {reassign_hint(service)} to end the wait"
+        return AddressProblem(ServiceReason.RESTORING, sentence)
 
     def _join(self, service: Service, version: int) -> None:
         """Move it from its address to a Service with the same text, unless it is with one already.
@@ -249,16 +251,16 @@ class _Steps:
         if shared := self._find_shared(service, version, sharers):
             self._register.give(service, shared)
 
-    def _fill(self, service: Service, wishes: Mapping[int, Address]) -> Waiting | None:
+    def _fill(self, service: Service, wishes: Mapping[int, Address]) -> AddressProblem | None:
         """Give it an address of each IP version in which it has none, or not the right one."""
         found: list[Address] = []
-        refused: dict[int, Waiting] = {}
+        refused: dict[int, AddressProblem] = {}
         for version in service.versions:
             wish = wishes.get(version)
             if not self._lacks(service, version, wish):
                 continue
             choice = self._choose(service, version, wish)
-            if isinstance(choice, Waiting):
+            if isinstance(choice, AddressProblem):
                 refused[version] = choice
             else:
                 found.append(choice)
@@ -283,14 +285,16 @@ class _Steps:
             return address != wish
         return self._register.has_to_leave(address, service)
 
-    def _choose(self, service: Service, version: int, wish: Address | None) -> Address | Waiting:
+    def _choose(
+        self, service: Service, version: int, wish: Address | None
+    ) -> Address | AddressProblem:
         register = self._register
         if wish:
             return register.refuse(wish, service) or wish
         if shared := self._find_shared(service, version, register.sharers(service)):
             return shared
         candidates = register.candidates(service)
-        if isinstance(candidates, Waiting):
+        if isinstance(candidates, AddressProblem):
             return candidates
         for address in service.external_ips:  # Envoy Gateway writes the address of a Gateway there.
             if (

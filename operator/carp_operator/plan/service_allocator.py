@@ -11,7 +11,7 @@ from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 
 from .service_pools import Address, Pools
-from .service_requests import Waiting, run_reassign
+from .service_requests import AddressProblem, reassign_hint
 from .service_sharing import can_share, common_port, why_not_shared
 
 
@@ -83,43 +83,43 @@ class AddressAllocator:
             can_share(service, user) for user in self.users.get(address, ()) if user is not service
         )
 
-    def refuse(self, address: Address, service: Service) -> Waiting | None:
+    def refuse(self, address: Address, service: Service) -> AddressProblem | None:
         """Why a Service cannot have the address that it asks for."""
         if refusal := self.refuse_address(address, service):
             return refusal
         if not self.has_room(address, service):
             owner = self.users[address][0].key
-            return Waiting(
+            return AddressProblem(
                 ServiceReason.ADDRESS_TAKEN,
                 f"Service {owner} has {address}; ask for another address. Two Services of a namespace can share one if both have the same "
                 "annotation kubecarp.io/share, different ports, and the same externalTrafficPolicy; with Local, the same selector as well",
             )
         return None
 
-    def refuse_address(self, address: Address, service: Service) -> Waiting | None:
+    def refuse_address(self, address: Address, service: Service) -> AddressProblem | None:
         """Why it could not have the address even if the Services that have it left."""
         if what := self.reserved.get(address):
-            return Waiting(
+            return AddressProblem(
                 ServiceReason.ADDRESS_TAKEN, f"{address} is {what}; ask for another address"
             )
         pool = self.pools.owner(address)
         if pool is None:
-            return Waiting(
+            return AddressProblem(
                 ServiceReason.NOT_IN_POOL,
                 f"{address} is in no CarpPool; ask for another address, or add it to a pool",
             )
         if refusal := self._refuse_pool(pool, service):
             return refusal
         if not self.pools.is_usable(address):
-            return Waiting(
+            return AddressProblem(
                 ServiceReason.NO_NETWORK,
                 self.pools.why_no_network(str(address), "ask for another address"),
             )
         if clash := self.external_clash(address, service):
-            return Waiting(ServiceReason.ADDRESS_TAKEN, f"{clash}; ask for another address")
+            return AddressProblem(ServiceReason.ADDRESS_TAKEN, f"{clash}; ask for another address")
         if (kept := self.kept.get(address)) and address not in self.users:
             sentence = f"{address} is kept for Service {kept.service} of a backup until {format_time(kept.kept_until)}"
-            return Waiting(
+            return AddressProblem(
                 ServiceReason.ADDRESS_TAKEN,
                 f"{sentence}; ask for another address, or delete the CarpGroup that has it",
             )
@@ -132,24 +132,24 @@ class AddressAllocator:
                 return f"{address} is in the externalIPs of Service {other.key}, which has port {port} too"
         return ""
 
-    def _refuse_pool(self, pool: CarpPool, service: Service) -> Waiting | None:
+    def _refuse_pool(self, pool: CarpPool, service: Service) -> AddressProblem | None:
         """Why a Service may not have an address of the pool."""
         if not pool.namespaces.matches(self.namespaces.get(service.namespace, {})):
             sentence = f"CarpPool {pool.name} is not for the namespace {service.namespace} (namespaceSelector)"
-            return Waiting(ServiceReason.NOT_ALLOWED, sentence)
+            return AddressProblem(ServiceReason.NOT_ALLOWED, sentence)
         if not pool.services.matches(service.labels):
-            return Waiting(
+            return AddressProblem(
                 ServiceReason.NOT_ALLOWED,
                 f"CarpPool {pool.name} is not for Services with these labels (serviceSelector)",
             )
         return None
 
-    def candidates(self, service: Service) -> list[CarpPool] | Waiting:
+    def candidates(self, service: Service) -> list[CarpPool] | AddressProblem:
         """The pools in the order in which they are tried."""
         if service.pool:
             named = self.pools.named(service.pool)
             if named is None:
-                return Waiting(
+                return AddressProblem(
                     ServiceReason.NO_POOL,
                     f"there is no CarpPool {service.pool}; correct the annotation kubecarp.io/pool",
                 )
@@ -161,14 +161,16 @@ class AddressAllocator:
         ]
         if not open_to_it:
             sentence = "no CarpPool is for this Service; make one, or name one in the annotation kubecarp.io/pool"
-            return Waiting(ServiceReason.NO_POOL, sentence)
+            return AddressProblem(ServiceReason.NO_POOL, sentence)
         return sorted(open_to_it, key=lambda pool: (-pool.priority, pool.name))
 
     def suits(self, address: Address, service: Service) -> bool:
         """Whether a pool that is for the Service has the address."""
         candidates = self.candidates(service)
         owner = self.pools.owner(address)
-        return not isinstance(candidates, Waiting) and any(pool is owner for pool in candidates)
+        return not isinstance(candidates, AddressProblem) and any(
+            pool is owner for pool in candidates
+        )
 
     def is_in_another_pool(self, address: Address, service: Service) -> bool:
         """Whether the Service names a pool, and another one has the address."""
@@ -190,27 +192,27 @@ class AddressAllocator:
             return False
         return not self.has_to_leave(address, service) and not self.find_fault(address, service)
 
-    def find_fault(self, address: Address, service: Service) -> Waiting | None:
+    def find_fault(self, address: Address, service: Service) -> AddressProblem | None:
         """Why clients may not reach the Service at this address."""
         is_requested = address in read_addresses(service.requests)
         way_out = (
             "ask for another address"
             if is_requested
-            else f"{run_reassign(service)} for another address"
+            else f"{reassign_hint(service)} for another address"
         )
         if what := self.pools.of_hosts.get(address):
             sentence = f"{address} is also {what}; change the address of that host and keep DHCP out of the pool, or {way_out}"
-            return Waiting(ServiceReason.ADDRESS_IN_USE, sentence)
+            return AddressProblem(ServiceReason.ADDRESS_IN_USE, sentence)
         for other in self.holders(address):
             if other is not service and (why := why_not_shared(service, other)):
                 sentence = f"Service {other.key} has {address} too, but {why}; edit one of them, or {way_out}"
-                return Waiting(ServiceReason.SHARING_CONFLICT, sentence)
+                return AddressProblem(ServiceReason.SHARING_CONFLICT, sentence)
         if clash := self.external_clash(address, service):
-            return Waiting(
+            return AddressProblem(
                 ServiceReason.SHARING_CONFLICT, f"{clash}; remove it there, or {way_out}"
             )
         if address in self.pools.control_plane:
             fault = "the certificate or a DNS name of the API server has this address too"
             sentence = f"{fault}; if it is the address of the control plane, {way_out}"
-            return Waiting(ServiceReason.CONTROL_PLANE_ADDRESS, sentence)
+            return AddressProblem(ServiceReason.CONTROL_PLANE_ADDRESS, sentence)
         return None

@@ -13,10 +13,10 @@ from carp_operator.api.errors import BadObject
 from carp_operator.api.group import CarpGroup, read_group, unreadable_group
 from carp_operator.api.reasons import ConditionType, Reason
 
-from .continuity import why_nobody_serves, working_nodes
+from .continuity import refuse_unservable, working_nodes
 from .entries import refuse_invalid
 from .membership import select_members
-from .networks import need_of_node_address
+from .networks import why_node_address_is_needed
 from .service_addresses import Address
 from .subnets import Subnets
 from .world import World
@@ -53,7 +53,7 @@ class FeasibilityCheck:
             self._models[kind] = _model(settings, address)
         model = self._models[kind]
         need = (
-            need_of_node_address(replace(model, addresses=(address,)))
+            why_node_address_is_needed(replace(model, addresses=(address,)))
             if model.config.network
             else ""
         )
@@ -61,7 +61,7 @@ class FeasibilityCheck:
         case = kind, self._subnets.holding(address), need
         if case not in self._objections:
             group = replace(model, addresses=(address,))
-            refusal = refuse_invalid(group) or why_nobody_serves(
+            refusal = refuse_invalid(group) or refuse_unservable(
                 self._world, group, select_members(group, self._world)
             )
             self._objections[case] = refusal.message if refusal else ""

@@ -29,9 +29,9 @@ from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.reasons import Reason
 from carp_protocol.config import HttpGet
 
-from .networks import carrier, networks_of, place_of
+from .networks import find_interface, networks_of, placement_of
 from .service_addresses import Address
-from .service_trial import Trial, accepted_condition, settings_of
+from .service_feasibility import FeasibilityCheck, accepted_condition, settings_of
 from .subnets import Subnets
 from .world import World
 
@@ -77,7 +77,7 @@ def place_addresses(
     made: Mapping[str, CarpGroup],
     world: World,
     subnets: Subnets,
-    trial: Trial,
+    trial: FeasibilityCheck,
 ) -> Layout:
     """``made``: the groups that there are, and those that have to be made again."""
     placing = _Placing(wanted, made, world, subnets, trial)
@@ -99,7 +99,7 @@ class _Placing:
         made: Mapping[str, CarpGroup],
         world: World,
         subnets: Subnets,
-        trial: Trial,
+        trial: FeasibilityCheck,
     ) -> None:
         self._wanted = wanted
         self._made = dict(sorted(made.items()))
@@ -233,9 +233,10 @@ class _Placing:
         return 0 if self._is_refused(name) else MAX_ADDRESSES - self._size(name)
 
     def _networks(self, group: CarpGroup) -> frozenset[str]:
-        where = place_of(group)
+        where = placement_of(group)
         return networks_of(
-            where, [carrier(where, node.interfaces) for node in self._world.carp_nodes.values()]
+            where,
+            [find_interface(where, node.interfaces) for node in self._world.carp_nodes.values()],
         )
 
     def add_missing(self) -> None:

@@ -8,7 +8,7 @@ from ipaddress import IPv4Address, IPv6Address
 
 from carp_operator.api.pool import AddressRange, CarpPool
 
-from .service_records import Records
+from .service_records import AddressRecords
 
 Address = IPv4Address | IPv6Address
 
@@ -32,7 +32,7 @@ class Pools:
     _usable: dict[tuple[str, int], list[AddressRange]] = field(default_factory=dict)
     of_hosts: Mapping[Address, str] = field(default_factory=dict)
     """The reserved addresses that sidecars report. Unlike those of a Node object, they are never virtual ones."""
-    records: Records = field(default_factory=Records)
+    records: AddressRecords = field(default_factory=AddressRecords)
     host_ports: Mapping[Address, Mapping[tuple[str, int], str]] = field(default_factory=dict)
     """The hostPorts that answer at each address of a group with ``hostPorts: Open``, with a node that has each."""
     control_plane: frozenset[Address] = frozenset()

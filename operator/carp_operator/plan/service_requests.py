@@ -1,6 +1,6 @@
 """What a Service asks for, in our annotations and in those of other load balancers, and the answer if it cannot have that."""
 
-__all__ = ["Waiting", "read_requests", "reassign_hint", "with_foreign_requests"]
+__all__ = ["AddressProblem", "read_requests", "reassign_hint", "with_foreign_requests"]
 
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
@@ -18,7 +18,7 @@ from .service_pools import Address, Pools
 
 
 @dataclass(frozen=True, slots=True)
-class Waiting:
+class AddressProblem:
     """Why a Service does not get what it asks for: a word for programs and a sentence that says what to do."""
 
     reason: ServiceReason
@@ -45,7 +45,7 @@ def with_foreign_requests(service: Service, pools: Pools) -> Service:
     return service
 
 
-def read_requests(service: Service) -> dict[int, Address] | Waiting:
+def read_requests(service: Service) -> dict[int, Address] | AddressProblem:
     """The addresses that a Service asks for, by IP version."""
     if service.unknown_annotation:
         known = (
@@ -75,5 +75,5 @@ def read_requests(service: Service) -> dict[int, Address] | Waiting:
     return found
 
 
-def _invalid(sentence: str) -> Waiting:
-    return Waiting(ServiceReason.INVALID_REQUEST, sentence)
+def _invalid(sentence: str) -> AddressProblem:
+    return AddressProblem(ServiceReason.INVALID_REQUEST, sentence)

@@ -14,9 +14,9 @@ from carp_operator.api.pool import AddressRange, CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 
+from .service_allocator import AddressAllocator
 from .service_pools import Address, address_at
-from .service_register import Register
-from .service_requests import Waiting
+from .service_requests import AddressProblem
 
 _LONGEST_SEARCH = 65_536
 """Addresses that are looked at to find a free one."""
@@ -27,7 +27,7 @@ _LARGEST_DRAW = 512
 class AddressSearch:
     """For one plan, in which no address becomes free again."""
 
-    def __init__(self, register: Register) -> None:
+    def __init__(self, register: AddressAllocator) -> None:
         self._register = register
         self._pools = register.pools
         self._full: set[tuple[str, int]] = set()
@@ -35,7 +35,9 @@ class AddressSearch:
         self._free: dict[tuple[str, int], list[bytes]] = {}
         """The same keys: the addresses of small pools that were free at the last look."""
 
-    def find(self, pools: Sequence[CarpPool], version: int, service: Service) -> Address | Waiting:
+    def find(
+        self, pools: Sequence[CarpPool], version: int, service: Service
+    ) -> Address | AddressProblem:
         """In the first of these pools that has one."""
         for pool in pools:
             if found := self._find_in(pool, version, service):
@@ -89,11 +91,11 @@ class AddressSearch:
                 return address
         return None
 
-    def _explain(self, pools: Sequence[CarpPool], version: int) -> Waiting:
+    def _explain(self, pools: Sequence[CarpPool], version: int) -> AddressProblem:
         """Why none of these pools has an address."""
         fitting = [pool for pool in pools if any(one.version == version for one in pool.ranges)]
         if not fitting:
-            return Waiting(
+            return AddressProblem(
                 ServiceReason.NO_POOL,
                 f"{_named(pools)} has no IPv{version} addresses; add some to it",
             )
@@ -102,19 +104,19 @@ class AddressSearch:
             return self._explain_unusable(fitting)
         all_reserved = [self._pools.why_all_reserved(pool, version) for pool in fitting]
         if all(all_reserved):
-            return Waiting(ServiceReason.POOL_EXHAUSTED, all_reserved[0])
+            return AddressProblem(ServiceReason.POOL_EXHAUSTED, all_reserved[0])
         sentence = f"{_named(fitting)} is full: none of its {size} IPv{version} addresses is free; add addresses to it, or delete a Service"
-        return Waiting(ServiceReason.POOL_EXHAUSTED, sentence + self._first_kept(fitting))
+        return AddressProblem(ServiceReason.POOL_EXHAUSTED, sentence + self._first_kept(fitting))
 
-    def _explain_unusable(self, pools: Sequence[CarpPool]) -> Waiting:
+    def _explain_unusable(self, pools: Sequence[CarpPool]) -> AddressProblem:
         """An address in the subnet of a node is unusable only if an older pool has it."""
         ranges = [span for pool in pools for span in pool.ranges]
         if any(span.overlap(network) for span in ranges for network in self._pools.networks):
-            return Waiting(
+            return AddressProblem(
                 ServiceReason.POOL_EXHAUSTED,
                 f"every address of {_named(pools)} belongs to an older pool; add others to it",
             )
-        return Waiting(
+        return AddressProblem(
             ServiceReason.NO_NETWORK,
             self._pools.why_no_network(_named(pools), "correct its addresses"),
         )

@@ -11,7 +11,7 @@ from carp_operator.api.names import ASSIGNED_CONDITION
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service, last_addresses_text
 
-from .service_addresses import Address, Assignment, Waiting
+from .service_addresses import Address, AddressProblem, Assignment
 
 Json = dict[str, Any]
 
@@ -45,7 +45,7 @@ def status_write(
     service: Service,
     assignment: Assignment,
     running: Container[Address],
-    refused: Mapping[Address, Waiting],
+    refused: Mapping[Address, AddressProblem],
     time: str,
 ) -> ServiceWrite | None:
     """What the status should say, if it does not say so yet. ``refused``: the addresses whose group cannot take them."""
@@ -103,7 +103,9 @@ def _shown(
     return tuple(shown)
 
 
-def _of_served(service: Service, shown: tuple[Address, ...], remark: Waiting | None) -> _Verdict:
+def _of_served(
+    service: Service, shown: tuple[Address, ...], remark: AddressProblem | None
+) -> _Verdict:
     if remark and remark.reason in _HARMLESS:
         return _Verdict(True, remark.reason, storable_text(f"{_names(shown)}: {remark.message}"))
     if remark:
@@ -114,7 +116,7 @@ def _of_served(service: Service, shown: tuple[Address, ...], remark: Waiting | N
     return _Verdict(True, ServiceReason.ASSIGNED, _names(shown))
 
 
-def _of_waiting(service: Service, shown: tuple[Address, ...], waiting: Waiting) -> _Verdict:
+def _of_waiting(service: Service, shown: tuple[Address, ...], waiting: AddressProblem) -> _Verdict:
     if not shown:
         return _Verdict(False, waiting.reason, storable_text(waiting.message))
     if service.reassigned and len(shown) == len(service.addresses):
@@ -124,7 +126,7 @@ def _of_waiting(service: Service, shown: tuple[Address, ...], waiting: Waiting) 
     return _Verdict(False, waiting.reason, _keeps(shown, waiting))
 
 
-def _keeps(shown: Sequence[Address], why: Waiting) -> str:
+def _keeps(shown: Sequence[Address], why: AddressProblem) -> str:
     """Agents of 0.2.0 recognize their addresses by these first two words, so they must not change."""
     return storable_text(f"it keeps {_names(shown)}: {why.message}")
 
@@ -134,7 +136,10 @@ def _names(addresses: Sequence[Address]) -> str:
 
 
 def _last_text(
-    service: Service, assignment: Assignment, shown: Sequence[Address], waiting: Waiting | None
+    service: Service,
+    assignment: Assignment,
+    shown: Sequence[Address],
+    waiting: AddressProblem | None,
 ) -> str:
     """The annotation for a restore. A former address stays in it while the Service may still get it again."""
     if waiting is None:

@@ -9,15 +9,15 @@ from carp_operator.api.names import ADDRESSES_ANNOTATION, SHARE_ANNOTATION
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 
+from .service_allocator import AddressAllocator
 from .service_pools import Address
-from .service_register import Register
-from .service_requests import Waiting, run_reassign
+from .service_requests import AddressProblem, reassign_hint
 from .service_sharing import why_not_shared
 
 
 def find_warning(
-    register: Register, service: Service, addresses: Sequence[Address]
-) -> Waiting | None:
+    register: AddressAllocator, service: Service, addresses: Sequence[Address]
+) -> AddressProblem | None:
     """The most serious one. Call it when all Services have their addresses."""
     for address in addresses:
         if fault := register.find_fault(address, service) or _find_host_port(
@@ -26,13 +26,15 @@ def find_warning(
             return fault
     for address in addresses:
         if apart := _find_apart(register, service, address):
-            return Waiting(ServiceReason.NOT_SHARED, apart)
+            return AddressProblem(ServiceReason.NOT_SHARED, apart)
     if ignored := next(_ignored_requests(register, service, addresses), ""):
-        return Waiting(ServiceReason.REQUEST_IGNORED, ignored)
+        return AddressProblem(ServiceReason.REQUEST_IGNORED, ignored)
     return None
 
 
-def _find_host_port(register: Register, service: Service, address: Address) -> Waiting | None:
+def _find_host_port(
+    register: AddressAllocator, service: Service, address: Address
+) -> AddressProblem | None:
     """Of portmap and kube-proxy, the one that started last can get the port. So we report it even while the Service answers."""
     nodes = register.pools.host_ports.get(address, {})
     common = service.ports & nodes.keys()
@@ -40,13 +42,13 @@ def _find_host_port(register: Register, service: Service, address: Address) -> W
         return None
     protocol, port = min(common)
     fault = f"a pod on node {nodes[protocol, port]} has the hostPort {port}/{protocol}, and can answer in place of this Service"
-    return Waiting(
+    return AddressProblem(
         ServiceReason.HOST_PORT_CONFLICT,
         f"{fault}; set group.hostPorts of the CarpPool to Closed, or change one of the ports",
     )
 
 
-def _find_apart(register: Register, service: Service, address: Address) -> str:
+def _find_apart(register: AddressAllocator, service: Service, address: Address) -> str:
     """Why it shares its address with no Service, although another one has the same text."""
     is_alone = len(register.holders(address)) == 1
     if not service.wants_to_share or service.requests or not is_alone:
@@ -63,7 +65,7 @@ def _find_apart(register: Register, service: Service, address: Address) -> str:
     return ""
 
 
-def _how_to_join(register: Register, service: Service, address: Address) -> str:
+def _how_to_join(register: AddressAllocator, service: Service, address: Address) -> str:
     obstacles = [
         why for holder in register.holders(address) if (why := why_not_shared(service, holder))
     ]
@@ -71,16 +73,16 @@ def _how_to_join(register: Register, service: Service, address: Address) -> str:
         obstacles.append("that address is not for this Service")
     if obstacles:
         return (
-            f"{obstacles[0]}, so change that and {run_reassign(service)}, or remove the annotation"
+            f"{obstacles[0]}, so change that and {reassign_hint(service)}, or remove the annotation"
         )
-    return f"{run_reassign(service)} to move there"
+    return f"{reassign_hint(service)} to move there"
 
 
 def _ignored_requests(
-    register: Register, service: Service, addresses: Sequence[Address]
+    register: AddressAllocator, service: Service, addresses: Sequence[Address]
 ) -> Iterator[str]:
     """The addresses and pools that the Service names, and at which it gets no traffic."""
-    move_or_remove = f"{run_reassign(service)} to move there, or remove the annotation"
+    move_or_remove = f"{reassign_hint(service)} to move there, or remove the annotation"
     # Releases up to 0.2.0 ignored these annotations of Cilium and MetalLB, so they move no Service that has an address already.
     for address in read_addresses(service.cilium_requests):
         if address not in addresses:

@@ -18,16 +18,16 @@ from carp_protocol.config import HostPorts
 
 from .events import Event
 from .pool_status import pool_statuses
-from .service_addresses import Address, Assignment, Pools, Waiting, assign
+from .service_addresses import Address, AddressProblem, Assignment, Pools, assign
+from .service_backoff import ServiceWriteBackoff, StatusWrite
 from .service_control_plane import closed_addresses
-from .service_fights import ServiceFights, StatusWrite
-from .service_groups import Layout, Place, PlannedGroup, endpoint_port_of, place
+from .service_feasibility import FeasibilityCheck
+from .service_groups import Layout, PlannedGroup, PoolPlacement, endpoint_port_of, place_addresses
 from .service_ownership import own_addresses, own_groups
-from .service_records import Record, Records, record_text
-from .service_statuses import ServiceWrite, release, status_write
-from .service_trial import Trial
+from .service_records import AddressRecord, AddressRecords, record_text
+from .service_statuses import ServiceWrite, release_write, status_write
 from .spread_conditions import SpreadConditions, SpreadWrite
-from .spread_wishes import Wishes
+from .spread_requests import SpreadRequests
 from .subnets import Subnets
 from .unserved_conditions import UnservedWrite, plan_unserved
 from .world import World
@@ -86,7 +86,7 @@ class ServicePlanner:
         self._reminded: set[Event] = set()
         """The Events of the last plan about Services that are left alone."""
         self._spread = SpreadConditions()
-        self._fights = ServiceFights()
+        self._fights = ServiceWriteBackoff()
 
     def note(self, write: GroupWrite, stored: Mapping[str, Any]) -> None:
         """The API server has stored this spec."""
@@ -105,7 +105,7 @@ class ServicePlanner:
         }  # without those that a user has deleted
         services = [one for one in world.services.values() if one.is_load_balancer]
         subnets = Subnets(world.carp_nodes.values())
-        records = Records(stored.values(), world.services, now)
+        records = AddressRecords(stored.values(), world.services, now)
         pools = self._pools(world, made, subnets, records)
 
         # First each Service gets its addresses. Without a pool, the cluster may have another load balancer. Then only a Service that
@@ -116,13 +116,13 @@ class ServicePlanner:
         ours = [(one, assignments[one.key]) for one in services if one.key in assignments]
 
         # Then each address gets its group.
-        trial = Trial(world, subnets)
+        trial = FeasibilityCheck(world, subnets)
         places = _kept(records, stored) | _wanted(ours, pools)
         for address in pools.withdrawn:
             places.pop(address, None)
-        layout = place(places, made, world, subnets, trial)
+        layout = place_addresses(places, made, world, subnets, trial)
         self._needed = [group for name, group in made.items() if name in layout.groups]
-        wishes = Wishes(ours, places, world.pools, made)
+        wishes = SpreadRequests(ours, places, world.pools, made)
         recorded = records.after((service, assignment.addresses) for service, assignment in ours)
         groups = self._group_writes(layout, stored, wishes.spread, recorded)
         statuses = pool_statuses(
@@ -138,7 +138,7 @@ class ServicePlanner:
             if (write := status_write(one, assignment, running, refused, time))
         ]
         releases = [
-            release(one)
+            release_write(one)
             for one in world.services.values()
             if one.condition and one.key not in assignments
         ]
@@ -182,7 +182,7 @@ class ServicePlanner:
         layout: Layout,
         stored: Mapping[str, CarpGroup],
         spread: frozenset[Address],
-        recorded: Mapping[Address, Sequence[Record]],
+        recorded: Mapping[Address, Sequence[AddressRecord]],
     ) -> list[GroupWrite]:
         """Only those that change something."""
         wanted = (
@@ -191,7 +191,7 @@ class ServicePlanner:
         )
         return [write for write in wanted if self._differs(write, stored.get(write.name))]
 
-    def _again_in_s(self, records: Records, now: float) -> float | None:
+    def _again_in_s(self, records: AddressRecords, now: float) -> float | None:
         """When the next plan can differ although no object has changed."""
         waits_s = [deadline - now for deadline in records.deadlines()]
         waits_s += self._fights.waits_s
@@ -245,7 +245,7 @@ class ServicePlanner:
         return events
 
     def _pools(
-        self, world: World, made: Mapping[str, CarpGroup], subnets: Subnets, records: Records
+        self, world: World, made: Mapping[str, CarpGroup], subnets: Subnets, records: AddressRecords
     ) -> Pools:
         in_use = _in_use(world, subnets)
         closed = closed_addresses(world.control_plane, world.services.values())
@@ -290,18 +290,20 @@ class ServicePlanner:
         )
 
 
-def _kept(records: Records, stored: Mapping[str, CarpGroup]) -> dict[Address, Place]:
+def _kept(records: AddressRecords, stored: Mapping[str, CarpGroup]) -> dict[Address, PoolPlacement]:
     """The addresses that stay in restored groups for Services that have not come yet."""
     kept = {record.address for record in records.still_kept()}
     return {
-        address: Place(group.made.pool, endpoint_port_of(group))
+        address: PoolPlacement(group.made.pool, endpoint_port_of(group))
         for group in stored.values()
         for address in group.addresses
         if group.made and address in kept
     }
 
 
-def _wanted(given: Sequence[tuple[Service, Assignment]], pools: Pools) -> dict[Address, Place]:
+def _wanted(
+    given: Sequence[tuple[Service, Assignment]], pools: Pools
+) -> dict[Address, PoolPlacement]:
     """Every address that a group should have, and what kind of group.
 
     A Service that gets another address keeps the former one until its status names the new one. Of Services that share an address, any
@@ -321,7 +323,7 @@ def _wanted(given: Sequence[tuple[Service, Assignment]], pools: Pools) -> dict[A
     wanted = {}
     for address, port in (former | assigned).items():
         owner = pools.owner(address)
-        wanted[address] = Place(owner.name if owner else pools.made[address], port)
+        wanted[address] = PoolPlacement(owner.name if owner else pools.made[address], port)
     return wanted
 
 
@@ -330,7 +332,7 @@ def _group_write(
     planned: PlannedGroup,
     stored: CarpGroup | None,
     spread: frozenset[Address],
-    recorded: Mapping[Address, Sequence[Record]],
+    recorded: Mapping[Address, Sequence[AddressRecord]],
 ) -> GroupWrite:
     spec = {
         "hostPorts": "Closed",
@@ -444,17 +446,20 @@ def _names(things: Iterable[object]) -> str:
 
 
 def _refused(
-    layout: Layout, stored: Mapping[str, CarpGroup], trial: Trial, services: Iterable[Service]
-) -> dict[Address, Waiting]:
+    layout: Layout,
+    stored: Mapping[str, CarpGroup],
+    trial: FeasibilityCheck,
+    services: Iterable[Service],
+) -> dict[Address, AddressProblem]:
     """The addresses that wait for a group which cannot take them, and why."""
     shown = {address for service in services for address in service.addresses}
-    found: dict[Address, Waiting] = {}
+    found: dict[Address, AddressProblem] = {}
     for address, name in layout.targets.items():
         if name not in stored or not (why := trial.refusal(stored[name])):
             continue
         # A refused group goes on with its former version, so an address that it already serves is not affected.
         if address not in shown or str(address) not in stored[name].status.addresses:
-            found[address] = Waiting(
+            found[address] = AddressProblem(
                 ServiceReason.GROUP_REFUSED,
                 f"CarpGroup {name}, which should serve it, cannot run: {why}",
             )

@@ -19,8 +19,8 @@ from carp_operator.api.reasons import SpreadReason
 from carp_operator.api.service import Service
 
 from .service_addresses import Address
-from .shares import Sharing, sharing_of
-from .spread_wishes import Wishes
+from .shares import SpreadStatus, evaluate_spread
+from .spread_requests import SpreadRequests
 from .world import World
 
 _PATIENCE_S = 10.0
@@ -47,7 +47,7 @@ class SpreadConditions:
         self,
         world: World,
         services: Iterable[Service],
-        wishes: Wishes,
+        wishes: SpreadRequests,
         running: Mapping[Address, CarpGroup],
         now: float,
     ) -> list[SpreadWrite]:
@@ -75,17 +75,17 @@ class SpreadConditions:
 
 
 def _judge(
-    service: Service, wishes: Wishes, running: Mapping[Address, CarpGroup], world: World
-) -> Sharing | None:
+    service: Service, wishes: SpreadRequests, running: Mapping[Address, CarpGroup], world: World
+) -> SpreadStatus | None:
     """None if the Service should have no condition. Of two addresses, one that is not spread decides."""
     if not service.condition:  # It is not ours, or the answer about its address comes first.
         return None
     if service.spread not in ("", SPREAD_ON, SPREAD_OFF):
         # An annotation may be much longer than the message of a condition.
         sentence = f"the annotation {SPREAD_ANNOTATION} is {service.spread[:64]!r}; write {SPREAD_ON} or {SPREAD_OFF}"
-        return Sharing(SpreadReason.INVALID_REQUEST, sentence)
+        return SpreadStatus(SpreadReason.INVALID_REQUEST, sentence)
     if service.spread == SPREAD_ON and not service.addresses:
-        return Sharing(
+        return SpreadStatus(
             SpreadReason.PENDING, f"it has no address; the condition {ASSIGNED_CONDITION} says why"
         )
     wanted = [address for address in service.addresses if wishes.wants(service, address)]
@@ -103,21 +103,21 @@ def _judge(
     is_of_all = len(sharings) == len(service.addresses) and all(
         one.message == worst.message for one in sharings.values()
     )
-    return worst if is_of_all else Sharing(worst.reason, f"{deciding}: {worst.message}")
+    return worst if is_of_all else SpreadStatus(worst.reason, f"{deciding}: {worst.message}")
 
 
 def _judge_address(
-    address: Address, wishes: Wishes, group: CarpGroup | None, world: World
-) -> Sharing:
+    address: Address, wishes: SpreadRequests, group: CarpGroup | None, world: World
+) -> SpreadStatus:
     if other := wishes.objectors.get(address):
         sentence = f"Service {other} has the same address and does not want it spread; annotate it with {SPREAD_ANNOTATION}={SPREAD_ON}"
-        return Sharing(SpreadReason.SHARED_ADDRESS, sentence)
+        return SpreadStatus(SpreadReason.SHARED_ADDRESS, sentence)
     if group is None:
-        return Sharing(SpreadReason.PENDING, "waiting for a CarpGroup to run with the address")
-    return sharing_of(str(address), group.name, group.status.raw, world.carp_nodes)
+        return SpreadStatus(SpreadReason.PENDING, "waiting for a CarpGroup to run with the address")
+    return evaluate_spread(str(address), group.name, group.status.raw, world.carp_nodes)
 
 
-def _may_pass(sharing: Sharing, before: Mapping[str, Any]) -> bool:
+def _may_pass(sharing: SpreadStatus, before: Mapping[str, Any]) -> bool:
     """Whether this is what a handover looks like from the middle."""
     if (
         not before
@@ -129,7 +129,7 @@ def _may_pass(sharing: Sharing, before: Mapping[str, Any]) -> bool:
     return before.get("status") == "True" or sharing.reason is SpreadReason.PENDING
 
 
-def _condition(sharing: Sharing, before: Mapping[str, Any], now: float) -> dict[str, Any]:
+def _condition(sharing: SpreadStatus, before: Mapping[str, Any], now: float) -> dict[str, Any]:
     status = str(sharing.reason is SpreadReason.SPREAD)
     changed = before.get("lastTransitionTime") if before.get("status") == status else None
     return {

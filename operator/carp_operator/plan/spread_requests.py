@@ -10,7 +10,7 @@ from carp_operator.api.pool import CarpPool
 from carp_operator.api.service import Service
 
 from .service_addresses import Address, Assignment
-from .service_groups import Place
+from .service_groups import PoolPlacement
 
 
 class SpreadRequests:
@@ -19,7 +19,7 @@ class SpreadRequests:
     def __init__(
         self,
         ours: Iterable[tuple[Service, Assignment]],
-        places: Mapping[Address, Place],
+        places: Mapping[Address, PoolPlacement],
         pools: Mapping[str, CarpPool],
         made: Mapping[str, CarpGroup],
     ) -> None:

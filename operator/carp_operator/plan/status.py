@@ -17,10 +17,10 @@ from carp_operator.api.reasons import ConditionType, Reason
 from carp_protocol.config import Exec, Fence, HostPorts, Mode
 
 from .decision import Decision
-from .masters import Masters
-from .rollout import has_rolled_out, reconciling, stalled, with_obstacle
+from .masters import MasterStatus
+from .rollout import has_rolled_out, reconciling, stalled, with_rollout_condition
 from .spread_nodes import spread_status
-from .stored import Altered
+from .stored import AlteredWrite
 from .successor import successor
 from .unserved import find_outages, fitness_of, unserved_condition
 from .world import Member, Refusal
@@ -40,10 +40,10 @@ class StatusInput:
     group: CarpGroup
     decision: Decision
     reports: Mapping[str, GroupReport]
-    masters: Masters
+    masters: MasterStatus
     nodes: Mapping[str, Node]
     carp_nodes: Mapping[str, CarpNode]
-    altered: Mapping[str, Altered]
+    altered: Mapping[str, AlteredWrite]
     """By node: entries of the group that the API server did not store as they were sent."""
 
     @functools.cached_property
@@ -106,7 +106,7 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
         status["unserved"] = [outage.entry() for outage in outages]
         conditions.append(unserved_condition(outages))
     obstacle = _obstacle(given, accepted, programmed)
-    status["conditions"] = with_obstacle(
+    status["conditions"] = with_rollout_condition(
         before.raw, conditions, obstacle, generation=group.generation, time=time
     )
     return status
@@ -304,7 +304,7 @@ def _programmed(given: StatusInput) -> Condition:
     return Condition(kind, True, Reason.PROGRAMMED, sentence)
 
 
-def _why_not_stored(altered: Mapping[str, Altered]) -> str:
+def _why_not_stored(altered: Mapping[str, AlteredWrite]) -> str:
     if without := sorted(node for node, entry in altered.items() if not entry.stored):
         return (
             f"the API server did not store the group for {_nodes(without)}, and the log of the operator says why; if the CarpNode is "

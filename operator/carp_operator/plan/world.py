@@ -13,7 +13,7 @@ from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import Reason
 from carp_operator.api.service import Service
 
-from .stored import Altered
+from .stored import AlteredWrite
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +87,9 @@ class World:
     """Other Secrets of the operator's namespace, of which users' groups may name one."""
     unreadable_nodes: set[str] = field(default_factory=set)
     """Nodes whose CarpNode cannot be read. The operator does not write it, so that what runs there goes on."""
-    altered_entries: dict[str, dict[str, Altered]] = field(default_factory=dict)
+    altered_entries: dict[str, dict[str, AlteredWrite]] = field(default_factory=dict)
     """By node and group: entries that the API server did not store as they were sent."""
-    altered_statuses: dict[str, Altered] = field(default_factory=dict)
+    altered_statuses: dict[str, AlteredWrite] = field(default_factory=dict)
     """The same of the statuses of groups."""
     services: dict[str, Service] = field(default_factory=dict)
     """Those of type LoadBalancer, by namespace/name."""
