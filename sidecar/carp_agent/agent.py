@@ -21,12 +21,12 @@ from carp_agent.departure import Departure
 from carp_agent.detour_status import DetourStatus
 from carp_agent.document import Settings
 from carp_agent.endpoints import Endpoints, Stats
-from carp_agent.errors import ApiError, BadAnswer, SidecarGone, SidecarRefused
-from carp_agent.handovers import Handovers, Request
-from carp_agent.kubeapi import Connection, Contact, Server
+from carp_agent.errors import ApiError, BadResponse, SidecarGone, SidecarRefused
+from carp_agent.handovers import HandoverRequest, Handovers
+from carp_agent.kubeapi import ApiHealth, Connection, Server
 from carp_agent.reporter import Report, Reporter
 from carp_agent.rollout import Rollout
-from carp_agent.sidecar import Follower
+from carp_agent.sidecar import StatusFollower
 from carp_agent.view_file import ViewFile
 from carp_agent.watcher import Watcher
 from carp_common.inbox import Inbox, Worker, start_thread
@@ -68,7 +68,7 @@ class Agent:
         self._options = options
         self._log = log
         self._inbox = Inbox()
-        self._contact = Contact(log)
+        self._contact = ApiHealth(log)
         self.stats = Stats(self._contact)
         settings = options.settings
         self._configurator = Configurator(settings, options.config, options.control_socket)
@@ -76,11 +76,11 @@ class Agent:
         self._applier = Worker("applier", self._inbox, log)
         self._writer = Worker("reporter", self._inbox, log, self._report_connection.close)
         self._watcher = Watcher(self._connection(), settings.node, self, log)
-        self._follower = Follower(
+        self._follower = StatusFollower(
             options.control_socket, partial(self._inbox.put, "sidecar"), log.warning
         )
         # A refusal of these requests is no outage of the API server, so they have a contact of their own, which logs none.
-        connect = partial(Connection, options.server, Contact(None), _USER_AGENT)
+        connect = partial(Connection, options.server, ApiHealth(None), _USER_AGENT)
         self._view_file = ViewFile(
             options.detour_folder,
             settings.node,
@@ -279,17 +279,17 @@ class Agent:
                 generation=generation,
             )
 
-    def _hand_over(self, request: Request) -> str:
+    def _hand_over(self, request: HandoverRequest) -> str:
         """In the applier's thread: the refusal, empty when it has begun."""
         try:
             sidecar.handover(
                 self._options.control_socket, request.group, request.to, force=request.force
             )
-        except (SidecarRefused, SidecarGone, BadAnswer) as error:
+        except (SidecarRefused, SidecarGone, BadResponse) as error:
             return str(error) or "the sidecar does not run"
         return ""
 
-    def _handed_over(self, request: Request, refusal: str) -> None:
+    def _handed_over(self, request: HandoverRequest, refusal: str) -> None:
         self._applier.busy = False
         self._handovers.done(request, refusal)
         outcome = f"was refused: {refusal}" if refusal else "has begun"
@@ -306,7 +306,7 @@ class Agent:
         was, known_problem = self.stats.connected, self._reporter.gateways.problem
         try:
             self._reporter.receive_untrusted(document)
-        except BadAnswer as error:
+        except BadResponse as error:
             self._complain(str(error))
             return
         if self._reporter.gateways.problem not in ("", known_problem):
@@ -323,7 +323,7 @@ class Agent:
             report = self._reporter.next_untrusted(
                 self._rollout, self._handovers.results, public_key, write_time(time.time()), now
             )
-        except BadAnswer as error:
+        except BadResponse as error:
             self._complain(str(error))
             return
         if report:

@@ -1,13 +1,13 @@
 """The CarpNode of this node, out of what the API server sends. Pure; knows the envelope, not what is in ``spec``."""
 
-__all__ = ["PATH", "CarpNode", "Event", "parse_event_untrusted", "parse_list_untrusted"]
+__all__ = ["PATH", "CarpNode", "WatchEvent", "parse_event_untrusted", "parse_list_untrusted"]
 
 import json
 import re
 from dataclasses import dataclass
 from typing import Any
 
-from carp_agent.errors import BadAnswer
+from carp_agent.errors import BadResponse
 
 PATH = "/apis/kubecarp.io/v1alpha1/carpnodes"
 
@@ -43,7 +43,7 @@ class CarpNode:
 
 
 @dataclass(frozen=True, slots=True)
-class Event:
+class WatchEvent:
     """One line of a watch. ``node`` is the object as it is now, or None if it is gone or if the line is about nothing."""
 
     version: str
@@ -59,38 +59,38 @@ def parse_list_untrusted(data: bytes, name: str) -> tuple[CarpNode | None, str]:
     document = _load_untrusted(data)
     items = document.get("items")
     if not isinstance(items, list) or len(items) > 1:
-        raise BadAnswer(
+        raise BadResponse(
             f"a list of one object has {len(items) if isinstance(items, list) else 'no'} items"
         )
     return (_node_untrusted(items[0], name) if items else None), _version_untrusted(document)
 
 
-def parse_event_untrusted(line: bytes, name: str) -> Event:
+def parse_event_untrusted(line: bytes, name: str) -> WatchEvent:
     """A line of the watch. Raises BadAnswer."""
     document = _load_untrusted(line)
     kind, content = document.get("type"), document.get("object")
     if not isinstance(content, dict):
-        raise BadAnswer("an event of the watch has no object")
+        raise BadResponse("an event of the watch has no object")
     if kind == "ERROR":
         if content.get("code") == _GONE:
-            return Event("", None, expired=True)
-        raise BadAnswer(f"the watch ended with code {content.get('code')!r:.20}")
+            return WatchEvent("", None, expired=True)
+        raise BadResponse(f"the watch ended with code {content.get('code')!r:.20}")
     version = _version_untrusted(content)
     if kind == "BOOKMARK":
-        return Event(version, None, bookmark=True)
+        return WatchEvent(version, None, bookmark=True)
     if kind not in {"ADDED", "MODIFIED", "DELETED"}:
-        return Event(version, None, bookmark=True)  # a kind of a later Kubernetes
+        return WatchEvent(version, None, bookmark=True)  # a kind of a later Kubernetes
     node = _node_untrusted(content, name)
-    return Event(version, None if kind == "DELETED" else node)
+    return WatchEvent(version, None if kind == "DELETED" else node)
 
 
 def _load_untrusted(data: bytes) -> dict[str, Any]:
     try:
         document = json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise BadAnswer("the answer is not JSON") from error
+        raise BadResponse("the answer is not JSON") from error
     if not isinstance(document, dict):
-        raise BadAnswer("the answer is not an object")
+        raise BadResponse("the answer is not an object")
     return document
 
 
@@ -98,7 +98,7 @@ def _version_untrusted(content: dict[str, Any]) -> str:
     metadata = content.get("metadata")
     version = metadata.get("resourceVersion") if isinstance(metadata, dict) else None
     if not isinstance(version, str) or not _VERSION.fullmatch(version):
-        raise BadAnswer("an object has no resourceVersion")
+        raise BadResponse("an object has no resourceVersion")
     return version
 
 
@@ -109,14 +109,14 @@ def _node_untrusted(content: object, name: str) -> CarpNode:
         or not isinstance(metadata, dict)
         or metadata.get("name") != name
     ):
-        raise BadAnswer(f"the object is not the CarpNode {name}")
+        raise BadResponse(f"the object is not the CarpNode {name}")
     uid = metadata.get("uid")
     generation = metadata.get("generation")
     # isinstance would take True for a number, and the generation 0 means to the sidecar that there is no CarpNode.
     if not isinstance(uid, str) or type(generation) is not int or generation < 1:
-        raise BadAnswer("the CarpNode has no uid or no generation")
+        raise BadResponse("the CarpNode has no uid or no generation")
     spec = content.get("spec", {})
     status = content.get("status", {})
     if not isinstance(spec, dict) or not isinstance(status, dict):
-        raise BadAnswer("spec or status of the CarpNode is not an object")
+        raise BadResponse("spec or status of the CarpNode is not an object")
     return CarpNode(name, uid, generation, spec, status)

@@ -14,7 +14,7 @@ from typing import Any
 from carp_agent import files, sidecar
 from carp_agent.carpnode import CarpNode
 from carp_agent.document import Settings, encode, keep_entries, render_untrusted
-from carp_agent.errors import BadAnswer, SidecarGone, SidecarRefused
+from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sealed_keys import KeyChain
 from carp_common.times import read_time
 
@@ -90,7 +90,7 @@ class Configurator:
             self.key_chain.forget()
             self._put_back(before)
             return Outcome((*problems, *error.problems), refused=True)
-        except (SidecarGone, BadAnswer) as error:
+        except (SidecarGone, BadResponse) as error:
             return Outcome((*problems, *filter(None, [str(error)])))
         if not refused:
             return Outcome(problems, reloaded=True)

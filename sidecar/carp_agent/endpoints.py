@@ -3,7 +3,7 @@
 None of them fails while the API server is down, because a restart of the agent would not help.
 """
 
-__all__ = ["Endpoints", "Stats", "page"]
+__all__ = ["Endpoints", "Stats", "handle_request"]
 
 import threading
 import time
@@ -16,7 +16,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from carp_agent import __version__
 from carp_agent.errors import UsageError
-from carp_agent.kubeapi import Contact
+from carp_agent.kubeapi import ApiHealth
 from carp_common.detour_view import SLOTS
 from carp_common.logs import Log
 from carp_common.times import read_time
@@ -32,7 +32,7 @@ _METRICS = "text/plain; version=0.0.4; charset=utf-8"
 class Stats:
     """Numbers for the metrics; written by the agent's loop, read by every thread."""
 
-    def __init__(self, contact: Contact) -> None:
+    def __init__(self, contact: ApiHealth) -> None:
         self.contact = contact
         self.beat = time.monotonic()
         """When the loop turned last."""
@@ -44,7 +44,7 @@ class Stats:
         self.view_is_outdated = False
 
 
-def page(path: str, stats: Stats, now: float) -> tuple[int, str]:
+def handle_request(path: str, stats: Stats, now: float) -> tuple[int, str]:
     """Status and text of a page."""
     if path == "/healthz":
         silent_s = now - stats.beat
@@ -196,5 +196,5 @@ class Endpoints:
         server.run(None)
 
     def _page(self, path: str, _accept: str) -> HttpResponse:
-        status, text = page(path, self._stats, time.monotonic())
+        status, text = handle_request(path, self._stats, time.monotonic())
         return HttpResponse(status, text.encode(), _METRICS)

@@ -6,11 +6,11 @@ No text of theirs holds a key or a token.
 __all__ = [
     "AgentError",
     "ApiError",
-    "BadAnswer",
     "BadNode",
+    "BadResponse",
+    "ResponseTooLarge",
     "SidecarGone",
     "SidecarRefused",
-    "TooLong",
     "UsageError",
 ]
 
@@ -23,7 +23,7 @@ class UsageError(AgentError):
     """A command line or an environment in which the agent cannot work; the text says what to give."""
 
 
-class BadAnswer(AgentError):
+class BadResponse(AgentError):
     """Bytes of the API server, or of the sidecar, that are not an answer."""
 
 
@@ -51,7 +51,7 @@ class ApiError(AgentError):
         self.retry_after_s = retry_after_s
 
 
-class TooLong(ApiError):
+class ResponseTooLarge(ApiError):
     """An answer, or a line of a watch, has more bytes than the agent reads. Asking for the same again does not help."""
 
 

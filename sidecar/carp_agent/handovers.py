@@ -1,6 +1,6 @@
 """Finds the handovers in a CarpNode that have to be carried out: each of them once, and no old ones. Pure; time is an argument."""
 
-__all__ = ["Handovers", "Request"]
+__all__ = ["HandoverRequest", "Handovers"]
 
 from collections.abc import Container
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ _REMEMBERED = 4096
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class HandoverRequest:
     """A handover that is to be carried out now."""
 
     group: str
@@ -48,7 +48,9 @@ class Handovers:
                 self._remember(group["name"], handover["id"])
                 self.results.setdefault(group["name"], handover)
 
-    def next_untrusted(self, node: CarpNode, running: Container[str], now: float) -> Request | None:
+    def next_untrusted(
+        self, node: CarpNode, running: Container[str], now: float
+    ) -> HandoverRequest | None:
         """The next one, which counts as done from now on; only of groups that run."""
         for group in node.groups:
             name = group.get("name")
@@ -66,13 +68,13 @@ class Handovers:
             # A request stays in the CarpNode. If it reaches us late, as after an outage, no user expects the address to move any more.
             age_s = now - asked_at
             if abs(age_s) < _FRESH_S:
-                return Request(name, id_, to, handover.get("force") is True)
+                return HandoverRequest(name, id_, to, handover.get("force") is True)
             where = "old by" if age_s > 0 else "ahead of"
             refusal = f"the request is {abs(age_s):.0f} s {where} this node's clock; compare it with the operator's"
-            self.done(Request(name, id_, to), refusal)
+            self.done(HandoverRequest(name, id_, to), refusal)
         return None
 
-    def done(self, request: Request, refusal: str) -> None:
+    def done(self, request: HandoverRequest, refusal: str) -> None:
         """What came of it; an empty refusal: it has begun."""
         result = {"id": request.id, "result": "Refused" if refusal else "Started"}
         self.results[request.group] = result | ({"message": refusal[:1024]} if refusal else {})

@@ -4,7 +4,7 @@ It reads the token for every request and the CA for every connection, so both ca
 has everything that is read.
 """
 
-__all__ = ["APPLY_TIMEOUT_S", "Connection", "Contact", "Server"]
+__all__ = ["REQUEST_TIMEOUT_S", "ApiHealth", "Connection", "Server"]
 
 import contextlib
 import json
@@ -25,11 +25,11 @@ from http.client import (
 )
 from typing import Any, Self
 
-from carp_agent.errors import ApiError, TooLong, UsageError
+from carp_agent.errors import ApiError, ResponseTooLarge, UsageError
 from carp_common.logs import Log
 from carp_common.user_files import MB, BadFile, read_text
 
-APPLY_TIMEOUT_S = 10.0
+REQUEST_TIMEOUT_S = 10.0
 """Seconds for one request and its answer; an API server that is well takes milliseconds."""
 _CONNECT_TIMEOUT_S = 5.0
 """Seconds for a connection and its handshake."""
@@ -115,7 +115,7 @@ def _read(path: str) -> str:
         raise ApiError(f"{path} {error.sentence}") from error
 
 
-class Contact:
+class ApiHealth:
     """Whether the API server answers: counts requests, and logs an outage once when it begins and once when it ends."""
 
     def __init__(self, log: Log | None) -> None:
@@ -157,7 +157,7 @@ class Contact:
 class Connection:
     """One kept connection for requests one after the other. Its methods raise ApiError and nothing else."""
 
-    def __init__(self, server: Server, contact: Contact, user_agent: str) -> None:
+    def __init__(self, server: Server, contact: ApiHealth, user_agent: str) -> None:
         self._server = server
         self._contact = contact
         self._user_agent = user_agent
@@ -182,7 +182,7 @@ class Connection:
         accept: str = "application/json",
     ) -> bytes:
         """Ask, and give the body of the answer."""
-        deadline = time.monotonic() + APPLY_TIMEOUT_S
+        deadline = time.monotonic() + REQUEST_TIMEOUT_S
         content = None if body is None else json.dumps(body, separators=(",", ":")).encode()
         with _Counted(self._contact, method.lower()) as counted:
             response = self._begin(method, path, content, media_type, accept, deadline)
@@ -195,7 +195,7 @@ class Connection:
 
     def stream(self, path: str, *, silence_s: float) -> Iterator[bytes]:
         """Ask for a stream, and yield its lines as they come, until the server ends it. Silence for longer is an error."""
-        deadline = time.monotonic() + APPLY_TIMEOUT_S
+        deadline = time.monotonic() + REQUEST_TIMEOUT_S
         with _Counted(self._contact, "watch") as counted:
             response = self._begin("GET", path, None, "", "application/json", deadline)
             counted.status = response.status
@@ -219,7 +219,7 @@ class Connection:
             *lines, rest = (rest + data).split(b"\n")
             yield from lines
             if len(rest) > _MAX_BYTES:
-                raise self._broken("a line of the watch is too long", TooLong)
+                raise self._broken("a line of the watch is too long", ResponseTooLarge)
         self._finish(response)
 
     def _read(self, response: HTTPResponse, deadline: float) -> bytes:
@@ -229,7 +229,7 @@ class Connection:
             while block := response.read1(_READ_BYTES):
                 data += block
                 if len(data) > _MAX_BYTES:
-                    raise self._broken("the answer is too long", TooLong)
+                    raise self._broken("the answer is too long", ResponseTooLarge)
                 self._wait_at_most(deadline - time.monotonic())
         except (OSError, HTTPException) as error:
             raise self._broken(_phrase(error)) from error
@@ -343,7 +343,7 @@ def _open_socket(server: Server, deadline: float) -> socket.socket:
 class _Counted:
     """Note how a request ended. A refusal is an answer too, unless the server is down."""
 
-    def __init__(self, contact: Contact, verb: str) -> None:
+    def __init__(self, contact: ApiHealth, verb: str) -> None:
         self._contact = contact
         self._verb = verb
         self.status = 0

@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from http import HTTPStatus
 
-from carp_agent.errors import ApiError, BadAnswer, TooLong
+from carp_agent.errors import ApiError, BadResponse, ResponseTooLarge
 from carp_agent.kubeapi import Connection
 from carp_common.backoff import Backoff
 
@@ -45,7 +45,7 @@ class ListWatch(ABC):
                 self._list_untrusted()
             began = time.monotonic()
             self._watch_untrusted()
-        except (ApiError, BadAnswer) as error:
+        except (ApiError, BadResponse) as error:
             failure = error
         was_good = time.monotonic() - began >= _GOOD_WATCH_S
         if was_good:
@@ -54,13 +54,13 @@ class ListWatch(ABC):
             return self._recover(failure)
         return 0.0 if was_good else self._backoff.next_s()
 
-    def _recover(self, error: ApiError | BadAnswer) -> float:
+    def _recover(self, error: ApiError | BadResponse) -> float:
         """Prepare the next attempt. Returns the seconds to wait for it."""
         self._connection.close()
         self._failed(error)
         if _needs_new_list(error):
             self._version = ""
-        if isinstance(error, BadAnswer):
+        if isinstance(error, BadResponse):
             return self._backoff.next_s()
         own_wait_s = self._backoff.next_s(
             longest_s=_UNREACHABLE_WAIT_S if error.unreachable else None
@@ -85,13 +85,13 @@ class ListWatch(ABC):
         """Follow the objects from ``_version`` on, until the server ends the watch. Raises ApiError and BadAnswer."""
 
     @abstractmethod
-    def _failed(self, error: ApiError | BadAnswer) -> None:
+    def _failed(self, error: ApiError | BadResponse) -> None:
         """An attempt has failed. If ``_version`` is empty, it was the list."""
 
 
-def _needs_new_list(error: ApiError | BadAnswer) -> bool:
+def _needs_new_list(error: ApiError | BadResponse) -> bool:
     """Only a watch whose connection broke, or that an overloaded server has put off, can go on where it was."""
-    if isinstance(error, (BadAnswer, TooLong)):
+    if isinstance(error, (BadResponse, ResponseTooLarge)):
         return True  # The watch would send the same line again.
     if error.status == HTTPStatus.TOO_MANY_REQUESTS:
         return False

@@ -3,13 +3,13 @@
 It leaves out ages and counters of packets. So the status is the same until something changes, and only changes are written.
 """
 
-__all__ = ["StatusInput", "build_untrusted", "unreadable"]
+__all__ = ["StatusInput", "build_untrusted", "unreadable_status"]
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any
 
-from carp_agent.errors import BadAnswer
+from carp_agent.errors import BadResponse
 
 Entry = dict[str, Any]
 
@@ -92,7 +92,7 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
                 "started": document["started"],
             }
     except (KeyError, TypeError, ValueError, AttributeError) as error:
-        raise unreadable(error) from error
+        raise unreadable_status(error) from error
     # A new agent repeats the key of its predecessor until it has read it, or the operator would have none to encrypt with.
     public_key = given.public_key or str(_dict(previous.get("agent")).get("publicKey", ""))[:_WORD]
     agent = {"version": given.agent_version}
@@ -114,9 +114,9 @@ def build_untrusted(given: StatusInput, previous: Mapping[str, Any]) -> Entry:
     return status
 
 
-def unreadable(error: Exception) -> BadAnswer:
+def unreadable_status(error: Exception) -> BadResponse:
     """What to raise if the status lacks a field, or has one of another kind."""
-    return BadAnswer(f"the status of the sidecar cannot be read ({type(error).__name__})")
+    return BadResponse(f"the status of the sidecar cannot be read ({type(error).__name__})")
 
 
 def _limit_sentences(groups: Sequence[Entry]) -> None:

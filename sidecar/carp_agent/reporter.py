@@ -17,9 +17,9 @@ from carp_agent.carpnode import PATH, CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.gateways import Gateways
 from carp_agent.kubeapi import Connection
-from carp_agent.report import StatusInput, build_untrusted, unreadable
-from carp_agent.rollout import Attempt, Rollout
-from carp_agent.view_file import ViewNews
+from carp_agent.report import StatusInput, build_untrusted, unreadable_status
+from carp_agent.rollout import RetryTimer, Rollout
+from carp_agent.view_file import ViewStatus
 
 _RETRY_S = (0.2, 30.0)
 _UNREACHABLE_S = 5.0
@@ -63,7 +63,7 @@ class Reporter:
         self._uid = ""
         self._last: dict[str, Any] = {}
         self._written: dict[str, Any] | None = None
-        self._attempt = Attempt(*_RETRY_S)
+        self._attempt = RetryTimer(*_RETRY_S)
         self.document: Mapping[str, Any] | None = None
         """What the sidecar says; None: nothing yet, or it is absent."""
         self.groups = frozenset[str]()
@@ -73,7 +73,7 @@ class Reporter:
         self.gateways = Gateways()
         self.detour: Mapping[str, Any] = {}
         """The status of carp-detour; empty if this node has none."""
-        self.view = ViewNews()
+        self.view = ViewStatus()
 
     @property
     def config(self) -> Mapping[str, Any]:
@@ -95,7 +95,7 @@ class Reporter:
                 else frozenset()
             )
         except (KeyError, TypeError) as error:
-            raise unreadable(error) from error
+            raise unreadable_status(error) from error
         self.document, self.absent = document, document is None
         self.gateways.refresh()
 

@@ -3,7 +3,7 @@
 If the API server has said for 30 s that there is no CarpNode, no group should run. If it does not answer, nothing changes.
 """
 
-__all__ = ["Attempt", "Rollout"]
+__all__ = ["RetryTimer", "Rollout"]
 
 import math
 from collections.abc import Mapping
@@ -24,7 +24,7 @@ _REFUSED_RETRY_S = (30.0, 300.0)
 _NOTHING: Version = ("", 0)
 
 
-class Attempt:
+class RetryTimer:
     """When something that failed may be tried again."""
 
     def __init__(self, first_s: float, longest_s: float) -> None:
@@ -49,8 +49,8 @@ class Rollout:
         self._missing_since: float | None = None
         self._tried: Target | None = None
         self._settled: Target | None = None
-        self._attempt = Attempt(*_RETRY_S)
-        self._refused = Attempt(*_REFUSED_RETRY_S)
+        self._attempt = RetryTimer(*_RETRY_S)
+        self._refused = RetryTimer(*_REFUSED_RETRY_S)
         self._running_uid: str | None = None
         self.node: CarpNode | None = None
         self.problems: tuple[str, ...] = ()

@@ -3,7 +3,7 @@
 It asks for the whole status after each event, so it need not understand events.
 """
 
-__all__ = ["Control", "Follower", "handover", "reload"]
+__all__ = ["ControlConnection", "StatusFollower", "handover", "reload"]
 
 import math
 import threading
@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from carp_agent.errors import BadAnswer, SidecarGone, SidecarRefused
+from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.poll_schedule import PollSchedule, RateLimiter
 from carp_common.control_connection import Connection
 
@@ -29,7 +29,7 @@ _MAX_LINE_BYTES = 16 * 1024 * 1024
 """255 groups are below 1 MB."""
 
 
-class Control(Connection):
+class ControlConnection(Connection):
     """One connection. Raises SidecarGone when it breaks and BadAnswer for what is no answer."""
 
     def __init__(self, path: str) -> None:
@@ -46,7 +46,7 @@ class Control(Connection):
         return SidecarGone(silence)
 
     def _bad_line(self, fault: str) -> Exception:
-        return BadAnswer(f"the sidecar sent a line that is {fault}")
+        return BadResponse(f"the sidecar sent a line that is {fault}")
 
 
 def reload(path: str) -> tuple[list[str], list[str]]:
@@ -54,7 +54,7 @@ def reload(path: str) -> tuple[list[str], list[str]]:
 
     Raises SidecarRefused if all stays as it is, SidecarGone and BadAnswer.
     """
-    with Control(path) as control:
+    with ControlConnection(path) as control:
         answer = control.ask(_RELOAD_S, command="reload")
     _expect_ok(answer)
     config = answer.get("result")
@@ -68,7 +68,7 @@ def reload(path: str) -> tuple[list[str], list[str]]:
 
 def handover(path: str, group: str, to: str | None, *, force: bool = False) -> None:
     """Begin a handover. Raises SidecarRefused, SidecarGone and BadAnswer."""
-    with Control(path) as control:
+    with ControlConnection(path) as control:
         _expect_ok(
             control.ask(
                 _ANSWER_S, command="handover", group=group, to=to or None, force=force or None
@@ -87,7 +87,7 @@ def _expect_ok(answer: dict[str, Any]) -> None:
         raise SidecarRefused([str(problem) for problem in found])
 
 
-class Follower:
+class StatusFollower:
     """``run`` it in a thread of its own. It passes on each status, and None once when the sidecar has ended."""
 
     def __init__(
@@ -127,16 +127,16 @@ class Follower:
         """Whether there was an answer before it ended."""
         answers = 0
         try:
-            with Control(self._path) as control:
+            with ControlConnection(self._path) as control:
                 for _ in self._answers(control):
                     answers += 1
-        except (SidecarGone, BadAnswer) as error:
+        except (SidecarGone, BadResponse) as error:
             if str(error) not in {"", self._complaint}:
                 self._complaint = str(error)
                 self._complain(self._complaint)
         return answers > 0
 
-    def _answers(self, control: Control) -> Iterator[None]:
+    def _answers(self, control: ControlConnection) -> Iterator[None]:
         """Pass on each status, and yield after it. Ends with an exception."""
         control.send(command="watch")
         schedule = PollSchedule(self._limiter)
@@ -178,7 +178,7 @@ class Follower:
 def _document_untrusted(answer: dict[str, Any]) -> dict[str, Any]:
     document = answer.get("result")
     if answer.get("ok") is not True or not isinstance(document, dict):
-        raise BadAnswer(
+        raise BadResponse(
             f"the sidecar refused to report its status: {str(answer.get('error'))[:200]}"
         )
     return document

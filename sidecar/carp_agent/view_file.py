@@ -4,7 +4,7 @@ The file stays as it is while the API server is down, as do the rules of kube-pr
 because their addresses will be given to other pods.
 """
 
-__all__ = ["ViewFile", "ViewNews"]
+__all__ = ["ViewFile", "ViewStatus"]
 
 import contextlib
 import threading
@@ -16,8 +16,8 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from carp_agent import files
-from carp_agent.collection import Collection
 from carp_agent.kubeapi import Connection
+from carp_agent.resource_cache import ResourceCache
 from carp_agent.services import (
     Address,
     Service,
@@ -55,7 +55,7 @@ _PAUSE_S = 0.5
 """Between two versions of the file. kube-proxy waits for 1 s."""
 
 
-class ViewNews(NamedTuple):
+class ViewStatus(NamedTuple):
     """What the agent reports about its view."""
 
     outdated: str = ""
@@ -88,27 +88,27 @@ class ViewFile:
         *,
         cluster_ips: bool,
         always_probe: bool = False,
-        on_change: Callable[[ViewNews], None] = lambda _: None,
+        on_change: Callable[[ViewStatus], None] = lambda _: None,
     ) -> None:
         self._on_change = on_change
-        self._news = ViewNews()
+        self._news = ViewStatus()
         self._path = f"{folder}/{VIEW_FILE}"
         self._node = node
         self._log = log
         self._cluster_ips = cluster_ips
         self._always_probe = always_probe
         self._changed, self._ended = threading.Event(), threading.Event()
-        self._services = Collection(
+        self._services = ResourceCache(
             connect(), *_SERVICES, read_service_untrusted, self._changed.set
         )
-        self._slices = Collection(
+        self._slices = ResourceCache(
             connect(), *_SLICES, partial(read_slice_untrusted, node), self._changed.set
         )
-        self._api_slices = Collection(
+        self._api_slices = ResourceCache(
             connect(), *_API_SLICES, partial(read_slice_untrusted, node), self._changed.set
         )
-        self._hosts = Collection(connect(), *_NODES, read_node_untrusted, self._changed.set)
-        self._spread = Collection(
+        self._hosts = ResourceCache(connect(), *_NODES, read_node_untrusted, self._changed.set)
+        self._spread = ResourceCache(
             connect(), *_SPREAD_GROUPS, read_group_untrusted, self._changed.set
         )
         self._own_groups = frozenset[str]()
@@ -195,7 +195,7 @@ class ViewFile:
             for (name, *_), rendered in services.items()
             for address in rendered.without_pods
         )
-        news = ViewNews(
+        news = ViewStatus(
             problem or self._services.delay or self._slices.delay or self._hosts.delay, empty
         )
         if news != self._news:

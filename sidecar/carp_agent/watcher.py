@@ -9,7 +9,7 @@ import threading
 from typing import Protocol
 
 from carp_agent.carpnode import PATH, CarpNode, parse_event_untrusted, parse_list_untrusted
-from carp_agent.errors import ApiError, BadAnswer
+from carp_agent.errors import ApiError, BadResponse
 from carp_agent.kubeapi import Connection
 from carp_agent.list_watch import WATCH_S, ListWatch
 from carp_common.logs import Log
@@ -62,8 +62,8 @@ class Watcher(ListWatch):
         """The API server has answered another thread, so do not wait for the end of a long backoff."""
         self._hurry.set()
 
-    def _failed(self, error: ApiError | BadAnswer) -> None:
-        if isinstance(error, BadAnswer):
+    def _failed(self, error: ApiError | BadResponse) -> None:
+        if isinstance(error, BadResponse):
             self._complain(f"the API server sent something that cannot be read: {error}")
         elif error.status in {403, 404}:
             self._complain(f"the CarpNode cannot be read: {error}")

@@ -9,6 +9,7 @@ __all__ = ["MOVED_MODULES", "MOVED_NAMES"]
 
 MOVED_MODULES = {
     "carp_agent.backoff": "carp_common.backoff",
+    "carp_agent.collection": "carp_agent.resource_cache",
     "carp_agent.inbox": "carp_common.inbox",
     "carp_agent.key_program": "carp_agent.key_pair",
     "carp_agent.logs": "carp_common.logs",
@@ -34,6 +35,7 @@ MOVED_MODULES = {
     "carp_sidecar.console.connection": "carp_common.control_connection",
     "carp_sidecar.console.webserver": "carp_common.webserver",
     "carp_sidecar.daemon.concerns": "carp_sidecar.daemon.group_index",
+    "carp_sidecar.demo.picture": "carp_sidecar.demo.frame",
     "carp_sidecar.device": "carp_sidecar.group.device",
     "carp_sidecar.event_text": "carp_sidecar.runtime.event_text",
     "carp_sidecar.fence": "carp_sidecar.host.fence",
@@ -73,9 +75,42 @@ MOVED_MODULES = {
 """Maps each module that no longer has a file to the module that replaces it."""
 
 MOVED_NAMES = {
+    "carp_agent.carpnode": {
+        "Event": "carp_agent.carpnode:WatchEvent",
+    },
+    "carp_agent.collection": {
+        "Collection": "carp_agent.resource_cache:ResourceCache",
+    },
+    "carp_agent.endpoints": {
+        "page": "carp_agent.endpoints:handle_request",
+    },
+    "carp_agent.errors": {
+        "BadAnswer": "carp_agent.errors:BadResponse",
+        "TooLong": "carp_agent.errors:ResponseTooLarge",
+    },
+    "carp_agent.handovers": {
+        "Request": "carp_agent.handovers:HandoverRequest",
+    },
+    "carp_agent.kubeapi": {
+        "APPLY_TIMEOUT_S": "carp_agent.kubeapi:REQUEST_TIMEOUT_S",
+        "Contact": "carp_agent.kubeapi:ApiHealth",
+    },
     "carp_agent.logs": {
         "Log": "carp_agent.compat:Log",
         "Logs": "carp_common.logs:BackgroundLogHandler",
+    },
+    "carp_agent.report": {
+        "unreadable": "carp_agent.report:unreadable_status",
+    },
+    "carp_agent.rollout": {
+        "Attempt": "carp_agent.rollout:RetryTimer",
+    },
+    "carp_agent.sidecar": {
+        "Control": "carp_agent.sidecar:ControlConnection",
+        "Follower": "carp_agent.sidecar:StatusFollower",
+    },
+    "carp_agent.view_file": {
+        "ViewNews": "carp_agent.view_file:ViewStatus",
     },
     "carp_common.detour_view": {
         "Obstacle": "carp_common.detour_view:SkipReason",
@@ -387,6 +422,9 @@ MOVED_NAMES = {
     "carp_protocol.user_text": {
         "secret_oddity": "carp_protocol.user_text:secret_warning",
     },
+    "carp_sidecar.bsd.host": {
+        "Unreadable": "carp_sidecar.bsd.host:UnreadableFile",
+    },
     "carp_sidecar.calico": {
         "Signpost": "carp_sidecar.host.calico:DecoyInterface",
         "found_before_the_node": "carp_sidecar.host.calico:vips_before_node_address",
@@ -425,6 +463,30 @@ MOVED_NAMES = {
     },
     "carp_sidecar.daemon.concerns": {
         "Concerns": "carp_sidecar.daemon.group_index:GroupIndex",
+    },
+    "carp_sidecar.demo.picture": {
+        "picture": "carp_sidecar.demo.frame:render_frame",
+    },
+    "carp_sidecar.demo.scenes": {
+        "PATIENCE_S": "carp_sidecar.demo.scenes:TIMEOUT_S",
+        "RANKS": "carp_sidecar.demo.scenes:ADVSKEWS",
+    },
+    "carp_sidecar.demo.screen": {
+        "Audience": "carp_sidecar.demo.screen:Display",
+        "Lines": "carp_sidecar.demo.screen:LogDisplay",
+        "Screen": "carp_sidecar.demo.screen:TerminalDisplay",
+        "audience": "carp_sidecar.demo.screen:choose_display",
+    },
+    "carp_sidecar.demo.simulated.host": {
+        "Kernel": "carp_sidecar.demo.simulated.host:KernelBehaviour",
+        "Violation": "carp_sidecar.demo.simulated.host:InvariantViolation",
+    },
+    "carp_sidecar.demo.simulated.network": {
+        "Weather": "carp_sidecar.demo.simulated.network:Impairments",
+    },
+    "carp_sidecar.demo.story": {
+        "HostLine": "carp_sidecar.demo.story:HostStatus",
+        "NARRATOR": "carp_sidecar.demo.story:DEMO_SOURCE",
     },
     "carp_sidecar.doctor.diagnosis": {
         "Kind": "carp_sidecar.doctor.diagnosis:FrameKind",
@@ -482,6 +544,15 @@ MOVED_NAMES = {
     },
     "carp_sidecar.host.servers": {
         "Servers": "carp_sidecar.host.servers:ServerInspector",
+    },
+    "carp_sidecar.importer.output": {
+        "write_list": "carp_sidecar.importer.output:write_report",
+    },
+    "carp_sidecar.keepalived.groups": {
+        "Maker": "carp_sidecar.keepalived.groups:GroupBuilder",
+    },
+    "carp_sidecar.keepalived.instance": {
+        "OWNER": "carp_sidecar.keepalived.instance:OWNER_PRIORITY",
     },
     "carp_sidecar.keepalived.values": {
         "demotion": "carp_sidecar.keepalived.compat:demotion_of_weight",

@@ -4,9 +4,9 @@ import contextlib
 
 import pytest
 
-from carp_agent import collection
-from carp_agent.collection import Collection
-from carp_agent.kubeapi import Connection, Contact, Server
+from carp_agent import resource_cache
+from carp_agent.kubeapi import ApiHealth, Connection, Server
+from carp_agent.resource_cache import ResourceCache
 from lab.control_plane import LOCAL_SERVER, ControlPlane
 from lab.namespace import become_root
 
@@ -25,7 +25,7 @@ def service(name):
 def test_the_view_follows_a_restore_of_etcd_whether_the_agent_has_noticed_the_outage_or_not(monkeypatch):
     """An agent whose connection is silent during the whole restore finds a working API server afterwards."""
     become_root()
-    monkeypatch.setattr(collection, "WATCH_S", 2)
+    monkeypatch.setattr(resource_cache, "WATCH_S", 2)
     with contextlib.closing(ControlPlane()) as plane, contextlib.ExitStack() as stack:
         plane.kubectl("create", "serviceaccount", "agent", "--namespace=default")
         plane.kubectl(
@@ -35,8 +35,8 @@ def test_the_view_follows_a_restore_of_etcd_whether_the_agent_has_noticed_the_ou
         server = Server(LOCAL_SERVER, token_file=str(folder / "token"), ca_file=str(folder / "ca.crt"))
         views = {}
         for name in ("noticed", "unaware"):
-            connection = stack.enter_context(contextlib.closing(Connection(server, Contact(None), "test/1")))
-            views[name] = Collection(connection, "/api/v1/services", "", lambda _: True, lambda: None)
+            connection = stack.enter_context(contextlib.closing(Connection(server, ApiHealth(None), "test/1")))
+            views[name] = ResourceCache(connection, "/api/v1/services", "", lambda _: True, lambda: None)
         plane.api.create(service("restored"))
         plane.save_etcd()
         plane.kubectl("delete", "service", "restored", "--namespace=default")

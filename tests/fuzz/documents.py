@@ -11,7 +11,7 @@ from typing import Any
 
 from carp_agent.carpnode import parse_event_untrusted, parse_list_untrusted
 from carp_agent.document import KeyName, Settings, render_untrusted
-from carp_agent.errors import BadAnswer
+from carp_agent.errors import BadResponse
 from carp_agent.key_pair import open_untrusted
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import read_group
@@ -191,12 +191,12 @@ def carp_node_seeds() -> list[bytes]:
 
 def carp_node(data: bytes) -> None:
     """As a list, as a line of a watch, and bent as an object of the API server."""
-    with contextlib.suppress(BadAnswer):
+    with contextlib.suppress(BadResponse):
         parse_list_untrusted(data, NAME)
-    with contextlib.suppress(BadAnswer):
+    with contextlib.suppress(BadResponse):
         parse_event_untrusted(data, NAME)
     bent = {"type": "MODIFIED", "object": bend(_carp_node(), data)}
-    with contextlib.suppress(BadAnswer):
+    with contextlib.suppress(BadResponse):
         node = parse_event_untrusted(json.dumps(bent).encode(), NAME).node
         if node:
             read_agent_document(render_untrusted(node, _EveryKey(), SETTINGS)[0], load_key=_no_file)

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from carp_agent.sidecar import Follower
+from carp_agent.sidecar import StatusFollower
 from lab.clients import who_answers
 from lab.namespace import wait_until
 from lab.pod import FedSidecar, document
@@ -87,7 +87,9 @@ def test_no_probe_is_lost_while_the_only_host_that_can_serve_gets_a_new_sidecar(
 def test_the_agent_learns_that_the_addresses_are_parked(lab):
     (first,) = start(lab, "a")
     statuses = []
-    following = threading.Thread(target=Follower(str(first.socket_path), statuses.append, print).once, daemon=True)
+    following = threading.Thread(
+        target=StatusFollower(str(first.socket_path), statuses.append, print).once, daemon=True
+    )
     following.start()
     wait_until(lambda: statuses, 10, "the agent has a status")
     report(first, "replaced")

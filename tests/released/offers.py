@@ -176,7 +176,7 @@ def _flags(place, flags, takes_value, choices):
 def pages():
     """The routes of the three servers, and their metrics with type and labels."""
     stats = carp_agent.agent.Stats(SimpleNamespace(last=0, counts=lambda: {("GET", 200): 1}))
-    agent = {route: carp_agent.endpoints.page(route, stats, 0) for route in ROUTES}
+    agent = {route: carp_agent.endpoints.handle_request(route, stats, 0) for route in ROUTES}
     for program, answers in (
         ("agent", agent),
         ("sidecar", asyncio.run(_sidecar_pages())),

@@ -3,7 +3,7 @@
 __all__ = ["LEAVES", "LOSSLESS", "established", "serves_throughout", "takeovers"]
 
 from carp_protocol.effects import State, StateChanged
-from carp_sidecar.demo.simulated.network import Weather
+from carp_sidecar.demo.simulated.network import Impairments
 from simulation.members import make_config
 from simulation.world import World
 
@@ -19,7 +19,7 @@ LEAVES = {
 """The ways in which a master loses the addresses."""
 LOSSLESS = ("handover", "stop", "exclusion", "demotion", "kill")
 
-_BUSY_LAN = Weather(delay_s=0.001, jitter_s=0.003)
+_BUSY_LAN = Impairments(delay_s=0.001, jitter_s=0.003)
 """The delays include the time that a real sidecar needs to add the addresses."""
 
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from carp_sidecar.demo.command import closing
-from carp_sidecar.demo.picture import ROWS, paint, picture
+from carp_sidecar.demo.frame import ROWS, paint, render_frame
 from carp_sidecar.demo.scenes import SCENES, Scene
 from carp_sidecar.demo.simulated.stage import SimulatedStage
-from carp_sidecar.demo.story import LOST, HostLine, Outcome, Story
+from carp_sidecar.demo.story import LOST, HostStatus, Outcome, Story
 
 ROOT = Path(__file__).resolve().parents[2]
 AS_ON_MACOS = f"""
@@ -84,7 +84,7 @@ def test_it_needs_nothing_that_only_linux_or_a_package_has() -> None:
 def story() -> Story:
     """In the middle of the second step."""
     hosts = {
-        name: HostLine(name, f"10.77.0.{number}", state)
+        name: HostStatus(name, f"10.77.0.{number}", state)
         for number, (name, state) in enumerate((("a", ""), ("b", "MASTER")), 1)
     }
     told = Story("10.77.0.100", ["one", "two", "three"], hosts, step=2, outcomes=[Outcome(412, 411)])
@@ -94,7 +94,7 @@ def story() -> Story:
 
 
 def test_the_picture_fits_every_terminal() -> None:
-    lines = [paint(line, 80, colour=False) for line in picture(story())]
+    lines = [paint(line, 80, colour=False) for line in render_frame(story())]
     assert len(lines) <= ROWS
     assert all(len(line) <= 80 for line in lines)
     text = "\n".join(lines)
@@ -102,13 +102,13 @@ def test_the_picture_fits_every_terminal() -> None:
     assert f" a{LOST}~b\n" in text
     assert "1 ✓ one" in text
     assert "\x1b" not in text
-    assert [len(paint(line, 20, colour=False)) <= 20 for line in picture(story(), 20)] == [True] * len(lines)
+    assert [len(paint(line, 20, colour=False)) <= 20 for line in render_frame(story(), 20)] == [True] * len(lines)
 
 
 def test_the_picture_of_a_simulation_says_so() -> None:
     simulated = story()
     simulated.simulated = True
-    assert "SIMULATED" in paint(picture(simulated)[0], 80, colour=False)
+    assert "SIMULATED" in paint(render_frame(simulated)[0], 80, colour=False)
 
 
 def test_the_client_reports_each_change_once() -> None:

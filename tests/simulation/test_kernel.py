@@ -3,7 +3,7 @@
 import pytest
 
 from carp_protocol.effects import State
-from carp_sidecar.demo.simulated.host import Kernel
+from carp_sidecar.demo.simulated.host import KernelBehaviour
 from simulation.members import make_config
 from simulation.world import KERNEL_S, World
 
@@ -29,8 +29,8 @@ def world(request: pytest.FixtureRequest) -> World:
     return made
 
 
-@pytest.mark.parametrize("kernel", [Kernel.SILENT, Kernel.REFUSING])
-def test_another_member_serves_if_the_successor_cannot(world: World, kernel: Kernel) -> None:
+@pytest.mark.parametrize("kernel", [KernelBehaviour.SILENT, KernelBehaviour.REFUSING])
+def test_another_member_serves_if_the_successor_cannot(world: World, kernel: KernelBehaviour) -> None:
     world.hosts[2].kernel = kernel
     world.crash(1)
     took_s = world.run_until(lambda: serving(world) == [3], 5)
@@ -40,7 +40,7 @@ def test_another_member_serves_if_the_successor_cannot(world: World, kernel: Ker
 
 
 def test_a_slow_kernel_is_waited_for(world: World) -> None:
-    world.hosts[2].kernel = Kernel.SLOW
+    world.hosts[2].kernel = KernelBehaviour.SLOW
     world.crash(1)
     assert world.run_until(lambda: serving(world) == [2], 5) < INTERVAL_S * 2 + KERNEL_S
     assert world.masters() == [2]
@@ -49,12 +49,12 @@ def test_a_slow_kernel_is_waited_for(world: World) -> None:
 def test_a_member_that_is_alone_asks_its_kernel_again(world: World) -> None:
     world.crash(2)
     world.crash(3)
-    world.hosts[1].kernel = Kernel.SILENT
+    world.hosts[1].kernel = KernelBehaviour.SILENT
     ownership = world.hosts[1].ownership
     assert ownership is not None
     world.do(1, lambda _, now: ownership.lost("the address was removed", now))
     world.run(20)
     assert serving(world) == []
-    world.hosts[1].kernel = Kernel.PROMPT
+    world.hosts[1].kernel = KernelBehaviour.PROMPT
     world.run_until(lambda: serving(world) == [1], 61)
     assert world.hosts[1].state is State.MASTER

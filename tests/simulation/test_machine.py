@@ -14,7 +14,7 @@ from carp_protocol.messages import Kind
 from carp_protocol.packet import HEADER_LENGTH, decode_untrusted
 from carp_protocol.strict import Extension
 from carp_protocol.timing import VERIFY_WAIT_S
-from carp_sidecar.demo.simulated.host import Host, Kernel
+from carp_sidecar.demo.simulated.host import Host, KernelBehaviour
 from simulation.members import make_config
 from simulation.previous import PreviousEngine
 from simulation.world import World, settle_limit_s
@@ -158,8 +158,8 @@ class Cluster(RuleBasedStateMachine):
         if ownership := self.host(number).ownership:
             self.world.do(self.host(number).number, lambda _, now: ownership.lost("the address was removed", now))
 
-    @rule(number=MEMBERS, kernel=st.sampled_from(Kernel))
-    def kernel_changes(self, number: int, kernel: Kernel) -> None:
+    @rule(number=MEMBERS, kernel=st.sampled_from(KernelBehaviour))
+    def kernel_changes(self, number: int, kernel: KernelBehaviour) -> None:
         self.host(number).kernel = kernel
 
     @precondition(lambda self: self.world.network.recorded)
@@ -234,7 +234,7 @@ class Cluster(RuleBasedStateMachine):
             return
         world.network.heal()
         for number, host in world.hosts.items():
-            host.kernel = Kernel.PROMPT
+            host.kernel = KernelBehaviour.PROMPT
             world.wake(number)
             if ownership := host.ownership:
                 world.do(number, lambda _, now, known=ownership: known.reconsider(now))  # type: ignore[misc]

@@ -14,7 +14,7 @@ from carp_protocol.effects import Reason, SplitBrain, State, StateChanged
 from carp_protocol.failure_detector import ProbeAnswer
 from carp_protocol.messages import Kind
 from carp_protocol.timing import HANDOVER_LIMIT_S, SOLICIT_COUNT, SOLICIT_SPACING_S
-from carp_sidecar.demo.simulated.network import Weather
+from carp_sidecar.demo.simulated.network import Impairments
 from simulation.members import STRICT_KEY, make_config, parse
 from simulation.world import World, settle_limit_s
 
@@ -24,7 +24,7 @@ FEW_SEEDS = range(2)
 BOTH = pytest.mark.parametrize("mode", Mode)
 STEP = 16
 """Between ranks: what the operator leaves."""
-LAN = Weather()
+LAN = Impairments()
 START_S = SOLICIT_COUNT * SOLICIT_SPACING_S
 
 
@@ -301,7 +301,7 @@ def test_a_network_that_doubles_packets_costs_no_questions(seed: int) -> None:
 @pytest.mark.parametrize("members", [2, 4, 8, 16])
 def test_getting_acquainted_is_no_storm(members: int, seed: int) -> None:
     """Ten packets for each pair when all start at once; a newcomer costs each member a few."""
-    world = World([make_config(advskew=8 * number) for number in range(members)], seed, Weather(jitter_s=0.0))
+    world = World([make_config(advskew=8 * number) for number in range(members)], seed, Impairments(jitter_s=0.0))
     world.boot()
     world.run(1)
     assert len(world.network.recorded) <= 5 * members**2

@@ -10,8 +10,8 @@ from carp_protocol.config import GroupConfig, Mode
 from carp_protocol.effects import State
 from carp_protocol.messages import Origin
 from carp_sidecar.demo.simulated import world
-from carp_sidecar.demo.simulated.host import Host, Violation
-from carp_sidecar.demo.simulated.network import Weather
+from carp_sidecar.demo.simulated.host import Host, InvariantViolation
+from carp_sidecar.demo.simulated.network import Impairments
 from carp_sidecar.demo.simulated.world import CLIENT, KERNEL_S
 
 MAX_PACKETS_PER_S = 150
@@ -29,7 +29,7 @@ def settle_limit_s(interval_s: float, mode: Mode = Mode.STRICT) -> float:
 
 
 class World(world.World):
-    def __init__(self, configs: Sequence[GroupConfig], seed: int = 0, weather: Weather | None = None) -> None:
+    def __init__(self, configs: Sequence[GroupConfig], seed: int = 0, weather: Impairments | None = None) -> None:
         super().__init__(configs, seed, weather)
         self.overlaps: list[tuple[float, float]] = []
         """From when to when two or more living, running members were MASTER."""
@@ -90,7 +90,7 @@ class World(world.World):
         started = self.now
         while not condition():
             if self.now - started > limit_s:
-                raise Violation(f"not reached within {limit_s} s: {self.states()}")
+                raise InvariantViolation(f"not reached within {limit_s} s: {self.states()}")
             self.run(step_s)
         return self.now - started
 
@@ -132,7 +132,7 @@ class World(world.World):
             host.sent_at.popleft()
         limit = MAX_PACKETS_PER_S + 2 / host.config.advertisement_interval_s
         if len(host.sent_at) > limit:
-            raise Violation(f"host {host.number} sent {len(host.sent_at)} packets in one second")
+            raise InvariantViolation(f"host {host.number} sent {len(host.sent_at)} packets in one second")
 
     def _watch(self) -> None:
         """Keep book of times with more or fewer masters than one."""

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from carp_agent.endpoints import Stats, page
-from carp_agent.kubeapi import Contact
+from carp_agent.endpoints import Stats, handle_request
+from carp_agent.kubeapi import ApiHealth
 from carp_common.logs import Log
 from carp_operator.metrics import Metrics as OperatorMetrics
 from carp_sidecar.console.metrics import render
@@ -122,10 +122,10 @@ def sidecar_page() -> str:
 
 
 def agent_page() -> str:
-    stats = Stats(Contact(Log("info")))
+    stats = Stats(ApiHealth(Log("info")))
     stats.contact.last = 1.0
     stats.detour = {"active": True}
-    return page("/metrics", stats, 2.0)[1]
+    return handle_request("/metrics", stats, 2.0)[1]
 
 
 def operator_page() -> str:

@@ -16,7 +16,7 @@ from pyroute2 import NetlinkError
 
 from carp_common.frames import ALL_NODES_MAC, gratuitous_arp_reply, mac_to_bytes, unsolicited_neighbor_advert
 from carp_common.kernel.netlink import HEADER, attributes
-from carp_sidecar.demo.simulated.host import Kernel as Mood
+from carp_sidecar.demo.simulated.host import KernelBehaviour as Mood
 from carp_sidecar.kernel.links import Address, Link, Links
 from carp_sidecar.kernel.requests import Sysctl
 from virtual.nftables import Nftables

@@ -2,9 +2,9 @@
 
 __all__ = ["Port", "Segment"]
 
-from carp_sidecar.demo.simulated.network import Network, Weather
+from carp_sidecar.demo.simulated.network import Impairments, Network
 
-STEADY = Weather(jitter_s=0.0)
+STEADY = Impairments(jitter_s=0.0)
 """Every frame takes 0.2 ms, so none overtakes another."""
 
 

@@ -25,7 +25,7 @@ from carp_common.kernel.nft_encoding import extend_transaction
 from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.daemon import daemon  # noqa: F401 - it loads all modules of a running sidecar
-from carp_sidecar.demo.simulated.host import Kernel as Mood
+from carp_sidecar.demo.simulated.host import KernelBehaviour as Mood
 from carp_sidecar.demo.simulated.world import KERNEL_S
 from carp_sidecar.guardian.supervisor import close_early
 from carp_sidecar.host import fence

@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_sidecar.demo.simulated.host import Kernel as Mood
+from carp_sidecar.demo.simulated.host import KernelBehaviour as Mood
 from lab.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK, Refused
 

@@ -3,7 +3,7 @@
 import pytest
 
 from carp_common.frames import gratuitous_arp_reply, gratuitous_arp_request, unsolicited_neighbor_advert
-from carp_sidecar.demo.simulated.network import Weather
+from carp_sidecar.demo.simulated.network import Impairments
 from lab.attacker import altered, refitted
 from lab.sidecar import VIP4, VIP6, group
 
@@ -72,7 +72,7 @@ def test_an_echo_of_its_own_frames_changes_nothing(world, mac):
 def test_random_loss_does_not_end_in_two_masters(world, loss):
     world.start_group(3)
     steady = world.lan.network.weather
-    world.lan.network.weather = Weather(loss=loss, duplication=0.1, reordering=0.1)
+    world.lan.network.weather = Impairments(loss=loss, duplication=0.1, reordering=0.1)
     world.run(20)
     world.lan.network.weather = steady
     world.run(5)

@@ -8,7 +8,7 @@ import os
 
 import pytest
 
-from carp_sidecar.demo.simulated.network import Weather
+from carp_sidecar.demo.simulated.network import Impairments
 from lab.sidecar import VIP4, group
 from virtual.host import CHECK
 from virtual.segment import STEADY
@@ -51,7 +51,7 @@ def begin_fault(world, host, kind):
             world.partition(*world.dice.sample(world.hosts, len(world.hosts) // 2))
             return world.partition
         case "bad weather":
-            world.lan.network.weather = Weather(loss=0.3, duplication=0.1, reordering=0.2)
+            world.lan.network.weather = Impairments(loss=0.3, duplication=0.1, reordering=0.2)
             return lambda: setattr(world.lan.network, "weather", STEADY)
         case "service down":
             host.service().exit_code = 1
@@ -160,7 +160,7 @@ def test_with_preemption_the_highest_priority_is_master_in_the_end(world, priori
 def replace_master(world, how, late_s=0.0):
     """Let the master leave while the best backup is late. Returns the new master, the best backup, and the number of MASTER hooks."""
     wait_for(world, lambda: is_final(world))
-    world.lan.network.weather = Weather(
+    world.lan.network.weather = Impairments(
         delay_s=0.001, jitter_s=0.0
     )  # About what a real sidecar needs to decide and send.
     world.run(1)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_sidecar.demo.simulated.network import Weather
+from carp_sidecar.demo.simulated.network import Impairments
 from lab.sidecar import VIP4, VIP6, group
 
 LEAVES = {
@@ -23,7 +23,7 @@ def test_equal_and_close_priorities_run_one_master_hook(world, best, count, step
     for place, host in enumerate(hosts):
         host.configure(group(advskew=best + place * step, hook=["/hook"]))
     world.start_in_order(*hosts)
-    world.lan.network.weather = Weather(delay_s=0.002, jitter_s=0.0)
+    world.lan.network.weather = Impairments(delay_s=0.002, jitter_s=0.0)
     since = world.now
     LEAVES[leave](hosts[0])
     world.run(4)

@@ -12,7 +12,12 @@ from carp_sidecar.bsd.documents import Documents, for_host, for_kubernetes
 from carp_sidecar.bsd.formats import read_host
 from carp_sidecar.bsd.host import Host, System, Vhid
 from carp_sidecar.bsd.translation import translate
-from carp_sidecar.importer.output import tie_remark, write_configuration, write_list, write_secret
+from carp_sidecar.importer.output import (
+    tie_warning,
+    write_configuration,
+    write_report,
+    write_secret,
+)
 
 _USUAL_FOLDER = PurePath("/etc/kubecarp")
 _NO_SYSCTL = "Preemption is off, because no file sets net.inet.carp.preempt. If that host sets it, give its sysctl.conf too"
@@ -82,12 +87,12 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
     elif documents.secrets:
         host.leave(vhids[0].lines.get("pass", vhids[0].line), "pass", _NOT_WRITTEN)
     write_configuration(documents.text, arguments.output)
-    return write_list(host.left, remarks)
+    return write_report(host.left, remarks)
 
 
 def _tie_remark(vhid: Vhid) -> str:
     """Pairs of ucarp often set no advskew at all. On a BSD, only the preferred host omits it."""
-    return tie_remark(f"VHID {vhid.numbers['vhid']}", "advskew", 0)
+    return tie_warning(f"VHID {vhid.numbers['vhid']}", "advskew", 0)
 
 
 def _password_folder(arguments: Namespace) -> tuple[Path | None, PurePath]:

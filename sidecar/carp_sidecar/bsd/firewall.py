@@ -4,7 +4,7 @@ __all__ = ["read_firewall"]
 
 import re
 
-from carp_sidecar.bsd.host import Host, System, Unreadable, Vhid
+from carp_sidecar.bsd.host import Host, System, UnreadableFile, Vhid
 from carp_sidecar.bsd.xml_tree import Element, read_xml
 
 _SECTIONS = ("virtualip", "vip", "interfaces", "hasync", "sysctl", "virtualip_carp_maintenancemode")
@@ -15,7 +15,7 @@ def read_firewall(file: str, text: str, host: Host) -> None:
     """A whole configuration, or the backup of the area "Virtual IPs" alone. Raises Unreadable."""
     root = read_xml(file, text, _SECTIONS)
     if root.tag not in ("opnsense", "pfsense", "virtualip"):
-        raise Unreadable(
+        raise UnreadableFile(
             file,
             "is XML, but no configuration of OPNsense or pfSense; give the file /conf/config.xml of the firewall",
         )

@@ -10,7 +10,7 @@ from carp_common.user_files import MB
 from carp_protocol.user_text import odd_characters
 from carp_sidecar.bsd import shell, ucarp
 from carp_sidecar.bsd.firewall import read_firewall
-from carp_sidecar.bsd.host import UNKNOWN, Host, Unreadable
+from carp_sidecar.bsd.host import UNKNOWN, Host, UnreadableFile
 from carp_sidecar.bsd.interface_file import read_interface_file
 from carp_sidecar.bsd.rc_conf import read_rc_conf
 from carp_sidecar.bsd.shell import Command, Variable
@@ -66,7 +66,7 @@ def read_host(texts: Mapping[str, str]) -> Host:
             continue
         kind = kinds[file]
         if kind is Format.ENCRYPTED:
-            raise Unreadable(
+            raise UnreadableFile(
                 file,
                 'is an encrypted backup; download the configuration again without "Encrypt this configuration file"',
             )
@@ -111,7 +111,7 @@ def _read_units(
 def _checked(file: str, text: str, host: Host) -> str:
     """The text with ``UNKNOWN`` for each gap of a template."""
     if len(text) > _MAX_TEXT:
-        raise Unreadable(
+        raise UnreadableFile(
             file, "is larger than 1 MB, the limit for such a file; check that it is the right one"
         )
     for number, sentence in odd_characters(text):

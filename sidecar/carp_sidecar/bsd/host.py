@@ -6,7 +6,7 @@ __all__ = [
     "Address",
     "Host",
     "System",
-    "Unreadable",
+    "UnreadableFile",
     "Vhid",
     "read_address",
 ]
@@ -32,7 +32,7 @@ _RANGES = {"vhid": (1, 255), "advskew": (0, 255), "advbase": (0, 254)}
 _MAX_VHIDS, _MAX_ADDRESSES = 2000, 10_000
 
 
-class Unreadable(ConfigError):
+class UnreadableFile(ConfigError):
     """Files from which no configuration can be made."""
 
     def __init__(self, place: str, message: str) -> None:
@@ -87,7 +87,7 @@ class Host:
     def vhid(self, key: object, line: Line, system: System, interface: str = "") -> Vhid:
         """The virtual host to which all statements with this key belong."""
         if len(self.vhids) > _MAX_VHIDS:
-            raise Unreadable(
+            raise UnreadableFile(
                 line.place, f"the files have more than {_MAX_VHIDS} VHIDs; import them in parts"
             )
         return self.vhids.setdefault(key, Vhid(line, system, interface))
@@ -186,7 +186,7 @@ class Host:
     def _count_address(self, line: Line) -> None:
         self._addresses += 1
         if self._addresses > _MAX_ADDRESSES:
-            raise Unreadable(
+            raise UnreadableFile(
                 line.place,
                 f"the files have more than {_MAX_ADDRESSES} addresses; import them in parts",
             )

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from carp_sidecar.bsd.host import Host, Unreadable
+from carp_sidecar.bsd.host import Host, UnreadableFile
 from carp_sidecar.importer.lines import Line
 
 _MAX_INHERITED = 100
@@ -87,7 +87,7 @@ def _inherit(stanza: Stanza, template: Stanza | None, host: Host) -> None:
             "The template is not above it in this file. If it has settings of ucarp, copy them here",
         )
     elif len(template.entries) > _MAX_INHERITED:
-        raise Unreadable(
+        raise UnreadableFile(
             stanza.line.place,
             f"inherits more than {_MAX_INHERITED} lines; copy the settings of ucarp into the stanza",
         )

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from carp_sidecar.bsd.host import UNKNOWN, Unreadable
+from carp_sidecar.bsd.host import UNKNOWN, UnreadableFile
 from carp_sidecar.importer.lines import Line
 
 _MAX_EXPANDED = 1024 * 1024
@@ -120,7 +120,7 @@ def split(line: Line, text: str) -> list[str]:
     """The words that ``eval`` makes of the arguments of one command. They end in ``UNKNOWN`` if the shell would find more than that."""
     try:
         statements = [words for _, words, _ in _statements(line.file, text)]
-    except Unreadable:
+    except UnreadableFile:
         return [*re.split("['\"]", text, maxsplit=1)[0].split(), UNKNOWN, UNKNOWN]
     expander = _Expander({})
     fields = [
@@ -141,7 +141,7 @@ def _statements(file: str, text: str) -> Iterator[tuple[Line, list[str], bool]]:
     while token := _TOKEN.match(text, position):
         end = token.end()
         if token["open_quote"]:
-            raise Unreadable(
+            raise UnreadableFile(
                 f"{file}:{line_number}",
                 "has a quote that is never closed; close it, here or in a line above",
             )
@@ -220,7 +220,7 @@ class _Expander:
             return UNKNOWN
         self._expanded += len(variable.value)
         if self._expanded > _MAX_EXPANDED:
-            raise Unreadable(
+            raise UnreadableFile(
                 line.place,
                 "the variables expand to more than 1 MB; look for one that repeats itself",
             )

@@ -14,7 +14,7 @@ from pathlib import PurePath
 from typing import NamedTuple
 
 from carp_sidecar.bsd import shell
-from carp_sidecar.bsd.host import UNKNOWN, Host, Unreadable
+from carp_sidecar.bsd.host import UNKNOWN, Host, UnreadableFile
 from carp_sidecar.bsd.shell import Command, Variable
 from carp_sidecar.importer.lines import Line
 
@@ -89,7 +89,7 @@ class Unit:
             for command in _split_commands(setting)
         ]
         if len(written) > _MAX_COMMANDS:
-            raise Unreadable(
+            raise UnreadableFile(
                 written[-1].line.place,
                 f"the unit has more than {_MAX_COMMANDS} commands; import it in parts",
             )
@@ -133,7 +133,7 @@ class Unit:
             value = variables[name].value if name in variables else UNKNOWN
             self._expanded += len(value)
             if self._expanded > _MAX_EXPANDED:
-                raise Unreadable(
+                raise UnreadableFile(
                     line.place,
                     "the variables expand to more than 1 MB; look for one that is used very often",
                 )
@@ -201,7 +201,7 @@ def _split_commands(setting: _Setting) -> list[Command]:
 def _split_words(line: Line, text: str) -> Iterator[str]:
     for found in _WORD.finditer(text):
         if found["open_quote"]:
-            raise Unreadable(line.place, "has a quote that is never closed; close it")
+            raise UnreadableFile(line.place, "has a quote that is never closed; close it")
         yield found[0]
 
 

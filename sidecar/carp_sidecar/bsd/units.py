@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import PurePath
 
 from carp_sidecar.bsd import ucarp
-from carp_sidecar.bsd.host import Host, Unreadable
+from carp_sidecar.bsd.host import Host, UnreadableFile
 from carp_sidecar.bsd.shell import Variable
 from carp_sidecar.bsd.systemd import Unit, read_environment_file
 
@@ -57,7 +57,9 @@ def _with_drop_ins(texts: Mapping[str, str]) -> list[Unit]:
         folder = PurePath(file).parent.name
         if folder not in by_folder and len(all_units) > 1:
             remedy = "give it with its folder, as in ucarp.service.d/override.conf"
-            raise Unreadable(file, f"this drop-in could belong to several of the units; {remedy}")
+            raise UnreadableFile(
+                file, f"this drop-in could belong to several of the units; {remedy}"
+            )
         by_folder.get(folder, all_units[0]).read(file, texts[file])
     return all_units
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from xml.parsers import expat
 
 from carp_protocol.user_text import MAX_DEPTH
-from carp_sidecar.bsd.host import Unreadable
+from carp_sidecar.bsd.host import UnreadableFile
 from carp_sidecar.importer.lines import Line
 
 _MAX_ELEMENTS = 2_000_000
@@ -52,12 +52,12 @@ def read_xml(file: str, text: str, sections: Collection[str]) -> Element:
         reader.parser.Parse(document, True)
     except expat.ExpatError as error:
         if error.code == _UNDEFINED_ENTITY:
-            raise Unreadable(
+            raise UnreadableFile(
                 reader.line.place,
                 "has an entity such as &uuml; that XML does not know; write the letter itself",
             ) from None
         why = f"is not valid XML: {expat.ErrorString(error.code)}; if it was cut off or edited, download the configuration again"
-        raise Unreadable(reader.line.place, why) from None
+        raise UnreadableFile(reader.line.place, why) from None
     return reader.top.children[0]
 
 
@@ -85,7 +85,7 @@ class _Reader:
         self, _name: str, system_id: str | None, _public_id: str | None, has_declarations: int
     ) -> None:
         if has_declarations or system_id:
-            raise Unreadable(self.line.place, f"has a DOCTYPE that {_ENTITIES}")
+            raise UnreadableFile(self.line.place, f"has a DOCTYPE that {_ENTITIES}")
 
     def _start(self, tag: str, _attributes: object) -> None:
         parent, element = self._open[-1], None
@@ -96,12 +96,12 @@ class _Reader:
         self._open.append(element)
         self._elements += 1
         if len(self._open) > MAX_DEPTH + 1:
-            raise Unreadable(
+            raise UnreadableFile(
                 self.line.place,
                 f"is nested more than {MAX_DEPTH} levels deep; check that it is the right file",
             )
         if self._elements > _MAX_ELEMENTS or self._kept > _MAX_KEPT:
-            raise Unreadable(
+            raise UnreadableFile(
                 self.line.place,
                 "has more XML elements than any firewall; check that it is the right file",
             )

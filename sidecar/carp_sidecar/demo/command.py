@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from types import FrameType
 
 from carp_sidecar.console.tables import format_table
-from carp_sidecar.demo.picture import paint
+from carp_sidecar.demo.frame import paint
 from carp_sidecar.demo.scenes import SCENES, Stage, Unavailable
-from carp_sidecar.demo.screen import Audience, audience, wants_colour
+from carp_sidecar.demo.screen import Display, choose_display, wants_colour
 from carp_sidecar.demo.simulated.stage import SimulatedStage
-from carp_sidecar.demo.story import NARRATOR, Story
+from carp_sidecar.demo.story import DEMO_SOURCE, Story
 
 EVENTS_SHOWN = 16
 """After a step that failed."""
@@ -69,7 +69,7 @@ class Interrupts:
 class Show:
     """The thread that draws the story ten times a second while the scenes play in the main thread."""
 
-    def __init__(self, story: Story, watcher: Audience) -> None:
+    def __init__(self, story: Story, watcher: Display) -> None:
         self._story = story
         self._watcher = watcher
         self._over = threading.Event()
@@ -98,7 +98,7 @@ def play(stage: Stage, interrupts: Interrupts) -> None:
     story = stage.story
     for number, scene in enumerate(SCENES, 1):
         story.step = number
-        story.tell(NARRATOR, f"step {number} of {len(SCENES)}: {scene.title}")
+        story.tell(DEMO_SOURCE, f"step {number} of {len(SCENES)}: {scene.title}")
         try:
             with interrupts.allowed():
                 outcome = stage.play(scene)
@@ -111,7 +111,7 @@ def play(stage: Stage, interrupts: Interrupts) -> None:
             else "no probe lost"
         )
         story.tell(
-            NARRATOR,
+            DEMO_SOURCE,
             f"step {number} {'failed' if outcome.remark else 'passed'}: {outcome.remark or cost}",
         )
         if outcome.remark:
@@ -203,7 +203,7 @@ def demo(*, simulate: bool) -> int:
         stage, introduction = choose(cleanup, simulate=simulate)
         if not interrupts.number:  # Ctrl-C also ends the commands that build the hosts, and that is no fault of this machine.
             sys.stdout.write(f"{introduction}\n{PREEMPTION}\n")
-            with Show(stage.story, audience(sys.stdout)):
+            with Show(stage.story, choose_display(sys.stdout)):
                 play(stage, interrupts)
     if interrupts.number:
         sys.stderr.write(

@@ -5,11 +5,11 @@ A stage plays them, with real sidecars or with simulated ones. This module knows
 
 __all__ = [
     "ADDRESS",
+    "ADVSKEWS",
     "GROUP",
     "INTERVAL_S",
-    "PATIENCE_S",
-    "RANKS",
     "SCENES",
+    "TIMEOUT_S",
     "Scene",
     "SceneFailed",
     "Stage",
@@ -23,16 +23,16 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from carp_sidecar.demo.story import HostLine, Outcome, Story
+from carp_sidecar.demo.story import HostStatus, Outcome, Story
 
 GROUP, ADDRESS = "web", "10.0.0.100"
-RANKS = {"a": 0, "b": 50, "c": 100}
+ADVSKEWS = {"a": 0, "b": 50, "c": 100}
 """advskew of each host. The lowest one is preferred."""
 INTERVAL_S = 0.2
 """Between two adverts: the default."""
 CALM_S = 1.0
 """Before and after a fault. A backup needs one interval to learn which questions a healthy master answers."""
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 """A step fails if it waits this long for something. An idle machine needs about a second, but a busy one should not fail."""
 POLL_S = 0.01
 
@@ -89,7 +89,7 @@ class Stage(ABC):
     def wait_masters(self, names: str, nudge: Callable[[], None] = lambda: None) -> None:
         """Wait until exactly these hosts are master, and the last of them replies. ``nudge`` is called once a second meanwhile."""
         hosts = self.story.hosts.values()
-        deadline_s = self.story.now_s + PATIENCE_S
+        deadline_s = self.story.now_s + TIMEOUT_S
         nudge_at_s = 0.0
         while {host.name for host in hosts if host.state == "MASTER"} != set(
             names
@@ -156,7 +156,7 @@ class Stage(ABC):
 
 def new_story(clock: Callable[[], float] = time.monotonic, *, simulated: bool = False) -> Story:
     """The story before the first scene."""
-    hosts = {name: HostLine(name, f"10.0.0.{number}") for number, name in enumerate(RANKS, 1)}
+    hosts = {name: HostStatus(name, f"10.0.0.{number}") for number, name in enumerate(ADVSKEWS, 1)}
     return Story(ADDRESS, [scene.title for scene in SCENES], hosts, simulated, clock)
 
 

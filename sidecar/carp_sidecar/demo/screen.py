@@ -1,12 +1,12 @@
 """Two ways to watch a story: a picture redrawn in place on a terminal, plain lines with times elsewhere. Knows no network."""
 
-__all__ = ["Audience", "Lines", "Screen", "audience", "wants_colour"]
+__all__ = ["Display", "LogDisplay", "TerminalDisplay", "choose_display", "wants_colour"]
 
 import os
 import shutil
 from typing import Protocol, TextIO
 
-from carp_sidecar.demo.picture import COLUMNS, ROWS, paint, picture
+from carp_sidecar.demo.frame import COLUMNS, ROWS, paint, render_frame
 from carp_sidecar.demo.story import Story
 
 ENTER, LEAVE = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l"
@@ -15,7 +15,7 @@ BEGIN, END = "\x1b[?2026h\x1b[H", "\x1b[J\x1b[?2026l"
 """From the top; a terminal that knows mode 2026 shows it only when it is whole."""
 
 
-class Audience(Protocol):
+class Display(Protocol):
     """Somebody who watches."""
 
     def show(self, story: Story) -> None:
@@ -25,7 +25,7 @@ class Audience(Protocol):
         """Leave everything as it was found."""
 
 
-class Screen:
+class TerminalDisplay:
     """The picture, redrawn in place."""
 
     def __init__(self, out: TextIO, *, colour: bool) -> None:
@@ -37,7 +37,7 @@ class Screen:
     def show(self, story: Story) -> None:
         """Draw the picture if it changed."""
         columns, rows = shutil.get_terminal_size((COLUMNS, ROWS))
-        lines = picture(story, columns)[:rows]
+        lines = render_frame(story, columns)[:rows]
         drawn = (
             "\x1b[K\r\n".join(paint(line, columns, colour=self._colour) for line in lines)
             + "\x1b[K"
@@ -55,7 +55,7 @@ class Screen:
         self._out.flush()
 
 
-class Lines:
+class LogDisplay:
     """One line per event."""
 
     def __init__(self, out: TextIO) -> None:
@@ -75,11 +75,11 @@ class Lines:
         """Nothing to leave."""
 
 
-def audience(out: TextIO) -> Audience:
+def choose_display(out: TextIO) -> Display:
     """The picture when ``out`` is a terminal that can move its cursor and show its symbols, lines otherwise."""
     if not _knows_escape_codes(out) or out.encoding.lower() != "utf-8":
-        return Lines(out)
-    return Screen(out, colour=wants_colour(out))
+        return LogDisplay(out)
+    return TerminalDisplay(out, colour=wants_colour(out))
 
 
 def wants_colour(out: TextIO) -> bool:

@@ -4,12 +4,12 @@ Several threads add to the story, and one draws it ten times a second.
 """
 
 __all__ = [
+    "DEMO_SOURCE",
     "LOST",
-    "NARRATOR",
     "PROBE_EVERY_S",
     "SOME_LOST",
     "Event",
-    "HostLine",
+    "HostStatus",
     "Outcome",
     "Story",
 ]
@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 LOST, SOME_LOST = "·", "~"
-NARRATOR = "demo"
+DEMO_SOURCE = "demo"
 """The source of events about the steps."""
 PROBE_EVERY_S = 0.001
 CELL_S = 0.1
@@ -30,7 +30,7 @@ STRIP_CELLS = 400
 
 
 @dataclass(slots=True)
-class HostLine:
+class HostStatus:
     """A host with the state that its sidecar reports, and what is wrong with it."""
 
     name: str
@@ -63,7 +63,7 @@ class Story:
 
     target: str
     titles: Sequence[str]
-    hosts: dict[str, HostLine]
+    hosts: dict[str, HostStatus]
     simulated: bool = False
     """Whether the hosts, the network and all times are simulated. The picture and the table have to say so."""
     clock: Callable[[], float] = time.monotonic

@@ -1,6 +1,6 @@
 """What an import writes: the new configuration, files with passwords, and the list of what it left out."""
 
-__all__ = ["tie_remark", "write_configuration", "write_list", "write_secret"]
+__all__ = ["tie_warning", "write_configuration", "write_report", "write_secret"]
 
 import itertools
 import sys
@@ -40,7 +40,7 @@ def write_secret(path: Path, content: bytes) -> None:
         raise ConfigError([Problem(str(path), f"cannot be written: {error.strerror}")]) from error
 
 
-def tie_remark(name: str, setting: str, default: int) -> str:
+def tie_warning(name: str, setting: str, default: int) -> str:
     """The remark for a group whose file leaves its rank at the default, as the files of the other hosts may do too."""
     return (
         f"{name} has the default {setting} {default}. If another member has the same, they still elect one master, "
@@ -48,7 +48,7 @@ def tie_remark(name: str, setting: str, default: int) -> str:
     )
 
 
-def write_list(left: Collection[tuple[Line, str, str]], remarks: Iterable[str]) -> int:
+def write_report(left: Collection[tuple[Line, str, str]], remarks: Iterable[str]) -> int:
     """Print line, keyword and sentence of all that was not translated, and then the remarks. Returns the exit code."""
     count = len({(line, keyword) for line, keyword, _ in left})
     entries = [f"{line.place}: {keyword}: {why}" for line, keyword, why in sorted(left)]

@@ -12,7 +12,7 @@ from pathlib import Path
 from carp_common.output import printable
 from carp_common.user_files import read_text
 from carp_protocol.user_text import odd_characters
-from carp_sidecar.importer.output import tie_remark, write_configuration, write_list
+from carp_sidecar.importer.output import tie_warning, write_configuration, write_report
 from carp_sidecar.importer.toml import write_groups
 from carp_sidecar.keepalived.expansion import MAX_CHARACTERS, Line, NotKeepalived, ReadFiles, expand
 from carp_sidecar.keepalived.groups import KEY_FILE
@@ -87,10 +87,10 @@ def import_text(text: str, arguments: Namespace) -> int:
     write_configuration(toml, arguments.output)
     remarks = [f"kubecarp does not need: {', '.join(report.unneeded)}"] if report.unneeded else []
     remarks += [
-        tie_remark(name, "priority", priority)
+        tie_warning(name, "priority", priority)
         for name, priority in report.default_priorities.items()
     ]
-    return write_list(report.left, remarks)
+    return write_report(report.left, remarks)
 
 
 def _read_files(pattern: str) -> Iterator[tuple[str, str]]:

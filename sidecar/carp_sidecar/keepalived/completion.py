@@ -2,7 +2,7 @@
 
 __all__ = ["complete"]
 
-from carp_sidecar.keepalived.instance import OWNER, Instance, link_track
+from carp_sidecar.keepalived.instance import OWNER_PRIORITY, Instance, link_track
 
 
 def complete(instance: Instance) -> None:
@@ -10,7 +10,7 @@ def complete(instance: Instance) -> None:
     if instance.family == 6:
         instance.version = 3
     if instance.starts_as_master and "priority" not in instance.lines:
-        instance.priority = OWNER
+        instance.priority = OWNER_PRIORITY
     elif "priority" not in instance.lines:
         instance.report.default_priorities[instance.name] = instance.priority
     if instance.version == 2 and instance.interval_s % 1:
@@ -28,7 +28,7 @@ def complete(instance: Instance) -> None:
 
 def _complete_preemption(instance: Instance) -> None:
     """``state MASTER`` cancels ``nopreempt`` and ``preempt_delay``. So this first finds out whether keepalived accepts that state."""
-    is_owner = instance.priority == OWNER
+    is_owner = instance.priority == OWNER_PRIORITY
     if (
         instance.is_strict or "state" not in instance.lines
     ):  # Then the rule of VRRP applies: only the owner starts as master.
@@ -56,7 +56,7 @@ def _complete_preemption(instance: Instance) -> None:
 
 
 def _complete_accept(instance: Instance) -> None:
-    if instance.priority == OWNER:
+    if instance.priority == OWNER_PRIORITY:
         instance.accepts = True
     elif instance.accepts is None:
         instance.accepts = not instance.is_strict

@@ -1,6 +1,6 @@
 """A group of kubecarp for each interface on which an instance of keepalived has addresses. No IO."""
 
-__all__ = ["KEY_FILE", "Group", "Maker"]
+__all__ = ["KEY_FILE", "Group", "GroupBuilder"]
 
 import re
 from collections.abc import Iterator
@@ -41,7 +41,7 @@ class _Part:
         return any(route.via in address.value.network for address in self.addresses)
 
 
-class Maker:
+class GroupBuilder:
     """Makes the groups of all instances, because these need different names, VHIDs and addresses."""
 
     def __init__(self, instances: list[Instance]) -> None:

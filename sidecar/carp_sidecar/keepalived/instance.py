@@ -1,6 +1,6 @@
 """One ``vrrp_instance`` of keepalived: what its statements say. No IO."""
 
-__all__ = ["OWNER", "Instance", "Track", "link_track"]
+__all__ = ["OWNER_PRIORITY", "Instance", "Track", "link_track"]
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -14,7 +14,7 @@ from carp_sidecar.keepalived.expansion import Line
 from carp_sidecar.keepalived.report import Report
 from carp_sidecar.keepalived.statements import Statement
 
-OWNER = 255
+OWNER_PRIORITY = 255
 """The priority of the host that owns the addresses. keepalived never changes it."""
 
 

@@ -7,7 +7,7 @@ not show whether both rules agree. Therefore the report names the priority that 
 
 __all__ = ["apply_tracks"]
 
-from carp_sidecar.keepalived.instance import OWNER, Instance, Track
+from carp_sidecar.keepalived.instance import OWNER_PRIORITY, Instance, Track
 
 
 def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: bool) -> None:
@@ -20,8 +20,8 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
     tracks = _merged(instance, tracks, shared)
     # A positive weight counts while its check passes, and a negative one while it fails. So a failure always costs its absolute value.
     total = instance.priority + sum(max(0, track.weight) for track in tracks)
-    if instance.priority != OWNER:
-        instance.priority = min(total, OWNER - 1)
+    if instance.priority != OWNER_PRIORITY:
+        instance.priority = min(total, OWNER_PRIORITY - 1)
     if total > instance.priority:
         why = f"With its weights it is {total}, which keepalived cuts to {instance.priority}. Give each host another priority"
         instance.leave("priority", why)
@@ -40,7 +40,7 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
 
 def _counts(instance: Instance, track: Track, *, allows_weights: bool) -> bool:
     """keepalived also logs that it ignores the weight of an interface in a sync group, but it applies that one."""
-    if track.weight and instance.priority == OWNER:
+    if track.weight and instance.priority == OWNER_PRIORITY:
         why = "keepalived ignores a check with a weight at priority 255, so it is left out. To use it, lower the priority"
     elif track.weight and track.keyword == "track_script" and not allows_weights:
         why = "keepalived ignores a script with a weight in a vrrp_sync_group, so it is left out. To use it, remove the weight"

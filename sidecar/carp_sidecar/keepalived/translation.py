@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from carp_sidecar.keepalived import scripts
 from carp_sidecar.keepalived.checks import Check, read_process, read_script
 from carp_sidecar.keepalived.completion import complete
-from carp_sidecar.keepalived.groups import Group, Maker
-from carp_sidecar.keepalived.instance import OWNER, Instance
+from carp_sidecar.keepalived.groups import Group, GroupBuilder
+from carp_sidecar.keepalived.instance import OWNER_PRIORITY, Instance
 from carp_sidecar.keepalived.report import Report
 from carp_sidecar.keepalived.statements import Statement
 from carp_sidecar.keepalived.tracking import apply_tracks
@@ -78,7 +78,7 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
     for instance in alone.values():
         apply_tracks(instance, [], allows_weights=True)
         _add_commands(instance, instance, "INSTANCE", instance.priority)
-    maker = Maker(list(instances.values()))
+    maker = GroupBuilder(list(instances.values()))
     groups = [group for instance in instances.values() for group in maker.groups(instance)]
     return _without_single(groups)
 
@@ -168,7 +168,7 @@ def _join(sync_group: _SyncGroup, alone: dict[str, Instance]) -> None:
         )
     tracks = list(shared.tracks.values())
     if any(
-        member.priority == OWNER for member in members
+        member.priority == OWNER_PRIORITY for member in members
     ):  # The priority of an owner is fixed, so keepalived clears the weights.
         tracks = [track._replace(weight=0) for track in tracks]
     first = members[0]

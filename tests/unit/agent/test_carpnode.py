@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_agent.carpnode import parse_event_untrusted, parse_list_untrusted
-from carp_agent.errors import BadAnswer
+from carp_agent.errors import BadResponse
 
 METADATA = {"name": "a", "uid": "u", "generation": 3, "resourceVersion": "7"}
 OBJECT = {"metadata": METADATA, "spec": {"groups": [{"name": "x"}, "nonsense"]}, "status": {"problems": []}}
@@ -72,7 +72,7 @@ def test_no_groups(spec: dict[str, Any]) -> None:
     ],
 )
 def test_what_is_no_list(data: bytes) -> None:
-    with pytest.raises(BadAnswer):
+    with pytest.raises(BadResponse):
         parse_list_untrusted(data, "a")
 
 
@@ -82,5 +82,5 @@ def test_anything_else_is_a_bad_answer_and_nothing_worse(document: object) -> No
     for parse in (parse_list_untrusted, parse_event_untrusted):
         try:
             parse(json.dumps(document).encode(), "a")
-        except BadAnswer:
+        except BadResponse:
             continue

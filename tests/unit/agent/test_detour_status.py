@@ -4,8 +4,8 @@ import json
 import time
 
 from carp_agent.detour_status import DetourStatus
-from carp_agent.endpoints import Stats, page
-from carp_agent.kubeapi import Contact
+from carp_agent.endpoints import Stats, handle_request
+from carp_agent.kubeapi import ApiHealth
 
 STATUS = {"active": True, "avoidedHosts": [{"name": "b", "state": "Silent", "since": "1970-01-01T00:01:00.500Z"}]}
 
@@ -25,19 +25,23 @@ def test_a_status_counts_until_it_is_no_longer_written(tmp_path):
 
 
 def test_the_metrics_name_the_host_and_the_time():
-    stats = Stats(Contact(None))
-    assert "detour" not in page("/metrics", stats, 0)[1]
+    stats = Stats(ApiHealth(None))
+    assert "detour" not in handle_request("/metrics", stats, 0)[1]
     stats.detour = STATUS
-    lines = page("/metrics", stats, 0)[1].splitlines()
+    lines = handle_request("/metrics", stats, 0)[1].splitlines()
     assert 'carp_agent_detour_avoided_since_seconds{host="b",state="Silent"} 60.5' in lines
     assert "carp_agent_detour_active 1.0" in lines
 
 
 def test_the_metrics_have_the_share_of_each_node():
-    stats = Stats(Contact(None))
+    stats = Stats(ApiHealth(None))
     nodes = [{"name": "a", "slots": 384}, {"name": "b", "slots": 128}, {"name": "c", "slots": 0, "reason": "Avoided"}]
     stats.detour = {"active": True, "spread": [{"addresses": ["192.0.2.1"], "nodes": nodes}]}
-    lines = [line for line in page("/metrics", stats, 0)[1].splitlines() if line.startswith("carp_agent_detour_share")]
+    lines = [
+        line
+        for line in handle_request("/metrics", stats, 0)[1].splitlines()
+        if line.startswith("carp_agent_detour_share")
+    ]
     shares = {"a": 0.75, "b": 0.25, "c": 0.0}
     assert lines == [
         f'carp_agent_detour_share{{address="192.0.2.1",member="{name}"}} {share}' for name, share in shares.items()

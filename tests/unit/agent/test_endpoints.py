@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from carp_agent import endpoints
-from carp_agent.endpoints import Endpoints, Stats, page
+from carp_agent.endpoints import Endpoints, Stats, handle_request
 from carp_agent.errors import UsageError
-from carp_agent.kubeapi import Contact
+from carp_agent.kubeapi import ApiHealth
 from carp_common.logs import Log
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
@@ -28,7 +28,7 @@ def log(tmp_path: Path) -> Iterator[Log]:
 
 @pytest.fixture
 def stats(log: Log) -> Stats:
-    return Stats(Contact(log))
+    return Stats(ApiHealth(log))
 
 
 def ask(bound: tuple[str, int], request: bytes) -> tuple[str, str]:
@@ -43,26 +43,26 @@ def ask(bound: tuple[str, int], request: bytes) -> tuple[str, str]:
 
 
 def test_healthz_looks_at_the_loop_alone(stats: Stats) -> None:
-    assert page("/healthz", stats, stats.beat + 59) == (200, "ok\n")
-    status, text = page("/healthz", stats, stats.beat + 61)
+    assert handle_request("/healthz", stats, stats.beat + 59) == (200, "ok\n")
+    status, text = handle_request("/healthz", stats, stats.beat + 61)
     assert (status, text) == (503, "the loop has not turned for 61 s\n")
 
 
 def test_readyz_looks_at_the_sidecar(stats: Stats) -> None:
-    assert page("/readyz", stats, 0.0)[0] == 503
+    assert handle_request("/readyz", stats, 0.0)[0] == 503
     stats.connected = True
-    assert page("/readyz", stats, 0.0) == (200, "ok\n")
+    assert handle_request("/readyz", stats, 0.0) == (200, "ok\n")
 
 
 def test_metrics(stats: Stats) -> None:
-    assert "api_last_answer" not in page("/metrics", stats, 0.0)[1]
+    assert "api_last_answer" not in handle_request("/metrics", stats, 0.0)[1]
     stats.contact.note("get", 200)
     stats.contact.note("get", 404)
     stats.contact.note("watch", 0, "no connection")
     stats.connected = True
     stats.reports["ok"] = 7
     assert stats.contact.last is not None
-    _, text = page("/metrics", stats, stats.contact.last + 1.5)
+    _, text = handle_request("/metrics", stats, stats.contact.last + 1.5)
     lines = text.splitlines()
     assert 'carp_agent_api_requests_total{code="200",verb="get"} 1.0' in lines
     assert 'carp_agent_api_requests_total{code="0",verb="watch"} 1.0' in lines

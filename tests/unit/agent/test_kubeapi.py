@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from carp_agent import kubeapi
-from carp_agent.errors import ApiError, TooLong, UsageError
-from carp_agent.kubeapi import Connection, Contact, Server, _phrase
+from carp_agent.errors import ApiError, ResponseTooLarge, UsageError
+from carp_agent.kubeapi import ApiHealth, Connection, Server, _phrase
 from carp_common.logs import Log
 from lab.pki import Authority
 from unit.agent.tls_server import (
@@ -39,7 +39,7 @@ class Client:
         self.token_file.write_text(TOKEN + "\n")
         self._log = self.log_file.open("a")
         self.log = Log(fd=self._log.fileno())
-        self.contact = Contact(self.log)
+        self.contact = ApiHealth(self.log)
         self.ca_file = folder / "ca.crt"
         self.ca_file.write_bytes(server.ca.read_bytes())
         files = {"token_file": str(self.token_file), "ca_file": str(self.ca_file)}
@@ -216,11 +216,11 @@ def test_answers_that_are_none(client: Client, words: str) -> None:
     with pytest.raises(ApiError, match=words) as refused:
         client.get()
     assert refused.value.status in {0, 200}
-    assert isinstance(refused.value, TooLong) == (words == "too long")
+    assert isinstance(refused.value, ResponseTooLarge) == (words == "too long")
 
 
 def test_a_server_that_does_not_answer_is_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kubeapi, "APPLY_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(kubeapi, "REQUEST_TIMEOUT_S", 0.2)
     released = threading.Event()
 
     def handle(connection: ssl.SSLSocket, _number: int) -> None:
@@ -237,7 +237,7 @@ def test_a_server_that_does_not_answer_is_left(tmp_path: Path, monkeypatch: pyte
 
 
 def test_an_answer_that_trickles_ends_with_the_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kubeapi, "APPLY_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(kubeapi, "REQUEST_TIMEOUT_S", 0.2)
 
     def handle(connection: ssl.SSLSocket, _number: int) -> None:
         read_request(connection)
@@ -310,7 +310,7 @@ def test_a_watch_that_is_silent(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("client", [replying(chunked(b"x" * 5_000_000, end=False))], indirect=True)
 def test_a_line_without_end(client: Client) -> None:
-    with pytest.raises(TooLong, match="line of the watch is too long"):
+    with pytest.raises(ResponseTooLarge, match="line of the watch is too long"):
         next(client.connection.stream("/watch", silence_s=DEADLINE_S))
 
 
@@ -380,7 +380,7 @@ def test_a_request_takes_a_new_connection_if_the_host_of_the_kept_one_has_died(t
         if number == 0:
             connection.setsockopt(socket.IPPROTO_IP, ip_minttl, 255)
             is_dead.set()
-            has_ended.wait(2 * kubeapi.APPLY_TIMEOUT_S)
+            has_ended.wait(2 * kubeapi.REQUEST_TIMEOUT_S)
 
     with TlsServer(handle) as server:
         client = Client(server, tmp_path)

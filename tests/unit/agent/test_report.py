@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_agent.errors import BadAnswer
+from carp_agent.errors import BadResponse
 from carp_agent.report import StatusInput, build_untrusted
 from carp_operator.api.node import read_carp_node
 from carp_operator.api.node_schema import node_crd
@@ -207,7 +207,7 @@ def test_whatever_somebody_wrote_into_the_status(previous: Entry) -> None:
     [{"state": "CONFUSED"}, {"demotion": None}, {"addresses": [{}]}, {"transitions": "many"}, {"interface_state": 7}],
 )
 def test_a_status_that_cannot_be_read(broken: Entry) -> None:
-    with pytest.raises(BadAnswer, match="the status of the sidecar cannot be read"):
+    with pytest.raises(BadResponse, match="the status of the sidecar cannot be read"):
         build(status_document(group_status(**broken)))
 
 

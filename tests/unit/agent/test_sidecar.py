@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from carp_agent import sidecar
-from carp_agent.errors import BadAnswer, SidecarGone, SidecarRefused
-from carp_agent.sidecar import Control, Follower
+from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
+from carp_agent.sidecar import ControlConnection, StatusFollower
 from unit.agent.fake_sidecar import FakeSidecar
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
@@ -23,7 +23,7 @@ class Listener:
     def __init__(self, path: Path) -> None:
         self.updates: list[dict[str, Any] | None] = []
         self.complaints: list[str] = []
-        self.follower = Follower(str(path), self.updates.append, self.complaints.append)
+        self.follower = StatusFollower(str(path), self.updates.append, self.complaints.append)
         self.thread = threading.Thread(target=self.follower.run, daemon=True)
 
     def start(self) -> None:
@@ -158,7 +158,7 @@ def test_what_is_no_sidecar(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, sai
         thread.start()
         updates: list[dict[str, Any] | None] = []
         complaints: list[str] = []
-        follower = Follower(str(path), updates.append, complaints.append)
+        follower = StatusFollower(str(path), updates.append, complaints.append)
         follower.once()
         follower.once()
         thread.join(DEADLINE_S)
@@ -177,7 +177,7 @@ def test_a_sidecar_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
         with pytest.raises(SidecarGone, match="did not answer within"):
             sidecar.reload(str(path))
         complaints: list[str] = []
-        Follower(str(path), lambda _update: None, complaints.append).once()
+        StatusFollower(str(path), lambda _update: None, complaints.append).once()
     assert complaints == ["the sidecar did not answer within 0.1 s"]
 
 
@@ -186,7 +186,7 @@ def test_lines_in_pieces(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as listening:
         listening.bind(str(path))
         listening.listen()
-        with Control(str(path)) as control:
+        with ControlConnection(str(path)) as control:
             server, _ = listening.accept()
             with server:
                 server.sendall(b'{"a":1}\n{"b"')
@@ -195,7 +195,7 @@ def test_lines_in_pieces(tmp_path: Path) -> None:
                 server.sendall(b":2}\n")
                 assert control.read(DEADLINE_S) == {"b": 2}
                 server.sendall(b"\xff\n")
-                with pytest.raises(BadAnswer):
+                with pytest.raises(BadResponse):
                     control.read(DEADLINE_S)
             with pytest.raises(SidecarGone):
                 control.read(DEADLINE_S)

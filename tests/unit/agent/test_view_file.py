@@ -8,8 +8,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from carp_agent import collection, list_watch, view_file
-from carp_agent.errors import ApiError, TooLong
+from carp_agent import list_watch, resource_cache, view_file
+from carp_agent.errors import ApiError, ResponseTooLarge
 from carp_common.detour_view import API_SERVICE, VIEW_FILE, Frontend, Host, View, decode_untrusted, encode
 from carp_common.logs import Log
 from carp_detour import loop
@@ -42,7 +42,7 @@ class Api:
         start = int(query.get("continue", ["0"])[0])
         end = start + int(query["limit"][0])
         if len(items[start:end]) > self.most:
-            raise TooLong("the answer is too long")
+            raise ResponseTooLarge("the answer is too long")
         return json.dumps(
             {
                 "items": items[start:end],
@@ -135,14 +135,14 @@ def test_an_object_that_cannot_be_read_at_all_empties_the_view(api, tmp_path):
 def test_a_line_of_a_watch_that_is_too_long_is_not_asked_for_again(api, tmp_path):
     def refuse(url, silence_s):
         api.address = "192.0.2.2" if "/services?" in url else api.address
-        raise TooLong("a line of the watch is too long")
+        raise ResponseTooLarge("a line of the watch is too long")
 
     api.stream = refuse
     wait_for(tmp_path, "192.0.2.2")
 
 
 def test_a_view_that_stays_behind_is_reported_until_it_has_caught_up(api, tmp_path, monkeypatch):
-    monkeypatch.setattr(collection, "_BEHIND_S", 0.05)
+    monkeypatch.setattr(resource_cache, "_BEHIND_S", 0.05)
     api.error = ApiError("HTTP status 500", status=500)
     wait_until(lambda: api.news and "HTTP status 500" in api.news[-1].outdated, 10, "the view is reported as old")
     assert "192.0.2.1" in (tmp_path / VIEW_FILE).read_text()
@@ -224,7 +224,7 @@ def test_a_watch_is_not_resumed_from_a_version_that_a_restore_has_taken_back(ver
         return json.dumps({"items": [{"metadata": {"name": name}}], "metadata": {"resourceVersion": version}})
 
     connection = Mock(**{"request.return_value": page("later", "100"), "stream.return_value": []})
-    objects = collection.Collection(connection, "/api/v1/nodes", "", lambda _: True, lambda: None)
+    objects = resource_cache.ResourceCache(connection, "/api/v1/nodes", "", lambda _: True, lambda: None)
     objects.once()
     connection.request.return_value = page("restored", version)
     objects.once()

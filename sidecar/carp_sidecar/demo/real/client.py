@@ -11,10 +11,10 @@ from itertools import cycle
 
 from carp_protocol.packet import checksum
 from carp_sidecar.demo.real.namespace import Namespace
-from carp_sidecar.demo.scenes import RANKS
+from carp_sidecar.demo.scenes import ADVSKEWS
 from carp_sidecar.demo.story import PROBE_EVERY_S, Story
 
-TTLS = {name: ttl for ttl, name in enumerate(RANKS, 101)}
+TTLS = {name: ttl for ttl, name in enumerate(ADVSKEWS, 101)}
 _NAMES = {ttl: name for name, ttl in TTLS.items()}
 _LOST_AFTER_S = 0.1
 _ECHO_REQUEST, _ECHO_REPLY = 8, 0

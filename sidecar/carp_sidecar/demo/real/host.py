@@ -13,7 +13,7 @@ from pathlib import Path
 from carp_sidecar.console.client import Client, CommandFailed
 from carp_sidecar.demo.real.client import TTLS
 from carp_sidecar.demo.real.namespace import Namespace, wait_until
-from carp_sidecar.demo.scenes import ADDRESS, GROUP, PATIENCE_S, RANKS, SceneFailed
+from carp_sidecar.demo.scenes import ADDRESS, ADVSKEWS, GROUP, TIMEOUT_S, SceneFailed
 
 
 class Host:
@@ -37,7 +37,7 @@ class Host:
             "vhid": 1,
             "interface": "eth0",
             "addresses": [ADDRESS],
-            "advskew": RANKS[name],
+            "advskew": ADVSKEWS[name],
             "mac_address": "Virtual",
             "preemption": {"enabled": True},
             "authentication": {"mode": "Strict", "key_file": str(key_file)},
@@ -59,7 +59,7 @@ class Host:
         self._namespace = Namespace(self.name)
         self._power.callback(self._namespace.close)
         self._power.callback(
-            wait_until, self._kill_all, PATIENCE_S, f"the processes of {self.name} end"
+            wait_until, self._kill_all, TIMEOUT_S, f"the processes of {self.name} end"
         )
         self._namespace.sysctl("net.ipv4.ip_default_ttl", TTLS[self.name])
         switch.ip(
@@ -85,7 +85,7 @@ class Host:
         self._guardian = self._namespace.start(
             command, self._log, {"PYTHONPATH": os.pathsep.join(sys.path)}
         )
-        wait_until(self._accepts, PATIENCE_S, f"the sidecar on {self.name} starts")
+        wait_until(self._accepts, TIMEOUT_S, f"the sidecar on {self.name} starts")
         return self.connect()
 
     def _accepts(self) -> bool:
@@ -103,7 +103,7 @@ class Host:
     def terminate(self) -> None:
         """Send SIGTERM, and wait for the end."""
         self._guardian.terminate()
-        self._guardian.wait(PATIENCE_S)
+        self._guardian.wait(TIMEOUT_S)
 
     def kill(self) -> None:
         """Send SIGKILL to the sidecar. Its guardian cleans up, and gets SIGTERM because it would start a new sidecar."""

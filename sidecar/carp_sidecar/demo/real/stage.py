@@ -26,7 +26,7 @@ from carp_sidecar.demo.real.namespace import (
 )
 from carp_sidecar.demo.scenes import (
     GROUP,
-    PATIENCE_S,
+    TIMEOUT_S,
     Scene,
     SceneFailed,
     Stage,
@@ -152,11 +152,11 @@ class _RealStage(Stage):
         """Add to the story what a sidecar reports, until it ends."""
         line = self.story.hosts[name]
         with contextlib.suppress(CommandFailed), sidecar:
-            for group in result_of(sidecar.ask(PATIENCE_S, command="watch"))["groups"]:
+            for group in result_of(sidecar.ask(TIMEOUT_S, command="watch"))["groups"]:
                 line.state = group["state"]
                 self.story.tell(name, f"{group['state']}: {describe_reason(group['reason'])}")
             while True:
-                if change := sidecar.read(PATIENCE_S):
+                if change := sidecar.read(TIMEOUT_S):
                     line.state = change.get("to", line.state)
                     self.story.tell(name, describe_change(change))
         line.state = ""
@@ -173,7 +173,7 @@ class _RealStage(Stage):
 
     def hand_over(self, name: str) -> None:
         with self._hosts[name].connect() as sidecar:
-            answer = sidecar.ask(PATIENCE_S, command="handover", group=GROUP)
+            answer = sidecar.ask(TIMEOUT_S, command="handover", group=GROUP)
         if not answer["ok"]:
             self.story.tell(name, answer["error"])
 

@@ -3,7 +3,7 @@
 Time is what ``now`` says. A stalled host gets neither packets nor timers, and on waking gets the packets first.
 """
 
-__all__ = ["Host", "Kernel", "Violation"]
+__all__ = ["Host", "InvariantViolation", "KernelBehaviour"]
 
 import random
 from collections import deque
@@ -37,11 +37,11 @@ _HANDOVER_S = 0.5
 """Later than this after its last advert or bow-out a member has let go: in intervals as MASTER, in seconds in HANDOVER."""
 
 
-class Violation(AssertionError):
+class InvariantViolation(AssertionError):
     """A promise of the engine is broken."""
 
 
-class Kernel(Enum):
+class KernelBehaviour(Enum):
     """What the kernel does when it is asked to add or to remove addresses."""
 
     PROMPT = "prompt"
@@ -63,7 +63,7 @@ class Host:
     version: type[Engine] = Engine
     engine: Engine | None = None
     ownership: Ownership | None = None
-    kernel: Kernel = Kernel.PROMPT
+    kernel: KernelBehaviour = KernelBehaviour.PROMPT
     alive: bool = True
     """The host; the process is alive when it also has an engine."""
     stalled: bool = False
@@ -117,7 +117,7 @@ class Host:
             if self.ownership is None or self.stalled or self.timer is None or self.timer > now:
                 return
             self.feed(self._give_timer, now)
-        raise Violation(f"host {self.number} spins at {now}: {self.state}")
+        raise InvariantViolation(f"host {self.number} spins at {now}: {self.state}")
 
     def _give_timer(self, _: Engine, now: float) -> None:
         if self.ownership:
@@ -141,11 +141,11 @@ class Host:
             ownership.state in (AddressState.HELD, AddressState.FREE)
             and engine.state.holds_addresses != self.holds
         ):
-            raise Violation(
+            raise InvariantViolation(
                 f"host {self.number} is {engine.state} and holds addresses: {self.holds}"
             )
         if engine.state in (State.MASTER, State.HANDOVER) and self.timer is None:
-            raise Violation(f"host {self.number} is {engine.state} without a deadline")
+            raise InvariantViolation(f"host {self.number} is {engine.state} without a deadline")
 
     def kernel_answers(
         self, effect: AddAddresses | RemoveAddresses, ownership: Ownership, now: float
@@ -153,7 +153,7 @@ class Host:
         """It did what it was asked, or refused."""
         if isinstance(effect, RemoveAddresses):
             ownership.removed(effect.request, now)
-        elif self.kernel is Kernel.REFUSING:
+        elif self.kernel is KernelBehaviour.REFUSING:
             ownership.added(effect.request, now, "the kernel refused")
         else:
             ownership.added(effect.request, now)
@@ -168,9 +168,9 @@ class Host:
                 effect, RemoveAddresses
             ):  # The fence silences at once what the kernel has not removed yet.
                 self.holds = False
-            if self.kernel is Kernel.PROMPT:
+            if self.kernel is KernelBehaviour.PROMPT:
                 self.kernel_answers(effect, ownership, now)
-            elif self.kernel is not Kernel.SILENT:
+            elif self.kernel is not KernelBehaviour.SILENT:
                 self.pending.append(effect)
         elif (
             isinstance(effect, StateChanged)
@@ -200,9 +200,9 @@ class Host:
             > max(_LEASE_FACTOR * self.config.advertisement_interval_s, _HANDOVER_S)
             and self.holds
         ):
-            raise Violation(
+            raise InvariantViolation(
                 f"host {self.number} advertises {now - self.spoke_at:.3f} s after its last advert and never let go"
             )
         if not engine.state.holds_addresses:
-            raise Violation(f"host {self.number} advertises as {engine.state}")
+            raise InvariantViolation(f"host {self.number} advertises as {engine.state}")
         self.spoke_at = now

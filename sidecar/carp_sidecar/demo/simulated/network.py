@@ -1,6 +1,6 @@
 """A virtual segment: who hears whom, and what happens to a packet on the way."""
 
-__all__ = ["Network", "Weather", "address_of", "origin_of"]
+__all__ = ["Impairments", "Network", "address_of", "origin_of"]
 
 import random
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from carp_protocol.messages import Origin
 
 
 @dataclass(frozen=True, slots=True)
-class Weather:
+class Impairments:
     """What the segment does to packets, each copy on its own."""
 
     loss: float = 0.0
@@ -32,7 +32,7 @@ class Network:
     """Every copy of every packet is decided here, from one seed."""
 
     dice: random.Random
-    weather: Weather = Weather()
+    weather: Impairments = Impairments()
     cut: set[tuple[int, int]] = field(default_factory=set)
     """Pairs (from, to) between which nothing arrives."""
     recorded: list[tuple[int, bytes]] = field(default_factory=list)
@@ -71,7 +71,7 @@ class Network:
     def heal(self) -> None:
         """Everybody hears everybody, and nothing is lost."""
         self.cut.clear()
-        self.weather = Weather()
+        self.weather = Impairments()
 
 
 def address_of(number: int) -> str:

@@ -13,14 +13,14 @@ from carp_protocol.config import Authentication, GroupConfig, Mode, Preemption
 from carp_protocol.effects import Effect, SplitBrain, StateChanged
 from carp_sidecar.demo.scenes import (
     ADDRESS,
+    ADVSKEWS,
     GROUP,
     INTERVAL_S,
-    RANKS,
     SceneFailed,
     Stage,
     new_story,
 )
-from carp_sidecar.demo.simulated.host import Violation
+from carp_sidecar.demo.simulated.host import InvariantViolation
 from carp_sidecar.demo.simulated.world import CLIENT, World
 from carp_sidecar.demo.story import PROBE_EVERY_S
 from carp_sidecar.runtime.event_text import describe_change
@@ -32,7 +32,7 @@ AHEAD_S = 0.01
 class SimulatedStage(Stage):
     """``clock`` and ``pause`` are the wall clock. Tests replace them."""
 
-    errors = (SceneFailed, Violation)
+    errors = (SceneFailed, InvariantViolation)
 
     def __init__(
         self,
@@ -49,11 +49,11 @@ class SimulatedStage(Stage):
             preemption=Preemption(enabled=True),
         )
         self._world = World(
-            [replace(group, advskew=rank) for rank in RANKS.values()],
+            [replace(group, advskew=rank) for rank in ADVSKEWS.values()],
             seed=int.from_bytes(os.urandom(4)),
         )
-        self._hosts = dict(zip(RANKS, self._world.hosts.values(), strict=True))
-        self._told = dict.fromkeys(RANKS, 0)
+        self._hosts = dict(zip(ADVSKEWS, self._world.hosts.values(), strict=True))
+        self._told = dict.fromkeys(ADVSKEWS, 0)
         self._clock, self._pause = clock, pause
         self._offset_s = self._world.now - clock()
         super().__init__(new_story(lambda: self._world.now, simulated=True))

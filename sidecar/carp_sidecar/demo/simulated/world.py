@@ -14,8 +14,8 @@ from carp_protocol.counter import Identity
 from carp_protocol.effects import AddAddresses, ProbeAddress, ProbeMaster, RemoveAddresses
 from carp_protocol.engine import Engine
 from carp_protocol.failure_detector import ProbeAnswer
-from carp_sidecar.demo.simulated.host import Host, Kernel
-from carp_sidecar.demo.simulated.network import Network, Weather, address_of, origin_of
+from carp_sidecar.demo.simulated.host import Host, KernelBehaviour
+from carp_sidecar.demo.simulated.network import Impairments, Network, address_of, origin_of
 
 CLIENT = 0
 """The client's number on the network. Members are numbered from 1."""
@@ -30,10 +30,10 @@ class World:
     """Members are numbered from 1. ``configs`` in that order."""
 
     def __init__(
-        self, configs: Sequence[GroupConfig], seed: int = 0, weather: Weather | None = None
+        self, configs: Sequence[GroupConfig], seed: int = 0, weather: Impairments | None = None
     ) -> None:
         self.dice = Random(seed)
-        self.network = Network(self.dice, weather or Weather())
+        self.network = Network(self.dice, weather or Impairments())
         self.now = 100.0
         self.hosts = {
             number: Host(
@@ -217,5 +217,5 @@ class World:
             if asking is host.ownership:  # else the process has ended meanwhile
                 host.kernel_answers(effect, asking, now)
 
-        delay_s = KERNEL_S if host.kernel is Kernel.SLOW else REFUSAL_S
+        delay_s = KERNEL_S if host.kernel is KernelBehaviour.SLOW else REFUSAL_S
         self._input(delay_s, host, answer)

@@ -6,8 +6,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from carp_agent.collection import Collection
 from carp_agent.errors import ApiError
+from carp_agent.resource_cache import ResourceCache
 
 OVERLOADED = ApiError("later", status=429, retry_after_s=45)
 
@@ -44,7 +44,7 @@ class Api:
 
 
 def follow(api):
-    return Collection(api, "/api/v1/nodes", "", lambda _: True, lambda: None)
+    return ResourceCache(api, "/api/v1/nodes", "", lambda _: True, lambda: None)
 
 
 @pytest.mark.parametrize("object_bytes, requests", [(2000, 3), (10_000, 8)])

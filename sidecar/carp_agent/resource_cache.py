@@ -1,6 +1,6 @@
 """Follows all objects of one kind: lists them page by page, watches them, and keeps only a summary of each."""
 
-__all__ = ["Collection"]
+__all__ = ["ResourceCache"]
 
 import contextlib
 import json
@@ -12,7 +12,7 @@ from http import HTTPStatus
 from typing import Any, Generic, TypeVar
 from urllib.parse import urlencode
 
-from carp_agent.errors import ApiError, BadAnswer, TooLong
+from carp_agent.errors import ApiError, BadResponse, ResponseTooLarge
 from carp_agent.kubeapi import Connection
 from carp_agent.list_watch import WATCH_S, ListWatch
 
@@ -36,7 +36,7 @@ def _as_bad_answer() -> Iterator[None]:
     try:
         yield
     except _UNREADABLE as error:
-        raise BadAnswer("the API server sent something else") from error
+        raise BadResponse("the API server sent something else") from error
 
 
 @dataclass(slots=True)
@@ -50,7 +50,7 @@ class _Listing(Generic[Summary]):
     limit: int = _FIRST_PAGE
 
 
-class Collection(ListWatch, Generic[Summary]):
+class ResourceCache(ListWatch, Generic[Summary]):
     """``run`` it in a thread of its own, which also calls ``changed``. An object is left out if ``summarize`` cannot read it."""
 
     def __init__(
@@ -86,10 +86,10 @@ class Collection(ListWatch, Generic[Summary]):
             self._connection.close()  # An event of the kind ERROR leaves the rest of its watch unread.
             ended.wait(wait_s)
 
-    def _failed(self, error: ApiError | BadAnswer) -> None:
-        if isinstance(error, BadAnswer):
+    def _failed(self, error: ApiError | BadResponse) -> None:
+        if isinstance(error, BadResponse):
             self._fail(str(error))
-        elif isinstance(error, TooLong):
+        elif isinstance(error, ResponseTooLarge):
             # A new list gets us past a long line of a watch, but nothing gets us past a long object of the list.
             if not self._version:
                 self._fail(f"{error}; one of them has several megabytes, so make it smaller")
@@ -133,7 +133,7 @@ class Collection(ListWatch, Generic[Summary]):
                 data = self._connection.request(
                     "GET", self._url({"limit": listing.limit, "continue": listing.following})
                 )
-            except TooLong:
+            except ResponseTooLarge:
                 # Each object may have 256 kB of annotations, so we ask for the same page with fewer objects.
                 if listing.limit == 1:
                     raise

@@ -1,10 +1,10 @@
 """The demo's picture: lines of styled text, made from a story."""
 
-__all__ = ["COLUMNS", "ROWS", "paint", "picture"]
+__all__ = ["COLUMNS", "ROWS", "paint", "render_frame"]
 
 from collections.abc import Iterator
 
-from carp_sidecar.demo.story import LOST, NARRATOR, SOME_LOST, Outcome, Story
+from carp_sidecar.demo.story import DEMO_SOURCE, LOST, SOME_LOST, Outcome, Story
 
 COLUMNS, ROWS = 80, 24
 """What every terminal has."""
@@ -49,7 +49,7 @@ def paint(line: Line, columns: int, *, colour: bool) -> str:
     return "".join(parts)
 
 
-def picture(story: Story, columns: int = COLUMNS) -> list[Line]:
+def render_frame(story: Story, columns: int = COLUMNS) -> list[Line]:
     """The whole picture, ROWS lines or fewer."""
     lines = [_title(story, columns), [], *_hosts(story), [], *_client(story, columns), []]
     lines += [*_steps(story), [], *_events(story)]
@@ -133,7 +133,7 @@ def _cost(outcome: Outcome) -> str:
 
 def _events(story: Story) -> Iterator[Line]:
     events = [
-        event for event in story.events if event.who != NARRATOR
+        event for event in story.events if event.who != DEMO_SOURCE
     ]  # the lines of the steps say the rest
     for event in events[-EVENTS:]:
         yield [(f"{event.at_s:5.1f} s  ", "dim"), (f"{event.who:<6}  ", "bold"), (event.what, "")]
