@@ -10,9 +10,9 @@ import click
 from carp_protocol.config import Mode
 
 from .handover import TIMEOUT_S, hand_over
-from .session import DONE, Session, for_cluster, wait_options
-from .snapshot import GroupSeen
-from .terminal import Screen, rows
+from .session import DONE, Session, cluster_options, wait_options
+from .snapshot import GroupSnapshot
+from .terminal import Screen, compact_table
 from .views import addresses
 
 _HELP = """Balances the groups among nodes. After nodes have restarted one after the other, a few of them have most of the groups,
@@ -32,7 +32,7 @@ examples:
 class Move:
     """A group that should have another master."""
 
-    group: GroupSeen
+    group: GroupSnapshot
     to: str
 
 
@@ -41,7 +41,7 @@ class Move:
 )
 @click.option("--dry-run", is_flag=True, help="only show what would move")
 @wait_options(TIMEOUT_S)
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> int:
     """The command."""
@@ -51,7 +51,7 @@ def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> i
         screen.say("the groups are balanced, or cannot move")
     elif dry_run:
         screen.show(
-            rows(
+            compact_table(
                 ("GROUP", "ADDRESSES", "FROM", "TO"),
                 ((m.group.name, addresses(m.group), m.group.master, m.to) for m in moves),
             )
@@ -63,7 +63,7 @@ def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> i
     return DONE
 
 
-def plan_moves(groups: Iterable[GroupSeen]) -> list[Move]:
+def plan_moves(groups: Iterable[GroupSnapshot]) -> list[Move]:
     """The moves after which no node is master of two groups more than another one that could have one of them."""
     groups = list(groups)  # An iterator would be empty after the first of three passes.
     # In Compatible mode a handover cannot name its successor, and a group that preempts would return to its best member.
@@ -92,7 +92,7 @@ def plan_moves(groups: Iterable[GroupSeen]) -> list[Move]:
 
 
 def _possible_steps(
-    movable: Mapping[str, GroupSeen], masters: Mapping[str, str], load: Mapping[str, int]
+    movable: Mapping[str, GroupSnapshot], masters: Mapping[str, str], load: Mapping[str, int]
 ) -> list[tuple[int, str, str]]:
     """For each group and each other node that could have it: how many groups more its master has, its name, and that node."""
     steps = []
@@ -104,7 +104,7 @@ def _possible_steps(
     return steps
 
 
-def _others(group: GroupSeen) -> list[str]:
+def _others(group: GroupSnapshot) -> list[str]:
     """Members that could have the addresses as well as the master."""
     master = group.member(group.master)
     able = [one for one in group.members if one.ready and not one.fitness.level]

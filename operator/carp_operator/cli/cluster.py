@@ -21,16 +21,16 @@ from carp_operator.api.service import Service, read_service
 from carp_operator.kube import paths
 
 from .snapshot import (
-    ControlPlaneSeen,
-    EventSeen,
-    GroupSeen,
-    OperatorSeen,
+    ControlPlaneSnapshot,
+    EventSnapshot,
+    GroupSnapshot,
+    OperatorLease,
     Snapshot,
     read_event,
+    read_group_snapshot,
     read_operator,
-    see_group,
 )
-from .stuck_pods import PART_OF_KUBECARP, Obstacle, find_obstacles, read_workload
+from .stuck_pods import PART_OF_KUBECARP, PodProblem, find_pod_problems, read_workload
 from .text import unknown
 
 Json = dict[str, Any]
@@ -99,7 +99,7 @@ class Cluster:
     def snapshot(self) -> Snapshot:
         """Everything that ``status`` shows."""
         groups = sorted(
-            map(see_group, self._ours(paths.carp_groups())), key=lambda group: group.name
+            map(read_group_snapshot, self._ours(paths.carp_groups())), key=lambda group: group.name
         )
         carp_nodes = self.carp_nodes()
         is_calm = not any(node.detour.avoided for node in carp_nodes.values())
@@ -119,8 +119,8 @@ class Cluster:
         )
 
     def _control_plane(
-        self, groups: Iterable[GroupSeen], nodes: Mapping[str, Node]
-    ) -> ControlPlaneSeen | None:
+        self, groups: Iterable[GroupSnapshot], nodes: Mapping[str, Node]
+    ) -> ControlPlaneSnapshot | None:
         pods = self._visible(paths.pods("kube-system"), labels=_STATIC_PODS)
         mirrors = [
             pod for pod in pods if _MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
@@ -135,20 +135,22 @@ class Cluster:
         of_groups = {address for group in groups for address in group.addresses}
         if endpoint is None or (endpoint.host in of_nodes | of_groups and not static_pods):
             return None
-        return ControlPlaneSeen(endpoint, static_pods)
+        return ControlPlaneSnapshot(endpoint, static_pods)
 
-    def groups(self) -> dict[str, GroupSeen]:
-        return {group.name: group for group in map(see_group, self._ours(paths.carp_groups()))}
+    def groups(self) -> dict[str, GroupSnapshot]:
+        return {
+            group.name: group for group in map(read_group_snapshot, self._ours(paths.carp_groups()))
+        }
 
-    def group(self, name: str) -> GroupSeen:
+    def group(self, name: str) -> GroupSnapshot:
         """One group; an error that names those there are."""
         if group := self.group_if_there(name):
             return group
         raise OperatorError(unknown("CarpGroup", name, list(self.groups())))
 
-    def group_if_there(self, name: str) -> GroupSeen | None:
+    def group_if_there(self, name: str) -> GroupSnapshot | None:
         try:
-            return see_group(self._named(paths.carp_groups(), name))
+            return read_group_snapshot(self._named(paths.carp_groups(), name))
         except OperatorError as error:
             if _status(error) != _NOT_FOUND:
                 raise
@@ -224,19 +226,19 @@ class Cluster:
                 raise
             return []
 
-    def events(self, group: str) -> list[EventSeen]:
+    def events(self, group: str) -> list[EventSnapshot]:
         """Those about a group, the oldest first; none if the user may not see them."""
         return self._events(f"regarding.kind=CarpGroup,regarding.name={group}")
 
-    def marks(self) -> list[EventSeen]:
+    def marks(self) -> list[EventSnapshot]:
         """The same for the Events about the marked pods of any node."""
         return self._events(f"regarding.kind=Node,reason={EventReason.PODS_MARKED}")
 
-    def _events(self, selector: str, namespace: str = _EVENTS_NAMESPACE) -> list[EventSeen]:
+    def _events(self, selector: str, namespace: str = _EVENTS_NAMESPACE) -> list[EventSnapshot]:
         found = self._visible(paths.events(namespace), fields=selector)
         return sorted(map(read_event, found), key=lambda event: event.time)
 
-    def obstacles(self) -> list[Obstacle]:
+    def obstacles(self) -> list[PodProblem]:
         """What keeps pods of kubecarp from starting, as far as the user may see it."""
         folders = (paths.deployments(self.namespace), paths.daemon_sets(self.namespace))
         workloads = [
@@ -257,15 +259,15 @@ class Cluster:
         return [
             obstacle
             for workload in incomplete
-            for obstacle in find_obstacles(workload, pods, refusals)
+            for obstacle in find_pod_problems(workload, pods, refusals)
         ]
 
-    def operator(self) -> OperatorSeen | None:
+    def operator(self) -> OperatorLease | None:
         """None if there is no Lease, or if the user may not read it."""
         found = self._optional(paths.lease(self.namespace, LEASE_NAME), _NOT_FOUND, _FORBIDDEN)
         return None if found is None else read_operator(found)
 
-    def _is_uninstalled(self, operator: OperatorSeen | None) -> bool:
+    def _is_uninstalled(self, operator: OperatorLease | None) -> bool:
         """False if in doubt. An operator may run outside the cluster, so this needs its Lease as evidence, or a missing namespace."""
         try:
             if any(

@@ -18,7 +18,7 @@ from carp_operator.api.node_addresses import CALICO_REMEDY
 from carp_protocol.config import MacAddress, PeerMode
 
 from .findings import Finding, Level
-from .snapshot import GroupSeen
+from .snapshot import GroupSnapshot
 from .text import listed
 
 _DEVICE = "carp123-2"
@@ -28,7 +28,7 @@ _KUBE_PROXY_PORT = 10256
 
 def check_nodes(
     nodes: Iterable[Node],
-    groups: Sequence[GroupSeen],
+    groups: Sequence[GroupSnapshot],
     carp_nodes: Mapping[str, CarpNode] | None = None,
 ) -> Iterator[Finding]:
     """The programs that have already taken a virtual address as that of their node."""
@@ -55,7 +55,9 @@ def check_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
         )
 
 
-def check_calico(daemon_set: Mapping[str, Any], groups: Sequence[GroupSeen]) -> Iterator[Finding]:
+def check_calico(
+    daemon_set: Mapping[str, Any], groups: Sequence[GroupSnapshot]
+) -> Iterator[Finding]:
     """The sidecar protects the default detection, but not every other method."""
     containers = daemon_set["spec"]["template"]["spec"]["containers"]
     settings = {
@@ -82,7 +84,7 @@ def check_calico(daemon_set: Mapping[str, Any], groups: Sequence[GroupSeen]) -> 
             )
 
 
-def _misleads_calico(method: str, group: GroupSeen, address: str) -> bool:
+def _misleads_calico(method: str, group: GroupSnapshot, address: str) -> bool:
     """Whether Calico could take this virtual address as a node's own with this ``method`` of detection, such as ``cidr=10.0.0.0/8``."""
     kind, _, argument = method.partition("=")
     values = [value.strip() for value in argument.split(",")]
@@ -109,7 +111,7 @@ def _misleads_calico(method: str, group: GroupSeen, address: str) -> bool:
 
 
 def check_host_endpoints(
-    endpoints: Iterable[Mapping[str, Any]], groups: Sequence[GroupSeen]
+    endpoints: Iterable[Mapping[str, Any]], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
     """A HostEndpoint of Calico covers one interface or all. Packets to a virtual MAC arrive on an interface of their own."""
     specs = [endpoint.get("spec") or {} for endpoint in endpoints]
@@ -134,7 +136,7 @@ def check_host_endpoints(
 
 
 def check_cilium(
-    settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSeen]
+    settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
     """``settings``: the data of the ConfigMap cilium-config."""
     has_firewall = settings.get("enable-host-firewall") == "true"
@@ -160,7 +162,7 @@ def check_cilium(
 
 
 def _dropped_by_host_firewall(
-    settings: Mapping[str, str], groups: Sequence[GroupSeen]
+    settings: Mapping[str, str], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
     """The packets of groups that Cilium's host firewall does not let pass."""
     unicast = [group.name for group in groups if group.peer_mode is PeerMode.UNICAST]
@@ -180,7 +182,7 @@ def _dropped_by_host_firewall(
 
 
 def _without_kube_proxy(
-    settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSeen]
+    settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
     """What stops working where Cilium replaces kube-proxy."""
     checking = [group.name for group in groups if _KUBE_PROXY_PORT in group.checked_ports]
@@ -202,7 +204,7 @@ def _without_kube_proxy(
 
 
 def _wrong_sources(
-    settings: Mapping[str, str], nodes: Iterable[Node], on_card: Sequence[GroupSeen]
+    settings: Mapping[str, str], nodes: Iterable[Node], on_card: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
     """Of the addresses of a card, Cilium prefers public ones, and then the lowest."""
     own = {node.name: [ip_address(text) for text in node.addresses] for node in nodes}
@@ -236,7 +238,7 @@ def _selects_our_devices(settings: Mapping[str, str]) -> bool:
     return not entries or settings.get("force-device-detection") == "true"
 
 
-def _uses_interface_mac(group: GroupSeen) -> bool:
+def _uses_interface_mac(group: GroupSnapshot) -> bool:
     """With Auto, each member chooses."""
     return group.mac_address is MacAddress.INTERFACE or any(
         member.interface_mac for member in group.members

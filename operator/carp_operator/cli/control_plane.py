@@ -14,7 +14,7 @@ from carp_operator.api.errors import OperatorError
 from .session import Session
 from .snapshot import Snapshot
 from .text import listed
-from .waiting import Patience
+from .waiting import Deadline
 
 _ROLE_LABEL = "node-role.kubernetes.io/control-plane"
 _LIMIT_S = 15
@@ -34,7 +34,7 @@ class StaticSidecar:
     def hand_over(self, timeout_s: float) -> None:
         """Move its addresses to other members, and wait until they have left. Raises OperatorError."""
         obstacle = ""
-        for _ in Patience(timeout_s, self._session.clock):
+        for _ in Deadline(timeout_s, self._session.clock):
             try:
                 groups = self._master_of()
             except _NoAnswer as error:

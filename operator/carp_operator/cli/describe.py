@@ -7,12 +7,12 @@ import click
 from carp_common.output import write_document
 
 from .arguments import complete_groups
-from .detail import Detail, detail_picture
+from .detail import Detail, render_detail
 from .documents import as_text, event_documents, group_document, spread_documents
-from .findings import judge
+from .findings import evaluate
 from .lookup import GROUP_HELP, find_group
 from .rotation_progress import read_rotation
-from .session import DONE, Session, for_cluster, output_option
+from .session import DONE, Session, cluster_options, output_option
 from .terminal import Screen
 
 _HELP = f"""Shows everything about a group: its members in the order in which they take over, each node's share of a spread address, the
@@ -32,7 +32,7 @@ examples:
 @click.command("describe", help=_HELP, short_help="show everything about one group")
 @click.argument("group", metavar="GROUP", shell_complete=complete_groups)
 @output_option("table", "json", "yaml")
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(session: Session, group: str, output: str) -> int:
     """The command."""
@@ -40,7 +40,7 @@ def command(session: Session, group: str, output: str) -> int:
     group = find_group(cluster, group)
     snapshot, events = cluster.snapshot(), cluster.events(group)
     now = session.cluster_time()
-    verdict = judge(snapshot, now, [group])
+    verdict = evaluate(snapshot, now, [group])
     (seen,), findings = verdict.groups, (*verdict.group_findings[group], *verdict.operator_findings)
     used, spread = snapshot.services_of(seen), snapshot.sharing_of(seen)
     if output != "table":
@@ -58,5 +58,5 @@ def command(session: Session, group: str, output: str) -> int:
         services=used,
         spread=spread,
     )
-    screen.show(*detail_picture(detail, now))
+    screen.show(*render_detail(detail, now))
     return DONE

@@ -17,8 +17,8 @@ from carp_protocol.config import MacAddress, PeerMode
 
 from .findings import Finding, Level
 from .rotation_progress import Phase, Rotation
-from .snapshot import ConditionSeen, EventSeen, GroupSeen, MemberSeen
-from .terminal import facts, prose, sentences, styled
+from .snapshot import ConditionSnapshot, EventSnapshot, GroupSnapshot, MemberSnapshot
+from .terminal import fact_table, message_table, styled, wrapping_table
 from .text import age, clean, count, listed
 from .views import LEVEL_STYLES
 
@@ -38,9 +38,9 @@ _STATE_STYLES = {"Master": "green", "Unknown": "yellow", "Init": "yellow"}
 class Detail:
     """What is known of one group."""
 
-    group: GroupSeen
+    group: GroupSnapshot
     findings: tuple[Finding, ...]
-    events: tuple[EventSeen, ...]
+    events: tuple[EventSnapshot, ...]
     rotation: Rotation | None
     nodes: Mapping[str, Node]
     services: Mapping[str, list[str]] = field(default_factory=dict)
@@ -52,12 +52,14 @@ class Detail:
 def render_detail(detail: Detail, now: float) -> list[RenderableType]:
     """Facts, members, conditions, Events, and how to see it on the wire."""
     group = detail.group
-    picture: list[RenderableType] = [facts(_facts(detail, now))]
+    picture: list[RenderableType] = [fact_table(_facts(detail, now))]
     if detail.findings:
         picture += [
             Text(),
             Text("What to look at:"),
-            sentences((f"  {f.word}", f.sentence, LEVEL_STYLES[f.level]) for f in detail.findings),
+            message_table(
+                (f"  {f.word}", f.sentence, LEVEL_STYLES[f.level]) for f in detail.findings
+            ),
         ]
     if group.members:
         title = f"Members, the best first ({group.ready_count} of {group.member_count} could have the addresses):"
@@ -65,7 +67,7 @@ def render_detail(detail: Detail, now: float) -> list[RenderableType]:
         picture += [
             Text(),
             Text(title),
-            prose(headers, (_member(member, detail, now) for member in group.members)),
+            wrapping_table(headers, (_member(member, detail, now) for member in group.members)),
         ]
         if len(group.members) < group.member_count:  # A status lists only 64 members.
             picture.append(Text(f"  and {group.member_count - len(group.members)} more"))
@@ -74,7 +76,7 @@ def render_detail(detail: Detail, now: float) -> list[RenderableType]:
         picture += [
             Text(),
             Text("Conditions:"),
-            prose(
+            wrapping_table(
                 ("  TYPE", "IS", "FOR", "REASON"),
                 (_condition(c, now) for c in group.conditions.values()),
             ),
@@ -85,7 +87,7 @@ def render_detail(detail: Detail, now: float) -> list[RenderableType]:
     return picture
 
 
-def _events(events: tuple[EventSeen, ...], now: float) -> list[RenderableType]:
+def _events(events: tuple[EventSnapshot, ...], now: float) -> list[RenderableType]:
     shown = events[-_SHOWN_EVENTS:]
     if not shown:
         return []
@@ -99,7 +101,7 @@ def _events(events: tuple[EventSeen, ...], now: float) -> list[RenderableType]:
         when = age(event.time, now) or "-"
         style = "yellow" if event.warning else ""
         lines.append((f"  {when} ago", f"{event.reason}: {event.note}", style))
-    return [Text(), Text(title), sentences(lines)]
+    return [Text(), Text(title), message_table(lines)]
 
 
 _MACS = {
@@ -133,7 +135,7 @@ def _facts(detail: Detail, now: float) -> Iterator[tuple[str, str]]:
     yield "Transitions", count(group.transitions, "change of the master", "changes of the master")
 
 
-def _master(group: GroupSeen, now: float) -> str:
+def _master(group: GroupSnapshot, now: float) -> str:
     if not group.master:
         return "no node has the addresses"
     where = f" on {group.interface}" if group.interface else ""
@@ -141,11 +143,11 @@ def _master(group: GroupSeen, now: float) -> str:
     return f"{group.master}{where}{since}"
 
 
-def _peers(group: GroupSeen) -> str:
+def _peers(group: GroupSnapshot) -> str:
     return "to each member (unicast)" if group.peer_mode is PeerMode.UNICAST else "multicast"
 
 
-def _key(group: GroupSeen, rotation: Rotation | None) -> str:
+def _key(group: GroupSnapshot, rotation: Rotation | None) -> str:
     source = f"from your Secret {group.secret}" if group.secret else "made by the operator"
     if rotation is None or rotation.settled:
         return source
@@ -159,7 +161,7 @@ def _key(group: GroupSeen, rotation: Rotation | None) -> str:
     )
 
 
-def _member(member: MemberSeen, detail: Detail, now: float) -> list[object]:
+def _member(member: MemberSnapshot, detail: Detail, now: float) -> list[object]:
     style = _STATE_STYLES.get(member.state, "")
     node = detail.nodes.get(member.node)
     standing = [
@@ -199,12 +201,12 @@ def _shares(spread: Mapping[str, SpreadStatus]) -> Iterator[RenderableType]:
                 ]
                 for one in sharing.shares
             )
-            yield prose(("  NODE", "SHARE", "WHY NONE"), cells)
+            yield wrapping_table(("  NODE", "SHARE", "WHY NONE"), cells)
         else:
             yield Text(clean(f"  {sharing.message}"))
 
 
-def _condition(condition: ConditionSeen, now: float) -> list[object]:
+def _condition(condition: ConditionSnapshot, now: float) -> list[object]:
     bad = condition.status == ("True" if condition.type in _BAD_WHEN_TRUE else "False")
     style = LEVEL_STYLES[Level.LOOK] if bad else ""
     said = f"{condition.reason}: {condition.message}" if condition.message else condition.reason
@@ -216,7 +218,7 @@ def _condition(condition: ConditionSeen, now: float) -> list[object]:
     ]
 
 
-def capture_command(group: GroupSeen) -> str | None:
+def capture_command(group: GroupSnapshot) -> str | None:
     """A tcpdump command that shows the adverts of this group and of no other; None while it has no VHID.
 
     ``-T carp``, because tcpdump takes IP protocol 112 for VRRP. The VHID is the second byte behind the IP header.

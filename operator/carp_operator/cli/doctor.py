@@ -15,12 +15,12 @@ import click
 from carp_operator.api.errors import OperatorError
 from carp_operator.kube import paths
 
-from . import combinations
+from . import cni_checks
 from .cluster import Cluster
-from .findings import Finding, Level, judge_pods, worst
-from .session import DONE, FAILED, Session, for_cluster
-from .snapshot import GroupSeen
-from .terminal import Screen, sentences
+from .findings import Finding, Level, evaluate_pods, worst
+from .session import DONE, FAILED, Session, cluster_options
+from .snapshot import GroupSnapshot
+from .terminal import Screen, message_table
 from .text import listed
 
 _HELP = """Checks whether the pods of kubecarp start, and whether settings of kube-proxy, Calico, Flannel or Cilium do harm together with
@@ -55,7 +55,7 @@ def _ipv4(_context: click.Context, _parameter: click.Parameter, value: str | Non
 @click.command("doctor", help=_HELP, short_help="check CNI plugin, kube-proxy and network")
 @click.argument("address", metavar="[ADDRESS]", required=False, callback=_ipv4)
 @click.argument("nodes", nargs=-1, metavar="[NODE...]")
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(session: Session, address: str | None, nodes: tuple[str, ...]) -> int:
     """The command."""
@@ -64,7 +64,9 @@ def command(session: Session, address: str | None, nodes: tuple[str, ...]) -> in
         *dict.fromkeys(_check_settings(session.cluster, address)),
     ]
     if findings:
-        Screen().show(sentences((_label(finding), finding.sentence, "") for finding in findings))
+        Screen().show(
+            message_table((_label(finding), finding.sentence, "") for finding in findings)
+        )
     elif address is None:
         Screen().say(
             "no harmful setting of kube-proxy or a CNI plugin was found; name an address to test the network too"
@@ -80,7 +82,7 @@ def _label(finding: Finding) -> str:
 def _check_pods(cluster: Cluster) -> list[Finding]:
     return [
         replace(finding, word=name)
-        for name, findings in judge_pods(cluster.obstacles()).items()
+        for name, findings in evaluate_pods(cluster.obstacles()).items()
         for finding in findings
     ]
 
@@ -90,13 +92,13 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     groups = list(cluster.groups().values())
     nodes = cluster.nodes()
     if address and not any(address in group.addresses for group in groups):
-        groups.append(GroupSeen(name=address, addresses=(address,)))
+        groups.append(GroupSnapshot(name=address, addresses=(address,)))
     if nodes is None:
         yield Finding(
             Level.NOTE, "nodes", "their addresses were not checked, because you may not list nodes"
         )
     known = list((nodes or {}).values())
-    yield from combinations.of_nodes(known, groups, cluster.visible_carp_nodes())
+    yield from cni_checks.check_nodes(known, groups, cluster.visible_carp_nodes())
     yield from (Finding(Level.NOTE, "detour", warning) for warning in cluster.handover_warnings())
     yield from _suggest_marks(cluster)
     checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [
@@ -104,19 +106,19 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
             "kube-proxy",
             paths.config_maps(),
             "kube-proxy",
-            lambda body: combinations.of_kube_proxy(body.get("data") or {}),
+            lambda body: cni_checks.check_kube_proxy(body.get("data") or {}),
         ),
         (
             "Calico",
             paths.daemon_sets(),
             "calico-node",
-            lambda body: combinations.of_calico(body, groups),
+            lambda body: cni_checks.check_calico(body, groups),
         ),
         (
             "Cilium",
             paths.config_maps(),
             "cilium-config",
-            lambda body: combinations.of_cilium(body.get("data") or {}, known, groups),
+            lambda body: cni_checks.check_cilium(body.get("data") or {}, known, groups),
         ),
     ]
     for program, path, name, check in checks:
@@ -138,7 +140,7 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
             "Calico",
             "its host policies were not checked, because you may not list hostendpoints",
         )
-    yield from combinations.of_host_endpoints(endpoints or (), groups)
+    yield from cni_checks.check_host_endpoints(endpoints or (), groups)
 
 
 def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:
@@ -220,7 +222,9 @@ def _test_network(session: Session, address: str, nodes: tuple[str, ...]) -> int
     if not found:
         screen.say(f"{listed(sorted(results))}: no problem was found")
         return DONE
-    screen.show(sentences((f"{listed(nodes)}:", problem, "") for problem, nodes in found.items()))
+    screen.show(
+        message_table((f"{listed(nodes)}:", problem, "") for problem, nodes in found.items())
+    )
     return FAILED
 
 

@@ -15,9 +15,9 @@ from carp_common.output import json_text
 from carp_operator.api.node import Node
 from carp_operator.plan.shares import SpreadStatus
 
-from .findings import Finding, Level, Verdict, worst
+from .findings import ClusterStatus, Finding, Level, worst
 from .protections import Protection, Protections, find_protections
-from .snapshot import EventSeen, GroupSeen, MemberSeen, Snapshot
+from .snapshot import EventSnapshot, GroupSnapshot, MemberSnapshot, Snapshot
 
 Json = dict[str, Any]
 
@@ -31,7 +31,7 @@ def as_text(document: object, output: str) -> str:
     return yaml.safe_dump(document, sort_keys=False, allow_unicode=True, width=120)
 
 
-def status_document(verdict: Verdict, snapshot: Snapshot) -> Json:
+def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
     """The whole picture."""
     document: Json = {
         "healthy": verdict.healthy,
@@ -82,7 +82,7 @@ def _protection(protection: Protection) -> Json:
 
 
 def group_document(
-    group: GroupSeen, findings: Iterable[Finding], services: Mapping[str, list[str]]
+    group: GroupSnapshot, findings: Iterable[Finding], services: Mapping[str, list[str]]
 ) -> Json:
     """One group; what is not known is left out. ``services``: those that have its addresses, by address."""
     found = tuple(findings)
@@ -121,7 +121,7 @@ def _add_old_fields(group: Json) -> None:
         member["advskew"] = 255 - member["priority"]
 
 
-def event_documents(events: Iterable[EventSeen]) -> list[Json]:
+def event_documents(events: Iterable[EventSnapshot]) -> list[Json]:
     return [
         {
             "time": event.time,
@@ -149,7 +149,7 @@ def spread_documents(spread: Mapping[str, SpreadStatus]) -> list[Json]:
     ]
 
 
-def _member(member: MemberSeen) -> Json:
+def _member(member: MemberSnapshot) -> Json:
     document: Json = {
         "node": member.node,
         "state": member.state,

@@ -19,12 +19,12 @@ from .arguments import complete_nodes
 from .control_plane import StaticSidecar, drain_note
 from .documents import as_text
 from .drain_plan import Drain, Move, simulate
-from .findings import judge
-from .session import DONE, FAILED, Session, for_cluster, output_option, timeout_option
+from .findings import evaluate
+from .session import DONE, FAILED, Session, cluster_options, output_option, timeout_option
 from .snapshot import Snapshot
-from .terminal import Screen, prose, sentences, styled
+from .terminal import Screen, message_table, styled, wrapping_table
 from .text import clean, count, listed, unknown
-from .waiting import Patience
+from .waiting import Deadline
 
 _TIMEOUT_S = 300
 _MOVE_S = 30
@@ -63,7 +63,7 @@ examples:
 )
 @timeout_option(_TIMEOUT_S)
 @output_option("table", "json", "yaml")
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(
     session: Session,
@@ -82,7 +82,7 @@ def command(
         )
     snapshot = session.cluster.snapshot()
     screen = Screen()
-    verdict = judge(snapshot, session.cluster_time())
+    verdict = evaluate(snapshot, session.cluster_time())
     # A user may not be allowed to list Nodes, so the names in CarpNodes and groups count too.
     known = {
         *(snapshot.nodes or ()),
@@ -97,7 +97,7 @@ def command(
         _refuse_futile_wait(snapshot, node)
         _wait(session, screen, node, timeout)
         snapshot = session.cluster.snapshot()  # The first one may be minutes old by now.
-        verdict = judge(snapshot, session.cluster_time())
+        verdict = evaluate(snapshot, session.cluster_time())
     left = _detour(snapshot.carp_nodes.get(node)).older_connections
     # Notes go to stderr, so that a program can still read the JSON or YAML on stdout.
     for finding in verdict.operator_findings:
@@ -156,7 +156,7 @@ def _refuse_futile_wait(snapshot: Snapshot, node: str) -> None:
 
 def _wait(session: Session, screen: Screen, node: str, timeout_s: float) -> None:
     """Raises OperatorError."""
-    patience, obstacle = Patience(timeout_s, session.clock), ""
+    patience, obstacle = Deadline(timeout_s, session.clock), ""
     with screen.progress() as progress:
         for _ in patience:
             detour = _detour(patience.ask(lambda: session.cluster.carp_node(node)))
@@ -180,7 +180,7 @@ def _picture(drain: Drain, control_plane: str) -> Iterator[RenderableType]:
         yield Text(clean(control_plane), style="yellow")
     if drain.moves:
         yield Text()
-        yield prose(
+        yield wrapping_table(
             ("ADDRESS", "GROUP", "CURRENT", "", "SUCCESSOR", "NOTE"),
             (_row(drain.node, move) for move in drain.moves),
         )
@@ -190,16 +190,16 @@ def _picture(drain: Drain, control_plane: str) -> Iterator[RenderableType]:
             (share.address, share.group, f"{share.percent:.1f}%", share.note)
             for share in drain.shares
         )
-        yield prose(("SPREAD ADDRESS", "GROUP", "SHARE", "NOTE"), cells)
+        yield wrapping_table(("SPREAD ADDRESS", "GROUP", "SHARE", "NOTE"), cells)
     if drain.stays:
         yield Text()
-        yield prose(
+        yield wrapping_table(
             ("GROUP", "STAYS ON", "NOTE"),
             ((stay.group, stay.master, stay.note) for stay in drain.stays),
         )
     if drain.outages:
         yield Text()
-        yield sentences([(group, sentence, "yellow") for group, sentence in drain.outages])
+        yield message_table([(group, sentence, "yellow") for group, sentence in drain.outages])
 
 
 def _headline_style(drain: Drain) -> str:

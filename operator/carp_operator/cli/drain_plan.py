@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from carp_operator.api.names import CORDON_DEMOTION
 
-from .snapshot import GroupSeen, Snapshot
+from .snapshot import GroupSnapshot, Snapshot
 from .text import listed
 
 ONLY_POD = "no other member has a ready pod of the Service; start one on another member first"
@@ -64,7 +64,7 @@ class Drain:
         return [move.address for move in self.moves if not move.next]
 
 
-def simulate(node: str, groups: Iterable[GroupSeen], snapshot: Snapshot) -> Drain:
+def simulate(node: str, groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> Drain:
     moves: list[Move] = []
     stays: list[Stay] = []
     shares: list[LostShare] = []
@@ -88,7 +88,7 @@ def simulate(node: str, groups: Iterable[GroupSeen], snapshot: Snapshot) -> Drai
     )
 
 
-def _shares(node: str, group: GroupSeen, snapshot: Snapshot) -> Iterable[LostShare]:
+def _shares(node: str, group: GroupSnapshot, snapshot: Snapshot) -> Iterable[LostShare]:
     note = _KEEPS if group.keeps_on_cordon else ""
     for address, sharing in snapshot.sharing_of(group).items():
         for share in sharing.shares:
@@ -98,7 +98,7 @@ def _shares(node: str, group: GroupSeen, snapshot: Snapshot) -> Iterable[LostSha
                 yield LostShare(address=address, group=group.name, percent=share.percent, note=note)
 
 
-def _can_serve(node: str, group: GroupSeen, snapshot: Snapshot) -> bool:
+def _can_serve(node: str, group: GroupSnapshot, snapshot: Snapshot) -> bool:
     """A status lists only 64 members, so for the others we read their own report."""
     if member := group.member(node):
         return not member.fitness.is_unable
@@ -108,14 +108,14 @@ def _can_serve(node: str, group: GroupSeen, snapshot: Snapshot) -> bool:
     return report is None or not report.fitness.is_unable
 
 
-def _successor(without: set[str], group: GroupSeen, snapshot: Snapshot) -> str:
+def _successor(without: set[str], group: GroupSnapshot, snapshot: Snapshot) -> str:
     """The member that takes over if these nodes could not; empty if there is none, or if clients would lose their answers by that."""
     best = group.best(without)
     is_worse = _can_serve(group.master, group, snapshot) and not _can_serve(best, group, snapshot)
     return "" if is_worse else best
 
 
-def _moves(node: str, group: GroupSeen, snapshot: Snapshot) -> Iterable[Move]:
+def _moves(node: str, group: GroupSnapshot, snapshot: Snapshot) -> Iterable[Move]:
     successor = _successor({node}, group, snapshot)
     note = _why_late(successor, group) if successor else _why_lost(node, group)
     return [
@@ -124,7 +124,7 @@ def _moves(node: str, group: GroupSeen, snapshot: Snapshot) -> Iterable[Move]:
     ]
 
 
-def _why_lost(node: str, group: GroupSeen) -> str:
+def _why_lost(node: str, group: GroupSnapshot) -> str:
     if group.has_pods_only_on(node):
         return ONLY_POD
     obstacles = [
@@ -133,7 +133,7 @@ def _why_lost(node: str, group: GroupSeen) -> str:
     return listed(obstacles) or "it has no other member"
 
 
-def _why_late(successor: str, group: GroupSeen) -> str:
+def _why_late(successor: str, group: GroupSnapshot) -> str:
     """Why the addresses would move only when the node goes down; empty if they move at the cordon."""
     if group.keeps_on_cordon:
         return _KEEPS
@@ -144,7 +144,7 @@ def _why_late(successor: str, group: GroupSeen) -> str:
     return ""
 
 
-def _stay_note(node: str, group: GroupSeen, snapshot: Snapshot) -> str:
+def _stay_note(node: str, group: GroupSnapshot, snapshot: Snapshot) -> str:
     if not group.master:
         return "no node has it now"
     return (

@@ -17,10 +17,10 @@ from carp_operator.api.service import Service
 from carp_operator.plan.avoided_hosts import find_avoided
 from carp_operator.plan.masters import find_masters
 
-from .pending_services import NO_POOL, waits_for_anybody
-from .snapshot import GroupSeen, MemberSeen, Snapshot
-from .stuck_pods import Obstacle
-from .text import age, count, listed, span
+from .pending_services import NO_POOL, is_unclaimed
+from .snapshot import GroupSnapshot, MemberSnapshot, Snapshot
+from .stuck_pods import PodProblem
+from .text import age, count, format_duration, listed
 
 _LAG_S = 10.0
 """A report becomes a status within a second; an older difference stays."""
@@ -56,7 +56,7 @@ class Finding:
 class ClusterStatus:
     """The judgement of a whole cluster."""
 
-    groups: tuple[GroupSeen, ...]
+    groups: tuple[GroupSnapshot, ...]
     """The most urgent first, then by name; a master that the status does not know yet is put right."""
     group_findings: Mapping[str, tuple[Finding, ...]]
     node_findings: Mapping[str, tuple[Finding, ...]]
@@ -210,7 +210,7 @@ def evaluate(snapshot: Snapshot, now: float, names: Iterable[str] = ()) -> Clust
     )
 
 
-def evaluate_pods(obstacles: Iterable[Obstacle]) -> dict[str, tuple[Finding, ...]]:
+def evaluate_pods(obstacles: Iterable[PodProblem]) -> dict[str, tuple[Finding, ...]]:
     """By workload. Beside ready pods it is a note, because a node or a group that suffers from it has a finding of its own."""
     found: dict[str, tuple[Finding, ...]] = {}
     for obstacle in obstacles:
@@ -224,8 +224,8 @@ def evaluate_pods(obstacles: Iterable[Obstacle]) -> dict[str, tuple[Finding, ...
 
 
 def _without_dead(
-    group: GroupSeen, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
-) -> GroupSeen:
+    group: GroupSnapshot, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
+) -> GroupSnapshot:
     """The group, whose members cannot take over if their nodes are not ready or answer no ping. The status needs up to 60 s for that."""
     members = tuple(_as_found(member, nodes, silent, resets=resets) for member in group.members)
     lost = sum(member.ready for member in group.members) - sum(member.ready for member in members)
@@ -236,8 +236,8 @@ def _without_dead(
 
 
 def _as_found(
-    member: MemberSeen, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
-) -> MemberSeen:
+    member: MemberSnapshot, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
+) -> MemberSnapshot:
     if member.ready and member.node in nodes and not nodes[member.node].ready:
         member = replace(member, ready=False, message="Kubernetes says that the node is not ready")
     if member.node not in silent:
@@ -250,7 +250,7 @@ def _as_found(
     return replace(member, state=silent[member.node], since="")
 
 
-def _of_group(group: GroupSeen, late: tuple[str, str] | None, now: float) -> Iterable[Finding]:
+def _of_group(group: GroupSnapshot, late: tuple[str, str] | None, now: float) -> Iterable[Finding]:
     if late:
         yield Finding(Level.LOOK, "OperatorLate", _late_sentence(group, late, now))
     # A group runs nowhere before the operator has looked at it, and it has no status that could be judged.
@@ -279,7 +279,7 @@ def _of_group(group: GroupSeen, late: tuple[str, str] | None, now: float) -> Ite
     yield from sorted(findings, key=lambda finding: -finding.level)
 
 
-def _of_conditions(group: GroupSeen) -> Iterable[Finding]:
+def _of_conditions(group: GroupSnapshot) -> Iterable[Finding]:
     """What the conditions say, without saying anything twice."""
     accepted = group.conditions.get(ConditionType.ACCEPTED)
     programmed = group.conditions.get(ConditionType.PROGRAMMED)
@@ -318,7 +318,7 @@ def _of_conditions(group: GroupSeen) -> Iterable[Finding]:
         yield Finding(Level.LOOK, degraded.reason, degraded.message)
 
 
-def _late(group: GroupSeen, snapshot: Snapshot, now: float) -> tuple[str, str] | None:
+def _late(group: GroupSnapshot, snapshot: Snapshot, now: float) -> tuple[str, str] | None:
     """The master and its time as the nodes report them, when the status has not followed for a while."""
     if snapshot.nodes is None or not group.looked_at:
         return None
@@ -335,7 +335,7 @@ def _late(group: GroupSeen, snapshot: Snapshot, now: float) -> tuple[str, str] |
     return master, since
 
 
-def _late_sentence(group: GroupSeen, late: tuple[str, str], now: float) -> str:
+def _late_sentence(group: GroupSnapshot, late: tuple[str, str], now: float) -> str:
     before = (
         f"the status still says {group.master}"
         if group.master
@@ -351,7 +351,7 @@ def _reports(carp_node: CarpNode | None) -> bool:
     return carp_node is not None and carp_node.reported
 
 
-def _nodes_of(groups: Iterable[GroupSeen], snapshot: Snapshot) -> dict[str, Node]:
+def _nodes_of(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> dict[str, Node]:
     """Their members. A status lists only the best 64, so the CarpNodes count too."""
     members: set[str] = set()
     for group in groups:
@@ -484,7 +484,7 @@ def _of_services(services: Sequence[Service], *, has_pools: bool) -> dict[str, t
         found |= {
             service.key: (Finding(Level.NOTE, "NoPool", NO_POOL),)
             for service in services
-            if waits_for_anybody(service)
+            if is_unclaimed(service)
         }
     alone: dict[str, list[str]] = {}
     for service in services:
@@ -540,5 +540,5 @@ def _of_operator(snapshot: Snapshot, now: float) -> Iterable[Finding]:
         sentence = "it is gone with the agents, so the groups show their last status; install the chart again, or delete them"
         yield Finding(Level.LOOK, _UNINSTALLED, sentence)
     elif operator:
-        sentence = f"the operator has been silent for {span(now - operator.renewed)}: what is shown may be old. Failover does not need it"
+        sentence = f"the operator has been silent for {format_duration(now - operator.renewed)}: what is shown may be old. Failover does not need it"
         yield Finding(Level.LOOK, _SILENT, sentence)

@@ -19,12 +19,12 @@ from carp_protocol.config import Mode
 from .arguments import complete_groups, complete_nodes
 from .cluster import Cluster
 from .lookup import GROUP_HELP, look_up_group
-from .session import DONE, FAILED, Session, for_cluster, wait_options
-from .snapshot import GroupSeen, MemberSeen
+from .session import DONE, FAILED, Session, cluster_options, wait_options
+from .snapshot import GroupSnapshot, MemberSnapshot
 from .terminal import Screen
 from .text import clean, listed, unknown
 from .views import addresses
-from .waiting import Clock, Patience
+from .waiting import Clock, Deadline
 
 TIMEOUT_S = 15
 """The operator and an agent need a fraction of a second each; reports are written at most once a second."""
@@ -59,7 +59,7 @@ examples:
 )
 @click.option("--force", is_flag=True, help="also to a member that cannot serve")
 @wait_options(TIMEOUT_S)
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(
     session: Session, group: str, to: str, timeout: float, no_wait: bool, force: bool = False
@@ -73,7 +73,7 @@ def command(
 
 def hand_over(
     session: Session,
-    before: GroupSeen,
+    before: GroupSnapshot,
     to: str,
     timeout_s: float,
     *,
@@ -92,10 +92,10 @@ def hand_over(
             f"{group}: {before.master} was asked to hand over to {to or 'the best of the others'}"
         )
         return DONE
-    patience = Patience(timeout_s, session.clock)
+    patience = Deadline(timeout_s, session.clock)
     with screen.progress() as progress:
         for stage in _follow(cluster, before, identity, patience):
-            if isinstance(stage, GroupSeen):
+            if isinstance(stage, GroupSnapshot):
                 break
             progress(stage)
         else:
@@ -111,7 +111,7 @@ def hand_over(
     return FAILED if wrong else DONE
 
 
-def _check(group: GroupSeen, to: str, *, force: bool) -> None:
+def _check(group: GroupSnapshot, to: str, *, force: bool) -> None:
     """Refuses what cannot succeed, before anything is ordered."""
     name = group.name
     if not group.master:
@@ -145,7 +145,7 @@ def _check(group: GroupSeen, to: str, *, force: bool) -> None:
         raise OperatorError(f"{name}: {to} could not take over: {obstacle}{instead}")
 
 
-def _obstacle(group: GroupSeen, member: MemberSeen, *, force: bool) -> str:
+def _obstacle(group: GroupSnapshot, member: MemberSnapshot, *, force: bool) -> str:
     """Why a member could not take over; empty: it could."""
     if not member.ready:
         return member.message or member.reason or "not ready"
@@ -175,8 +175,8 @@ def _annotations(at: float, to: str, *, force: bool) -> dict[str, str | None]:
 
 
 def _follow(
-    cluster: Cluster, before: GroupSeen, identity: str, patience: Patience
-) -> Iterator[str | GroupSeen]:
+    cluster: Cluster, before: GroupSnapshot, identity: str, patience: Deadline
+) -> Iterator[str | GroupSnapshot]:
     """What is waited for, again and again; at last the group with its new master. Raises OperatorError for a refusal."""
     old = before.master
     for _ in patience:

@@ -11,8 +11,8 @@ from carp_operator.api.names import LOAD_BALANCER_CLASS
 from carp_operator.api.service import Service
 
 from .cluster import Cluster
-from .pending_services import NO_POOL, waits_for_anybody
-from .snapshot import GroupSeen
+from .pending_services import NO_POOL, is_unclaimed
+from .snapshot import GroupSnapshot
 from .text import clean, listed, unknown
 
 GROUP_HELP = "If no group has that name, GROUP may be an address, or the NAME or NAMESPACE/NAME of a Service."
@@ -26,7 +26,7 @@ def find_group(cluster: Cluster, word: str) -> str:
     return look_up_group(cluster, word).name
 
 
-def look_up_group(cluster: Cluster, word: str) -> GroupSeen:
+def look_up_group(cluster: Cluster, word: str) -> GroupSnapshot:
     """The one group that the word stands for. Raises OperatorError."""
     # A name needs one small request, and no right to list anything.
     if group := cluster.group_if_there(word):
@@ -41,7 +41,11 @@ def look_up_group(cluster: Cluster, word: str) -> GroupSeen:
 
 
 def groups_for(
-    word: str, groups: Mapping[str, GroupSeen], services: Collection[Service], *, has_pools: bool
+    word: str,
+    groups: Mapping[str, GroupSnapshot],
+    services: Collection[Service],
+    *,
+    has_pools: bool,
 ) -> list[str]:
     """The names of the groups that the word stands for, at least one. The name of a group comes first. Raises OperatorError."""
     if word in groups:
@@ -90,7 +94,7 @@ def _why_not(service: Service, *, has_pools: bool) -> str:
         return clean(str(message))
     if service.load_balancer_class not in ("", LOAD_BALANCER_CLASS):
         return f"its loadBalancerClass is {clean(service.load_balancer_class)}, and that of kubecarp is {LOAD_BALANCER_CLASS}"
-    if not waits_for_anybody(service):
+    if not is_unclaimed(service):
         return "it belongs to another load balancer"
     if not has_pools:
         return NO_POOL
@@ -101,7 +105,7 @@ def _why_not(service: Service, *, has_pools: bool) -> str:
 
 
 def _holders(
-    groups: Mapping[str, GroupSeen], addresses: Iterable[IPv4Address | IPv6Address]
+    groups: Mapping[str, GroupSnapshot], addresses: Iterable[IPv4Address | IPv6Address]
 ) -> list[str]:
     """A group without members only asks for its addresses, so it counts only if no other group runs with them."""
     wanted = set(addresses)

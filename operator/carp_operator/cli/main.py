@@ -15,7 +15,7 @@ from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
 
 from .completion import COMPLETE_COMMAND, COMPLETE_VARIABLE, complete
-from .session import FAILED, Session, for_cluster
+from .session import FAILED, Session, cluster_options
 
 PROGRAM = "kubectl carp"
 _INTERRUPTED, _PIPE_CLOSED = 130, 141
@@ -97,7 +97,7 @@ class _Commands(click.Group):
     epilog=_EPILOG,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120},
 )
-@for_cluster(hidden=False)
+@cluster_options(hidden=False)
 @click.version_option(__version__, prog_name=PROGRAM)
 @click.pass_context
 def carp(context: click.Context) -> None:

@@ -14,12 +14,12 @@ from carp_protocol.fitness import Fitness, is_fitter
 from .arguments import complete_nodes
 from .cluster import Cluster
 from .drain_plan import ONLY_POD
-from .session import DONE, FAILED, Session, for_cluster, wait_options
-from .snapshot import GroupSeen, MemberSeen
-from .terminal import Screen, rows
+from .session import DONE, FAILED, Session, cluster_options, wait_options
+from .snapshot import GroupSnapshot, MemberSnapshot
+from .terminal import Screen, compact_table
 from .text import listed
 from .views import addresses
-from .waiting import Patience
+from .waiting import Deadline
 
 _TIMEOUT_S = 30
 """A handover takes a second with its report; a node may have many groups."""
@@ -44,7 +44,7 @@ examples:
 @click.argument("node", required=False, metavar="[NODE]", shell_complete=complete_nodes)
 @click.argument("switch", required=False, type=click.Choice(["on", "off"]), metavar="[on|off]")
 @wait_options(_TIMEOUT_S)
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(
     session: Session, node: str | None, switch: str | None, timeout: float, no_wait: bool
@@ -70,7 +70,7 @@ def command(
     again = "already " if known.maintenance else ""
     screen.say(f"{node} is {again}in maintenance, until `kubectl carp maintenance {node} off`")
     return (
-        DONE if no_wait else _wait(cluster, screen, node, before, Patience(timeout, session.clock))
+        DONE if no_wait else _wait(cluster, screen, node, before, Deadline(timeout, session.clock))
     )
 
 
@@ -85,7 +85,7 @@ def _list(cluster: Cluster, screen: Screen) -> int:
         if node.maintenance
     ]
     if cells:
-        screen.show(rows(("NODE", "STILL HAS"), cells))
+        screen.show(compact_table(("NODE", "STILL HAS"), cells))
     else:
         screen.say("no node is in maintenance")
     return DONE
@@ -107,7 +107,7 @@ class _Standing:
         return not self.moving and not self.unaware
 
 
-def _stand(node: str, groups: Iterable[GroupSeen]) -> _Standing:
+def _stand(node: str, groups: Iterable[GroupSnapshot]) -> _Standing:
     moving, stuck, unaware = [], {}, []
     for group in groups:
         member = group.member(node)
@@ -121,7 +121,7 @@ def _stand(node: str, groups: Iterable[GroupSeen]) -> _Standing:
     return _Standing(tuple(moving), stuck, tuple(unaware))
 
 
-def _no_candidate(node: str, group: GroupSeen) -> str:
+def _no_candidate(node: str, group: GroupSnapshot) -> str:
     """Why no other member takes the group over from the node; empty if one does."""
     others = [member for member in group.members if member.node != node]
     master = group.member(node)
@@ -137,7 +137,7 @@ def _no_candidate(node: str, group: GroupSeen) -> str:
     return f"no other member could take over{f' ({listed(said)})' if said else ''}"
 
 
-def _obstacle(group: GroupSeen, member: MemberSeen, master: Fitness) -> str:
+def _obstacle(group: GroupSnapshot, member: MemberSnapshot, master: Fitness) -> str:
     """Why a member does not take over from a master in maintenance; empty if it does."""
     # Members without a pod have the largest demotion already, so they do not take over even from a master without one.
     if not member.ready or group.lacks_pod(member):
@@ -150,7 +150,11 @@ def _obstacle(group: GroupSeen, member: MemberSeen, master: Fitness) -> str:
 
 
 def _wait(
-    cluster: Cluster, screen: Screen, node: str, before: Mapping[str, GroupSeen], patience: Patience
+    cluster: Cluster,
+    screen: Screen,
+    node: str,
+    before: Mapping[str, GroupSnapshot],
+    patience: Deadline,
 ) -> int:
     """Wait until all groups that can leave the node have left, and report the result. Returns the exit code. Raises OperatorError."""
     groups = dict(before)

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from carp_operator.api.node import DetourReport
 
-from .snapshot import OperatorSeen, Snapshot
+from .snapshot import OperatorLease, Snapshot
 from .text import listed
 
 
@@ -85,7 +85,7 @@ def _current_detours(snapshot: Snapshot) -> dict[str, DetourReport]:
     return {name: detour for name, detour in detours.items() if name in ready}
 
 
-def _by_marks(operator: OperatorSeen | None, detours: Mapping[str, DetourReport]) -> Protection:
+def _by_marks(operator: OperatorLease | None, detours: Mapping[str, DetourReport]) -> Protection:
     if operator is None:
         return Protection(State.UNKNOWN, "the operator's Lease is not visible")
     if not operator.marks_pods:

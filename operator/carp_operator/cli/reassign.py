@@ -13,10 +13,10 @@ from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 
 from .lookup import service_named
-from .session import DONE, FAILED, Session, for_cluster, wait_options
+from .session import DONE, FAILED, Session, cluster_options, wait_options
 from .terminal import Screen
 from .text import unknown
-from .waiting import Patience
+from .waiting import Deadline
 
 _TIMEOUT_S = 15
 _UNSOLVED = (
@@ -48,7 +48,7 @@ examples:
     "--all", "every", is_flag=True, help="all whose address is in no CarpPool, or belongs to a node"
 )
 @wait_options(_TIMEOUT_S)
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(
     session: Session, services: tuple[str, ...], every: bool, timeout: float, no_wait: bool
@@ -72,7 +72,7 @@ def command(
         cluster.reassign(service, session.clock.time())
     if no_wait:
         return DONE
-    patience = Patience(timeout, session.clock)
+    patience = Deadline(timeout, session.clock)
     exit_codes = [_follow(session, screen, service, patience) for service in chosen]
     return max(exit_codes, default=DONE)  # One Service that has failed makes the command fail.
 
@@ -120,7 +120,7 @@ def _why_left_out(service: Service) -> str:
     return f"{service.key} has {has} and is not served by kubecarp; to change that, run `kubectl carp reassign {service.key}`"
 
 
-def _follow(session: Session, screen: Screen, before: Service, patience: Patience) -> int:
+def _follow(session: Session, screen: Screen, before: Service, patience: Deadline) -> int:
     """Wait until the operator has answered, and print its answer."""
     for _ in patience:
         now = patience.ask(lambda: session.cluster.service(before))

@@ -32,7 +32,7 @@ from .static.pod import (
     PodSettings,
     static_pod,
 )
-from .terminal import Screen, rows
+from .terminal import Screen, compact_table
 from .text import clean, count, listed, unknown
 
 _HELP = f"""Turns CarpGroups and a list of nodes into a configuration for the sidecar of each node. It needs no API server, so the address
@@ -222,7 +222,7 @@ def _run(
         write_document(_text(rendered.documents[only], language))
     elif folder is None:
         screen.show(
-            rows(
+            compact_table(
                 ("NODE", "GROUP", "VHID", "ADDRESSES", "PRIORITY", "INTERFACE", "MODE", "KEY"),
                 _table(rendered, settings),
             )

@@ -14,10 +14,10 @@ from .arguments import complete_groups
 from .cluster import Cluster
 from .lookup import GROUP_HELP, look_up_group
 from .rotation_progress import Phase, Rotation, read_rotation
-from .session import DONE, Session, for_cluster, wait_options
+from .session import DONE, Session, cluster_options, wait_options
 from .terminal import Screen
 from .text import count, listed
-from .waiting import Patience
+from .waiting import Deadline
 
 _TIMEOUT_S = 60
 """Three steps; each waits for a report of every member."""
@@ -48,7 +48,7 @@ examples:
 @click.command("rotate-key", help=_HELP, short_help="replace the key of a group without a gap")
 @click.argument("group", metavar="GROUP", shell_complete=complete_groups)
 @wait_options(_TIMEOUT_S)
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(session: Session, group: str, timeout: float, no_wait: bool) -> int:
     """The command."""
@@ -74,11 +74,11 @@ def command(session: Session, group: str, timeout: float, no_wait: bool) -> int:
         screen.say(f"{group}: its key is being replaced already; no second one was ordered")
     if no_wait:
         return DONE
-    _follow(cluster, screen, group, old, Patience(timeout, session.clock))
+    _follow(cluster, screen, group, old, Deadline(timeout, session.clock))
     return DONE
 
 
-def _follow(cluster: Cluster, screen: Screen, group: str, old: str, patience: Patience) -> None:
+def _follow(cluster: Cluster, screen: Screen, group: str, old: str, patience: Deadline) -> None:
     """Report each step when it is done. ``old``: the key that signed before. Raises OperatorError if it takes too long."""
     reported: set[str] = set()
     hindrance = ""

@@ -35,7 +35,7 @@ from carp_protocol.config import DEFAULT_INTERVAL_S, Dialect, MacAddress, Mode, 
 from carp_protocol.document import format_duration_s
 from carp_protocol.fitness import Fitness
 
-from .stuck_pods import Obstacle
+from .stuck_pods import PodProblem
 
 _Word = TypeVar("_Word", Mode, Dialect, PeerMode, MacAddress)
 
@@ -203,7 +203,7 @@ class Snapshot:
     pools: tuple[CarpPool, ...] = ()
     marks: tuple[EventSnapshot, ...] = ()
     """The Events about marked pods, the oldest first. They are read only while a host is avoided."""
-    obstacles: tuple[Obstacle, ...] = ()
+    obstacles: tuple[PodProblem, ...] = ()
     """What keeps pods of kubecarp from starting."""
     control_plane: ControlPlaneSnapshot | None = None
 

@@ -15,13 +15,13 @@ from carp_operator.api.errors import OperatorError
 
 from .arguments import complete_groups
 from .documents import as_text, status_document
-from .findings import Verdict, judge
+from .findings import ClusterStatus, evaluate
 from .lookup import GROUP_HELP, groups_for
-from .session import DONE, FAILED, Session, for_cluster, output_option
+from .session import DONE, FAILED, Session, cluster_options, output_option
 from .snapshot import Snapshot
 from .terminal import Screen
 from .text import clean, local_time
-from .views import differences, group_line, status_picture
+from .views import differences, group_line, render_status
 
 _LOOK_S = 1.0
 """Between two looks; times on the screen count in seconds."""
@@ -66,7 +66,7 @@ examples:
     is_flag=True,
     help="exit with code 1 if a group, one of its nodes or the operator needs attention",
 )
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(
     session: Session, groups: tuple[str, ...], output: str, watch: bool, check: bool
@@ -95,11 +95,11 @@ class _Look:
     """The cluster at one moment, judged."""
 
     snapshot: Snapshot
-    verdict: Verdict
+    verdict: ClusterStatus
     now: float
 
     def picture(self, *, wide: bool) -> list[RenderableType]:
-        return status_picture(self.verdict, self.snapshot, self.now, wide=wide)
+        return render_status(self.verdict, self.snapshot, self.now, wide=wide)
 
     def document(self) -> dict[str, object]:
         return status_document(self.verdict, self.snapshot)
@@ -125,7 +125,7 @@ class _Looker:
             for name in groups_for(word, known, snapshot.services, has_pools=bool(snapshot.pools))
         ]
         now = self.time()
-        return _Look(snapshot, judge(snapshot, now, names), now)
+        return _Look(snapshot, evaluate(snapshot, now, names), now)
 
     def look_again(self) -> _Look | str:
         """The cluster after a pause, or why it cannot be seen now."""

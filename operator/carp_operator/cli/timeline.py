@@ -16,9 +16,9 @@ from carp_operator.api.group import parse_time
 from .arguments import complete_groups
 from .cluster import Cluster
 from .lookup import GROUP_HELP, look_up_group
-from .session import DONE, Session, for_cluster, output_option
-from .snapshot import EventSeen
-from .terminal import Screen, prose
+from .session import DONE, Session, cluster_options, output_option
+from .snapshot import EventSnapshot
+from .terminal import Screen, wrapping_table
 from .text import listed
 
 _HELP = f"""Shows what the members of a group saw in its last failover, and when: the last advert of the old master, the questions to its
@@ -40,7 +40,7 @@ _MARKED_WITHIN_S = (-2.0, 60.0)
 )
 @click.argument("group", metavar="GROUP", shell_complete=complete_groups)
 @output_option("table", "html")
-@for_cluster()
+@cluster_options()
 @click.pass_obj
 def command(session: Session, group: str, output: str) -> int:
     """The command."""
@@ -64,7 +64,7 @@ def command(session: Session, group: str, output: str) -> int:
     return DONE
 
 
-def _with_marks(failover: Failover, marks: list[EventSeen]) -> Failover:
+def _with_marks(failover: Failover, marks: list[EventSnapshot]) -> Failover:
     """The operator appears beside the members if it has marked pods."""
     earliest_s, latest_s = _MARKED_WITHIN_S
     added = []
@@ -88,7 +88,7 @@ def _show(screen: Screen, failover: Failover) -> None:
         (f"{moment.after_s * 1000:+.0f} ms".rjust(9), moment.member, moment.text)
         for moment in failover.moments
     )
-    screen.show(prose(("     TIME", "MEMBER", "EVENT"), moments))
+    screen.show(wrapping_table(("     TIME", "MEMBER", "EVENT"), moments))
 
 
 def _logs(cluster: Cluster, nodes: set[str]) -> tuple[dict[str, list[str]], dict[str, str]]:

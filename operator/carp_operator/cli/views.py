@@ -11,10 +11,10 @@ from rich.text import Text
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import ConditionType, SpreadReason
 
-from .findings import Finding, Level, Verdict, worst
+from .findings import ClusterStatus, Finding, Level, worst
 from .protections import find_protections
-from .snapshot import GroupSeen, Snapshot
-from .terminal import Rows, rows, sentences, styled
+from .snapshot import GroupSnapshot, Snapshot
+from .terminal import CompactTable, compact_table, message_table, styled
 from .text import age, clean, listed
 
 LEVEL_STYLES = {Level.NOTE: "", Level.LOOK: "yellow", Level.DOWN: "bold red"}
@@ -25,7 +25,7 @@ _NODE_HEADERS = ("NODE", "STATE", "HAS", "NOTE")
 
 
 def render_status(
-    verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bool = False
+    verdict: ClusterStatus, snapshot: Snapshot, now: float, *, wide: bool = False
 ) -> list[RenderableType]:
     """Verdict, groups, what is wrong in sentences, nodes about which there is something to say."""
     picture: list[RenderableType] = [
@@ -37,13 +37,13 @@ def render_status(
         picture += [Text(), Text(_HOW_TO_BEGIN)]
     said = [*_wrong(verdict)]
     if said:
-        picture += [Text(), sentences(said)]
+        picture += [Text(), message_table(said)]
     if verdict.node_findings:
         picture += [Text(), *_nodes(verdict, snapshot)]
     return picture + _asides(verdict, snapshot)
 
 
-def addresses(group: GroupSeen, *, wide: bool = False) -> str:
+def addresses(group: GroupSnapshot, *, wide: bool = False) -> str:
     """The addresses of a group, shortened unless there is room."""
     return _shorten(group.addresses, wide=wide)
 
@@ -52,7 +52,7 @@ def _shorten(words: Sequence[str], *, wide: bool) -> str:
     return ",".join(words) if wide or len(words) <= 1 else f"{words[0]} +{len(words) - 1}"
 
 
-def _groups(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bool) -> Rows:
+def _groups(verdict: ClusterStatus, snapshot: Snapshot, now: float, *, wide: bool) -> CompactTable:
     """The table of groups, with columns for Services and spread addresses if there are any."""
     headers = _WIDE_HEADERS if wide else _HEADERS
     cells = [
@@ -72,10 +72,10 @@ def _groups(verdict: Verdict, snapshot: Snapshot, now: float, *, wide: bool) -> 
     if any(spread):
         headers = (*headers, "SPREAD")
         cells = [[*row[:-1], nodes, row[-1]] for row, nodes in zip(cells, spread, strict=True)]
-    return rows((*headers, "NOTE"), cells)
+    return compact_table((*headers, "NOTE"), cells)
 
 
-def _spread(group: GroupSeen, snapshot: Snapshot) -> str:
+def _spread(group: GroupSnapshot, snapshot: Snapshot) -> str:
     """How many nodes serve its spread addresses. It is empty if the master serves all addresses alone."""
     spread = [
         one for one in snapshot.sharing_of(group).values() if one.reason is SpreadReason.SPREAD
@@ -92,7 +92,7 @@ def _spread(group: GroupSeen, snapshot: Snapshot) -> str:
 
 
 def _row(
-    group: GroupSeen, findings: tuple[Finding, ...], now: float, *, wide: bool
+    group: GroupSnapshot, findings: tuple[Finding, ...], now: float, *, wide: bool
 ) -> list[object]:
     level = worst(findings)
     row: list[object] = [
@@ -111,13 +111,13 @@ def _row(
     return [*row, styled(",".join(finding.word for finding in findings), LEVEL_STYLES[level])]
 
 
-def _down_since(group: GroupSeen) -> str:
+def _down_since(group: GroupSnapshot) -> str:
     """Since when no node has had the addresses."""
     ready = group.conditions.get(ConditionType.READY)
     return ready.since if ready is not None and ready.status == "False" else ""
 
 
-def _wrong(verdict: Verdict) -> Iterator[tuple[str, str, str]]:
+def _wrong(verdict: ClusterStatus) -> Iterator[tuple[str, str, str]]:
     for name, findings in {**verdict.pod_findings, "operator": verdict.operator_findings}.items():
         for finding in findings:
             yield name, finding.sentence, LEVEL_STYLES[finding.level]
@@ -130,7 +130,7 @@ def _wrong(verdict: Verdict) -> Iterator[tuple[str, str, str]]:
             yield name, finding.sentence, LEVEL_STYLES[finding.level]
 
 
-def _nodes(verdict: Verdict, snapshot: Snapshot) -> list[RenderableType]:
+def _nodes(verdict: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
     cells: list[tuple[object, ...]] = []
     said: list[tuple[str, str, str]] = []
     silent = snapshot.silent_hosts()
@@ -148,8 +148,8 @@ def _nodes(verdict: Verdict, snapshot: Snapshot) -> list[RenderableType]:
             for one in findings
             if one.word not in ("Maintenance", "Cordoned")
         ]
-    table: list[RenderableType] = [rows(_NODE_HEADERS, cells)]
-    return [*table, Text(), sentences(said)] if said else table
+    table: list[RenderableType] = [compact_table(_NODE_HEADERS, cells)]
+    return [*table, Text(), message_table(said)] if said else table
 
 
 def _state(node: Node, carp_node: CarpNode | None) -> str:
@@ -164,7 +164,7 @@ def _state(node: Node, carp_node: CarpNode | None) -> str:
     return f"{state}{cordoned}{silent}"
 
 
-def _asides(verdict: Verdict, snapshot: Snapshot) -> list[RenderableType]:
+def _asides(verdict: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
     """What explains the picture without being part of it."""
     lines = []
     if verdict.wrong_groups:
@@ -192,7 +192,7 @@ def _asides(verdict: Verdict, snapshot: Snapshot) -> list[RenderableType]:
 # ---- changes --------------------------------------------------------------------------------------------------
 
 
-def group_line(group: GroupSeen, findings: Iterable[Finding]) -> str:
+def group_line(group: GroupSnapshot, findings: Iterable[Finding]) -> str:
     """A group on one line, for a log."""
     has = (
         f"{group.master} has {addresses(group)}"
@@ -203,7 +203,7 @@ def group_line(group: GroupSeen, findings: Iterable[Finding]) -> str:
     return f"{group.name}: {has}{f' ({notes})' if notes else ''}"
 
 
-def differences(before: Verdict, now: Verdict) -> list[str]:
+def differences(before: ClusterStatus, now: ClusterStatus) -> list[str]:
     """What happened between two pictures, a line each."""
     old = {group.name: group for group in before.groups}
     lines = []

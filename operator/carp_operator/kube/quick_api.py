@@ -15,7 +15,7 @@ from yarl import URL
 
 from carp_operator.api.names import FIELD_MANAGER
 
-from .api import PAGE, Api, ApiError, Json, pause_s_untrusted
+from .api import PAGE_SIZE, Api, ApiError, Json, retry_after_s_untrusted
 from .session import open_session
 
 _CONNECT_S = 2.0
@@ -37,7 +37,7 @@ class QuickApi:
 
     async def pages(self, path: str, fields: str = "") -> AsyncIterator[Json]:
         """A list in pieces, so that the caller can keep the little that it needs of each."""
-        query = {"limit": str(PAGE), "fieldSelector": fields, "continue": ""}
+        query = {"limit": str(PAGE_SIZE), "fieldSelector": fields, "continue": ""}
         while True:
             page = await self._page(path, query)
             yield page
@@ -126,7 +126,7 @@ class QuickApi:
                     refusal = _refusal_untrusted(
                         response.status, await response.text(errors="replace")
                     )
-                    refusal.retry_after_s = pause_s_untrusted(
+                    refusal.retry_after_s = retry_after_s_untrusted(
                         response.status, response.headers.get("Retry-After", "")
                     )
                     raise refusal

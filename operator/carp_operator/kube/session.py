@@ -17,7 +17,7 @@ from aiohttp import (
 )
 from yarl import URL
 
-from .api import Api, Json, trusting
+from .api import Api, Json, make_tls_context
 from .racing_connector import RacingConnector
 
 
@@ -34,7 +34,7 @@ def open_session(
     CA of many clusters (see ``trusting``).
     """
     configuration = api.configuration
-    tls = trusting(configuration)
+    tls = make_tls_context(configuration)
 
     def read_ca() -> None:
         if configuration.ssl_ca_cert or configuration.ca_cert_data:
