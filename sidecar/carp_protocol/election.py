@@ -71,6 +71,7 @@ TRANSITIONS: dict[State, dict[Reason, State]] = {
     },
     State.MASTER: {
         Reason.BETTER_MASTER: State.BACKUP,
+        Reason.PARKED_ELSEWHERE: State.BACKUP,
         Reason.STALLED: State.BACKUP,
         Reason.ADDRESS_FAILED: State.BACKUP,
         Reason.REQUESTED: State.HANDOVER,

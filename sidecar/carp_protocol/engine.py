@@ -10,6 +10,7 @@ __all__ = ["Engine"]
 import math
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from .compatible import CompatibleCodec
 from .config import Detection, GroupConfig, Mode
@@ -139,6 +140,8 @@ class Engine:
         """Whether this member was master when it lost its link. Its host lives, so no other member would consider it dead."""
         self._closing = self._dead_held = False
         self._foreign_owner = ""
+        self._has_overruled_owner = False
+        """Whether this member took over although another host answered for the addresses."""
         self._preparation: Preparation | None = None
         self._assignment: SuccessorProgress | None = None
         self._derive()
@@ -251,6 +254,32 @@ class Engine:
         ):
             self._foreign_owner = owner
             self._stop_soliciting()
+
+    @property
+    def would_yield(self) -> bool:
+        """Whether this master would leave the addresses to a host that answers without adverts.
+
+        Such a host may have parked them, and then it serves better than a master that cannot serve.
+        Parking is limited in time, so a host that has outlasted that limit once is a conflict.
+        """
+        is_strict_master = self.state is State.MASTER and self.strict is not None
+        is_unable = self.demotions.fitness.is_unable
+        may_part = not self.config.sync_group
+        return is_strict_master and is_unable and may_part and not self._has_overruled_owner
+
+    def yield_to(self, owner: str, now: float) -> None:
+        """Step down for the host with the MAC ``owner``, for as long as a parking can last.
+
+        The last advert announces that pause as its interval. Otherwise the next backup that cannot
+        serve would take over, and its gratuitous ARP would silence the parked host.
+        """
+        paused = replace(self.config, advertisement_interval_s=PARKED_S)
+        rank = self._rank._replace(advbase=round(PARKED_S))
+        self._codec.reconfigure(paused, now)
+        self._send(self._codec.advert(rank, now - self.since, now), now)
+        self._codec.reconfigure(self.config, now)
+        self._change(Reason.PARKED_ELSEWHERE, now)
+        self._foreign_owner = owner
 
     def addresses_failed(self, now: float) -> None:
         """This host cannot have the addresses, so the member steps down."""
@@ -891,6 +920,7 @@ class Engine:
         if not self._may_be_master:
             self._dead_at = self.master = None
             return
+        self._has_overruled_owner = bool(self._foreign_owner)
         if self._foreign_owner:
             self._effects.append(AddressConflict(self._foreign_owner))
         self.predecessor, self.asked_since = (

@@ -218,7 +218,10 @@ class Ownership:
         if self._retry_at is not None and now >= self._retry_at:
             self._retry(now)
         if mac := self._conflicts.judge(now):
-            self._effects += [AddressConflict(mac), Announce()]
+            if self._engine.would_yield:
+                self._engine.yield_to(mac, now)
+            else:
+                self._effects += [AddressConflict(mac), Announce()]
         due = self._engine.next_timer()
         if due is not None and now >= due:
             self._engine.handle_timer(now)

@@ -20,6 +20,7 @@ class Reason(Enum):
     NOBODY_THERE = "nobody-there"
     PREEMPTED_WORSE = "preempted-worse-master"
     BETTER_MASTER = "better-master"
+    PARKED_ELSEWHERE = "parked-elsewhere"
     SUCCESSOR_HEARD = "successor-heard"
     NO_SUCCESSOR = "no-successor"
     REQUESTED = "requested"

@@ -107,3 +107,38 @@ def test_these_masters_hand_over_instead_of_parking(world, case):
     world.run(1)
     a.stop()
     assert traces(a) == []
+
+
+def become_master_unheard(world, a, *others):
+    """The others start behind switch ports that do not forward yet, and a parks its addresses meanwhile."""
+    for host in others:
+        host.stop()
+    world.partition(a)
+    for host in others:
+        host.start()
+    a.stop()
+    world.run(10)
+    assert sorted(host.state for host in others) == [*["BACKUP"] * (len(others) - 1), "MASTER"]
+    world.partition()
+
+
+@MACS_AND_FAMILIES
+@pytest.mark.parametrize("count", [2, 3])
+def test_a_master_that_cannot_serve_gives_way_to_parked_addresses(world, mac, address, count):
+    a, *others = start_pods(world, count, addresses=[address], mac_address=mac)
+    become_master_unheard(world, a, *others)
+    world.run(3)
+    for _ in range(20):
+        assert [host.name for host in world.hosts if host.has(address)] == ["a"]
+        world.run(1)
+    a.start()
+    world.run(2)
+    assert [host.state for host in world.hosts] == ["MASTER", *["BACKUP"] * len(others)]
+
+
+def test_a_master_that_has_given_way_takes_over_again_when_it_can_serve(world):
+    a, b = start_pods(world)
+    become_master_unheard(world, a, b)
+    world.until(lambda: b.state == "BACKUP", 3)
+    b.service().exit_code = 0
+    world.until(lambda: b.state == "MASTER", 3)

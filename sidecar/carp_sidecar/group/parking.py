@@ -10,6 +10,9 @@ The last adverts of the master report that it is recovering, and announce an int
 cannot serve keeps waiting, and one that can serve takes over at once, also later. A backup that starts during the pause has not received
 those adverts, but it finds that the addresses answer, and waits for the same time.
 
+A backup may miss both, because its switch port does not forward yet. If it becomes master but cannot
+serve, it keeps probing for the addresses, and steps down when another host answers.
+
 No process is left to step down after a takeover. So the fence gets a rule that does this when the new master announces the addresses.
 """
 

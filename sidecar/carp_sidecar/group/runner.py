@@ -21,6 +21,7 @@ from carp_protocol.fitness import Fitness
 from carp_protocol.health import HealthStatus, health_demotions, health_fitness
 from carp_protocol.messages import Origin
 from carp_protocol.ownership import AddressState, Ownership
+from carp_protocol.timing import PARKED_S
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.breaker import Breaker, contained
 from carp_sidecar.group.desired import DesiredState
@@ -287,6 +288,8 @@ class GroupRunner:
             self.ownership.claimed(mac, self._now())
         elif self.wire.interface and self.wire.interface.sockets.is_reflected:
             return  # This host answers its own questions, which would look like a second master.
+        elif self.engine.would_yield:
+            self.ownership.claimed(mac, self._now())  # A parked host has our virtual MAC too.
         self.placement.address_claimed(mac)
         self._process()
 
@@ -404,6 +407,17 @@ class GroupRunner:
         self._ticks_as_master += 1
         if self._ticks_as_master % self._ask_others_after == 0:
             self.wire.ask_addresses()
+        elif self._ticks_as_master % 2 == 0 and self._may_have_missed_parking():
+            self.wire.ask_first_address()
+
+    def _may_have_missed_parking(self) -> bool:
+        """Whether this member is a new master that cannot serve, and has never heard another one.
+
+        Its switch port may not have forwarded yet when it probed for the addresses at its start.
+        """
+        engine = self.engine
+        is_new = self._now() - engine.since < PARKED_S
+        return engine.would_yield and engine.predecessor is None and is_new
 
     def _check(self) -> None:
         self.addresses.verify()

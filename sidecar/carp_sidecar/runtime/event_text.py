@@ -20,6 +20,7 @@ _REASONS = {
     "master-demoted": "the master is demoted",
     "nobody-there": "nobody else answers",
     "preempted-worse-master": "this member is better than the master",
+    "parked-elsewhere": "this host cannot serve, and another host answers for the addresses",
     "better-master": "a better master sends adverts",
     "successor-heard": "the successor has taken over",
     "no-successor": "no successor took over",
