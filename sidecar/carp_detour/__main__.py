@@ -27,7 +27,10 @@ them over the nodes. It runs beside carp-agent on each node, and needs the capab
 _SHORTEST_RESET_S = 1.0
 """An idle client could not be told from a waiting one any sooner."""
 _SWITCH_S = 0.0005
-"""While the loop computes, the prober waits this long after each packet. Python's default is 5 ms."""
+"""While the loop computes, the prober waits this long after each packet.
+
+Python's default is 5 ms.
+"""
 
 
 def _parts(folder: Path) -> list[Part]:
@@ -50,7 +53,10 @@ def build_parser() -> argparse.ArgumentParser:
         type=_folder,
         help="the folder that `carp-agent run --detour-folder` names",
     )
-    text = f"reset the clients that wait for a host which has been silent for so long (default: {RESET_AFTER_S:g}s)"
+    text = (
+        "reset the clients that wait for a host which has been silent for so long (default: "
+        f"{RESET_AFTER_S:g}s)"
+    )
     run.add_argument(
         "--reset-after", metavar="DURATION", type=_reset_after_s, default=RESET_AFTER_S, help=text
     )
@@ -61,7 +67,8 @@ def build_parser() -> argparse.ArgumentParser:
 def _folder(text: str) -> Path:
     if not (os.access(text, os.W_OK | os.X_OK) and Path(text).is_dir()):
         raise argparse.ArgumentTypeError(
-            f"{printable(text)} is no folder that this user can write to; create it, or give another one"
+            f"{printable(text)} is no folder that this user can write to; create it, or give "
+            "another one"
         )
     return Path(text)
 
@@ -71,7 +78,8 @@ def _reset_after_s(text: str) -> float:
         if (seconds := parse_duration_s(text)) >= _SHORTEST_RESET_S:
             return seconds
     raise argparse.ArgumentTypeError(
-        f"{printable(text)} is no duration of 1s or more; write a number with its unit, such as 3s or 1m"
+        f"{printable(text)} is no duration of 1s or more; write a number with its unit, such as "
+        "3s or 1m"
     )
 
 

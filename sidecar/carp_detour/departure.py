@@ -1,4 +1,6 @@
-"""The file in which the agent reports, when the pod ends, whether another pod will take its place."""
+"""The file in which the agent reports, when the pod ends, whether another pod will take its
+place.
+"""
 
 __all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "is_replaced"]
 

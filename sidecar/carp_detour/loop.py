@@ -34,10 +34,13 @@ _LOOK_S = 0.1
 _HUNG_S = 120
 """If the loop has not turned for so long, the process ends, and its container starts again."""
 _STALE_S = 4 * REWRITE_S
-"""Without its agent, the view would lead clients to addresses that other pods have by now, and by source ranges that have changed."""
+"""Without its agent, the view would lead clients to addresses that other pods have by now, and by
+source ranges that have changed.
+"""
 _TRUST_PROXY_S = 5.0
 """With iptables-legacy, each look at kube-proxy copies all its rules."""
-_MAX_PROBLEMS, _SENTENCE = 8, 1024
+_MAX_PROBLEMS = 8
+_SENTENCE = 1024
 """Limits of the schema of CarpNode."""
 _NO_VIEW = "the agent has not listed the Services; if this lasts, look at its log"
 
@@ -48,7 +51,9 @@ class Loop:
     def __init__(
         self, folder: Path, parts: Sequence[Part], log: Log, reset_after_s: float = RESET_AFTER_S
     ) -> None:
-        self._folder, self._parts, self._log = folder, parts, log
+        self._folder = folder
+        self._parts = parts
+        self._log = log
         self._inbox = Inbox()
         self._prober = Prober(partial(self._inbox.put, "findings"), reset_after_s)
         self._netfilter = Netfilter()
@@ -105,7 +110,10 @@ class Loop:
             self._attempt("status", f"writing {STATUS_FILE}", self._write_status)
 
     def _attempt(self, key: object, doing: str, step: Callable[[], None]) -> None:
-        """An error stops this step alone. It is logged once, and stands in the status until the step works."""
+        """An error stops this step alone.
+
+        It is logged once, and stands in the status until the step works.
+        """
         try:
             step()
         except Exception as error:  # noqa: BLE001  a container that keeps failing would hold up the upgrade of all sidecars
@@ -124,7 +132,8 @@ class Loop:
         if not self._obstacle and time.monotonic() < self._trust_proxy_until:
             return
         self._trust_proxy_until = time.monotonic() + _TRUST_PROXY_S
-        before, self._obstacle = self._obstacle, find_obstacle(self._netfilter)
+        before = self._obstacle
+        self._obstacle = find_obstacle(self._netfilter)
         if self._obstacle != before:
             self._log.info(
                 f"the detour only reports dead hosts, because {self._obstacle}"
@@ -141,7 +150,8 @@ class Loop:
             return
         if (version := (found.st_ino, found.st_mtime_ns)) != self._file_version:
             view = decode_untrusted(path.read_bytes(), self._frontends)
-            self._file_version, self._stale_at = version, time.monotonic() + _STALE_S
+            self._file_version = version
+            self._stale_at = time.monotonic() + _STALE_S
             if view.problem and self._view is not None:
                 self._distrust(view.problem)
             else:
@@ -150,7 +160,8 @@ class Loop:
             self._distrust(_NO_VIEW)
 
     def _read_subnets(self) -> None:
-        is_new, self._completed_from = self._view is not self._completed_from, self._view
+        is_new = self._view is not self._completed_from
+        self._completed_from = self._view
         if self._view is None:
             return
         if is_new:
@@ -160,7 +171,10 @@ class Loop:
             self._completed = completed
 
     def _distrust(self, problem: str) -> None:
-        """Forget the pods. The ring needs none and goes on, because the connections of a spread address depend on it."""
+        """Forget the pods.
+
+        The ring needs none and goes on, because the connections of a spread address depend on it.
+        """
         if self._view is not None and self._view.problem != problem:
             self._view = self._view._replace(frontends=(), problem=problem)
 
@@ -168,7 +182,8 @@ class Loop:
         """Give the parts what has changed. Whether anything has."""
         if self._completed is None:
             return False
-        # Only the rules need kube-proxy. The verdicts also serve the operator, which marks the pods of dead hosts for every proxy.
+        # Only the rules need kube-proxy. The verdicts also serve the operator, which marks the pods
+        # of dead hosts for every proxy.
         self._prober.view = self._completed
         view = View(self._completed.node) if self._obstacle else self._completed
         findings = self._prober.findings

@@ -1,4 +1,7 @@
-"""Keeps *older connections* alive: those that were opened before their address moved. ``kernel/ring_rules`` explains how."""
+"""Keeps *older connections* alive: those that were opened before their address moved.
+
+``kernel/ring_rules`` explains how.
+"""
 
 __all__ = ["PassingBack"]
 
@@ -25,12 +28,18 @@ from carp_detour.plan.slots import offers_of
 from carp_detour.plan.verdicts import Verdicts
 
 _LISTEN_S = 0.9
-"""The first rules wait this long for all claims and trials. Rules that skip a claimant would reset its older connections."""
+"""The first rules wait this long for all claims and trials.
+
+Rules that skip a claimant would reset its older connections.
+"""
 _CLOSE_S = 5.0
 
 
 class PassingBack:
-    """A ``Part``. It works in a thread, because the translation must not wait for a count of connections."""
+    """A ``Part``.
+
+    It works in a thread, because the translation must not wait for a count of connections.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -62,7 +71,10 @@ class PassingBack:
         return dict(self._status)
 
     def close(self, view: View | None) -> None:
-        """If another pod follows, the rules stay. This node has just handed its addresses over, and needs them most now."""
+        """If another pod follows, the rules stay.
+
+        This node has just handed its addresses over, and needs them most now.
+        """
         del view
         self._is_closed = True
         self._due.set()
@@ -95,7 +107,8 @@ class PassingBack:
         self._plan(view, verdicts)
         addresses = local_addresses() if self._rings else []
         held = self._services.intersection(address for _, address in addresses)
-        # Clients wait for the rules, and a count can take long. Until it is done, this node claims what it had before.
+        # Clients wait for the rules, and a count can take long. Until it is done, this node claims
+        # what it had before.
         if self._has_counted:
             self._keep_tables(addresses, held, now)
         self._count.refresh(self._services, held, self._with_slots)
@@ -122,7 +135,8 @@ class PassingBack:
                 for ring in rings
                 for warning in handover_warnings(view, verdicts, ring, held)
             )
-            self._warnings, self._warned_for = list(dict.fromkeys(found)), given
+            self._warnings = list(dict.fromkeys(found))
+            self._warned_for = given
         return self._warnings
 
     def _plan(self, view: View, verdicts: Verdicts) -> None:
@@ -185,7 +199,8 @@ class _Table:
         """As it is in the kernel."""
         self.features = Features(netfilter, size)
         self._written: tuple[Ring, Uplink, claims.Claims] | None = None
-        self._netfilter, self._size = netfilter, size
+        self._netfilter = netfilter
+        self._size = size
         self._table = ring_rules.TABLES[size]
         self._fingerprint: list[bytes] = []
         self._begin_at = math.inf
@@ -208,7 +223,10 @@ class _Table:
         addresses: list[tuple[int, bytes]],
         now: float,
     ) -> None:
-        """Write the rules if they differ or are gone, and otherwise renew their leases. Without a ring, remove them."""
+        """Write the rules if they differ or are gone, and otherwise renew their leases.
+
+        Without a ring, remove them.
+        """
         if ring is None:
             self.remove()
             return
@@ -241,7 +259,11 @@ class _Table:
         self._fingerprint = fingerprint(self._netfilter, self._table)
 
     def _wake_clients(self, cut: frozenset[bytes], addresses: list[tuple[int, bytes]]) -> None:
-        """Only the master wakes them. It would take the reply to another node's tickle for the sign that a client has got its answer."""
+        """Only the master wakes them.
+
+        It would take the reply to another node's tickle for the sign that a client has got its
+        answer.
+        """
         held = cut.intersection(address for _, address in addresses)
         if held:
             waiting = tickles.waiting_clients(self._netfilter, self._size)
@@ -250,7 +272,10 @@ class _Table:
             )
 
     def _rehearse(self, ring: Ring, neighbor: bytes, now: float) -> None:
-        """Shows the firewall of this node a packet like a copy (``call_rules``). Any port of a Service does for that."""
+        """Shows the firewall of this node a packet like a copy (``call_rules``).
+
+        Any port of a Service does for that.
+        """
         self._rehearse_at = now + RENEW_S / 2
         without_ports = min(ring.services), 0, 0
         address, _, port = min(ring.ports, default=without_ports)

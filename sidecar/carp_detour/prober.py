@@ -1,4 +1,7 @@
-"""The thread that probes the other hosts. It is not the loop's, because a change of rules has to wait for those of kube-proxy."""
+"""The thread that probes the other hosts.
+
+It is not the loop's, because a change of rules has to wait for those of kube-proxy.
+"""
 
 __all__ = ["Prober"]
 
@@ -11,20 +14,24 @@ from carp_detour.plan.calls import RING, Call, Calls
 from carp_detour.plan.hosts import RESET_AFTER_S, Findings, Hosts, HostState, Questions
 
 _ANSWER_S = 0.005
-"""We read all answers together after this time. To wake up for each would cost more than the pings."""
+"""We read all answers together after this time.
+
+To wake up for each would cost more than the pings.
+"""
 
 
 class Prober:
-    """``run`` it in a thread of its own. Another thread may set ``view``, and read ``findings`` after ``on_change``."""
+    """``run`` it in a thread of its own.
+
+    Another thread may set ``view``, and read ``findings`` after ``on_change``.
+    """
 
     def __init__(self, on_change: Callable[[], None], reset_after_s: float = RESET_AFTER_S) -> None:
         self._on_change = on_change
-        self._hosts, self._calls, self._pings, self._neighbors = (
-            Hosts(reset_after_s),
-            Calls(),
-            Pings(),
-            Neighbors(),
-        )
+        self._hosts = Hosts(reset_after_s)
+        self._calls = Calls()
+        self._pings = Pings()
+        self._neighbors = Neighbors()
         self.view: View | None = None
         self.findings: Findings | None = None
         """None until the hosts of the first view have had time to answer."""
@@ -42,7 +49,8 @@ class Prober:
             if view is not None and view is not followed:
                 self._follow(view, followed)
                 followed = view
-            # The time is taken first, so a verdict has seen every answer that arrived before it, however long this thread was held up.
+            # The time is taken first, so a verdict has seen every answer that arrived before it,
+            # however long this thread was held up.
             now = time.monotonic()
             self._receive(now)
             questions = hosts.step(now)

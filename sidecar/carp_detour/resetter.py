@@ -1,4 +1,7 @@
-"""The part that ends the TCP connections to dead pods, as far as their clients wait. ``kernel/waiting_rules`` explains how."""
+"""The part that ends the TCP connections to dead pods, as far as their clients wait.
+
+``kernel/waiting_rules`` explains how.
+"""
 
 __all__ = ["Resetter"]
 
@@ -19,11 +22,16 @@ from carp_detour.plan.verdicts import Verdicts
 from carp_detour.translator import Translator, connections_to, target_of
 
 _LOOK_AGAIN_S = 60.0
-"""A host can be dead for days. When conntrack has dropped the last of its connections, the lease may end."""
+"""A host can be dead for days.
+
+When conntrack has dropped the last of its connections, the lease may end.
+"""
 
 
 class Resetter:
-    """A ``Part`` that comes after the translator, so that a client which connects again gets a living pod."""
+    """A ``Part`` that comes after the translator, so that a client which connects again gets a
+    living pod.
+    """
 
     def __init__(self, translator: Translator) -> None:
         self._translator = translator
@@ -73,7 +81,9 @@ class _Table:
 
     def __init__(self, netfilter: Netfilter, size: int) -> None:
         self.features = Features(netfilter, size)
-        self._netfilter, self._size, self._table = netfilter, size, rules.TABLES[size]
+        self._netfilter = netfilter
+        self._size = size
+        self._table = rules.TABLES[size]
         self._watched = frozenset[bytes]()
         self._dead: frozenset[Target] | None = None
         """None if it is unknown which connections the table resets."""
@@ -91,7 +101,8 @@ class _Table:
         """``watches``: as in the ``Plan``."""
         found = fingerprint(self._netfilter, self._table)
         if found != self._fingerprint:
-            self._watched, self._dead = frozenset(), None
+            self._watched = frozenset()
+            self._dead = None
         if not watched:
             if found:
                 self._netfilter.commit(self._table.remove())
@@ -117,7 +128,9 @@ class _Table:
         )
         if dead != self._dead or not doomed.keys() <= self._doomed.keys():
             self._netfilter.commit([*rules.doom(self._size, doomed), *rules.renew(self._size)])
-        self._dead, self._doomed, self._look_at = dead, doomed, time.monotonic() + _LOOK_AGAIN_S
+        self._dead = dead
+        self._doomed = doomed
+        self._look_at = time.monotonic() + _LOOK_AGAIN_S
         if doomed:
             self._count_as_waiting(
                 [key for key, connection in doomed.items() if target_of(connection) in watches]
@@ -132,13 +145,15 @@ class _Table:
 
     def _count_as_waiting(self, keys: list[bytes]) -> None:
         if keys:
-            with contextlib.suppress(
-                OSError
-            ):  # The set may be full. Those that are in it still have to be woken.
+            # The set may be full. Those that are in it still have to be woken.
+            with contextlib.suppress(OSError):
                 self._netfilter.commit(rules.count_as_waiting(self._size, keys))
 
     def _forget(self, keys: Iterable[bytes]) -> None:
-        """Some clients, such as that of NFS, connect again from the same port. The old entry would lead them to the dead pod."""
+        """Some clients, such as that of NFS, connect again from the same port.
+
+        The old entry would lead them to the dead pod.
+        """
         conntrack.delete_connections(
             self._netfilter, [self._doomed.pop(key) for key in keys if key in self._doomed]
         )

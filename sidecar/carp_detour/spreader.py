@@ -1,4 +1,7 @@
-"""The part that lets several nodes serve one address. While no address is spread, it has nothing in the kernel."""
+"""The part that lets several nodes serve one address.
+
+While no address is spread, it has nothing in the kernel.
+"""
 
 __all__ = ["Spreader"]
 
@@ -18,10 +21,14 @@ from carp_detour.kernel.uplink import find_uplink, local_addresses
 from carp_detour.plan.slots import Offer, Share, offers_of, owners, share_out
 from carp_detour.plan.verdicts import Verdicts
 
-_MOST_REPORTS, _MOST_ADDRESSES = 256, 1024
+_MOST_REPORTS = 256
+_MOST_ADDRESSES = 1024
 """Limits of the schema of CarpNode."""
 
-_BRIDGE = "the master has its InternalIP on a bridge, where the rules cannot tell clients from pods; switch spread off"
+_BRIDGE = (
+    "the master has its InternalIP on a bridge, where the rules cannot tell clients from pods; "
+    "switch spread off"
+)
 
 _Routes = dict[FrontendKey, rules.Route]
 
@@ -41,10 +48,10 @@ class Spreader:
         for size, table in self._tables.items():
             of_version = [offer for offer in offers if address_length(offer.address) == size]
             addresses = view.node_addresses(size) if of_version else {}
-            table.own, table.wanted = addresses.get(view.node, ""), {}
-            decide = cache(
-                partial(_decide, view.node, addresses, verdicts)
-            )  # Thousands of addresses may have the same nodes.
+            table.own = addresses.get(view.node, "")
+            table.wanted = {}
+            # Thousands of addresses may have the same nodes.
+            decide = cache(partial(_decide, view.node, addresses, verdicts))
             for offer in of_version:
                 self._shares[offer.address], route = decide(
                     offer._replace(address="", frontends=())
@@ -117,13 +124,18 @@ def _reports(shares: dict[str, Share]) -> list[dict[str, Any]]:
 
 
 class _Table:
-    """The rules of one IP version. ``own`` is the address of this node, and ``wanted`` what the plan has for the table."""
+    """The rules of one IP version.
+
+    ``own`` is the address of this node, and ``wanted`` what the plan has for the table.
+    """
 
     def __init__(self, netfilter: Netfilter, size: int) -> None:
         self.own = ""
         self.wanted: _Routes = {}
         self.features = Features(netfilter, size)
-        self._netfilter, self._size, self._table = netfilter, size, rules.TABLES[size]
+        self._netfilter = netfilter
+        self._size = size
+        self._table = rules.TABLES[size]
         self._in_kernel: _Routes | None = None
         """None if that is unknown: at the start, and after an error."""
         self._fingerprint: list[bytes] = []
@@ -134,7 +146,8 @@ class _Table:
 
     def keep(self, routes: _Routes) -> None:
         """Write what differs, and renew the lease. Raises OSError."""
-        before, self._in_kernel = self._in_kernel, None
+        before = self._in_kernel
+        self._in_kernel = None
         if routes:
             has_table = (
                 bool(before) and fingerprint(self._netfilter, self._table) == self._fingerprint

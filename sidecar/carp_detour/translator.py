@@ -1,4 +1,7 @@
-"""The part that leads new connections to living pods. While no host is avoided, it has nothing in the kernel."""
+"""The part that leads new connections to living pods.
+
+While no host is avoided, it has nothing in the kernel.
+"""
 
 __all__ = ["Translator", "connections_to", "target_of"]
 
@@ -19,7 +22,10 @@ from carp_detour.plan.translation import PROXY_LAG_S, Plan, Planner, Target, sta
 from carp_detour.plan.verdicts import Verdicts
 
 _MOST_SKIPPED = 16
-_NO_FIB = "connections to ClusterIPs do not avoid dead hosts, because the kernel refuses the rules; use one that has CONFIG_NFT_FIB_INET"
+_NO_FIB = (
+    "connections to ClusterIPs do not avoid dead hosts, because the kernel refuses the rules; "
+    "use one that has CONFIG_NFT_FIB_INET"
+)
 _READ_PROXY_S = PROXY_LAG_S / 3
 """Between two readings of the rules of kube-proxy. One may fail, or take long."""
 
@@ -31,7 +37,8 @@ class Translator:
         self._netfilter = Netfilter()
         self._planner = Planner()
         self._proxy = _ProxyReader()
-        self._view, self._verdicts = View(""), Verdicts()
+        self._view = View("")
+        self._verdicts = Verdicts()
         self._done = Plan()
         self._in_kernel: tuple[Frontend, ...] | None = None
         """None if that is unknown: at the start, and after an error."""
@@ -44,7 +51,8 @@ class Translator:
         return self._done
 
     def update(self, view: View, verdicts: Verdicts) -> None:
-        self._view, self._verdicts = view, verdicts
+        self._view = view
+        self._verdicts = verdicts
         self.renew()
 
     def renew(self) -> None:
@@ -81,7 +89,8 @@ class Translator:
             self._write(())
 
     def _write(self, frontends: tuple[Frontend, ...]) -> None:
-        before, self._in_kernel = self._in_kernel, None
+        before = self._in_kernel
+        self._in_kernel = None
         if (
             frontends
             and frontends == before
@@ -101,7 +110,10 @@ class Translator:
         self._in_kernel = frontends
 
     def _build(self, frontends: tuple[Frontend, ...]) -> None:
-        """ClusterIPs need one more option of the kernel. If it is missing, the addresses of kubecarp are still translated."""
+        """ClusterIPs need one more option of the kernel.
+
+        If it is missing, the addresses of kubecarp are still translated.
+        """
         mark = forward_mark(self._netfilter)
         try:
             self._netfilter.commit(rules.build(frontends, self._view.node, mark))
@@ -122,7 +134,10 @@ class Translator:
 
 
 class _ProxyReader:
-    """Searches the rules of kube-proxy now and then. It uses a thread, because a lease could end during the search."""
+    """Searches the rules of kube-proxy now and then.
+
+    It uses a thread, because a lease could end during the search.
+    """
 
     def __init__(self) -> None:
         self._read_at = 0.0
@@ -130,7 +145,10 @@ class _ProxyReader:
         self._found = frozenset[bytes]()
 
     def poll(self, pods: frozenset[bytes], now: float) -> frozenset[bytes]:
-        """Starts a search for these pods if one is due. Returns the pods that the last one has found, once."""
+        """Starts a search for these pods if one is due.
+
+        Returns the pods that the last one has found, once.
+        """
         if self._thread and self._thread.is_alive():
             return frozenset()
         found = self._found
@@ -164,7 +182,8 @@ def connections_to(
 
 def target_of(connection: conntrack.Connection) -> Target:
     """Returns the frontend and the pod of a connection."""
-    original, reply = connection.original, connection.reply
+    original = connection.original
+    reply = connection.reply
     return Target(
         (original.destination, original.protocol, original.destination_port),
         reply.source,

@@ -1,4 +1,5 @@
-"""The nftables rules for the calls in pings. They are in the table of the ring, so an answer proves that it stands. No IO.
+"""The nftables rules for the calls in pings. They are in the table of the ring, so an answer proves
+that it stands. No IO.
 
 The data of a call, from the beginning of ICMP:
 
@@ -8,14 +9,17 @@ The data of a call, from the beginning of ICMP:
     36  a mark: ``BOTH_WAYS`` in a trial, and ``HAS_CLAIMS`` in a reply that has them. A call of version 0.2.0 ends before it
     40  room for the claims
 
-``nft`` counts in bits, so it shows these places as ``@th,64``, ``@th,192``, ``@th,288`` and ``@th,320``.
+``nft`` counts in bits, so it shows these places as ``@th,64``, ``@th,192``, ``@th,288`` and
+``@th,320``.
 
-A trial leaves its node with a foreign source, and carries the real one in its data. The other node puts the real one back before its
-conntrack sees the packet. So both firewalls see a usual ping, and only the network in between sees what it will see of a client. The
-reply travels the same way, and through the network of the clients, because the trial was sent from our address there.
+A trial leaves its node with a foreign source, and carries the real one in its data. The other node
+puts the real one back before its conntrack sees the packet. So both firewalls see a usual ping, and
+only the network in between sees what it will see of a client. The reply travels the same way, and
+through the network of the clients, because the trial was sent from our address there.
 
-That leaves the firewall of the node itself, which may drop the copies of the ring. So the node shows it a ``rehearsal`` every second.
-Our first chain notes that segment in the set ``stuck``, and our last chain takes the note back. While a note stays, all trials fail.
+That leaves the firewall of the node itself, which may drop the copies of the ring. So the node
+shows it a ``rehearsal`` every second. Our first chain notes that segment in the set ``stuck``, and
+our last chain takes the note back. While a note stays, all trials fail.
 """
 
 __all__ = [
@@ -42,11 +46,18 @@ from carp_detour.plan.calls import ANSWER, RING, TRIAL
 from carp_detour.plan.claims import EVERYTHING, Claims, encode
 
 ON_LINK_TTL = 255
-"""A call that has passed a router has less, and gets no answer, because a packet cannot be passed through a router."""
-BOTH_WAYS, HAS_CLAIMS = b"both", b"mine"
+"""A call that has passed a router has less, and gets no answer, because a packet cannot be passed
+through a router.
+"""
+BOTH_WAYS = b"both"
+HAS_CLAIMS = b"mine"
 _FOREIGN = {4: ip_address("192.0.0.8").packed, 16: ip_address("100::1").packed}
 """No host has these addresses (RFC 7600, RFC 6666)."""
-_SOURCE_AT, _WORD_AT, _MARK_AT, _CLAIMS_AT, _CHECKSUM_AT = 8, 24, 36, 40, 2
+_SOURCE_AT = 8
+_WORD_AT = 24
+_MARK_AT = 36
+_CLAIMS_AT = 40
+_CHECKSUM_AT = 2
 _REGISTER_BYTES = 16
 _AFTER_TRANSLATION = 200
 _STUCK_S = 3.0
@@ -67,7 +78,10 @@ def hooks(table: nft.Table) -> list[bytes]:
 def make_calls(
     table: nft.Table, own: bytes, sources: Iterable[bytes], heard_s: float
 ) -> Iterator[bytes]:
-    """Replaces the rules that this node needs to ask others. The table needs the ``hooks``, and the sets ``own`` and ``sources``."""
+    """Replaces the rules that this node needs to ask others.
+
+    The table needs the ``hooks``, and the sets ``own`` and ``sources``.
+    """
     size = len(own)
     sources = sorted(sources)
     yield table.set(
@@ -97,7 +111,10 @@ def _rehearse(table: nft.Table) -> Iterator[bytes]:
 
 
 def rehearsal(address: bytes, port: int) -> segments.Segment:
-    """To a firewall, it looks like the copy of a client's packet for this Service. It never leaves the node."""
+    """To a firewall, it looks like the copy of a client's packet for this Service.
+
+    It never leaves the node.
+    """
     return segments.Segment(_FOREIGN[len(address)], _DISCARD_PORT, address, port or _DISCARD_PORT)
 
 
@@ -122,7 +139,8 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
     yield table.rule("calling", is_request, _has(_WORD_AT, RING), is_from_us, go_first, ip.ACCEPT)
     # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources meta protocol @stuck drop
     yield table.rule("calling", is_trial, is_stuck, ip.DROP)
-    # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own meta protocol @stuck drop
+    # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own meta protocol
+    #      @stuck drop
     yield table.rule("calling", is_reply_to_trial, is_stuck, ip.DROP)
     for source in sources:
         # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources ip saddr SOURCE
@@ -148,14 +166,16 @@ def _receive(
     version = ip.VERSIONS[size]
     is_foreign_reply = version.is_icmp(version.echo_reply) + _is_foreign(size)
     for source in sources:
-        # nft: icmp type echo-reply ip saddr 192.0.0.8 ip daddr SOURCE @nh,96,64 set @th,64,64 ip daddr set SOURCE
+        # nft: icmp type echo-reply ip saddr 192.0.0.8 ip daddr SOURCE @nh,96,64 set @th,64,64 ip
+        #      daddr set SOURCE
         yield table.rule(
             "replied",
             is_foreign_reply,
             nft.match(version.destination(), source),
             _restore_source(source),
         )
-    # A call that our rules have just answered has the answer too. So a node is heard while either of the two detours runs.
+    # A call that our rules have just answered has the answer too. So a node is heard while either
+    # of the two detours runs.
     is_answered = (
         ip.is_protocol(version.icmp)
         + _has(_WORD_AT, ANSWER)
@@ -167,7 +187,10 @@ def _receive(
 
 
 def is_heard(node: bytes, *, inverted: bool = False) -> bytes:
-    """The beginning of a rule. ``nft`` cannot list the lookup of a constant, so this makes the constant from the packet."""
+    """The beginning of a rule.
+
+    ``nft`` cannot list the lookup of a constant, so this makes the constant from the packet.
+    """
     return nft.masked(ip.VERSIONS[len(node)].destination(), bytes(len(node)), node) + nft.lookup(
         "heard", inverted=inverted
     )
@@ -176,7 +199,10 @@ def is_heard(node: bytes, *, inverted: bool = False) -> bytes:
 def answer_calls(
     table: nft.Table, own: bytes, *, is_strict: bool, claims: Claims = EVERYTHING
 ) -> Iterator[bytes]:
-    """The table needs the ``hooks``, and a set ``own`` with the address of this node. ``is_strict``: as in ``Uplink``."""
+    """The table needs the ``hooks``, and a set ``own`` with the address of this node.
+
+    ``is_strict``: as in ``Uplink``.
+    """
     size = len(own)
     version = ip.VERSIONS[size]
     is_call = (
@@ -199,7 +225,9 @@ def answer_calls(
         _write(_MARK_AT, HAS_CLAIMS),
         _write(_CLAIMS_AT, encode(claims)),
     )
-    if is_strict:  # The kernel checks only the restored source, but would drop the packets of all distant clients.
+    if is_strict:
+        # The kernel checks only the restored source, but would drop the packets of all distant
+        # clients.
         # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
         #      fib saddr oif != 0 fib saddr . iif oif 0 drop
         yield table.rule(
@@ -235,8 +263,9 @@ def _hide_source(source: bytes) -> bytes:
 def _restore_source(destination: bytes) -> bytes:
     """Copies the real source from the data to the header of a packet that has this destination.
 
-    ``nft`` 1.1 refuses a saved rule that assigns raw bytes to exactly one address, and new kernels do not write half of an address.
-    So the copy is four bytes too long, and the destination that follows in the header is written again.
+    ``nft`` 1.1 refuses a saved rule that assigns raw bytes to exactly one address, and new kernels
+    do not write half of an address. So the copy is four bytes too long, and the destination that
+    follows in the header is written again.
     """
     size = len(destination)
     version = ip.VERSIONS[size]

@@ -1,7 +1,8 @@
 """Finds out which optional parts of nftables this kernel has.
 
-The kernel refuses a whole transaction with one error number, whichever part it lacks. So we try each part alone, in a table that the
-same transaction removes again. A message then names only what is really missing.
+The kernel refuses a whole transaction with one error number, whichever part it lacks. So we try
+each part alone, in a table that the same transaction removes again. A message then names only what
+is really missing.
 """
 
 __all__ = ["Feature", "Features"]
@@ -14,7 +15,10 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import ip_rules as ip
 
 _TRY_AGAIN_S = 30.0
-"""A user may install a module meanwhile. But for each trial that fails, the kernel starts modprobe."""
+"""A user may install a module meanwhile.
+
+But for each trial that fails, the kernel starts modprobe.
+"""
 
 
 class Feature(Enum):
@@ -44,13 +48,18 @@ class Features:
         raise OSError("it cannot copy packets")
 
     def explain(self, error: OSError, *needed: Feature) -> str:
-        """Why the kernel has refused rules that need these features. Where ``DUP`` is needed, ``TEE`` does as well."""
+        """Why the kernel has refused rules that need these features.
+
+        Where ``DUP`` is needed, ``TEE`` does as well.
+        """
         refusal = f"the kernel refuses the rules ({error.strerror or error})"
         try:
             missing = [feature for feature in needed if not self._has(feature)]
             if Feature.DUP in missing and self._has(Feature.TEE):
                 missing.remove(Feature.DUP)
-        except OSError:  # The trials fail for another reason, such as a missing capability, so no option would help.
+        except OSError:
+            # The trials fail for another reason, such as a missing capability, so no option would
+            # help.
             return refusal
         if not missing:
             return refusal
@@ -92,10 +101,16 @@ class Features:
         return samples[feature]
 
     def _options(self, feature: Feature) -> str:
-        """The names in the configuration of the kernel. Those of modules would mislead where the kernel was built without them."""
+        """The names in the configuration of the kernel.
+
+        Those of modules would mislead where the kernel was built without them.
+        """
         version = "IPV4" if self._size == 4 else "IPV6"
         options = {
-            Feature.DUP: f"CONFIG_NFT_DUP_{version} (or CONFIG_NFT_COMPAT with CONFIG_NETFILTER_XT_TARGET_TEE)",
+            Feature.DUP: (
+                f"CONFIG_NFT_DUP_{version} (or CONFIG_NFT_COMPAT with "
+                "CONFIG_NETFILTER_XT_TARGET_TEE)"
+            ),
             Feature.TEE: "CONFIG_NFT_COMPAT with CONFIG_NETFILTER_XT_TARGET_TEE",
             Feature.FIB: f"CONFIG_NFT_FIB_{version}",
             Feature.HASH: "CONFIG_NFT_HASH",

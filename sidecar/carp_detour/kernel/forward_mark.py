@@ -1,6 +1,8 @@
-"""Finds the packet mark by which kube-proxy in the mode iptables lets its connections through a FORWARD chain that drops all others.
+"""Finds the packet mark by which kube-proxy in the mode iptables lets its connections through a
+FORWARD chain that drops all others.
 
-Docker and ufw set up such a chain. An administrator can change the mark, so we read it from kube-proxy's rule.
+Docker and ufw set up such a chain. An administrator can change the mark, so we read it from
+kube-proxy's rule.
 """
 
 __all__ = ["forward_mark"]
@@ -15,9 +17,14 @@ from carp_common.kernel.netlink import attributes
 
 _COMMENT = b"kubernetes forwarding rules\0"
 _LEGACY_RULE = re.compile(_COMMENT + rb".{230}mark\0.{25}(.{4})", re.DOTALL)
-"""The comment has 256 bytes. The next match has 2 for its size, 29 for its name and 1 for its revision, and then the mark."""
+"""The comment has 256 bytes.
+
+The next match has 2 for its size, 29 for its name and 1 for its revision, and then the mark.
+"""
 _GETRULE = 7
-_MATCH_NAME, _MATCH_INFO = 1, 3  # linux/netfilter/nf_tables_compat.h
+# linux/netfilter/nf_tables_compat.h
+_MATCH_NAME = 1
+_MATCH_INFO = 3
 _MARK_BYTES = 4
 
 

@@ -1,4 +1,7 @@
-"""The pieces of which the rules for the ring, the calls and the slots are made. They have a table for each IP version. No IO."""
+"""The pieces of which the rules for the ring, the calls and the slots are made.
+
+They have a table for each IP version. No IO.
+"""
 
 __all__ = [
     "ACCEPT", "AT_MOST", "DESTINATION_PORT_AT", "DROP", "ETHER_TYPE", "FIB_DESTINATION", "FIB_IIF", "FIB_SOURCE", "FIN", "GREATER", "LESS",
@@ -14,51 +17,95 @@ from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
 
-# Attributes in linux/netfilter/nf_tables.h and nf_tables_compat.h. Each name has NFTA_ before it there.
+# Attributes in linux/netfilter/nf_tables.h and nf_tables_compat.h. Each name has NFTA_ before it
+# there.
 _DUP_SREG_ADDR = 1
-_DYNSET_SET_NAME, _DYNSET_OP, _DYNSET_SREG_KEY, _DYNSET_SREG_DATA, _DYNSET_TIMEOUT = 1, 3, 4, 5, 6
-_FIB_DREG, _FIB_RESULT, _FIB_FLAGS = 1, 2, 3
-_HASH_SREG, _HASH_DREG, _HASH_LEN, _HASH_MODULUS, _HASH_SEED = 1, 2, 3, 4, 5
-_PAYLOAD_SREG, _PAYLOAD_CSUM_TYPE, _PAYLOAD_CSUM_OFFSET, _PAYLOAD_CSUM_FLAGS = 5, 6, 7, 8
+_DYNSET_SET_NAME = 1
+_DYNSET_OP = 3
+_DYNSET_SREG_KEY = 4
+_DYNSET_SREG_DATA = 5
+_DYNSET_TIMEOUT = 6
+_FIB_DREG = 1
+_FIB_RESULT = 2
+_FIB_FLAGS = 3
+_HASH_SREG = 1
+_HASH_DREG = 2
+_HASH_LEN = 3
+_HASH_MODULUS = 4
+_HASH_SEED = 5
+_PAYLOAD_SREG = 5
+_PAYLOAD_CSUM_TYPE = 6
+_PAYLOAD_CSUM_OFFSET = 7
+_PAYLOAD_CSUM_FLAGS = 8
 _REJECT_TYPE = 1
-_TARGET_NAME, _TARGET_REV, _TARGET_INFO = 1, 2, 3
+_TARGET_NAME = 1
+_TARGET_REV = 2
+_TARGET_INFO = 3
 
 # Their values, from there and from linux/netfilter/nf_conntrack_common.h.
-LESS, AT_MOST, GREATER = 2, 3, 4
-FIB_SOURCE, FIB_DESTINATION, FIB_IIF = 1, 2, 8
-_FIB_OIF, _FIB_ADDRESS_TYPE = 1, 3
-_META_PROTOCOL, META_PRIORITY, _META_IIFKIND = 1, 2, 26
-_CT_STATE, _INVALID, _NEW = 0, 0x1, 0x8
-_CT_STATUS, _CONFIRMED, _DESTINATION_NAT = 2, 0x8, 0x20
-_DYNSET_UPDATE, _DYNSET_DELETE = 1, 2
+LESS = 2
+AT_MOST = 3
+GREATER = 4
+FIB_SOURCE = 1
+FIB_DESTINATION = 2
+FIB_IIF = 8
+_FIB_OIF = 1
+_FIB_ADDRESS_TYPE = 3
+_META_PROTOCOL = 1
+META_PRIORITY = 2
+_META_IIFKIND = 26
+_CT_STATE = 0
+_INVALID = 0x1
+_NEW = 0x8
+_CT_STATUS = 2
+_CONFIRMED = 0x8
+_DESTINATION_NAT = 0x20
+_DYNSET_UPDATE = 1
+_DYNSET_DELETE = 2
 _VERDICT_RETURN = -5
 _REJECT_TCP_RST = 1
 _LOCAL = struct.pack("=I", 2)  # RTN_LOCAL
 _KIND_BYTES = 16
 _TEE_REVISION = 1
 _TEE_INFO_BYTES = 40
-"""The size of ``struct xt_tee_tginfo``. It begins with the gateway, and zeros in the rest leave the device to the routes."""
+"""The size of ``struct xt_tee_tginfo``.
 
-SOURCE_PORT_AT, DESTINATION_PORT_AT = 0, 2
+It begins with the gateway, and zeros in the rest leave the device to the routes.
+"""
+
+SOURCE_PORT_AT = 0
+DESTINATION_PORT_AT = 2
 _TCP_FLAGS_AT = 13
-FIN, SYN, RST, PSH = 0x1, 0x2, 0x4, 0x8
+FIN = 0x1
+SYN = 0x2
+RST = 0x4
+PSH = 0x8
 
 ACCEPT = nft.verdict(nft.ACCEPT)
 DROP = nft.verdict(nft.DROP)
 RETURN = nft.verdict(_VERDICT_RETURN)
 RESET = nft.expression("reject", nft.number(_REJECT_TYPE, _REJECT_TCP_RST))
 SEND_COPY = nft.expression("dup", nft.number(_DUP_SREG_ADDR, nft.REGISTER))
-"""To the neighbor whose address is in the register. This lowers the TTL by one, and conntrack ignores the copy."""
+"""To the neighbor whose address is in the register.
+
+This lowers the TTL by one, and conntrack ignores the copy.
+"""
 LOAD_ETHER_TYPE = nft.meta(_META_PROTOCOL)
 ETHER_TYPE = nft.Type(code=10, size=2)
-"""All packets of a table have the same one. So a set with this key is a switch, which a timeout can turn off."""
+"""All packets of a table have the same one.
+
+So a set with this key is a switch, which a timeout can turn off.
+"""
 
 
 class Copier(Enum):
     """Two ways to the same function of the kernel, so a copy looks the same with both."""
 
     DUP = auto()
-    """The expression of nftables. It takes its gateway from the register, so one rule serves many."""
+    """The expression of nftables.
+
+    It takes its gateway from the register, so one rule serves many.
+    """
     TEE = auto()
     """The target of iptables, which Talos has instead. Its gateway stands in the rule."""
 
@@ -106,7 +153,8 @@ class Version(NamedTuple):
     def set_ttl(self, ttl: int) -> bytes:
         if not self.checksum_at:
             return constant(bytes([ttl])) + store(nft.NETWORK_HEADER, self.ttl_at, 1)
-        # The checksum is made of pairs of bytes, so the protocol is written again together with the TTL.
+        # The checksum is made of pairs of bytes, so the protocol is written again together with the
+        # TTL.
         pair = nft.masked(
             nft.payload(nft.NETWORK_HEADER, self.ttl_at, 2), b"\0\xff", bytes([ttl, 0])
         )
@@ -188,7 +236,10 @@ def jump(chain: str) -> bytes:
 
 
 def remember(name: str, lasts_s: float, *, value_in: int | None = None) -> bytes:
-    """Add the key in the register to a dynamic set, or give it this new lifetime. A map keeps the value that the key came with first."""
+    """Add the key in the register to a dynamic set, or give it this new lifetime.
+
+    A map keeps the value that the key came with first.
+    """
     lasts = nft.attribute(_DYNSET_TIMEOUT, struct.pack("!Q", round(1000 * lasts_s)))
     value = b"" if value_in is None else nft.number(_DYNSET_SREG_DATA, value_in)
     return _change_set(name, _DYNSET_UPDATE, value, lasts)
@@ -225,12 +276,18 @@ def _load_bits(key: int, bits: int) -> bytes:
 
 
 def has_route(flags: int, *, exists: bool = True) -> bytes:
-    """To ``FIB_SOURCE`` or ``FIB_DESTINATION``. With ``FIB_IIF``, by the device at which the packet has arrived."""
+    """To ``FIB_SOURCE`` or ``FIB_DESTINATION``.
+
+    With ``FIB_IIF``, by the device at which the packet has arrived.
+    """
     return nft.match(_fib(_FIB_OIF, flags), bytes(4), nft.NOT_EQUAL if exists else nft.EQUAL)
 
 
 def is_local(flags: int = 0) -> bytes:
-    """This host has the destination. With ``FIB_IIF``, the device at which the packet has arrived has it."""
+    """This host has the destination.
+
+    With ``FIB_IIF``, the device at which the packet has arrived has it.
+    """
     return nft.match(_fib(_FIB_ADDRESS_TYPE, FIB_DESTINATION | flags), _LOCAL)
 
 

@@ -54,7 +54,8 @@ class Lease(NamedTuple):
                 self.name, ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_ELEMENTS
             ),
             self.table.base_chain(_CHAIN, nft.LOCAL_OUT, _BEFORE_FIREWALLS),
-            # nft: oif "lo" udp dport 9 @th,64,64 WORD update @NAME { meta protocol timeout TIME } drop
+            # nft: oif "lo" udp dport 9 @th,64,64 WORD update @NAME { meta protocol timeout TIME }
+            #      drop
             self.table.rule(_CHAIN, is_renewal, extend, ip.DROP),
         ]
 
@@ -63,7 +64,9 @@ class Lease(NamedTuple):
         return ip.LOAD_ETHER_TYPE + nft.lookup(self.name, inverted=inverted)
 
     def grant(self, sizes: Iterable[int]) -> list[bytes]:
-        """Returns the messages that start the lease for these IP versions, and end it for others."""
+        """Returns the messages that start the lease for these IP versions, and end it for
+        others.
+        """
         lasts_ms = round(1000 * self.lasts_s)
         elements = [nft.element(_ETHER_TYPES[size], lasts_ms=lasts_ms) for size in sizes]
         return [self.table.flush_set(self.name), *self.table.elements(self.name, elements)]
@@ -82,9 +85,8 @@ class Lease(NamedTuple):
         family = socket.AF_INET if size == 4 else socket.AF_INET6
         try:
             with socket.socket(family, socket.SOCK_DGRAM) as channel:
-                channel.bind(
-                    (_LOOPBACK[size], 0)
-                )  # Without this address, the datagram might leave the node.
+                # Without this address, the datagram might leave the node.
+                channel.bind((_LOOPBACK[size], 0))
                 channel.sendto(self.word, (_LOOPBACK[size], RENEWAL_PORT))
         except OSError as error:
             return isinstance(error, PermissionError)

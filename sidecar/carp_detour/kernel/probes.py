@@ -1,4 +1,7 @@
-"""Sends pings and the second kind of question to a silent host, and collects the answers. Nothing here waits."""
+"""Sends pings and the second kind of question to a silent host, and collects the answers.
+
+Nothing here waits.
+"""
 
 __all__ = ["Neighbors", "Pings", "Reply"]
 
@@ -18,17 +21,28 @@ from carp_detour.plan.calls import ANSWER, RING, TRIAL, Call
 from carp_protocol.packet import checksum
 
 _ECHO = struct.Struct(f"!BxH4s16x4s8s4s{claims.CLAIMS_BYTES}s")
-"""The type, the checksum, the identifier with the sequence number, and the data that ``call_rules`` describes."""
+"""The type, the checksum, the identifier with the sequence number, and the data that ``call_rules``
+describes.
+"""
 _TOKEN_BYTES = 8
 _KUBELET_PORT = 10250
-_REQUEST4, _REPLY4, _REQUEST6, _REPLY6, _SOLICITATION, _ADVERTISEMENT = 8, 0, 128, 129, 135, 136
-_SOL_RAW, _ICMP_FILTER = 255, 1
+_REQUEST4 = 8
+_REPLY4 = 0
+_REQUEST6 = 128
+_REPLY6 = 129
+_SOLICITATION = 135
+_ADVERTISEMENT = 136
+_SOL_RAW = 255
+_ICMP_FILTER = 1
 _ETH_P_ARP = 0x0806
 _ARP_REQUEST, _ARP_REPLY = (
     struct.pack("!HHBBH", 1, 0x0800, 6, 4, operation) for operation in (1, 2)
 )
 _BUFFER_BYTES = 4 << 20
-"""Pings for a dead host wait in the send buffer for 3 s. They must leave room for those to the living."""
+"""Pings for a dead host wait in the send buffer for 3 s.
+
+They must leave room for those to the living.
+"""
 _READ_AT_ONCE = 8192
 
 
@@ -55,7 +69,10 @@ class Pings:
         if sources != self._sources:
             for channel in self._sockets.values():
                 channel.close()
-            self._sources, self._sockets, self._requests, self._calls = sources, {}, {}, {}
+            self._sources = sources
+            self._sockets = {}
+            self._requests = {}
+            self._calls = {}
 
     def send(self, addresses: Iterable[str], word: bytes = RING, source: str = "") -> None:
         for address in addresses:
@@ -65,7 +82,10 @@ class Pings:
                 channel.sendto(request, (address, 0))
             except OSError as error:  # A missing route is the same as no answer.
                 if call not in self._requests and not source:
-                    self.problem = f"{address} cannot be pinged: {error.strerror or error}; check the address and the capability NET_RAW"
+                    self.problem = (
+                        f"{address} cannot be pinged: {error.strerror or error}; check the "
+                        "address and the capability NET_RAW"
+                    )
 
     def replies_untrusted(self) -> list[Reply]:
         """To the calls that have come back since the last time."""
@@ -77,9 +97,8 @@ class Pings:
         )
         replies = []
         for packet in packets:
-            *_, word, token, mark, claimed = _ECHO.unpack(
-                packet[-_ECHO.size :]
-            )  # IPv4 has its header in front.
+            # IPv4 has its header in front.
+            *_, word, token, mark, claimed = _ECHO.unpack(packet[-_ECHO.size :])
             if call := self._calls.get(token):
                 replies.append(
                     Reply(
@@ -103,9 +122,8 @@ class Pings:
 
     def _prepare(self, call: Call) -> tuple[socket.socket, bytes]:
         family = _family(call.address)
-        socket.inet_pton(
-            family, call.address
-        )  # A Node may have any text as its address, and sendto would ask DNS for it.
+        # A Node may have any text as its address, and sendto would ask DNS for it.
+        socket.inet_pton(family, call.address)
         if (family, call.source) not in self._sockets:
             self._sockets[family, call.source] = self._open(family, call.source)
         kind = _REQUEST6 if family == socket.AF_INET6 else _REQUEST4
@@ -127,9 +145,8 @@ class Pings:
             if source:
                 channel.bind((source, 0))
             for own in () if source else self._sources:
-                with contextlib.suppress(
-                    OSError
-                ):  # It is of the other IP version, or a router translates it.
+                # It is of the other IP version, or a router translates it.
+                with contextlib.suppress(OSError):
                     socket.inet_pton(family, own)
                     channel.bind((own, 0))
             on_error.pop_all()
@@ -137,9 +154,11 @@ class Pings:
 
 
 class Neighbors:
-    """Some switches shut down a port that sends many ARP requests, so these questions are only for hosts that ignore pings.
+    """Some switches shut down a port that sends many ARP requests, so these questions are only for
+    hosts that ignore pings.
 
-    ARP and neighbor discovery pass every firewall, but no router. A host behind one is asked at the port of its kubelet instead.
+    ARP and neighbor discovery pass every firewall, but no router. A host behind one is asked at the
+    port of its kubelet instead.
     """
 
     def __init__(self) -> None:
@@ -177,7 +196,10 @@ class Neighbors:
             None, [*self._by_device.values(), *self._knocks.values(), self._discovery]
         ):
             channel.close()
-        self._by_device, self._discovery, self._asked, self._knocks = {}, None, {}, {}
+        self._by_device = {}
+        self._discovery = None
+        self._asked = {}
+        self._knocks = {}
 
     def _knock(self, address: str) -> bool:
         if address in self._knocks:
@@ -192,9 +214,11 @@ class Neighbors:
         devices = [row[5] for row in _rows("/proc/net/arp") if row[:2] == [address, "0x1"]]
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as unused:
             unused.connect((address, 9))  # This sends nothing, but the kernel chooses our address.
-            source, target = socket.inet_aton(unused.getsockname()[0]), socket.inet_aton(address)
+            source = socket.inet_aton(unused.getsockname()[0])
+            target = socket.inet_aton(address)
         self._asked[target] = address
-        # The devices of groups are left out, because a frame from a virtual MAC would draw the group's traffic here.
+        # The devices of groups are left out, because a frame from a virtual MAC would draw the
+        # group's traffic here.
         devices = [device for device in devices if not device.startswith("carp")]
         for device in devices:
             if device not in self._by_device:
@@ -249,9 +273,8 @@ def _icmp_socket(family: socket.AddressFamily, received: int) -> socket.socket:
             family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6
         )
         channel.setsockopt(socket.IPPROTO_ICMPV6, _ICMP_FILTER, struct.pack("=8I", *words))
-        channel.setsockopt(
-            socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, ON_LINK_TTL
-        )  # Neighbor discovery needs it too.
+        # Neighbor discovery needs it too.
+        channel.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, ON_LINK_TTL)
     enlarge_buffers(channel, receive=_BUFFER_BYTES, send=_BUFFER_BYTES)
     return channel
 

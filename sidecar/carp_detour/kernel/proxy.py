@@ -1,4 +1,6 @@
-"""Finds out whether kube-proxy translates the Services of this node with conntrack, on which all rules of the detour rely."""
+"""Finds out whether kube-proxy translates the Services of this node with conntrack, on which all
+rules of the detour rely.
+"""
 
 __all__ = ["find_obstacle"]
 
@@ -8,7 +10,8 @@ from carp_common.kernel.legacy_iptables import legacy_table
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.nft_encoding import ACK, CHAIN_NAME, IPV4, IPV6, TABLE_NAME, message, text
 
-_GETTABLE, _GETCHAIN = 1, 4
+_GETTABLE = 1
+_GETCHAIN = 4
 _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"
 
 

@@ -1,8 +1,8 @@
 """Finds out whether the rules of kube-proxy still lead to certain pods.
 
 The form of the rules depends on the mode and the version of kube-proxy. But each form has the
-address of a pod as raw bytes, at a multiple of four. So we search for these bytes and parse nothing.
-A match by chance only lets the detour translate for longer.
+address of a pod as raw bytes, at a multiple of four. So we search for these bytes and parse
+nothing. A match by chance only lets the detour translate for longer.
 """
 
 __all__ = ["pods_in_rules"]
@@ -24,7 +24,10 @@ _PIECE_BYTES = 1 << 16
 
 
 def pods_in_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> frozenset[bytes]:
-    """Returns those of the addresses that occur. It can take seconds in a large cluster. Raises OSError."""
+    """Returns those of the addresses that occur.
+
+    It can take seconds in a large cluster. Raises OSError.
+    """
     found = set[bytes]()
     for size, family in ((4, nft.IPV4), (16, nft.IPV6)):
         endings = {int.from_bytes(pod[-4:], sys.byteorder) for pod in pods if len(pod) == size}

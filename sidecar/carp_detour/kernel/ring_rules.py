@@ -1,13 +1,18 @@
-"""The nftables rules that pass the packets of older connections back to the node that has their state. No IO.
+"""The nftables rules that pass the packets of older connections back to the node that has their
+state. No IO.
 
-Only the node that received the SYN of a connection knows its pod. So a node that receives a later packet, and has no conntrack entry for
-it, begins a *round*: the packet visits the claimants of its address (``plan/ring``) from the lowest InternalIP to the highest. The node
-with the entry treats the packet as if it still had the address, and answers the client directly. If none has it, the packet returns to
-the master, which does what it would have done without the detour. The rules stand before a move, so a handover needs no preparation.
+Only the node that received the SYN of a connection knows its pod. So a node that receives a later
+packet, and has no conntrack entry for it, begins a *round*: the packet visits the claimants of its
+address (``plan/ring``) from the lowest InternalIP to the highest. The node with the entry treats
+the packet as if it still had the address, and answers the client directly. If none has it, the
+packet returns to the master, which does what it would have done without the detour. The rules stand
+before a move, so a handover needs no preparation.
 
-Each node passes a packet only upwards. So a round ends, and misses no claimant that all agree on, even while nodes disagree about others.
+Each node passes a packet only upwards. So a round ends, and misses no claimant that all agree on,
+even while nodes disagree about others.
 
-The TTL says where a packet is on its way. Clients start with 64, 128 or 255, so their packets arrive outside the ranges that we use.
+The TTL says where a packet is on its way. Clients start with 64, 128 or 255, so their packets
+arrive outside the ranges that we use.
 
     234 and more, 33 to 128   from a client
     233                       passed to the owner of its slot (``slot_rules``), where a round may begin
@@ -16,8 +21,9 @@ The TTL says where a packet is on its way. Clients start with 64, 128 or 255, so
     25 to 32                  unknown to all, and on its way back to the master
     24 and less               sent by version 0.2.0 in case that we know it, and never to be reset
 
-A copy leaves the node, and enters the next one through its network card. So it passes every filter there, and a SYN is never copied.
-Nor is a packet of one of our pods, because its copy would pass by the pod's NetworkPolicies.
+A copy leaves the node, and enters the next one through its network card. So it passes every filter
+there, and a SYN is never copied. Nor is a packet of one of our pods, because its copy would pass by
+the pod's NetworkPolicies.
 """
 
 __all__ = ["AWAITING", "LEASES", "LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]
@@ -42,34 +48,50 @@ TABLES = {
 LEASE_S = 600
 """The rules work this long without the process, because the next pod may have to pull its image."""
 LEASES = {size: Lease(table, "lease", LEASE_S, b"carp-rng") for size, table in TABLES.items()}
-_SHORTEST_HEARD_S, _HEARD_S_PER_NODE = 2.0, 0.1
-"""Meanwhile the kernel skips a claimant by itself that it has not heard for so long. In a larger cluster, calls are rarer."""
+_SHORTEST_HEARD_S = 2.0
+_HEARD_S_PER_NODE = 0.1
+"""Meanwhile the kernel skips a claimant by itself that it has not heard for so long.
+
+In a larger cluster, calls are rarer.
+"""
 _FALLBACKS = 3
 """It can skip so many in a row."""
 AWAITING = {size: Lease(table, "awaiting", 2.5, b"carp-awt") for size, table in TABLES.items()}
-"""This lease is short, so that the packets of an awaited address are not dropped for long if the process hangs."""
+"""This lease is short, so that the packets of an awaited address are not dropped for long if the
+process hangs.
+"""
 
-_ROUND_TTL, _LAST_COUNTED_TTL = 232, 132
+_ROUND_TTL = 232
+_LAST_COUNTED_TTL = 132
 ROUND_TTLS = range(_LAST_COUNTED_TTL - 3, _ROUND_TTL + 1)
 """At the low end is room for a neighbor that has just lost its rules, and routes the packet."""
-_OWNER_TTL, _CLIENT_TTL = _ROUND_TTL + 1, _ROUND_TTL + 2
-RETURN_TTL, _QUIET_TTL = 32, 24
+_OWNER_TTL = _ROUND_TTL + 1
+_CLIENT_TTL = _ROUND_TTL + 2
+RETURN_TTL = 32
+_QUIET_TTL = 24
 _AFTER_CONNTRACK = -160  # and before all translations
 
 # linux/netfilter/nf_tables.h
-_META_IIF, _META_PKTTYPE = 4, 19
+_META_IIF = 4
+_META_PKTTYPE = 19
 _LOOPBACK_INDEX = 1
 
 
 class _Way(NamedTuple):
-    """The first claimants of an address below and above this node. Addresses with the same way share a chain."""
+    """The first claimants of an address below and above this node.
+
+    Addresses with the same way share a chain.
+    """
 
     lowest: tuple[bytes, ...]
     following: tuple[bytes, ...]
 
 
 def listen(ring: Ring) -> list[bytes]:
-    """The messages that let this node make calls. Other rules, such as those of the former pod, stay as they are."""
+    """The messages that let this node make calls.
+
+    Other rules, such as those of the former pod, stay as they are.
+    """
     size = len(ring.own)
     table = TABLES[size]
     messages = [table.create(), *call_rules.hooks(table)]
@@ -84,7 +106,10 @@ def listen(ring: Ring) -> list[bytes]:
 def build(
     ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Copier = ip.Copier.DUP
 ) -> list[bytes]:
-    """The messages that write the table, with a new lease. The hook stays in place, or a packet could slip between the old and the new."""
+    """The messages that write the table, with a new lease.
+
+    The hook stays in place, or a packet could slip between the old and the new.
+    """
     size = len(ring.own)
     table = TABLES[size]
     version = ip.VERSIONS[size]
@@ -114,14 +139,17 @@ def build(
 def _addresses(
     table: nft.Table, size: int, name: str, addresses: Iterable[bytes]
 ) -> Iterator[bytes]:
-    # No element has a timeout. But the set outlasts an upgrade, and a rollback too, so its flags cannot change.
+    # No element has a timeout. But the set outlasts an upgrade, and a rollback too, so its flags
+    # cannot change.
     yield table.set(name, ip.VERSIONS[size].address, flags=nft.TIMEOUT)
     yield table.flush_set(name)
     yield from table.elements(name, [nft.element(address) for address in sorted(addresses)])
 
 
 def _recognize(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[bytes]:
-    """Sends packets from the middle of a connection that this node does not know to the chain ``unknown``."""
+    """Sends packets from the middle of a connection that this node does not know to the chain
+    ``unknown``.
+    """
     yield table.set("ports", version.address.then(nft.PROTOCOL).then(nft.PORT))
     yield table.flush_set("ports")
     yield from table.elements("ports", [nft.element(encode_key(key)) for key in sorted(ring.ports)])
@@ -162,7 +190,9 @@ def _arrives_on(index: int) -> bytes:
 
 
 def _leave_pods(table: nft.Table, own_links: Iterable[int]) -> Iterator[bytes]:
-    """A virtual link leads to pods, unless it has the address of this node, or has that of the Service or the route to it."""
+    """A virtual link leads to pods, unless it has the address of this node, or has that of the
+    Service or the route to it.
+    """
     for kind in POD_LINKS:
         # nft: meta iifkind "KIND" jump virtual
         yield table.rule("unknown", ip.arrives_on_kind(kind), ip.jump("virtual"))
@@ -186,7 +216,8 @@ def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Itera
     # nft: ip ttl <= 32 goto given-up
     yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), nft.goto("given-up"))
     if picks_up:
-        # Such a packet would be new if its connection were unknown. So it is a bad packet of a known one, which the master would reset.
+        # Such a packet would be new if its connection were unknown. So it is a bad packet of a
+        # known one, which the master would reset.
         is_data = ip.is_protocol(socket.IPPROTO_TCP) + ip.has_tcp_flags(
             ip.FIN | ip.RST, any_of_them=False
         )
@@ -206,7 +237,9 @@ def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Itera
 def _end_round(
     table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier
 ) -> Iterator[bytes]:
-    """The packet returns to the master if it came from another node, and if no router lies on that way."""
+    """The packet returns to the master if it came from another node, and if no router lies on that
+    way.
+    """
     # nft: fib daddr type local goto given-up
     yield table.rule("nowhere", ip.is_local(), nft.goto("given-up"))
     # nft: ip ttl > 233 goto given-up
@@ -245,7 +278,10 @@ def _end_round(
 
 
 def _ways(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier) -> Iterator[bytes]:
-    """The map from an address to the chain of its way. Chains that are no longer needed stay, empty, and are used again."""
+    """The map from an address to the chain of its way.
+
+    Chains that are no longer needed stay, empty, and are used again.
+    """
     ways = {address: _way(ring.own, claimants) for address, claimants in ring.claimants.items()}
     chains = {way: f"way-{number}" for number, way in enumerate(dict.fromkeys(ways.values()), 1)}
     nodes = sorted({node for way in chains for node in (*way.lowest, *way.following)})
@@ -267,7 +303,8 @@ def _hop(table: nft.Table, chain: str, node: bytes, copier: ip.Copier) -> Iterat
     yield table.chain(chain)
     # nft: ip daddr & NODE | NODE != @heard return
     yield table.rule(chain, call_rules.is_heard(node, inverted=True), ip.RETURN)
-    # The copy lowers the TTL by one, so it arrives with that of a round. A lower one is counting down, and stays as it is.
+    # The copy lowers the TTL by one, so it arrives with that of a round. A lower one is counting
+    # down, and stays as it is.
     # nft: ip ttl > 231 ip ttl set 233
     yield table.rule(
         chain, version.has_ttl(_ROUND_TTL - 1, ip.GREATER), version.set_ttl(_ROUND_TTL + 1)
@@ -281,7 +318,8 @@ def _try_hops(
 ) -> Iterator[bytes]:
     """The first hop that does not return takes the packet. ``hops``: the chain of each node."""
     yield table.chain(chain)
-    # A round begins at the lowest claimant. So only a packet that is not in a round yet may go down.
+    # A round begins at the lowest claimant. So only a packet that is not in a round yet may go
+    # down.
     for node in way.lowest:
         # nft: ip ttl > 232 jump hop-N
         yield table.rule(chain, version.has_ttl(_ROUND_TTL, ip.GREATER), ip.jump(hops[node]))

@@ -22,7 +22,10 @@ _BUFFER_BYTES = 16 << 20
 _TCP = struct.Struct("!HHIIBBHH2x")  # ports, sequence numbers, length, flags, window, checksum
 _IPV4 = struct.Struct("!B7xBB2x4s4s")  # The kernel fills in the length and the checksum.
 _IPV6 = struct.Struct("!B3xHBB16s16s")
-_FIVE_WORDS, _ACK, _WINDOW, _TTL = 0x50, 0x10, 0xFFFF, 64
+_FIVE_WORDS = 0x50
+_ACK = 0x10
+_WINDOW = 0xFFFF
+_TTL = 64
 
 
 class Segment(NamedTuple):
@@ -42,12 +45,18 @@ def is_ours() -> bytes:
 
 
 def untrack() -> bytes:
-    """A rule for ``BEFORE_CONNTRACK``. Conntrack would take a segment for a new connection, and give it another port."""
+    """A rule for ``BEFORE_CONNTRACK``.
+
+    Conntrack would take a segment for a new connection, and give it another port.
+    """
     return is_ours() + nft.expression("notrack")
 
 
 def send(size: int, segments: Iterable[Segment], *, via: bytes = b"") -> None:
-    """All have addresses of this size. They leave by the route to ``via``, or else to their destination. Raises OSError."""
+    """All have addresses of this size.
+
+    They leave by the route to ``via``, or else to their destination. Raises OSError.
+    """
     family = socket.AF_INET if size == 4 else socket.AF_INET6
     with socket.socket(
         family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW
@@ -55,9 +64,8 @@ def send(size: int, segments: Iterable[Segment], *, via: bytes = b"") -> None:
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, _PRIORITY)
         enlarge_buffers(channel, send=_BUFFER_BYTES)
         for segment in segments:
-            with contextlib.suppress(
-                OSError
-            ):  # A firewall or a missing route is the same as a loss on the way.
+            # A firewall or a missing route is the same as a loss on the way.
+            with contextlib.suppress(OSError):
                 channel.sendto(_encode(segment), (str(ip_address(via or segment.destination)), 0))
 
 

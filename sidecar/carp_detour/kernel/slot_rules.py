@@ -1,15 +1,21 @@
-"""The nftables rules by which a master passes a client's packets to the node that owns the client's slot. No IO.
+"""The nftables rules by which a master passes a client's packets to the node that owns the client's
+slot. No IO.
 
-The owner receives the packet with all its addresses unchanged, so its kube-proxy, its NetworkPolicies and its firewall treat it as if that
-node were master. It answers the client directly. The rules stand on every member, but work only where the device that receives a packet
-has the address. So a failover needs no change, and the packets of pods and of the node itself are never passed on.
+The owner receives the packet with all its addresses unchanged, so its kube-proxy, its
+NetworkPolicies and its firewall treat it as if that node were master. It answers the client
+directly. The rules stand on every member, but work only where the device that receives a packet has
+the address. So a failover needs no change, and the packets of pods and of the node itself are never
+passed on.
 
-The rules come after conntrack, which solves three problems. Fragments are one packet again, so all have a port. A connection that the
-master knows stays with it. And a packet whose owner does not know its connection, because the slot has moved, goes on into the ring. So
-does an ICMP error. A packet that was passed on has a TTL by which no second master passes it back, whatever its own table says.
+The rules come after conntrack, which solves three problems. Fragments are one packet again, so all
+have a port. A connection that the master knows stays with it. And a packet whose owner does not
+know its connection, because the slot has moved, goes on into the ring. So does an ICMP error. A
+packet that was passed on has a TTL by which no second master passes it back, whatever its own table
+says.
 
-All addresses with the same owners share a chain. It has the table of slots, without those of this node. Where the kernel copies
-with ``TEE``, that table leads to a chain for each owner instead of to its address.
+All addresses with the same owners share a chain. It has the table of slots, without those of this
+node. Where the kernel copies with ``TEE``, that table leads to a chain for each owner instead of to
+its address.
 """
 
 __all__ = [
@@ -103,7 +109,10 @@ def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
 def add_chain(
     size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier.DUP
 ) -> Iterator[bytes]:
-    """The table of slots belongs to its rule, and is removed with the chain. ``TEE`` needs ``add_gateway`` for each node first."""
+    """The table of slots belongs to its rule, and is removed with the chain.
+
+    ``TEE`` needs ``add_gateway`` for each node first.
+    """
     table = TABLES[size]
     version = ip.VERSIONS[size]
     yield table.chain(chain)
@@ -130,7 +139,10 @@ def add_chain(
 
 
 def add_gateway(node: bytes) -> list[bytes]:
-    """The chain that passes a packet to this node with ``TEE``. All tables of slots share it, and it stays as long as the table."""
+    """The chain that passes a packet to this node with ``TEE``.
+
+    All tables of slots share it, and it stays as long as the table.
+    """
     table = TABLES[len(node)]
     chain = _gateway_chain(node)
     # nft: dup to NODE drop
@@ -148,7 +160,10 @@ def _element_to_gateway(slot: int, node: bytes) -> bytes:
 
 @cache
 def _element_starts(size: int) -> list[bytes]:
-    """The element of each slot, without the address at its end. A death can change hundreds of tables."""
+    """The element of each slot, without the address at its end.
+
+    A death can change hundreds of tables.
+    """
     return [nft.element(struct.pack("=I", slot), bytes(size))[:-size] for slot in range(SLOTS)]
 
 

@@ -1,8 +1,9 @@
 """Wakes clients that wait for an answer which will never come.
 
-A client learns of a reset only when it sends. One that has sent its request repeats it after ever longer pauses, or not at all if it was
-acknowledged. So we send it a *tickle*: an empty segment with an old sequence number, like a keep-alive. TCP replies to that at once, and
-the reply gets the reset. A healthy connection takes no harm from it.
+A client learns of a reset only when it sends. One that has sent its request repeats it after ever
+longer pauses, or not at all if it was acknowledged. So we send it a *tickle*: an empty segment with
+an old sequence number, like a keep-alive. TCP replies to that at once, and the reply gets the
+reset. A healthy connection takes no harm from it.
 """
 
 __all__ = ["elements", "waiting_clients", "wake"]
@@ -18,13 +19,19 @@ from carp_detour.kernel import segments, waiting_rules
 from carp_detour.kernel.segments import Segment
 
 _REPEAT_S = 0.6
-"""A tickle may be lost, or come before another node is ready to reset. Linux replies to only one in half a second."""
+"""A tickle may be lost, or come before another node is ready to reset.
+
+Linux replies to only one in half a second.
+"""
 
 _PORTS = struct.Struct("!H2xH2x")
 
 
 def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
-    """The tickle for each client with an address of this size, by ``waiting_rules.key_of``. Raises OSError."""
+    """The tickle for each client with an address of this size, by ``waiting_rules.key_of``.
+
+    Raises OSError.
+    """
     waiting = elements(netfilter, size, waiting_rules.WAITING)
     sequence_numbers = elements(netfilter, size, waiting_rules.NUMBERS)
     ack_numbers = elements(netfilter, size, waiting_rules.ACK_NUMBERS)
@@ -34,7 +41,8 @@ def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
         map_key = key if size == 4 else _PORTS.pack(client_port, port)
         sent = int.from_bytes(sequence_numbers.get(map_key, b""))
         received = int.from_bytes(ack_numbers.get(map_key, b""))
-        # With numbers that the client has used, the tickle passes the firewalls that follow the connection.
+        # With numbers that the client has used, the tickle passes the firewalls that follow the
+        # connection.
         tickles[key] = Segment(
             service, port, client, client_port, sequence=(received - 1) % 2**32, acknowledged=sent
         )
@@ -52,9 +60,8 @@ def wake(size: int, tickles: list[Segment]) -> None:
 
 
 def _repeat(size: int, tickles: list[Segment]) -> None:
-    with contextlib.suppress(
-        OSError
-    ):  # The first ones have left, and an error would have shown there.
+    # The first ones have left, and an error would have shown there.
+    with contextlib.suppress(OSError):
         segments.send(size, tickles)
 
 

@@ -1,17 +1,21 @@
 """The nftables table that translates new connections to living pods, as netlink messages. No IO.
 
-Its nat chains run just before those of kube-proxy. The kernel stops at the first chain that translates, so kube-proxy gets whatever we do
-not match, such as a client outside the source ranges. Either way the packet then passes the same filters, so NetworkPolicies hold. Only
-the first packet of a connection sees a nat chain. The others follow conntrack, so they need neither the lease nor the table.
+Its nat chains run just before those of kube-proxy. The kernel stops at the first chain that
+translates, so kube-proxy gets whatever we do not match, such as a client outside the source ranges.
+Either way the packet then passes the same filters, so NetworkPolicies hold. Only the first packet
+of a connection sees a nat chain. The others follow conntrack, so they need neither the lease nor
+the table.
 
-The key of a frontend is address . protocol . port. IPv4 has these sets and maps of keys, and IPv6 the like:
+The key of a frontend is address . protocol . port. IPv4 has these sets and maps of keys, and IPv6
+the like:
 
     external4, internal4    the frontends that we translate: at addresses of kubecarp, and at ClusterIPs
     restricted4             leads to a chain that checks the source ranges
     pod4-1, pod4-2, ...     the first pod of each frontend, the second one, and so on
 
-All frontends share the maps, because the kernel takes quadratic time to create one for each. A single map would need the pod's number in
-its key, and ``nft`` could not load a ruleset again that somebody has saved with it.
+All frontends share the maps, because the kernel takes quadratic time to create one for each. A
+single map would need the pod's number in its key, and ``nft`` could not load a ruleset again that
+somebody has saved with it.
 
 In the rules below, KEY is ``ip daddr . meta l4proto . th dport``.
 """
@@ -31,13 +35,20 @@ from carp_detour.kernel.leases import Lease
 
 TABLE = nft.Table(nft.INET, "kubecarp-pods")
 LEASE_S = 5.0
-_BEFORE_PROXY, _AFTER_PROXY = -110, 110
+_BEFORE_PROXY = -110
+_AFTER_PROXY = 110
 POD_LINKS = (b"veth", b"bridge", b"netkit", b"openvswitch")
-_PORT, _NUMBER = struct.Struct("!H2x"), struct.Struct("=I")
+_PORT = struct.Struct("!H2x")
+_NUMBER = struct.Struct("=I")
 
 # Attributes in linux/netfilter/nf_tables.h. Each name has NFTA_ before it there.
-_NAT_TYPE, _NAT_FAMILY, _NAT_REG_ADDR_MIN, _NAT_REG_PROTO_MIN = 1, 2, 3, 5
-_NG_DREG, _NG_MODULUS, _NG_TYPE = 1, 2, 3
+_NAT_TYPE = 1
+_NAT_FAMILY = 2
+_NAT_REG_ADDR_MIN = 3
+_NAT_REG_PROTO_MIN = 5
+_NG_DREG = 1
+_NG_MODULUS = 2
+_NG_TYPE = 3
 _MASQ_FLAGS = 1
 
 # Their values.
@@ -73,7 +84,10 @@ class _Family(NamedTuple):
         return self.only() + self.load_address(self.destination_at) + transport
 
     def load_original_key(self, protocol: int) -> bytes:
-        """The key before the translation. ``nft`` can read its own listing only if the rule is for one protocol."""
+        """The key before the translation.
+
+        ``nft`` can read its own listing only if the rule is for one protocol.
+        """
         _, second, third = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
         only = self.only() + match(nft.meta(nft.META_L4PROTO), bytes([protocol]))
         transport = nft.meta(nft.META_L4PROTO, second) + nft.ct(
@@ -89,7 +103,10 @@ _FAMILIES = (
 
 
 def build(frontends: Sequence[Frontend], node: str, forward_mark: int) -> list[bytes]:
-    """Replaces the table. ``forward_mark`` lets connections from outside pass the firewall of the host; 0: there is none."""
+    """Replaces the table.
+
+    ``forward_mark`` lets connections from outside pass the firewall of the host; 0: there is none.
+    """
     has_cluster_ips = not all(frontend.external for frontend in frontends)
     messages = [*TABLE.remove(), TABLE.create(), *_hooks(cluster_ips=has_cluster_ips)]
     for family in _FAMILIES:
@@ -108,10 +125,12 @@ def _translate(
     internal = [frontend for frontend in frontends if not frontend.external]
     yield from _pods(family, frontends)
     if external:
-        # The source ranges come first, so that no forbidden client reaches the rule that translates.
+        # The source ranges come first, so that no forbidden client reaches the rule that
+        # translates.
         yield from _source_ranges(family, external)
         yield from _take(family, "external", external, forward_mark)
-        # The pod may be on another node, and its answer has to come back through this one. So every client is masqueraded.
+        # The pod may be on another node, and its answer has to come back through this one. So every
+        # client is masqueraded.
         yield from _masquerade(family, "external", external, cases=[b""])
     if internal:
         yield from _take(family, "internal", internal, mark=0)
@@ -121,7 +140,8 @@ def _translate(
 def leases() -> tuple[Lease, Lease]:
     """Returns the leases for translating and for masquerading.
 
-    The second one is longer, so that a packet that was translated in the last moment is still masqueraded.
+    The second one is longer, so that a packet that was translated in the last moment is still
+    masqueraded.
     """
     return Lease(TABLE, "lease", LEASE_S, b"carp-pod"), Lease(
         TABLE, "masquerade-lease", LEASE_S + 1, b"carp-msq"
@@ -160,8 +180,9 @@ def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
         yield TABLE.chain("internal")
         # nft: goto internal
         yield TABLE.rule("sent", goto("internal"))
-        # Only kube-proxy knows whether to masquerade a client that another host has routed to a ClusterIP. So we take only packets of
-        # our pods, which arrive on a virtual link that is not the uplink.
+        # Only kube-proxy knows whether to masquerade a client that another host has routed to a
+        # ClusterIP. So we take only packets of our pods, which arrive on a virtual link that is not
+        # the uplink.
         # nft: fib daddr . iif oif != 0 accept
         yield TABLE.rule("received", ip.has_route(ip.FIB_DESTINATION | ip.FIB_IIF), ip.ACCEPT)
         for kind in POD_LINKS:
@@ -170,10 +191,15 @@ def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
 
 
 def _pods(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
-    """The chain that draws a pod. From the highest N down, it takes pod N with the chance 1/N if there is one, which is fair to all."""
+    """The chain that draws a pod.
+
+    From the highest N down, it takes pod N with the chance 1/N if there is one, which is fair to
+    all.
+    """
     chain = f"draw{family.version}"
     value = family.address.then(nft.PORT)
-    # The pods of a frontend share the beginning of their elements. We encode it once, because there may be 10 000.
+    # The pods of a frontend share the beginning of their elements. We encode it once, because there
+    # may be 10 000.
     waiting = [
         (element(encode_key(frontend.key), bytes(value.size))[: -value.size], frontend.endpoints)
         for frontend in frontends
@@ -215,7 +241,10 @@ def _dnat(family: _Family) -> bytes:
 
 
 def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
-    """Only allowed clients return from these chains. The others leave our table, and kube-proxy drops them."""
+    """Only allowed clients return from these chains.
+
+    The others leave our table, and kube-proxy drops them.
+    """
     name = f"restricted{family.version}"
     restricted = [frontend for frontend in frontends if frontend.sources]
     chains = {frontend.sources: f"{name}-{index}" for index, frontend in enumerate(restricted)}
@@ -260,7 +289,8 @@ def _masquerade(
     masquerade = expression("masq", number(_MASQ_FLAGS, _FULLY_RANDOM))
     for protocol in sorted({frontend.protocol for frontend in frontends}):
         for case in cases:
-            # nft: ... meta l4proto PROTOCOL ct original ip daddr . meta l4proto . ct original proto-dst @NAME ... masquerade fully-random
+            # nft: ... meta l4proto PROTOCOL ct original ip daddr . meta l4proto . ct original
+            #      proto-dst @NAME ... masquerade fully-random
             yield TABLE.rule(
                 "leaving", family.load_original_key(protocol), lookup(name), case, masquerade
             )
@@ -269,7 +299,9 @@ def _masquerade(
 def _masquerade_internal(
     family: _Family, frontends: Sequence[Frontend], node: str
 ) -> Iterator[bytes]:
-    """As kube-proxy does at a ClusterIP: if the client is this host, or a pod that has drawn itself."""
+    """As kube-proxy does at a ClusterIP: if the client is this host, or a pod that has drawn
+    itself.
+    """
     name = f"hairpins{family.version}"
     own_pods = {
         pod.address for frontend in frontends for pod in frontend.endpoints if pod.host == node

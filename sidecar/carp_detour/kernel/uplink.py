@@ -1,4 +1,6 @@
-"""Reads the addresses of this node, and what the rules have to know of the device that has its InternalIP."""
+"""Reads the addresses of this node, and what the rules have to know of the device that has its
+InternalIP.
+"""
 
 __all__ = ["Uplink", "address_changes", "find_uplink", "local_addresses", "own_subnets"]
 
@@ -14,8 +16,12 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import ACK, DUMP, attributes, request
 
 # linux/rtnetlink.h, linux/if_link.h
-_GETLINK, _GETADDR, _IFA_ADDRESS = 18, 22, 1
-_IFLA_NAME, _IFLA_INFO, _INFO_KIND = 3, 18, 1
+_GETLINK = 18
+_GETADDR = 22
+_IFA_ADDRESS = 1
+_IFLA_NAME = 3
+_IFLA_INFO = 18
+_INFO_KIND = 1
 _ADDRESS_GROUPS = 0x10 | 0x100  # of IPv4 and IPv6
 _ADDRESS = struct.Struct("=xBxxI")  # the prefix length and the device
 _LINK = struct.Struct("=4xi8x")
@@ -62,9 +68,8 @@ def address_changes() -> Iterator[None]:
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as reports:
         reports.bind((0, _ADDRESS_GROUPS))
         while True:
-            with contextlib.suppress(
-                OSError
-            ):  # Reports were lost, which also means that something has changed.
+            # Reports were lost, which also means that something has changed.
+            with contextlib.suppress(OSError):
                 reports.recv(1)
             yield
 

@@ -1,9 +1,12 @@
-"""The nftables rules that know which clients wait for an answer, and reset those that wait for a dead pod. No IO.
+"""The nftables rules that know which clients wait for an answer, and reset those that wait for a
+dead pod. No IO.
 
-A client *waits* from its request until the answer. A master does not see the answers of connections that it passes on. There it takes the
-client's acknowledgement for the sign, unless that replies to a tickle (``tickles``).
+A client *waits* from its request until the answer. A master does not see the answers of connections
+that it passes on. There it takes the client's acknowledgement for the sign, unless that replies to
+a tickle (``tickles``).
 
-A client also waits while it *downloads*: it acknowledges twice within two seconds, more than a second after its last request.
+A client also waits while it *downloads*: it acknowledges twice within two seconds, more than a
+second after its last request.
 
     unanswered         the connections whose clients wait
     sequence-numbers   the sequence number of a packet of each of them
@@ -14,15 +17,19 @@ A client also waits while it *downloads*: it acknowledges twice within two secon
     doomed             the connections to dead pods. If their client waits, its next packet gets a reset. An idle one is left alone
     ended              those that have just got their reset
 
-An idle connection leaves ``unanswered`` by a short timeout. To delete and add it for each request would fill one bucket of the kernel's
-hash table with dead entries, which are collected only once a second.
+An idle connection leaves ``unanswered`` by a short timeout. To delete and add it for each request
+would fill one bucket of the kernel's hash table with dead entries, which are collected only once a
+second.
 
-One map could replace the first three, but old kernels and saved rulesets rule that out. Before Linux 6.5, a rule cannot test whether a map
-has a key. ``nft`` 1.1 loads a rule that stores a sequence number only if the map has the type ``mark``, which has room for one number.
-``nft`` 1.0.6 cannot load a rule that fills a map whose key has IPv6 addresses, so there the key has only the two ports.
+One map could replace the first three, but old kernels and saved rulesets rule that out. Before
+Linux 6.5, a rule cannot test whether a map has a key. ``nft`` 1.1 loads a rule that stores a
+sequence number only if the map has the type ``mark``, which has room for one number. ``nft`` 1.0.6
+cannot load a rule that fills a map whose key has IPv6 addresses, so there the key has only the two
+ports.
 
-In the rules below, CLIENT is ``ip saddr . tcp sport . ip daddr . tcp dport``, and TRACKED the same from ``ct original``.
-WAIT(KEY, TIME) stands for ``update @unanswered { KEY timeout TIME }`` and the same for both maps.
+In the rules below, CLIENT is ``ip saddr . tcp sport . ip daddr . tcp
+dport``, and TRACKED the same from ``ct original``. WAIT(KEY, TIME) stands for ``update @unanswered
+{ KEY timeout TIME }`` and the same for both maps.
 """
 
 __all__ = [
@@ -60,7 +67,8 @@ _ASKED_S = 1.0
 """Acknowledgements in this time belong to a short answer, after which the client is idle."""
 _ACKED_S = 2.0
 """Keep-alives are rarer."""
-_MOST_WAITING, _MOST_DOOMED = 1 << 16, 1 << 20
+_MOST_WAITING = 1 << 16
+_MOST_DOOMED = 1 << 20
 _BEFORE_SLOTS = -170
 _PORT = struct.Struct("!H2x")
 _IS_TCP = ip.is_protocol(socket.IPPROTO_TCP)
@@ -68,14 +76,20 @@ _LONGEST_HEADERS = {4: (2, 20 + 60), 16: (4, 60)}
 """Where the IP header has its length, and what that is at most for a segment without data."""
 _NUMBERS_AT = {NUMBERS: 4, ACK_NUMBERS: 8}
 """Where the TCP header has the value of each map."""
-_CT_DIRECTION, _CT_SOURCE_PORT, _CT_DESTINATION_PORT = 1, 11, 12
-_CT_SOURCE, _CT_DESTINATION = {4: 19, 16: 21}, {4: 20, 16: 22}
+_CT_DIRECTION = 1
+_CT_SOURCE_PORT = 11
+_CT_DESTINATION_PORT = 12
+_CT_SOURCE = {4: 19, 16: 21}
+_CT_DESTINATION = {4: 20, 16: 22}
 _FREE_REGISTER = 2
 """The key of a map fits into the one before it."""
 
 
 def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
-    """The messages that watch the clients of these addresses. What the table knows of them stays."""
+    """The messages that watch the clients of these addresses.
+
+    What the table knows of them stays.
+    """
     table = TABLES[size]
     version = ip.VERSIONS[size]
     messages = [
@@ -113,7 +127,8 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
         )
 
     messages.append(table.base_chain("waking", nft.LOCAL_OUT, segments.BEFORE_CONNTRACK))
-    # nft: meta priority ca7b:0 notrack update @tickled { ip daddr . tcp dport . ip saddr . tcp sport timeout 1s }
+    # nft: meta priority ca7b:0 notrack update @tickled { ip daddr . tcp dport . ip saddr . tcp
+    #      sport timeout 1s }
     messages.append(
         table.rule(
             "waking",
@@ -208,7 +223,10 @@ def _judge(table: nft.Table, size: int) -> Iterator[bytes]:
 
 
 def _note(size: int, lasts_s: float, *, is_tracked: bool = False) -> bytes:
-    """The client waits for so long. ``is_tracked``: the packet is the pod's, so only conntrack knows the client."""
+    """The client waits for so long.
+
+    ``is_tracked``: the packet is the pod's, so only conntrack knows the client.
+    """
     key = _tracked_key(size) if is_tracked else _key(size)
     note = key + ip.remember(WAITING, lasts_s)
     if size != 4:
@@ -230,7 +248,9 @@ def _ports(*, is_tracked: bool) -> bytes:
 
 
 def _key(size: int, *, is_reversed: bool = False) -> bytes:
-    """Load client . port . Service . port from a packet of the client, or from one that goes to it."""
+    """Load client . port . Service . port from a packet of the client, or from one that goes to
+    it.
+    """
     version = ip.VERSIONS[size]
     registers = nft.registers(version.address, nft.PORT, version.address, nft.PORT)
     ends = [
@@ -262,13 +282,18 @@ def key_of(connection: Connection) -> bytes:
 
 
 def doom(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> list[bytes]:
-    """From now on, these connections and no others are reset, by default as long as the lease holds."""
+    """From now on, these connections and no others are reset, by default as long as the lease
+    holds.
+    """
     elements = [nft.element(key, lasts_ms=round(1000 * lasts_s)) for key in keys]
     return [TABLES[size].flush_set("doomed"), *TABLES[size].elements("doomed", elements)]
 
 
 def count_as_waiting(size: int, keys: Iterable[bytes]) -> list[bytes]:
-    """Returns the messages after which these clients wait, although they have asked nothing. Their sequence numbers are unknown."""
+    """Returns the messages after which these clients wait, although they have asked nothing.
+
+    Their sequence numbers are unknown.
+    """
     return list(
         TABLES[size].elements(
             WAITING, [nft.element(key, lasts_ms=round(1000 * _LONGEST_WAIT_S)) for key in keys]

@@ -1,7 +1,8 @@
 """Decides which hosts can take packets from this node, from the replies to its pings.
 
-Each ping carries a word, its *call*. The rules of a detour replace that word before the kernel replies (``kernel/call_rules``). So a reply
-with the answer proves more than that the host lives. A host that has just booted, or runs no detour, returns the call as it was.
+Each ping carries a word, its *call*. The rules of a detour replace that word before the kernel
+replies (``kernel/call_rules``). So a reply with the answer proves more than that the host lives. A
+host that has just booted, or runs no detour, returns the call as it was.
 
     RING    every ping of the prober: do you pass packets on, and which addresses do you claim?
     TRIAL   only to hosts that may get packets: does one with a foreign source reach you, and can you answer in the network of the clients?
@@ -17,16 +18,23 @@ from carp_common.detour_view import View, address_length, packed
 from carp_detour.plan.claims import EVERYTHING, Claims, bit_of
 from carp_detour.plan.verdicts import Answers, Trials
 
-RING, TRIAL, ANSWER = b"ring", b"slot", b"here"
+RING = b"ring"
+TRIAL = b"slot"
+ANSWER = b"here"
 
 _SHORTEST_INTERVAL_S = 0.1
 _CALLS_PER_S = 100
 _ATTEMPTS_ON_ONE_CARD = 15
-"""Here the other pings notice a lost cable, and a trial only finds filters. A few lost packets must not cost a node its connections."""
+"""Here the other pings notice a lost cable, and a trial only finds filters.
+
+A few lost packets must not cost a node its connections.
+"""
 _ATTEMPTS_ON_TWO_CARDS = 3
 """Here only a trial notices that a host has lost its cable to the clients, who wait meanwhile."""
 _FILTERED_EVERY = 10
-"""Switches log what they filter, so a call that has failed is repeated only in every tenth round."""
+"""Switches log what they filter, so a call that has failed is repeated only in every tenth
+round.
+"""
 
 
 class Call(NamedTuple):
@@ -63,7 +71,8 @@ class Calls:
                 for node, address in view.node_addresses(size).items()
                 if node != view.node
             }
-        # The search for dead hosts already calls the first address of each. The ring of the other IP version needs calls of its own.
+        # The search for dead hosts already calls the first address of each. The ring of the other
+        # IP version needs calls of its own.
         probed = {host.addresses[0] for host in view.hosts if host.addresses}
         self._further_addresses = [address for address in self._nodes if address not in probed]
         self._networks = defaultdict(int)
@@ -75,7 +84,10 @@ class Calls:
         self.forget(frozenset())  # This drops the claims of nodes that have left the view.
 
     def forget(self, dead: frozenset[str]) -> None:
-        """A dead host may come back without rules. Its first address shows that at once, but its second one is asked less often."""
+        """A dead host may come back without rules.
+
+        Its first address shows that at once, but its second one is asked less often.
+        """
         living = {address for address, node in self._nodes.items() if node not in dead}
         self._claims = {
             address: claims for address, claims in self._claims.items() if address in living
@@ -83,7 +95,11 @@ class Calls:
         self._has_changed = True
 
     def receive(self, call: Call, *, is_answered: bool, claims: Claims = EVERYTHING) -> None:
-        """A trial without the answer has left with its real source, because our own rules are missing. It proves nothing."""
+        """A trial without the answer has left with its real source, because our own rules are
+        missing.
+
+        It proves nothing.
+        """
         self._missed.pop(call, None)
         if call.word == TRIAL:
             if is_answered and call not in self._reached:
@@ -97,12 +113,17 @@ class Calls:
             self._has_changed = True
 
     def step(self, now: float, missing: frozenset[str] = frozenset()) -> list[Call]:
-        """Bring ``answers`` up to date. Returns the calls to send now. The ``missing`` hosts reply to nothing, so they fail no trial."""
+        """Bring ``answers`` up to date.
+
+        Returns the calls to send now. The ``missing`` hosts reply to nothing, so they fail no
+        trial.
+        """
         due = []
         if now >= self._ask_at:
             wanted = list(self._wanted())
             self._ask_at = now + max(_SHORTEST_INTERVAL_S, len(wanted) / _CALLS_PER_S)
-            # What is known from a call that is no longer sent would become out of date, so it is forgotten.
+            # What is known from a call that is no longer sent would become out of date, so it is
+            # forgotten.
             self._reached.intersection_update(wanted)
             self._missed = {
                 call: self._missed.get(call, 0) + 1
@@ -120,7 +141,9 @@ class Calls:
         return due
 
     def _wanted(self) -> Iterator[Call]:
-        """A host without the rules would reply to the foreign source, so only those of the ring get a trial."""
+        """A host without the rules would reply to the foreign source, so only those of the ring get
+        a trial.
+        """
         yield from (Call(address, RING) for address in self._further_addresses)
         for address, claims in self._claims.items():
             for (size, source), bits in self._networks.items():

@@ -1,7 +1,9 @@
-"""What a node reports about itself in its reply to a call: for which addresses it wants the packets of unknown connections.
+"""What a node reports about itself in its reply to a call: for which addresses it wants the packets
+of unknown connections.
 
-A reply has no room for a list, so each address has one bit. The addresses of a pool follow each other, and so have different bits. If two
-addresses share one, a packet visits a node in vain, and no node counts as their master.
+A reply has no room for a list, so each address has one bit. The addresses of a pool follow each
+other, and so have different bits. If two addresses share one, a packet visits a node in vain, and
+no node counts as their master.
 """
 
 __all__ = [
@@ -42,7 +44,10 @@ def bit_of(address: bytes) -> int:
 
 
 def unambiguous_bits(addresses: Iterable[bytes]) -> int:
-    """Returns the bits that belong to only one of the addresses. Only such a bit shows of which address a node is master."""
+    """Returns the bits that belong to only one of the addresses.
+
+    Only such a bit shows of which address a node is master.
+    """
     uses = Counter(map(bit_of, addresses))
     return sum(bit for bit, count in uses.items() if count == 1)
 

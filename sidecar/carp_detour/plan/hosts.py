@@ -1,10 +1,12 @@
 """Decides which hosts are dead, from their answers to pings.
 
-The kernel answers a ping, so a host whose sidecar or kubelet is dead still counts as alive. Each answer is an advert to the failure
-detector of the election, which asks four more times if one is missing.
+The kernel answers a ping, so a host whose sidecar or kubelet is dead still counts as alive. Each
+answer is an advert to the failure detector of the election, which asks four more times if one is
+missing.
 
-A verdict comes in two steps. Avoiding a living host breaks nothing, so that begins at once. Resetting its connections would, so for that
-the host has to stay silent for ``resetAfter``, and to ignore a second kind of question, which firewalls let pass (``kernel/probes``).
+A verdict comes in two steps. Avoiding a living host breaks nothing, so that begins at once.
+Resetting its connections would, so for that the host has to stay silent for ``resetAfter``, and to
+ignore a second kind of question, which firewalls let pass (``kernel/probes``).
 """
 
 __all__ = ["RESET_AFTER_S", "Findings", "HostState", "Hosts", "Questions"]
@@ -24,13 +26,22 @@ _SHORTEST_INTERVAL_S = 0.1
 _PINGS_PER_S = 400
 """This limits the processor time. With more than 40 hosts, each is asked less often."""
 _STALL_S = 0.5
-"""From the fifth missed ping. A virtual machine pauses for less in a snapshot, and TCP repeats its first packet only after a second."""
+"""From the fifth missed ping.
+
+A virtual machine pauses for less in a snapshot, and TCP repeats its first packet only after a
+second.
+"""
 _NOTICED_S = 2.0
-"""By then every node has had a reply of a host that was overdue. Linux repeats an ARP request only once a second."""
+"""By then every node has had a reply of a host that was overdue.
+
+Linux repeats an ARP request only once a second.
+"""
 _NEIGHBOR_QUESTIONS = 3
 """At least so many fit into ``resetAfter``."""
 _OUT_OF_REACH_PAUSE_S = 0.5
-"""Only one host that is out of reach gets the second kind of question in this time, because each is a broadcast."""
+"""Only one host that is out of reach gets the second kind of question in this time, because each is
+a broadcast.
+"""
 _REBOOT_S = 1.0
 """No host starts again in less time, so after a shorter silence it still has its pods."""
 _STEADY_S = 0.3
@@ -39,8 +50,13 @@ _SETTLE_S = 1.0
 """kube-proxy writes its rules at most once a second."""
 _LONGEST_RETURN_S = 60.0
 """By then either the kubelet has reported its pods, or Kubernetes has given the node up."""
-_FALSE_ALARMS, _REMEMBER_S, _PATIENCE_S = 3, 600.0, 2.0
-"""After three short silences in ten minutes, only one of two seconds counts. Some firewalls let only a few pings a second pass."""
+_FALSE_ALARMS = 3
+_REMEMBER_S = 600.0
+_PATIENCE_S = 2.0
+"""After three short silences in ten minutes, only one of two seconds counts.
+
+Some firewalls let only a few pings a second pass.
+"""
 
 
 class HostState(Enum):
@@ -126,7 +142,9 @@ class _Watched:
 
 
 class Hosts:
-    """Give it all answers that have arrived, then call ``step``, and do so again at ``next_step``."""
+    """Give it all answers that have arrived, then call ``step``, and do so again at
+    ``next_step``.
+    """
 
     def __init__(self, reset_after_s: float = RESET_AFTER_S) -> None:
         self._reset_after_s = reset_after_s
@@ -183,7 +201,10 @@ class Hosts:
         watched.had_rules = has_rules
 
     def _return(self, watched: _Watched, now: float, *, has_lost_rules: bool) -> None:
-        """Only lost rules show a boot. Without that proof we use the pods again, as kube-proxy would."""
+        """Only lost rules show a boot.
+
+        Without that proof we use the pods again, as kube-proxy would.
+        """
         silence = watched.silence
         is_false_alarm = now - silence.began < _REBOOT_S
         if is_false_alarm:
@@ -192,7 +213,8 @@ class Hosts:
         if silence.has_booted:
             silence.use_at = now + (_LONGEST_RETURN_S if silence.old_pods else _SETTLE_S)
         else:
-            silence.old_pods, silence.use_at = frozenset(), now + _STEADY_S
+            silence.old_pods = frozenset()
+            silence.use_at = now + _STEADY_S
         self._set(watched, HostState.RETURNING)
 
     def asked_neighbor(self, address: str) -> None:
@@ -216,7 +238,8 @@ class Hosts:
             self._ping_at = now + self._interval_s
         self.next_step = self._ping_at
         # Time in which this process did not run proves nothing.
-        elapsed_s, self._stepped_at = min(now - self._stepped_at, 2 * self._interval_s), now
+        elapsed_s = min(now - self._stepped_at, 2 * self._interval_s)
+        self._stepped_at = now
         for address, watched in self._watched.items():
             if watched.missing_s is not None:
                 watched.missing_s += elapsed_s
@@ -224,7 +247,8 @@ class Hosts:
                 questions.pings.append(address)
             if now >= watched.avoid_at:
                 self._fall_silent(watched, now)
-        self._conclude()  # first, so that a node that is cut off does not ask for all others by broadcast
+        # First, so that a node that is cut off does not ask for all others by broadcast.
+        self._conclude()
         silences = self._silences(now)
         questions.neighbors.extend(self._examine_silent_hosts(silences.expired, now))
         questions.neighbors.extend(self._examine_hosts_out_of_reach(silences, now))
@@ -246,9 +270,13 @@ class Hosts:
                 self._judge(watched)
 
     def _examine_hosts_out_of_reach(self, silences: Silences, now: float) -> Iterator[str]:
-        """Yields at most one address for the second kind of question. An answer shows that only pings are dropped."""
+        """Yields at most one address for the second kind of question.
+
+        An answer shows that only pings are dropped.
+        """
         doubtful = []
-        # One answer is enough for all. One by one, the first hosts would get the connections of the whole cluster.
+        # One answer is enough for all. One by one, the first hosts would get the connections of the
+        # whole cluster.
         only_pings_are_lost = any(
             watched.state is HostState.OUT_OF_REACH
             and watched.silence.neighbor_answered
@@ -263,9 +291,8 @@ class Hosts:
             has_expired = watched.host.name in silences.expired
             if only_pings_are_lost:
                 self._set(watched, HostState.UNKNOWN)
-            elif (
-                has_expired and silence.neighbor_questions > 1
-            ):  # The last question may have left just now.
+            elif has_expired and silence.neighbor_questions > 1:
+                # The last question may have left just now.
                 silence.is_given_up = True
                 self._has_changed = True
             elif watched.host.name in silences.overdue and not silence.neighbor_answered:
@@ -278,7 +305,8 @@ class Hosts:
 
     def _is_late(self, watched: _Watched, now: float) -> bool:
         """Whether the failure detector wants another ping now."""
-        asks, due = False, watched.detector.next_timer()
+        asks = False
+        due = watched.detector.next_timer()
         if due is not None and due <= now:
             asks, verdict = watched.detector.handle_timer(now)
             due = watched.detector.next_timer()
@@ -296,17 +324,19 @@ class Hosts:
         watched.false_alarms = [*watched.false_alarms, now][-_FALSE_ALARMS:]
 
     def _fall_silent(self, watched: _Watched, now: float) -> None:
-        before, watched.silence = (
-            watched.silence,
-            _Silence(now, self._view.pods_on(watched.host.name)),
-        )
+        before = watched.silence
+        watched.silence = _Silence(now, self._view.pods_on(watched.host.name))
         if before.old_pods:  # The link of a host that is starting may go down once more.
-            watched.silence.began, watched.silence.has_booted = before.began, before.has_booted
+            watched.silence.began = before.began
+            watched.silence.has_booted = before.has_booted
         watched.avoid_at = math.inf
         self._set(watched, HostState.SILENT)
 
     def _judge(self, watched: _Watched) -> None:
-        """Decides what a silence of ``resetAfter`` means. If no question could leave this node, only Kubernetes can confirm a death."""
+        """Decides what a silence of ``resetAfter`` means.
+
+        If no question could leave this node, only Kubernetes can confirm a death.
+        """
         if watched.silence.neighbor_answered:
             self._set(watched, HostState.UNKNOWN)
         elif watched.silence.neighbor_questions or not watched.host.ready:
@@ -333,10 +363,14 @@ class Hosts:
         )
 
     def _set(self, watched: _Watched, state: HostState) -> None:
-        watched.state, self._has_changed = state, True
+        watched.state = state
+        self._has_changed = True
 
     def _conclude(self) -> None:
-        """A node to which most others are silent suspects itself. One silent host is never most, or two nodes could not help each other."""
+        """A node to which most others are silent suspects itself.
+
+        One silent host is never most, or two nodes could not help each other.
+        """
         if not self._has_changed:
             return
         self._has_changed = False
@@ -361,7 +395,8 @@ class Hosts:
             watched.host.name for watched in out_of_reach if watched.silence.is_given_up
         )
         states = {watched.host.name: watched.state for watched in hosts}
-        # ``step`` keeps the silences up to date. The answers stay empty here, because the prober adds those of ``plan/calls`` to a copy.
+        # ``step`` keeps the silences up to date. The answers stay empty here, because the prober
+        # adds those of ``plan/calls`` to a copy.
         findings = Findings(
             states, is_isolated, silences=self.findings.silences, booted=booted, given_up=given_up
         )

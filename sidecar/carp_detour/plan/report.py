@@ -1,4 +1,6 @@
-"""What users learn about the other hosts: the fields of the status, and a sentence for each change."""
+"""What users learn about the other hosts: the fields of the status, and a sentence for each
+change.
+"""
 
 __all__ = ["HostReport"]
 
@@ -14,8 +16,14 @@ _SENTENCES = {
     HostState.DEAD: "{} is dead, so clients that wait for its pods are reset",
     HostState.RETURNING: "{} answers again, and stays avoided until its pods can be trusted",
     HostState.ALIVE: "{} is no longer avoided",
-    HostState.UNKNOWN: "{} is no longer avoided, because it lives and only ignores pings; allow them between the nodes",
-    HostState.OUT_OF_REACH: "{} is out of reach like most hosts, so new connections go to the other pods; check the network of this node",
+    HostState.UNKNOWN: (
+        "{} is no longer avoided, because it lives and only ignores pings; allow them between "
+        "the nodes"
+    ),
+    HostState.OUT_OF_REACH: (
+        "{} is out of reach like most hosts, so new connections go to the other pods; check the "
+        "network of this node"
+    ),
 }
 _SENTENCES_WITHOUT_RULES = {
     HostState.SILENT: "{} does not answer",
@@ -23,7 +31,10 @@ _SENTENCES_WITHOUT_RULES = {
     HostState.RETURNING: "{} answers again",
     HostState.ALIVE: "{} counts as alive again",
     HostState.UNKNOWN: "{} lives and only ignores pings; allow them between the nodes",
-    HostState.OUT_OF_REACH: "{} no longer counts as silent, because most hosts do not answer; check the network of this node",
+    HostState.OUT_OF_REACH: (
+        "{} no longer counts as silent, because most hosts do not answer; check the network of "
+        "this node"
+    ),
 }
 
 
@@ -35,7 +46,10 @@ class HostReport:
         self._since: dict[str, str] = {}
 
     def follow(self, findings: Findings, time: str, *, has_rules: bool = True) -> dict[str, str]:
-        """What has changed, by host. Without rules this node avoids no host, so its sentences promise nothing."""
+        """What has changed, by host.
+
+        Without rules this node avoids no host, so its sentences promise nothing.
+        """
         before = self._findings
         self._findings = findings
         avoided = findings.named(*_AVOIDED)

@@ -1,8 +1,10 @@
-"""Decides to which nodes a packet of an unknown connection is passed. Each IP version has its own ring.
+"""Decides to which nodes a packet of an unknown connection is passed. Each IP version has its own
+ring.
 
-A node is a *claimant* of an address while it claims it (``plan/claims``), passes the trial (``plan/calls``), and answers. Without a
-claimant, the packet stays here and its client is reset, as it would be without the detour. So doubt about a node costs no client any
-time, with two exceptions that have a limit:
+A node is a *claimant* of an address while it claims it (``plan/claims``), passes the trial
+(``plan/calls``), and answers. Without a claimant, the packet stays here and its client is reset, as
+it would be without the detour. So doubt about a node costs no client any time, with two exceptions
+that have a limit:
 
     a stall      A node that is not the master stays a claimant until it is overdue.
     slots        Without the detour, the connections of a spread address would not depend on the owner of their slot. So while an owner
@@ -57,7 +59,11 @@ class _Node(NamedTuple):
 
 
 def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False) -> Ring | None:
-    """For addresses of this size. The ``is_last`` ring stays while this pod is replaced, so it includes nodes that may claim later."""
+    """For addresses of this size.
+
+    The ``is_last`` ring stays while this pod is replaced, so it includes nodes that may claim
+    later.
+    """
     services = frozenset(
         packed(address) for address in view.addresses if address_length(address) == size
     )
@@ -71,7 +77,8 @@ def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False)
     def split(bit: int, source: str) -> tuple[tuple[bytes, ...], list[bytes]]:
         return _split_claiming(nodes, verdicts, bit, source, is_last=is_last)
 
-    # An address without a source is in no subnet of this node. No trial can prove its way, so it gets no claimants.
+    # An address without a source is in no subnet of this node. No trial can prove its way, so it
+    # gets no claimants.
     claimants = {}
     lost = set[tuple[bytes, bytes]]()
     for address, source in sources.items():
@@ -79,6 +86,7 @@ def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False)
         if usable:
             claimants[address] = usable
         lost.update((address, node) for node in unusable)
+    # An empty source stands for the InternalIP.
     return Ring(
         own=packed(own),
         services=services,
@@ -87,9 +95,7 @@ def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False)
         awaited=services.intersection(_awaited(view, verdicts, nodes)),
         routed=_outside_subnets(view, services),
         ports=_tcp_ports(view, services),
-        sources=frozenset(
-            packed(source or own) for source in sources.values()
-        ),  # An empty source stands for the InternalIP.
+        sources=frozenset(packed(source or own) for source in sources.values()),
         nodes=len(view.hosts),
         neighbor=_neighbor(packed(own), nodes, verdicts),
     )
@@ -98,11 +104,13 @@ def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False)
 def _split_claiming(
     nodes: list[_Node], verdicts: Verdicts, bit: int, source: str, *, is_last: bool
 ) -> tuple[tuple[bytes, ...], list[bytes]]:
-    """Of the nodes that claim the address with this bit: those that can get its packets, and those that claim it in vain."""
+    """Of the nodes that claim the address with this bit: those that can get its packets, and those
+    that claim it in vain.
+    """
     reached, filtered = verdicts.answers.trials(source)
-    if (
-        is_last and not source
-    ):  # A node without a claim has had no trial. It is in our own subnet, so it most likely passes one.
+    if is_last and not source:
+        # A node without a claim has had no trial. It is in our own subnet, so it most likely passes
+        # one.
         reached = verdicts.answers.in_ring - filtered
     usable = []
     unusable = []
@@ -156,7 +164,9 @@ def _has_lapsed(node: _Node, bit: int, verdicts: Verdicts) -> bool:
 
 
 def _awaited(view: View, verdicts: Verdicts, nodes: list[_Node]) -> Iterator[bytes]:
-    """The spread addresses whose unknown packets are dropped for now, instead of being answered with a reset."""
+    """The spread addresses whose unknown packets are dropped for now, instead of being answered
+    with a reset.
+    """
     silences = verdicts.silences
     if not (silences.missing or silences.ended):
         return
@@ -167,7 +177,8 @@ def _awaited(view: View, verdicts: Verdicts, nodes: list[_Node]) -> Iterator[byt
     with_living_pod = _with_living_pod(view, verdicts)
     for offer in offers_of(view):
         address = packed(offer.address)
-        # A silent owner may come back with its connections. We do not wait for a master, because it is replaced at once.
+        # A silent owner may come back with its connections. We do not wait for a master, because it
+        # is replaced at once.
         silent_owners = [reached[name] for name in may_return.intersection(offer.nodes)]
         is_in_doubt = any(not owner.claims.master & bit_of(address) for owner in silent_owners)
         # Until every node has the returned one as a claimant again, a packet may pass it by.
@@ -193,7 +204,9 @@ def _neighbor(own: bytes, nodes: list[_Node], verdicts: Verdicts) -> bytes | Non
 
 
 def cut_off(before: Ring, now: Ring) -> frozenset[bytes]:
-    """The addresses of which some clients have just lost their connection, and do not know it yet."""
+    """The addresses of which some clients have just lost their connection, and do not know it
+    yet.
+    """
     abandoned = {
         address
         for address, node in now.lost - before.lost
@@ -205,14 +218,18 @@ def cut_off(before: Ring, now: Ring) -> frozenset[bytes]:
 def handover_warnings(
     view: View, verdicts: Verdicts, ring: Ring, held: frozenset[bytes]
 ) -> Iterator[str]:
-    """Why a planned move would reset open connections. ``held``: the addresses of which this node is master."""
+    """Why a planned move would reset open connections.
+
+    ``held``: the addresses of which this node is master.
+    """
     sources = view.sources()
     held &= ring.services
     filtered = {
         source: verdicts.answers.trials(source).filtered for source in set(sources.values())
     }
     nodes = {node.packed: node for node in _nodes(view, verdicts, len(ring.own))}
-    # A claim is also lost while its node is silent. That is temporary, so only a failed trial is worth a warning.
+    # A claim is also lost while its node is silent. That is temporary, so only a failed trial is
+    # worth a warning.
     unreached = {
         nodes[node].name
         for address, node in ring.lost
@@ -220,19 +237,23 @@ def handover_warnings(
     }
     if unreached:
         yield (
-            f"open connections of {_listed(unreached)} are reset if an address moves from there to this node, because packets with the "
-            "source address of a client do not get there and back; check source filters, and the firewall and rp_filter of both nodes "
+            f"open connections of {_listed(unreached)} are reset if an address moves from there "
+            "to this node, because packets with the source address of a client do not get there "
+            "and back; check source filters, and the firewall and rp_filter of both nodes "
             "(docs/explanation/detour.md)"
         )
     # Only the master of an address reports the next two faults, or every node would repeat them.
     if outside := held - sources.keys():
         addresses = _listed(str(ip_address(address)) for address in outside)
-        yield f"open connections to {addresses} are reset in a move, because this node has no address in that subnet; give the nodes one"
+        yield (
+            f"open connections to {addresses} are reset in a move, because this node has no "
+            "address in that subnet; give the nodes one"
+        )
     elif held and verdicts.alive and not nodes:
         version = ip_address(ring.own).version
         yield (
-            f"open connections over IPv{version} are reset if an address leaves this node, because no other detour "
-            "answers; allow pings, and keep the InternalIPs in one subnet"
+            f"open connections over IPv{version} are reset if an address leaves this node, "
+            "because no other detour answers; allow pings, and keep the InternalIPs in one subnet"
         )
 
 

@@ -1,8 +1,9 @@
 """Decides which node serves which clients of a spread address.
 
-The kernel hashes each client to one of ``SLOTS`` slots. Each node bids for each slot with a number that follows from its name alone, and
-the highest bid wins (rendezvous hashing). So all members compute the same table without a word between them, and a node that comes or
-goes moves only its own slots.
+The kernel hashes each client to one of ``SLOTS`` slots. Each node bids for each slot with a number
+that follows from its name alone, and the highest bid wins (rendezvous hashing). So all members
+compute the same table without a word between them, and a node that comes or goes moves only its own
+slots.
 """
 
 __all__ = ["MOST_HOPS", "LeftOut", "Offer", "Share", "offers_of", "owners", "share_out"]
@@ -27,8 +28,11 @@ from carp_common.detour_view import (
 from carp_detour.plan.verdicts import Verdicts
 
 MOST_HOPS = 100
-"""The connection of a slot that has moved may be on any node, and its packets visit one after the other."""
-_PRIME, _WORD = (1 << 61) - 1, (1 << 64) - 1
+"""The connection of a slot that has moved may be on any node, and its packets visit one after the
+other.
+"""
+_PRIME = (1 << 61) - 1
+_WORD = (1 << 64) - 1
 
 
 class LeftOut(StrEnum):
@@ -71,7 +75,9 @@ def offers_of(view: View) -> Iterator[Offer]:
 
 
 def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> Offer:
-    """SCTP stays with the master, because the ring could not follow its connections when a slot moves."""
+    """SCTP stays with the master, because the ring could not follow its connections when a slot
+    moves.
+    """
     frontends = [frontend for frontend in frontends if frontend.protocol != PROTOCOLS["SCTP"]]
     if not frontends:
         return Offer(address, problem="it has only SCTP ports, and only TCP and UDP can be spread")
@@ -79,7 +85,10 @@ def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> O
         if frontend.policy_local and frontend.obstacle is SkipReason.TOO_LARGE:
             return Offer(
                 address,
-                problem=f"{frontend.service} has too many endpoints to follow; use externalTrafficPolicy: Cluster",
+                problem=(
+                    f"{frontend.service} has too many endpoints to follow; use "
+                    "externalTrafficPolicy: Cluster"
+                ),
             )
     keys = tuple(frontend.key for frontend in frontends)
     return Offer(
@@ -91,7 +100,10 @@ def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> O
 
 
 def _with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, ...]:
-    """A pod that terminates still serves, so its node gives up its slots in time. A port that no pod offers excludes no node."""
+    """A pod that terminates still serves, so its node gives up its slots in time.
+
+    A port that no pod offers excludes no node.
+    """
     if not any(frontend.policy_local for frontend in frontends):
         return nodes
     hosts = [
@@ -118,13 +130,17 @@ def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: V
         and len(answers.in_ring.intersection(addresses.values())) > MOST_HOPS
     ):
         return Share(
-            problem=f"the network has more than {MOST_HOPS + 1} nodes, so open connections would break when a slot moves"
+            problem=(
+                f"the network has more than {MOST_HOPS + 1} nodes, so open connections would "
+                "break when a slot moves"
+            )
         )
     serving = []
     left_out = []
     for name in offer.nodes:
         address = addresses.get(name)
-        # A host that has answered and is no longer alive need not be avoided: it may ignore pings, or this node may be cut off.
+        # A host that has answered and is no longer alive need not be avoided: it may ignore pings,
+        # or this node may be cut off.
         has_stopped_answering = address in answers.in_ring and name not in verdicts.alive
         if name == node:
             serving.append(name)
@@ -134,9 +150,8 @@ def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: V
             left_out.append((name, LeftOut.NO_DETOUR))
         elif address in answers.filtered:
             left_out.append((name, LeftOut.FILTERED))
-        elif (
-            address in answers.reached
-        ):  # Until its first trial has ended, a node is in neither list.
+        elif address in answers.reached:
+            # Until its first trial has ended, a node is in neither list.
             serving.append(name)
     return Share(tuple(serving), tuple(left_out))
 
@@ -149,7 +164,10 @@ def owners(nodes: tuple[str, ...]) -> bytes:
 
 @lru_cache(256)
 def _bids(node: str) -> "array[int]":
-    """The generator SplitMix64. Nodes with different versions of kubecarp or Python have to get the same numbers."""
+    """The generator SplitMix64.
+
+    Nodes with different versions of kubecarp or Python have to get the same numbers.
+    """
     state = int.from_bytes(node.encode()) % _PRIME
     bids = array("Q")
     for _ in range(SLOTS):

@@ -1,4 +1,6 @@
-"""Decides which frontends we translate to living pods, which we leave to kube-proxy, and which connections the kernel should forget."""
+"""Decides which frontends we translate to living pods, which we leave to kube-proxy, and which
+connections the kernel should forget.
+"""
 
 __all__ = ["PROXY_LAG_S", "Plan", "Planner", "Target", "stale_flows"]
 
@@ -21,7 +23,8 @@ from carp_detour.plan.claims import bit_of, unambiguous_bits
 from carp_detour.plan.verdicts import Verdicts
 
 PROXY_LAG_S = 60.0
-"""kube-proxy may choose a pod for this long after our view has dropped it, or after we last saw the pod in its rules.
+"""kube-proxy may choose a pod for this long after our view has dropped it, or after we last saw the
+pod in its rules.
 
 If the dead node ran an API server, the watch of kube-proxy can hang for 45 s.
 """
@@ -45,19 +48,31 @@ class Plan(NamedTuple):
     skipped: tuple[tuple[str, SkipReason], ...] = ()
     """Services for which kube-proxy may still choose an avoided pod."""
     retried: frozenset[Target] = frozenset()
-    """Those of TCP that have had no answer are forgotten, so that the client's next attempt reaches another pod."""
+    """Those of TCP that have had no answer are forgotten, so that the client's next attempt reaches
+    another pod.
+    """
     reset: frozenset[Target] = frozenset()
     """Flows of UDP are forgotten. A client of TCP is reset when it waits for an answer."""
     lost: frozenset[Target] = frozenset()
-    """Their host has booted. All are forgotten, and another pod answers the client's next packet with a reset."""
+    """Their host has booted.
+
+    All are forgotten, and another pod answers the client's next packet with a reset.
+    """
     watches: frozenset[Target] = frozenset()
-    """Those of ``reset`` whose clients count as waiting although they are silent. A watch of the Kubernetes API only listens."""
+    """Those of ``reset`` whose clients count as waiting although they are silent.
+
+    A watch of the Kubernetes API only listens.
+    """
     dropped: frozenset[bytes] = frozenset()
-    """Pods that Kubernetes no longer lists, and that we translate around only because kube-proxy may not know that yet."""
+    """Pods that Kubernetes no longer lists, and that we translate around only because kube-proxy
+    may not know that yet.
+    """
 
 
 class Planner:
-    """Remembers the pods of avoided hosts, because Kubernetes may drop them before kube-proxy does, or before the death is certain."""
+    """Remembers the pods of avoided hosts, because Kubernetes may drop them before kube-proxy does,
+    or before the death is certain.
+    """
 
     def __init__(self) -> None:
         self._hosts: dict[Target, str] = {}
@@ -81,7 +96,8 @@ class Planner:
             for target, host in self._hosts.items()
             if target.frontend in with_other_pod
         }
-        # The answer of a host that only stalls needs the entry. TCP repeats its attempt after a second, but a datagram would be lost.
+        # The answer of a host that only stalls needs the entry. TCP repeats its attempt after a
+        # second, but a datagram would be lost.
         overdue = _on_hosts(replaceable, verdicts.silences.overdue)
         reset = _on_hosts(replaceable, verdicts.certain | verdicts.given_up)
         if overdue and view.spread:
@@ -114,15 +130,18 @@ class Planner:
     def _sort_frontends(
         self, view: View, avoided: frozenset[str], now: float
     ) -> tuple[list[Frontend], set[tuple[str, SkipReason]], set[FrontendKey]]:
-        """Those that we translate, the Services that we have to skip, and the frontends at which a new connection gets a living pod."""
+        """Those that we translate, the Services that we have to skip, and the frontends at which a
+        new connection gets a living pod.
+        """
         claims = Counter(frontend.key for frontend in view.frontends)
         with_targets = {target.frontend for target in self._hosts}
         translated = []
         skipped = set()
         with_other_pod = set()
         for frontend in view.frontends:
-            # A frontend is affected while kube-proxy may choose an avoided pod. Afterwards it can still have connections to one.
-            # The view omits the pods of a Service that is too large, so any of them may be affected.
+            # A frontend is affected while kube-proxy may choose an avoided pod. Afterwards it can
+            # still have connections to one. The view omits the pods of a Service that is too large,
+            # so any of them may be affected.
             is_affected = (
                 now < self._affected_until.get(frontend.key, now)
                 or frontend.obstacle is SkipReason.TOO_LARGE
@@ -171,10 +190,12 @@ def _on_hosts(targets: Mapping[Target, str], hosts: frozenset[str]) -> frozenset
 def _replaced_masters(
     view: View, verdicts: Verdicts, held: frozenset[bytes]
 ) -> set[tuple[str, bytes]]:
-    """Returns each overdue host with each spread address of which it was master, and which another node has taken over.
+    """Returns each overdue host with each spread address of which it was master, and which another
+    node has taken over.
 
-    Without spread, the takeover would have reset all connections of the address. So those that reach a pod of the former master through
-    another node need not wait for ``resetAfter``. The takeover is the proof, because a master may only have begun to ignore pings.
+    Without spread, the takeover would have reset all connections of the address. So those that
+    reach a pod of the former master through another node need not wait for ``resetAfter``. The
+    takeover is the proof, because a master may only have begun to ignore pings.
     """
     replaced = set[tuple[str, bytes]]()
     answering = verdicts.alive - verdicts.silences.missing
@@ -209,7 +230,8 @@ def _replaced_masters(
 def stale_flows(translated: Iterable[Frontend], view: View) -> frozenset[Target]:
     """The UDP flows that we may have led to a pod which Kubernetes has dropped since.
 
-    kube-proxy forgets them too. But if it is faster than we are, our rules can choose that pod again, and a busy flow never expires.
+    kube-proxy forgets them too. But if it is faster than we are, our rules can choose that pod
+    again, and a busy flow never expires.
     """
     offered = {
         frontend.key: frontend for frontend in translated if frontend.protocol == PROTOCOLS["UDP"]
@@ -237,9 +259,8 @@ def _obstacle(frontend: Frontend, living: tuple[Endpoint, ...], claims: int) -> 
     if frontend.policy_local:
         return SkipReason.POLICY_LOCAL
     if frontend.has_affinity:
-        return (
-            SkipReason.SESSION_AFFINITY
-        )  # only kube-proxy knows which client is bound to which pod
+        # Only kube-proxy knows which client is bound to which pod.
+        return SkipReason.SESSION_AFFINITY
     if frontend.obstacle:
         return frontend.obstacle
     if claims > 1:

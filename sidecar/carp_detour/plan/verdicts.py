@@ -10,7 +10,10 @@ from carp_detour.plan.claims import Claims
 
 
 class Trials(NamedTuple):
-    """Addresses of hosts. One that is in neither set is not tried, or has not been tried long enough."""
+    """Addresses of hosts.
+
+    One that is in neither set is not tried, or has not been tried long enough.
+    """
 
     reached: frozenset[str] = frozenset()
     """Packets with a foreign source address get there and back."""
@@ -19,7 +22,10 @@ class Trials(NamedTuple):
 
 
 class Answers(NamedTuple):
-    """Addresses of hosts, by what their rules have answered to the calls of ``plan/calls``. A silence changes nothing here."""
+    """Addresses of hosts, by what their rules have answered to the calls of ``plan/calls``.
+
+    A silence changes nothing here.
+    """
 
     in_ring: frozenset[str] = frozenset()
     """Their last reply came from the rules of a ring."""
@@ -40,7 +46,10 @@ class Answers(NamedTuple):
 
 
 class Silences(NamedTuple):
-    """Names of hosts, by how long they have not answered. Unlike a verdict, this does not depend on whose fault it is."""
+    """Names of hosts, by how long they have not answered.
+
+    Unlike a verdict, this does not depend on whose fault it is.
+    """
 
     missing: frozenset[str] = frozenset()
     """They have missed five pings in a row."""
@@ -53,12 +62,18 @@ class Silences(NamedTuple):
 
 
 class Verdicts(NamedTuple):
-    """Names of hosts. One that is in no set is unknown: it has never answered, or its silence proves nothing."""
+    """Names of hosts.
+
+    One that is in no set is unknown: it has never answered, or its silence proves nothing.
+    """
 
     alive: frozenset[str] = frozenset()
     """They answer now. This host is not among them."""
     dead: frozenset[str] = frozenset()
-    """They have stopped answering. This may be a false alarm, so nothing that follows from it may break a connection."""
+    """They have stopped answering.
+
+    This may be a false alarm, so nothing that follows from it may break a connection.
+    """
     certain: frozenset[str] = frozenset()
     """Those of the dead whose connections may be reset."""
     returning: frozenset[str] = frozenset()
@@ -68,9 +83,14 @@ class Verdicts(NamedTuple):
     booted: frozenset[str] = frozenset()
     """Those of the returning that have started again, and so have lost all their connections."""
     out_of_reach: frozenset[str] = frozenset()
-    """They fell silent together with most others. The fault may be here, but their pods are of no use to this node either way."""
+    """They fell silent together with most others.
+
+    The fault may be here, but their pods are of no use to this node either way.
+    """
     given_up: frozenset[str] = frozenset()
-    """Those out of reach whose connections may be reset, by the same proof that makes a death certain."""
+    """Those out of reach whose connections may be reset, by the same proof that makes a death
+    certain.
+    """
 
     @property
     def avoided(self) -> frozenset[str]:
