@@ -14,6 +14,11 @@ MOVED_MODULES = {
     "carp_agent.key_program": "carp_agent.key_pair",
     "carp_agent.logs": "carp_common.logs",
     "carp_agent.times": "carp_common.times",
+    "carp_detour.kernel.call_rules": "carp_detour.kernel.probe_rules",
+    "carp_detour.kernel.older_count": "carp_detour.kernel.draining_counter",
+    "carp_detour.older": "carp_detour.drainer",
+    "carp_detour.plan.calls": "carp_detour.plan.probe_tracker",
+    "carp_detour.plan.verdicts": "carp_detour.plan.snapshot",
     "carp_detour.plan.view": "carp_common.detour_view",
     "carp_operator.cli.combinations": "carp_operator.cli.cni_checks",
     "carp_operator.plan.memory": "carp_operator.plan.planner_cache",
@@ -134,12 +139,71 @@ MOVED_NAMES = {
     "carp_common.webserver": {
         "Page": "carp_common.webserver:HttpResponse",
     },
+    "carp_detour.kernel.call_rules": {
+        "answer_calls": "carp_detour.kernel.probe_rules:answer_probes",
+        "is_heard": "carp_detour.kernel.probe_rules:has_answered_recently",
+        "make_calls": "carp_detour.kernel.probe_rules:send_probes",
+        "rehearsal": "carp_detour.kernel.probe_rules:firewall_test_segment",
+    },
+    "carp_detour.kernel.ip_rules": {
+        "forget": "carp_detour.kernel.ip_rules:delete_from_set",
+        "remember": "carp_detour.kernel.ip_rules:add_to_set",
+    },
+    "carp_detour.kernel.older_count": {
+        "OlderCount": "carp_detour.kernel.draining_counter:DrainingCounter",
+    },
+    "carp_detour.kernel.probes": {
+        "Neighbors": "carp_detour.kernel.probes:NeighborProbes",
+    },
+    "carp_detour.kernel.proxy": {
+        "find_obstacle": "carp_detour.kernel.proxy:unsupported_reason",
+    },
+    "carp_detour.kernel.slot_rules": {
+        "begin": "carp_detour.kernel.slot_rules:create_table",
+        "lead": "carp_detour.kernel.slot_rules:set_frontends",
+    },
+    "carp_detour.kernel.waiting_rules": {
+        "doom": "carp_detour.kernel.waiting_rules:mark_for_reset",
+    },
+    "carp_detour.loop": {
+        "Loop": "carp_detour.loop:DetourLoop",
+    },
+    "carp_detour.older": {
+        "PassingBack": "carp_detour.drainer:Drainer",
+    },
+    "carp_detour.plan.calls": {
+        "ANSWER": "carp_detour.plan.probe_tracker:PROBE_ACK",
+        "Call": "carp_detour.plan.probe_tracker:Probe",
+        "Calls": "carp_detour.plan.probe_tracker:ProbeTracker",
+        "RING": "carp_detour.plan.probe_tracker:RING_PROBE",
+        "TRIAL": "carp_detour.plan.probe_tracker:PATH_PROBE",
+    },
+    "carp_detour.plan.hosts": {
+        "Hosts": "carp_detour.plan.hosts:HostMonitor",
+        "Questions": "carp_detour.plan.hosts:DueProbes",
+    },
+    "carp_detour.plan.ring": {
+        "cut_off": "carp_detour.plan.ring:addresses_with_lost_connections",
+    },
     "carp_detour.plan.slots": {
+        "LeftOut": "carp_detour.plan.slots:ExclusionReason",
+        "MOST_HOPS": "carp_detour.plan.slots:MAX_HOPS",
+        "Offer": "carp_detour.plan.slots:SpreadCandidates",
         "SLOTS": "carp_common.detour_view:SLOTS",
+        "Share": "carp_detour.plan.slots:SlotAssignment",
+        "offers_of": "carp_detour.plan.slots:spread_candidates",
+        "share_out": "carp_detour.plan.slots:assign_slots",
+    },
+    "carp_detour.plan.verdicts": {
+        "Answers": "carp_detour.plan.snapshot:ProbeResults",
+        "Trials": "carp_detour.plan.snapshot:PathResults",
     },
     "carp_detour.plan.view": {
         "Obstacle": "carp_common.detour_view:SkipReason",
         "size_of": "carp_common.detour_view:address_length",
+    },
+    "carp_detour.prober": {
+        "Prober": "carp_detour.prober:HostProber",
     },
     "carp_operator.api.conditions": {
         "writable": "carp_operator.api.conditions:storable_text",

@@ -13,8 +13,8 @@ from pathlib import Path
 from carp_common.logs import LEVELS, Log
 from carp_common.output import printable
 from carp_detour import __version__
-from carp_detour.loop import Loop
-from carp_detour.older import PassingBack
+from carp_detour.drainer import Drainer
+from carp_detour.loop import DetourLoop
 from carp_detour.part import Part
 from carp_detour.plan.hosts import RESET_AFTER_S
 from carp_detour.resetter import Resetter
@@ -36,7 +36,7 @@ Python's default is 5 ms.
 def _parts(folder: Path) -> list[Part]:
     """The most urgent one comes first."""
     translator = Translator()
-    return [translator, Spreader(), PassingBack(folder), Resetter(translator)]
+    return [translator, Spreader(), Drainer(folder), Resetter(translator)]
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -87,7 +87,7 @@ def main() -> int:
     """Run one command; the exit code."""
     arguments = build_parser().parse_args()
     log = Log(arguments.log_level, name="carp_detour")
-    loop = Loop(arguments.folder, _parts(arguments.folder), log, arguments.reset_after)
+    loop = DetourLoop(arguments.folder, _parts(arguments.folder), log, arguments.reset_after)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: loop.stop())
     os.umask(0o022)  # The agent reads the status as another user.

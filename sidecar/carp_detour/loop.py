@@ -4,7 +4,7 @@ agent   view.json  ─┐               ┌─►  parts        rules in the ker
 prober  verdicts   ─┴─►  the loop  ─┴─►  status.json  which the agent reports
 """
 
-__all__ = ["Loop"]
+__all__ = ["DetourLoop"]
 
 import faulthandler
 import json
@@ -21,13 +21,13 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_common.logs import Log
 from carp_common.times import write_time
 from carp_detour import STATUS_FILE
-from carp_detour.kernel.proxy import find_obstacle
+from carp_detour.kernel.proxy import unsupported_reason
 from carp_detour.kernel.uplink import own_subnets
 from carp_detour.part import RENEW_S, Part
 from carp_detour.plan.hosts import RESET_AFTER_S, Findings
 from carp_detour.plan.report import HostReport
-from carp_detour.plan.verdicts import Verdicts
-from carp_detour.prober import Prober
+from carp_detour.plan.snapshot import Verdicts
+from carp_detour.prober import HostProber
 
 _LOOK_S = 0.1
 """Between two looks at the agent's file."""
@@ -45,7 +45,7 @@ _SENTENCE = 1024
 _NO_VIEW = "the agent has not listed the Services; if this lasts, look at its log"
 
 
-class Loop:
+class DetourLoop:
     """``run`` it in the main thread. A signal handler may call ``stop``."""
 
     def __init__(
@@ -55,7 +55,7 @@ class Loop:
         self._parts = parts
         self._log = log
         self._inbox = Inbox()
-        self._prober = Prober(partial(self._inbox.put, "findings"), reset_after_s)
+        self._prober = HostProber(partial(self._inbox.put, "findings"), reset_after_s)
         self._netfilter = Netfilter()
         self._report = HostReport()
         self._view: View | None = None
@@ -133,7 +133,7 @@ class Loop:
             return
         self._trust_proxy_until = time.monotonic() + _TRUST_PROXY_S
         before = self._obstacle
-        self._obstacle = find_obstacle(self._netfilter)
+        self._obstacle = unsupported_reason(self._netfilter)
         if self._obstacle != before:
             self._log.info(
                 f"the detour only reports dead hosts, because {self._obstacle}"

@@ -5,7 +5,7 @@ __all__ = ["RENEW_S", "Part"]
 from typing import Any, Protocol
 
 from carp_common.detour_view import View
-from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.snapshot import Verdicts
 
 RENEW_S = 1.0
 

@@ -3,15 +3,15 @@
 It is not the loop's, because a change of rules has to wait for those of kube-proxy.
 """
 
-__all__ = ["Prober"]
+__all__ = ["HostProber"]
 
 import time
 from collections.abc import Callable
 
 from carp_common.detour_view import View
-from carp_detour.kernel.probes import Neighbors, Pings
-from carp_detour.plan.calls import RING, Call, Calls
-from carp_detour.plan.hosts import RESET_AFTER_S, Findings, Hosts, HostState, Questions
+from carp_detour.kernel.probes import NeighborProbes, Pings
+from carp_detour.plan.hosts import RESET_AFTER_S, DueProbes, Findings, HostMonitor, HostState
+from carp_detour.plan.probe_tracker import RING_PROBE, Probe, ProbeTracker
 
 _ANSWER_S = 0.005
 """We read all answers together after this time.
@@ -20,7 +20,7 @@ To wake up for each would cost more than the pings.
 """
 
 
-class Prober:
+class HostProber:
     """``run`` it in a thread of its own.
 
     Another thread may set ``view``, and read ``findings`` after ``on_change``.
@@ -28,10 +28,10 @@ class Prober:
 
     def __init__(self, on_change: Callable[[], None], reset_after_s: float = RESET_AFTER_S) -> None:
         self._on_change = on_change
-        self._hosts = Hosts(reset_after_s)
-        self._calls = Calls()
+        self._hosts = HostMonitor(reset_after_s)
+        self._calls = ProbeTracker()
         self._pings = Pings()
-        self._neighbors = Neighbors()
+        self._neighbors = NeighborProbes()
         self.view: View | None = None
         self.findings: Findings | None = None
         """None until the hosts of the first view have had time to answer."""
@@ -68,7 +68,7 @@ class Prober:
         self._hosts.follow(view, time.monotonic())
         self._calls.follow(view)
 
-    def _ask(self, questions: Questions, further: list[Call]) -> None:
+    def _ask(self, questions: DueProbes, further: list[Probe]) -> None:
         self._pings.send(questions.pings)
         for address, word, source in further:
             self._pings.send([address], word, source)
@@ -99,7 +99,7 @@ class Prober:
     def _receive(self, now: float) -> None:
         for call, is_answered, claims in self._pings.replies_untrusted():
             self._calls.receive(call, is_answered=is_answered, claims=claims)
-            if call.word == RING:
+            if call.word == RING_PROBE:
                 self._hosts.receive_echo(call.address, now, has_rules=is_answered)
         for address in self._neighbors.answers_untrusted():
             self._hosts.receive_neighbor_answer(address, now)

@@ -17,8 +17,8 @@ from carp_detour.kernel import tickles
 from carp_detour.kernel import waiting_rules as rules
 from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.leases import fingerprint
+from carp_detour.plan.snapshot import Verdicts
 from carp_detour.plan.translation import Target
-from carp_detour.plan.verdicts import Verdicts
 from carp_detour.translator import Translator, connections_to, target_of
 
 _LOOK_AGAIN_S = 60.0
@@ -127,7 +127,9 @@ class _Table:
             else {}
         )
         if dead != self._dead or not doomed.keys() <= self._doomed.keys():
-            self._netfilter.commit([*rules.doom(self._size, doomed), *rules.renew(self._size)])
+            self._netfilter.commit(
+                [*rules.mark_for_reset(self._size, doomed), *rules.renew(self._size)]
+            )
         self._dead = dead
         self._doomed = doomed
         self._look_at = time.monotonic() + _LOOK_AGAIN_S

@@ -18,8 +18,14 @@ from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.ip_rules import Copier
 from carp_detour.kernel.leases import fingerprint
 from carp_detour.kernel.uplink import find_uplink, local_addresses
-from carp_detour.plan.slots import Offer, Share, offers_of, owners, share_out
-from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.slots import (
+    SlotAssignment,
+    SpreadCandidates,
+    assign_slots,
+    owners,
+    spread_candidates,
+)
+from carp_detour.plan.snapshot import Verdicts
 
 _MOST_REPORTS = 256
 _MOST_ADDRESSES = 1024
@@ -39,11 +45,11 @@ class Spreader:
     def __init__(self) -> None:
         self._netfilter = Netfilter()
         self._tables = {size: _Table(self._netfilter, size) for size in rules.TABLES}
-        self._shares: dict[str, Share] = {}
+        self._shares: dict[str, SlotAssignment] = {}
         self._reports: list[dict[str, Any]] = []
 
     def update(self, view: View, verdicts: Verdicts) -> None:
-        offers = list(offers_of(view))
+        offers = list(spread_candidates(view))
         self._shares = {}
         for size, table in self._tables.items():
             of_version = [offer for offer in offers if address_length(offer.address) == size]
@@ -65,7 +71,7 @@ class Spreader:
         for size, table in self._tables.items():
             if problem := _keep(table, addresses):
                 shares |= {
-                    address: Share(problem=problem)
+                    address: SlotAssignment(problem=problem)
                     for address in shares
                     if address_length(address) == size
                 }
@@ -95,18 +101,18 @@ def _keep(table: "_Table", addresses: list[tuple[int, bytes]]) -> str:
 
 
 def _decide(
-    own: str, addresses: dict[str, str], verdicts: Verdicts, offer: Offer
-) -> tuple[Share, rules.Route | None]:
+    own: str, addresses: dict[str, str], verdicts: Verdicts, offer: SpreadCandidates
+) -> tuple[SlotAssignment, rules.Route | None]:
     """There is no route if this node would pass nothing on."""
-    share = share_out(offer, own, addresses, verdicts)
+    share = assign_slots(offer, own, addresses, verdicts)
     nodes = tuple(None if node == own else packed(addresses[node]) for node in share.nodes)
     return share, rules.Route(nodes, owners(share.nodes), by_address=offer.has_affinity) if any(
         nodes
     ) else None
 
 
-def _reports(shares: dict[str, Share]) -> list[dict[str, Any]]:
-    alike: defaultdict[Share, list[str]] = defaultdict(list)
+def _reports(shares: dict[str, SlotAssignment]) -> list[dict[str, Any]]:
+    alike: defaultdict[SlotAssignment, list[str]] = defaultdict(list)
     for address, share in sorted(shares.items()):
         alike[share].append(address)
     reports = []
@@ -165,7 +171,7 @@ class _Table:
         copier = self.features.copier()
         messages = []
         if not has_table:
-            messages += rules.begin(self._size)
+            messages += rules.create_table(self._size)
             self._chains = {}
             self._gateways = set()
         distinct_routes = dict.fromkeys(routes.values())
@@ -182,7 +188,7 @@ class _Table:
             else:
                 self._chains[route] = f"slots-{next(self._numbers)}"
                 messages += rules.add_chain(self._size, self._chains[route], route, copier)
-        messages += rules.lead(
+        messages += rules.set_frontends(
             self._size, {key: self._chains[route] for key, route in routes.items()}
         )
         messages += map(self._table.remove_chain, unused.values())

@@ -18,8 +18,8 @@ from carp_detour.kernel.forward_mark import forward_mark
 from carp_detour.kernel.leases import fingerprint
 from carp_detour.kernel.proxy_pods import pods_in_rules
 from carp_detour.kernel.uplink import local_addresses
+from carp_detour.plan.snapshot import Verdicts
 from carp_detour.plan.translation import PROXY_LAG_S, Plan, Planner, Target, stale_flows
-from carp_detour.plan.verdicts import Verdicts
 
 _MOST_SKIPPED = 16
 _NO_FIB = (

@@ -10,7 +10,7 @@ from ipaddress import ip_address
 
 from bench.hosts import show
 from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
-from carp_detour.plan.verdicts import Answers, Verdicts
+from carp_detour.plan.snapshot import ProbeResults, Verdicts
 from carp_detour.spreader import Spreader
 from lab.namespace import become_root
 from lab.network import Lab
@@ -18,7 +18,7 @@ from lab.network import Lab
 HOSTS = tuple(Host(f"node-{number}", (f"10.77.0.{number}",)) for number in range(1, 101))
 NAMES = tuple(sorted(host.name for host in HOSTS))
 ANSWERING = frozenset(host.addresses[0] for host in HOSTS[1:])
-ALIVE = Verdicts(frozenset(NAMES), answers=Answers(ANSWERING, ANSWERING))
+ALIVE = Verdicts(frozenset(NAMES), answers=ProbeResults(ANSWERING, ANSWERING))
 
 
 def view_of(services, *, policy_local):

@@ -34,9 +34,11 @@ def load_all_tables(copier=Copier.DUP):
             route = slot_rules.Route((None, higher), bytes(slot % 2 for slot in range(SLOTS)), by_address=False)
             gateways = slot_rules.add_gateway(higher) if copier is Copier.TEE else []
             chain = slot_rules.add_chain(size, "slots-1", route, copier)
-            netfilter.commit([*slot_rules.begin(size), *gateways, *chain, *slot_rules.lead(size, {key: "slots-1"})])
+            netfilter.commit(
+                [*slot_rules.create_table(size), *gateways, *chain, *slot_rules.set_frontends(size, {key: "slots-1"})]
+            )
 
-            doomed = waiting_rules.doom(size, [lower + bytes(4) + service + bytes(4)])
+            doomed = waiting_rules.mark_for_reset(size, [lower + bytes(4) + service + bytes(4)])
             netfilter.commit([*waiting_rules.build(size, services), *doomed, *waiting_rules.renew(size)])
 
             pods = Endpoint(own, 80, "a"), Endpoint(higher, 80, "c")

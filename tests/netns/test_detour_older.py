@@ -8,7 +8,7 @@ import pytest
 
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import REMOVED, REPLACED
-from carp_detour.kernel.proxy import find_obstacle
+from carp_detour.kernel.proxy import unsupported_reason
 from lab.connections import OpenConnections
 from lab.detour_nodes import ADDRESSES, LARGE, NO_PINGS, WITHOUT_DUP, Nodes, ask, behind_a_small_mtu
 from lab.namespace import wait_until
@@ -161,9 +161,9 @@ def test_iptables_legacy_needs_no_running_kube_proxy(lab):
     if not node.run("iptables-legacy", "-t", "nat", "-S", check=False):
         pytest.skip("this kernel has no tables for iptables-legacy")
     with contextlib.closing(Netfilter()) as netfilter:
-        assert "no rules of kube-proxy" in node.call(find_obstacle, netfilter)
+        assert "no rules of kube-proxy" in node.call(unsupported_reason, netfilter)
         node.run("iptables-legacy", "-t", "nat", "-N", "KUBE-SERVICES")
-        assert node.call(find_obstacle, netfilter) == ""
+        assert node.call(unsupported_reason, netfilter) == ""
 
 
 @pytest.mark.acceptance

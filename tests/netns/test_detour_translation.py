@@ -15,7 +15,7 @@ from carp_detour import translator
 from carp_detour.kernel import ip_rules, translation_rules
 from carp_detour.kernel.proxy_pods import pods_in_rules
 from carp_detour.plan import translation
-from carp_detour.plan.verdicts import Silences, Verdicts
+from carp_detour.plan.snapshot import Silences, Verdicts
 from carp_detour.resetter import Resetter
 from carp_detour.translator import Translator
 from lab.namespace import wait_until

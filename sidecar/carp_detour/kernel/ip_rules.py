@@ -4,11 +4,48 @@ They have a table for each IP version. No IO.
 """
 
 __all__ = [
-    "ACCEPT", "AT_MOST", "DESTINATION_PORT_AT", "DROP", "ETHER_TYPE", "FIB_DESTINATION", "FIB_IIF", "FIB_SOURCE", "FIN", "GREATER", "LESS",
-    "LOAD_ETHER_TYPE", "META_PRIORITY", "PSH", "RESET", "RETURN", "RST", "SEND_COPY", "SOURCE_PORT_AT", "SYN", "VERSIONS",
-    "Copier", "Version", "arrives_on_kind", "constant", "copy_to", "forget", "has_route", "has_tcp_flags", "hashed", "is_confirmed",
-    "is_from_local", "is_invalid", "is_local", "is_new_or_invalid", "is_protocol", "is_untranslated", "jump", "load_port", "remember",
-    "set_meta", "store",
+    "ACCEPT",
+    "AT_MOST",
+    "DESTINATION_PORT_AT",
+    "DROP",
+    "ETHER_TYPE",
+    "FIB_DESTINATION",
+    "FIB_IIF",
+    "FIB_SOURCE",
+    "FIN",
+    "GREATER",
+    "LESS",
+    "LOAD_ETHER_TYPE",
+    "META_PRIORITY",
+    "PSH",
+    "RESET",
+    "RETURN",
+    "RST",
+    "SEND_COPY",
+    "SOURCE_PORT_AT",
+    "SYN",
+    "VERSIONS",
+    "Copier",
+    "Version",
+    "add_to_set",
+    "arrives_on_kind",
+    "constant",
+    "copy_to",
+    "delete_from_set",
+    "has_route",
+    "has_tcp_flags",
+    "hashed",
+    "is_confirmed",
+    "is_from_local",
+    "is_invalid",
+    "is_local",
+    "is_new_or_invalid",
+    "is_protocol",
+    "is_untranslated",
+    "jump",
+    "load_port",
+    "set_meta",
+    "store",
 ]  # fmt: skip
 
 import struct
@@ -235,7 +272,7 @@ def jump(chain: str) -> bytes:
     return nft.verdict(nft.JUMP, chain)
 
 
-def remember(name: str, lasts_s: float, *, value_in: int | None = None) -> bytes:
+def add_to_set(name: str, lasts_s: float, *, value_in: int | None = None) -> bytes:
     """Add the key in the register to a dynamic set, or give it this new lifetime.
 
     A map keeps the value that the key came with first.
@@ -245,7 +282,7 @@ def remember(name: str, lasts_s: float, *, value_in: int | None = None) -> bytes
     return _change_set(name, _DYNSET_UPDATE, value, lasts)
 
 
-def forget(name: str) -> bytes:
+def delete_from_set(name: str) -> bytes:
     """Remove the key in the register from a dynamic set."""
     return _change_set(name, _DYNSET_DELETE)
 

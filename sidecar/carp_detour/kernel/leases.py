@@ -48,7 +48,7 @@ class Lease(NamedTuple):
             + nft.match(ip.load_port(ip.DESTINATION_PORT_AT), RENEWAL_PORT.to_bytes(2))
             + nft.match(nft.payload(nft.TRANSPORT_HEADER, _UDP_DATA_AT, len(self.word)), self.word)
         )
-        extend = ip.LOAD_ETHER_TYPE + ip.remember(self.name, self.lasts_s)
+        extend = ip.LOAD_ETHER_TYPE + ip.add_to_set(self.name, self.lasts_s)
         return [
             self.table.set(
                 self.name, ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_ELEMENTS

@@ -3,7 +3,7 @@
 Nothing here waits.
 """
 
-__all__ = ["Neighbors", "Pings", "Reply"]
+__all__ = ["NeighborProbes", "Pings", "Reply"]
 
 import contextlib
 import errno
@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from carp_common.kernel.socket_buffers import enlarge_buffers
-from carp_detour.kernel.call_rules import BOTH_WAYS, HAS_CLAIMS, ON_LINK_TTL
+from carp_detour.kernel.probe_rules import BOTH_WAYS, HAS_CLAIMS, ON_LINK_TTL
 from carp_detour.plan import claims
-from carp_detour.plan.calls import ANSWER, RING, TRIAL, Call
+from carp_detour.plan.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE, Probe
 from carp_protocol.packet import checksum
 
 _ECHO = struct.Struct(f"!BxH4s16x4s8s4s{claims.CLAIMS_BYTES}s")
@@ -47,7 +47,7 @@ _READ_AT_ONCE = 8192
 
 
 class Reply(NamedTuple):
-    call: Call
+    call: Probe
     is_answered: bool
     claims: claims.Claims
 
@@ -58,8 +58,8 @@ class Pings:
     def __init__(self) -> None:
         self._sockets: dict[tuple[socket.AddressFamily, str], socket.socket] = {}
         """By the source of their calls."""
-        self._requests: dict[Call, tuple[socket.socket, bytes]] = {}
-        self._calls: dict[bytes, Call] = {}
+        self._requests: dict[Probe, tuple[socket.socket, bytes]] = {}
+        self._calls: dict[bytes, Probe] = {}
         """By token."""
         self._sources: list[str] = []
         self.problem = ""
@@ -74,9 +74,9 @@ class Pings:
             self._requests = {}
             self._calls = {}
 
-    def send(self, addresses: Iterable[str], word: bytes = RING, source: str = "") -> None:
+    def send(self, addresses: Iterable[str], word: bytes = RING_PROBE, source: str = "") -> None:
         for address in addresses:
-            call = Call(address, word, source)
+            call = Probe(address, word, source)
             try:
                 channel, request = self._requests.get(call) or self._prepare(call)
                 channel.sendto(request, (address, 0))
@@ -103,7 +103,7 @@ class Pings:
                 replies.append(
                     Reply(
                         call,
-                        word == ANSWER,
+                        word == PROBE_ACK,
                         claims.decode_untrusted(claimed)
                         if mark == HAS_CLAIMS
                         else claims.EVERYTHING,
@@ -120,7 +120,7 @@ class Pings:
         }
         self.problem = ""
 
-    def _prepare(self, call: Call) -> tuple[socket.socket, bytes]:
+    def _prepare(self, call: Probe) -> tuple[socket.socket, bytes]:
         family = _family(call.address)
         # A Node may have any text as its address, and sendto would ask DNS for it.
         socket.inet_pton(family, call.address)
@@ -128,7 +128,7 @@ class Pings:
             self._sockets[family, call.source] = self._open(family, call.source)
         kind = _REQUEST6 if family == socket.AF_INET6 else _REQUEST4
         token = os.urandom(_TOKEN_BYTES)
-        data = token, call.word, token, BOTH_WAYS if call.word == TRIAL else b"", b""
+        data = token, call.word, token, BOTH_WAYS if call.word == PATH_PROBE else b"", b""
         echo_checksum = checksum(_ECHO.pack(kind, 0, *data))  # The kernel corrects that of IPv6.
         self._calls[token] = call
         self._requests[call] = (
@@ -153,7 +153,7 @@ class Pings:
         return channel
 
 
-class Neighbors:
+class NeighborProbes:
     """Some switches shut down a port that sends many ARP requests, so these questions are only for
     hosts that ignore pings.
 

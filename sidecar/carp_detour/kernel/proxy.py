@@ -2,7 +2,7 @@
 rules of the detour rely.
 """
 
-__all__ = ["find_obstacle"]
+__all__ = ["unsupported_reason"]
 
 import socket
 
@@ -15,7 +15,7 @@ _GETCHAIN = 4
 _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"
 
 
-def find_obstacle(netfilter: Netfilter) -> str:
+def unsupported_reason(netfilter: Netfilter) -> str:
     """Why the detour cannot work here; empty if it can. Raises OSError if that is not known."""
     if _exists(netfilter, _GETTABLE, text(TABLE_NAME, "kube-proxy")):
         return ""

@@ -34,8 +34,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
-from carp_detour.kernel import call_rules
 from carp_detour.kernel import ip_rules as ip
+from carp_detour.kernel import probe_rules
 from carp_detour.kernel.leases import Lease
 from carp_detour.kernel.translation_rules import POD_LINKS, encode_key
 from carp_detour.kernel.uplink import Uplink
@@ -94,10 +94,10 @@ def listen(ring: Ring) -> list[bytes]:
     """
     size = len(ring.own)
     table = TABLES[size]
-    messages = [table.create(), *call_rules.hooks(table)]
+    messages = [table.create(), *probe_rules.hooks(table)]
     messages += _addresses(table, size, "own", [ring.own])
     messages += _addresses(table, size, "sources", ring.sources)
-    messages += call_rules.make_calls(
+    messages += probe_rules.send_probes(
         table, ring.own, ring.sources, max(_SHORTEST_HEARD_S, _HEARD_S_PER_NODE * ring.nodes)
     )
     return messages
@@ -127,7 +127,9 @@ def build(
         messages += lease.create() + lease.grant([size])
     # nft: meta protocol != @lease accept
     messages.append(table.rule("called", LEASES[size].holds(inverted=True), ip.ACCEPT))
-    messages += call_rules.answer_calls(table, ring.own, is_strict=uplink.is_strict, claims=claims)
+    messages += probe_rules.answer_probes(
+        table, ring.own, is_strict=uplink.is_strict, claims=claims
+    )
     messages += _ways(table, version, ring, copier)
     messages += _recognize(table, version, ring)
     messages += _leave_pods(table, uplink.indexes)
@@ -302,7 +304,7 @@ def _hop(table: nft.Table, chain: str, node: bytes, copier: ip.Copier) -> Iterat
     version = ip.VERSIONS[len(node)]
     yield table.chain(chain)
     # nft: ip daddr & NODE | NODE != @heard return
-    yield table.rule(chain, call_rules.is_heard(node, inverted=True), ip.RETURN)
+    yield table.rule(chain, probe_rules.has_answered_recently(node, inverted=True), ip.RETURN)
     # The copy lowers the TTL by one, so it arrives with that of a round. A lower one is counting
     # down, and stays as it is.
     # nft: ip ttl > 231 ip ttl set 233

@@ -27,8 +27,8 @@ __all__ = [
     "Route",
     "add_chain",
     "add_gateway",
-    "begin",
-    "lead",
+    "create_table",
+    "set_frontends",
 ]
 
 import struct
@@ -68,7 +68,7 @@ class Route(NamedTuple):
     """All connections of a client have the same slot."""
 
 
-def begin(size: int) -> list[bytes]:
+def create_table(size: int) -> list[bytes]:
     """Replaces the table with one that has no frontend and no lease."""
     table = TABLES[size]
     version = ip.VERSIONS[size]
@@ -177,7 +177,7 @@ def _slot(version: ip.Version, *, by_address: bool) -> bytes:
     return client + ip.hashed(size, modulus=SLOTS, seed=_SEED)
 
 
-def lead(size: int, chains: Mapping[FrontendKey, str]) -> list[bytes]:
+def set_frontends(size: int, chains: Mapping[FrontendKey, str]) -> list[bytes]:
     """From now on, these frontends and no others are spread, each by its chain."""
     elements = [nft.element(encode_key(key), chain=chain) for key, chain in chains.items()]
     return [TABLES[size].flush_set("frontends"), *TABLES[size].elements("frontends", elements)]

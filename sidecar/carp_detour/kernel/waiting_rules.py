@@ -33,7 +33,18 @@ dport``, and TRACKED the same from ``ct original``. WAIT(KEY, TIME) stands for `
 """
 
 __all__ = [
-    "ACK_NUMBERS", "ENDED", "LEASES", "LEASE_S", "NUMBERS", "TABLES", "WAITING", "build", "count_as_waiting", "doom", "key_of", "renew",
+    "ACK_NUMBERS",
+    "ENDED",
+    "LEASES",
+    "LEASE_S",
+    "NUMBERS",
+    "TABLES",
+    "WAITING",
+    "build",
+    "count_as_waiting",
+    "key_of",
+    "mark_for_reset",
+    "renew",
 ]  # fmt: skip
 
 import socket
@@ -122,7 +133,7 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
         # nft: tcp flags fin ct direction reply TRACKED @acked update @asked { TRACKED timeout 1s }
         messages.append(
             table.rule(
-                chain, _IS_TCP, ends_download, _tracked_key(size), ip.remember("asked", _ASKED_S)
+                chain, _IS_TCP, ends_download, _tracked_key(size), ip.add_to_set("asked", _ASKED_S)
             )
         )
 
@@ -135,7 +146,7 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
             segments.untrack(),
             _IS_TCP,
             _key(size, is_reversed=True),
-            ip.remember("tickled", _TICKLED_S),
+            ip.add_to_set("tickled", _TICKLED_S),
         )
     )
     return [*messages, *_watch_client(table, size), *_judge(table, size)]
@@ -159,10 +170,12 @@ def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
     is_long = nft.match(
         nft.payload(nft.NETWORK_HEADER, length_at, 2), longest.to_bytes(2), ip.GREATER
     )
-    has_asked = _key(size) + ip.remember("asked", _ASKED_S)
+    has_asked = _key(size) + ip.add_to_set("asked", _ASKED_S)
     # A client may use its port again for a living pod.
     # nft: tcp flags syn delete @doomed { CLIENT }
-    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.SYN), _key(size), ip.forget("doomed"))
+    yield table.rule(
+        "client", _IS_TCP, ip.has_tcp_flags(ip.SYN), _key(size), ip.delete_from_set("doomed")
+    )
     # nft: tcp flags fin,syn update @asked { CLIENT timeout 1s }
     yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.SYN | ip.FIN), has_asked)
     # nft: tcp flags psh goto request
@@ -186,7 +199,7 @@ def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
     yield table.rule(
         "client", _IS_TCP, is_unasked, nft.lookup("tickled", inverted=True), ip.jump("download")
     )
-    has_acked = _key(size) + ip.remember("acked", _ACKED_S)
+    has_acked = _key(size) + ip.add_to_set("acked", _ACKED_S)
     # nft: CLIENT @acked update @acked { CLIENT timeout 2s } WAIT(CLIENT, 10m) goto judge
     yield table.rule(
         "download",
@@ -215,7 +228,7 @@ def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
 def _judge(table: nft.Table, size: int) -> Iterator[bytes]:
     is_doomed = LEASES[size].holds() + _IS_TCP + _key(size) + nft.lookup("doomed")
     # nft: meta protocol @resetting CLIENT @doomed update @ended { CLIENT timeout 5s }
-    yield table.rule("judge", is_doomed, _key(size), ip.remember(ENDED, LEASE_S))
+    yield table.rule("judge", is_doomed, _key(size), ip.add_to_set(ENDED, LEASE_S))
     # nft: meta protocol @resetting CLIENT @doomed reject with tcp reset
     yield table.rule("judge", is_doomed, ip.RESET)
     # nft: accept
@@ -228,12 +241,12 @@ def _note(size: int, lasts_s: float, *, is_tracked: bool = False) -> bytes:
     ``is_tracked``: the packet is the pod's, so only conntrack knows the client.
     """
     key = _tracked_key(size) if is_tracked else _key(size)
-    note = key + ip.remember(WAITING, lasts_s)
+    note = key + ip.add_to_set(WAITING, lasts_s)
     if size != 4:
         note += _ports(is_tracked=is_tracked)
     for name, offset in _NUMBERS_AT.items():
         note += nft.payload(nft.TRANSPORT_HEADER, offset, nft.MARK.size, _FREE_REGISTER)
-        note += ip.remember(name, lasts_s, value_in=_FREE_REGISTER)
+        note += ip.add_to_set(name, lasts_s, value_in=_FREE_REGISTER)
     return note
 
 
@@ -281,7 +294,7 @@ def key_of(connection: Connection) -> bytes:
     return client + _PORT.pack(client_port) + service + _PORT.pack(port)
 
 
-def doom(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> list[bytes]:
+def mark_for_reset(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> list[bytes]:
     """From now on, these connections and no others are reset, by default as long as the lease
     holds.
     """

@@ -9,7 +9,7 @@ Resetting its connections would, so for that the host has to stay silent for ``r
 ignore a second kind of question, which firewalls let pass (``kernel/probes``).
 """
 
-__all__ = ["RESET_AFTER_S", "Findings", "HostState", "Hosts", "Questions"]
+__all__ = ["RESET_AFTER_S", "DueProbes", "Findings", "HostMonitor", "HostState"]
 
 import math
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from carp_common.detour_view import Host, View
-from carp_detour.plan.verdicts import Answers, Silences, Verdicts
+from carp_detour.plan.snapshot import ProbeResults, Silences, Verdicts
 from carp_protocol.failure_detector import FailureDetector
 
 RESET_AFTER_S = 3.0
@@ -77,7 +77,7 @@ class Findings(NamedTuple):
 
     states: dict[str, HostState]
     isolated: bool = False
-    answers: Answers = Answers()
+    answers: ProbeResults = ProbeResults()
     silences: Silences = Silences()
     booted: frozenset[str] = frozenset()
     given_up: frozenset[str] = frozenset()
@@ -100,7 +100,7 @@ class Findings(NamedTuple):
         )
 
 
-class Questions(NamedTuple):
+class DueProbes(NamedTuple):
     """Addresses to ask now."""
 
     pings: list[str]
@@ -141,7 +141,7 @@ class _Watched:
         self.noticed_at = 0.0
 
 
-class Hosts:
+class HostMonitor:
     """Give it all answers that have arrived, then call ``step``, and do so again at
     ``next_step``.
     """
@@ -230,9 +230,9 @@ class Hosts:
             if now - watched.silence.began < _REBOOT_S:
                 watched.silence.old_pods = frozenset()
 
-    def step(self, now: float) -> Questions:
+    def step(self, now: float) -> DueProbes:
         """Bring ``findings`` up to date."""
-        questions = Questions([], [])
+        questions = DueProbes([], [])
         asks_all = now >= self._ping_at
         if asks_all:
             self._ping_at = now + self._interval_s

@@ -11,7 +11,7 @@ that have a limit:
                  is silent, for at most ``resetAfter``, the address is *awaited*: unknown packets are dropped, and their clients try again.
 """
 
-__all__ = ["MOST_HOPS", "Ring", "cut_off", "handover_warnings", "ring_of"]
+__all__ = ["MOST_HOPS", "Ring", "addresses_with_lost_connections", "handover_warnings", "ring_of"]
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
@@ -21,8 +21,8 @@ from typing import NamedTuple
 
 from carp_common.detour_view import PROTOCOLS, FrontendKey, View, address_length, packed
 from carp_detour.plan.claims import Claims, bit_of, unambiguous_bits
-from carp_detour.plan.slots import MOST_HOPS, offers_of
-from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.slots import MAX_HOPS, spread_candidates
+from carp_detour.plan.snapshot import Verdicts
 
 _MOST_NAMED = 5
 
@@ -175,7 +175,7 @@ def _awaited(view: View, verdicts: Verdicts, nodes: list[_Node]) -> Iterator[byt
     returned = silences.ended & unfiltered
     may_return = (silences.missing - silences.expired).intersection(reached)
     with_living_pod = _with_living_pod(view, verdicts)
-    for offer in offers_of(view):
+    for offer in spread_candidates(view):
         address = packed(offer.address)
         # A silent owner may come back with its connections. We do not wait for a master, because it
         # is replaced at once.
@@ -203,7 +203,7 @@ def _neighbor(own: bytes, nodes: list[_Node], verdicts: Verdicts) -> bytes | Non
     return min(answering, key=lambda address: (address < own, address), default=None)
 
 
-def cut_off(before: Ring, now: Ring) -> frozenset[bytes]:
+def addresses_with_lost_connections(before: Ring, now: Ring) -> frozenset[bytes]:
     """The addresses of which some clients have just lost their connection, and do not know it
     yet.
     """

@@ -6,7 +6,15 @@ compute the same table without a word between them, and a node that comes or goe
 slots.
 """
 
-__all__ = ["MOST_HOPS", "LeftOut", "Offer", "Share", "offers_of", "owners", "share_out"]
+__all__ = [
+    "MAX_HOPS",
+    "ExclusionReason",
+    "SlotAssignment",
+    "SpreadCandidates",
+    "assign_slots",
+    "owners",
+    "spread_candidates",
+]
 
 from array import array
 from collections import defaultdict
@@ -25,9 +33,9 @@ from carp_common.detour_view import (
     View,
     packed,
 )
-from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.snapshot import Verdicts
 
-MOST_HOPS = 100
+MAX_HOPS = 100
 """The connection of a slot that has moved may be on any node, and its packets visit one after the
 other.
 """
@@ -35,7 +43,7 @@ _PRIME = (1 << 61) - 1
 _WORD = (1 << 64) - 1
 
 
-class LeftOut(StrEnum):
+class ExclusionReason(StrEnum):
     """Why a node that could serve has no slots. The values are the words of the status."""
 
     AVOIDED = "Avoided"
@@ -43,7 +51,7 @@ class LeftOut(StrEnum):
     FILTERED = "Filtered"
 
 
-class Offer(NamedTuple):
+class SpreadCandidates(NamedTuple):
     """A spread address, and the nodes that could serve it as far as Kubernetes knows."""
 
     address: str
@@ -53,16 +61,16 @@ class Offer(NamedTuple):
     problem: str = ""
 
 
-class Share(NamedTuple):
+class SlotAssignment(NamedTuple):
     """Who serves an address."""
 
     nodes: tuple[str, ...] = ()
     """They own the slots. Without any, the master serves alone."""
-    left_out: tuple[tuple[str, LeftOut], ...] = ()
+    left_out: tuple[tuple[str, ExclusionReason], ...] = ()
     problem: str = ""
 
 
-def offers_of(view: View) -> Iterator[Offer]:
+def spread_candidates(view: View) -> Iterator[SpreadCandidates]:
     spread = {
         packed(address): (address, one.nodes) for one in view.spread for address in one.addresses
     }
@@ -74,16 +82,18 @@ def offers_of(view: View) -> Iterator[Offer]:
         yield _offer(*spread[key], frontends)
 
 
-def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> Offer:
+def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> SpreadCandidates:
     """SCTP stays with the master, because the ring could not follow its connections when a slot
     moves.
     """
     frontends = [frontend for frontend in frontends if frontend.protocol != PROTOCOLS["SCTP"]]
     if not frontends:
-        return Offer(address, problem="it has only SCTP ports, and only TCP and UDP can be spread")
+        return SpreadCandidates(
+            address, problem="it has only SCTP ports, and only TCP and UDP can be spread"
+        )
     for frontend in frontends:
         if frontend.policy_local and frontend.obstacle is SkipReason.TOO_LARGE:
-            return Offer(
+            return SpreadCandidates(
                 address,
                 problem=(
                     f"{frontend.service} has too many endpoints to follow; use "
@@ -91,7 +101,7 @@ def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> O
                 ),
             )
     keys = tuple(frontend.key for frontend in frontends)
-    return Offer(
+    return SpreadCandidates(
         address,
         keys,
         _with_pods(nodes, frontends),
@@ -114,24 +124,26 @@ def _with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, 
     return tuple(sorted(set(nodes).intersection(*offered)))
 
 
-def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: Verdicts) -> Share:
+def assign_slots(
+    offer: SpreadCandidates, node: str, addresses: Mapping[str, str], verdicts: Verdicts
+) -> SlotAssignment:
     """As ``node`` sees it. ``addresses``: that of each node, in the IP version of the offer."""
     answers = verdicts.answers
     avoided = verdicts.avoided
     if offer.problem:
-        return Share(problem=offer.problem)
+        return SlotAssignment(problem=offer.problem)
     if node not in addresses:
-        return Share(
+        return SlotAssignment(
             problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one"
         )
     # Only the nodes of the ring count. The first test spares small clusters the work of the second.
     if (
-        len(addresses) > MOST_HOPS
-        and len(answers.in_ring.intersection(addresses.values())) > MOST_HOPS
+        len(addresses) > MAX_HOPS
+        and len(answers.in_ring.intersection(addresses.values())) > MAX_HOPS
     ):
-        return Share(
+        return SlotAssignment(
             problem=(
-                f"the network has more than {MOST_HOPS + 1} nodes, so open connections would "
+                f"the network has more than {MAX_HOPS + 1} nodes, so open connections would "
                 "break when a slot moves"
             )
         )
@@ -145,15 +157,15 @@ def share_out(offer: Offer, node: str, addresses: Mapping[str, str], verdicts: V
         if name == node:
             serving.append(name)
         elif name in avoided or has_stopped_answering:
-            left_out.append((name, LeftOut.AVOIDED))
+            left_out.append((name, ExclusionReason.AVOIDED))
         elif address not in answers.in_ring:
-            left_out.append((name, LeftOut.NO_DETOUR))
+            left_out.append((name, ExclusionReason.NO_DETOUR))
         elif address in answers.filtered:
-            left_out.append((name, LeftOut.FILTERED))
+            left_out.append((name, ExclusionReason.FILTERED))
         elif address in answers.reached:
             # Until its first trial has ended, a node is in neither list.
             serving.append(name)
-    return Share(tuple(serving), tuple(left_out))
+    return SlotAssignment(tuple(serving), tuple(left_out))
 
 
 @lru_cache(1024)

@@ -20,7 +20,7 @@ from carp_common.detour_view import (
     packed,
 )
 from carp_detour.plan.claims import bit_of, unambiguous_bits
-from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.snapshot import Verdicts
 
 PROXY_LAG_S = 60.0
 """kube-proxy may choose a pod for this long after our view has dropped it, or after we last saw the

@@ -173,7 +173,7 @@ def test_a_refused_token_empties_the_view(api, tmp_path):
 
 def test_the_detour_forgets_the_pods_while_no_agent_writes_the_view(tmp_path, monkeypatch):
     monkeypatch.setattr(loop, "_STALE_S", -1)
-    detour = loop.Loop(tmp_path, [], Log())
+    detour = loop.DetourLoop(tmp_path, [], Log())
     view = View("a", frontends=(Frontend("default/web", bytes([192, 0, 2, 1]), 6, 80, ()),), addresses=("192.0.2.1",))
     for _ in range(2):
         view_file.files.replace(tmp_path / VIEW_FILE, encode(view))
@@ -184,7 +184,7 @@ def test_the_detour_forgets_the_pods_while_no_agent_writes_the_view(tmp_path, mo
 
 
 def test_the_detour_keeps_the_ring_while_the_agent_is_refused(tmp_path):
-    detour = loop.Loop(tmp_path, [], Log())
+    detour = loop.DetourLoop(tmp_path, [], Log())
     view = View(
         "a", (Host("b", ("10.0.0.2",)),), (Frontend("default/web", bytes([192, 0, 2, 1]), 6, 80, ()),), ("192.0.2.1",)
     )

@@ -3,9 +3,9 @@
 import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, Host, View
-from carp_detour.plan.hosts import Hosts
+from carp_detour.plan.hosts import HostMonitor
 from carp_detour.plan.report import HostReport
-from carp_detour.plan.verdicts import Silences, Verdicts
+from carp_detour.plan.snapshot import Silences, Verdicts
 
 
 class Network:
@@ -14,7 +14,7 @@ class Network:
     def __init__(self, names="bcd", *, off="", reset_after_s=3):
         self.without_rules = set()
         self.names, self.off, self.filtering, self.without_route = names, set(off), set(), set()
-        self.hosts, self.now, self.pings = Hosts(reset_after_s), 0.0, 0
+        self.hosts, self.now, self.pings = HostMonitor(reset_after_s), 0.0, 0
         self.ever_avoided = set()
         self.neighbor_questions = 0
         self.list()

@@ -47,7 +47,7 @@ def test_a_change_that_fails_is_repeated_and_reported_until_it_works_and_other_p
     (tmp_path / VIEW_FILE).write_bytes(encode(View("a")))
     failing = Part(failures=2)
     working = Part()
-    detour = loop.Loop(tmp_path, [failing, working], Log("error"))
+    detour = loop.DetourLoop(tmp_path, [failing, working], Log("error"))
     problems = [status_after_a_renewal(detour, tmp_path).get("problems") for _ in range(3)]
     assert problems == [["changing the rules failed: No buffer space available"], None, None]
     assert failing.calls == ["update", "update", "update", "renew"]
@@ -60,7 +60,7 @@ def test_the_detour_outlasts_a_late_agent_but_not_a_dead_one(tmp_path, monkeypat
     monkeypatch.setattr(loop, "time", clock)
     web = Frontend("default/web", packed("192.0.2.1"), 6, 80, ())
     (tmp_path / VIEW_FILE).write_bytes(encode(View("a", frontends=(web,))))
-    detour = loop.Loop(tmp_path, [], Log("error"))
+    detour = loop.DetourLoop(tmp_path, [], Log("error"))
     assert status_after_a_renewal(detour, tmp_path)["active"]
     clock.monotonic = lambda: missed_writes * REWRITE_S
     assert status_after_a_renewal(detour, tmp_path)["active"] is is_active

@@ -6,9 +6,9 @@ import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
 from carp_detour.plan import claims
-from carp_detour.plan.calls import RING, TRIAL, Call, Calls
-from carp_detour.plan.ring import cut_off, handover_warnings, ring_of
-from carp_detour.plan.verdicts import Answers, Silences, Trials, Verdicts
+from carp_detour.plan.probe_tracker import PATH_PROBE, RING_PROBE, Probe, ProbeTracker
+from carp_detour.plan.ring import addresses_with_lost_connections, handover_warnings, ring_of
+from carp_detour.plan.snapshot import PathResults, ProbeResults, Silences, Verdicts
 
 WEB, MAIL, SECOND_CARD, ROUTED = "10.0.0.100", "10.0.0.101", "10.1.0.102", "192.0.2.103"
 B, C = "10.0.0.2", "10.0.0.3"
@@ -29,7 +29,7 @@ def claim(*addresses, is_master=False):
 
 def verdicts(of_b, of_c=None, silences=None, reached=(B, C), **answers):
     claimed = {B: of_b, C: of_c or claim()}
-    found = Answers(frozenset(claimed), frozenset(reached), claims=claimed, **answers)
+    found = ProbeResults(frozenset(claimed), frozenset(reached), claims=claimed, **answers)
     return Verdicts(frozenset("bc"), answers=found, silences=silences or Silences())
 
 
@@ -48,7 +48,7 @@ def test_a_packet_goes_only_to_nodes_that_claim_its_address_and_have_passed_the_
     everything = claim(WEB, MAIL, SECOND_CARD, ROUTED)
     assert claimants(ring_of(VIEW, verdicts(claim(), claim()), 4)) == {}
     assert claimants(ring_of(VIEW, verdicts(everything, claim(WEB)), 4)) == {WEB: [B, C], MAIL: [B]}
-    on_second_card = {"10.1.0.1": Trials(frozenset([B]))}
+    on_second_card = {"10.1.0.1": PathResults(frozenset([B]))}
     assert claimants(ring_of(VIEW, verdicts(everything, reached=(), other_networks=on_second_card), 4)) == {
         SECOND_CARD: [B]
     }
@@ -68,7 +68,7 @@ def test_each_ip_version_has_a_ring_of_the_first_own_addresses():
         Host("b", (WEB, "10.0.0.9")),
         Host("c", ("fd00::3", "10.0.0.11")),
     )
-    answers = Answers(claims={address: claim() for host in hosts for address in host.addresses})
+    answers = ProbeResults(claims={address: claim() for host in hosts for address in host.addresses})
 
     def neighbors(node):
         rings = (
@@ -114,8 +114,10 @@ def test_clients_are_woken_once_when_their_node_is_given_up(view, woken):
     rings = [
         ring_of(view, verdicts(claim(WEB), silences=silences), 4) for silences in (None, MISSING, OVERDUE, EXPIRED)
     ]
-    assert [bool(cut) for cut in map(cut_off, rings, rings[1:])] == woken
-    assert not cut_off(rings[0], ring_of(view, verdicts(claim()), 4)), "a claim that ends loses no connection"
+    assert [bool(cut) for cut in map(addresses_with_lost_connections, rings, rings[1:])] == woken
+    assert not addresses_with_lost_connections(rings[0], ring_of(view, verdicts(claim()), 4)), (
+        "a claim that ends loses no connection"
+    )
 
 
 @pytest.mark.parametrize(
@@ -135,10 +137,10 @@ def test_the_status_says_before_a_move_that_it_would_reset_connections(found, he
 
 
 def calls_after(view, of_b):
-    calls = Calls()
+    calls = ProbeTracker()
     calls.follow(view)
-    calls.receive(Call(B, RING), is_answered=True, claims=of_b)
-    calls.receive(Call(C, RING), is_answered=False)
+    calls.receive(Probe(B, RING_PROBE), is_answered=True, claims=of_b)
+    calls.receive(Probe(C, RING_PROBE), is_answered=False)
     return calls
 
 
@@ -152,22 +154,22 @@ def calls_after(view, of_b):
     ],
 )
 def test_only_a_node_that_may_get_packets_is_tried(view, of_b, sources):
-    assert calls_after(view, of_b).step(0) == [Call(B, TRIAL, source) for source in sources]
+    assert calls_after(view, of_b).step(0) == [Probe(B, PATH_PROBE, source) for source in sources]
 
 
 @pytest.mark.parametrize("address, source, attempts", [(WEB, "", 15), (SECOND_CARD, "10.1.0.1", 3)])
 def test_few_lost_trials_change_nothing_and_a_failed_one_is_repeated_rarely(address, source, attempts):
-    calls, trial, clock = calls_after(VIEW, claim(address)), Call(B, TRIAL, source), iter(range(1000))
+    calls, trial, clock = calls_after(VIEW, claim(address)), Probe(B, PATH_PROBE, source), iter(range(1000))
 
     def after(rounds, missing=""):
         sent = sum(len(calls.step(next(clock), frozenset(missing))) for _ in range(rounds))
         return sent, calls.answers.trials(source)
 
     calls.receive(trial, is_answered=False)  # Our own rules do not stand yet.
-    assert after(1) == (1, Trials())
+    assert after(1) == (1, PathResults())
     calls.receive(trial, is_answered=True)
-    assert after(50, missing="b") == (0, Trials({B}))
-    assert after(attempts) == (attempts, Trials({B}))
-    assert after(30) == (3, Trials(filtered={B}))
-    calls.receive(Call(B, RING), is_answered=True, claims=claim())
-    assert after(1) == (0, Trials())
+    assert after(50, missing="b") == (0, PathResults({B}))
+    assert after(attempts) == (attempts, PathResults({B}))
+    assert after(30) == (3, PathResults(filtered={B}))
+    calls.receive(Probe(B, RING_PROBE), is_answered=True, claims=claim())
+    assert after(1) == (0, PathResults())

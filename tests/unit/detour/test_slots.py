@@ -7,8 +7,8 @@ import pytest
 
 from carp_agent.services import frontends, read_group_untrusted, read_service_untrusted, read_slice_untrusted
 from carp_common.detour_view import SLOTS, View, decode_untrusted, encode
-from carp_detour.plan.slots import Offer, offers_of, owners, share_out
-from carp_detour.plan.verdicts import Answers, Verdicts
+from carp_detour.plan.slots import SpreadCandidates, assign_slots, owners, spread_candidates
+from carp_detour.plan.snapshot import ProbeResults, Verdicts
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 
 VIP = "192.0.2.1"
@@ -55,7 +55,7 @@ def test_with_the_policy_local_only_members_with_a_ready_pod_serve(spec, slices,
     web = read_service_untrusted(service("web", VIP, clusterIPs=["10.96.0.9"], sessionAffinity="ClientIP", **spec))
     spread = read_group_untrusted({"status": {"spread": {"addresses": [VIP], "nodes": list("cba")}}})
     view = View("a", frontends=tuple(frontends("default/web", web, read, "a", "")), spread=(spread,))
-    (offer,) = offers_of(decode_untrusted(encode(view)))
+    (offer,) = spread_candidates(decode_untrusted(encode(view)))
     assert (offer.address, "".join(offer.nodes), offer.has_affinity) == (VIP, expected, True)
 
 
@@ -63,23 +63,23 @@ def test_with_the_policy_local_only_members_with_a_ready_pod_serve(spec, slices,
 def test_the_master_serves_alone_where_the_ring_cannot_follow(others, node, words):
     addresses = {str(number): f"10.0.0.{number}" for number in range(others + 1)}
     answering = frozenset(addresses.values()) - {"10.0.0.0"}
-    verdicts = Verdicts(frozenset(addresses), answers=Answers(answering, answering))
-    share = share_out(Offer(VIP, (), ("0", "1")), node, addresses, verdicts)
+    verdicts = Verdicts(frozenset(addresses), answers=ProbeResults(answering, answering))
+    share = assign_slots(SpreadCandidates(VIP, (), ("0", "1")), node, addresses, verdicts)
     assert (share.nodes, words in share.problem) == ((), True)
 
 
 def test_a_node_that_is_out_of_reach_is_not_blamed_for_its_version():
-    verdicts = Verdicts(answers=Answers(frozenset(["10.0.0.2"])))
-    share = share_out(
-        Offer(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts
+    verdicts = Verdicts(answers=ProbeResults(frozenset(["10.0.0.2"])))
+    share = assign_slots(
+        SpreadCandidates(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts
     )
     assert share == (("a",), (("b", "Avoided"), ("c", "NoDetour")), "")
 
 
 def test_a_node_that_answers_again_gets_no_slots_while_its_pods_may_not_run():
     answering = frozenset(["10.0.0.2", "10.0.0.3"])
-    verdicts = Verdicts(alive=frozenset("bc"), returning=frozenset("b"), answers=Answers(answering, answering))
-    share = share_out(
-        Offer(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts
+    verdicts = Verdicts(alive=frozenset("bc"), returning=frozenset("b"), answers=ProbeResults(answering, answering))
+    share = assign_slots(
+        SpreadCandidates(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts
     )
     assert share == (("a", "c"), (("b", "Avoided"),), "")

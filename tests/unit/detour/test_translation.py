@@ -7,8 +7,8 @@ import pytest
 from carp_agent.services import frontends, read_service_untrusted, read_slice_untrusted
 from carp_common.detour_view import API_SERVICE, Host, Spread, View, decode_untrusted, encode, packed
 from carp_detour.plan import claims
+from carp_detour.plan.snapshot import ProbeResults, Silences, Verdicts
 from carp_detour.plan.translation import PROXY_LAG_S, Plan, Planner
-from carp_detour.plan.verdicts import Answers, Silences, Verdicts
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 
 VIP, CLUSTER_IP = "192.0.2.1", "10.96.0.9"
@@ -165,7 +165,7 @@ def test_the_pods_of_a_replaced_master_of_a_spread_address_are_reset_early(maste
     held = {host.name: frozenset([packed(VIP)] if host.name in masters else ()) for host in hosts}
     claimed = {host.addresses[0]: claims.of_addresses((), held[host.name]) for host in hosts[1:]}
     plan = Planner().plan(
-        spread, verdicts._replace(alive=frozenset("c"), answers=Answers(claims=claimed)), 0, held["a"]
+        spread, verdicts._replace(alive=frozenset("c"), answers=ProbeResults(claims=claimed)), 0, held["a"]
     )
     assert [target.frontend[0] for target in plan.reset] == ([packed(VIP)] if is_reset else [])
 

@@ -8,7 +8,7 @@ host that has just booted, or runs no detour, returns the call as it was.
     TRIAL   only to hosts that may get packets: does one with a foreign source reach you, and can you answer in the network of the clients?
 """
 
-__all__ = ["ANSWER", "RING", "TRIAL", "Call", "Calls"]
+__all__ = ["PATH_PROBE", "PROBE_ACK", "RING_PROBE", "Probe", "ProbeTracker"]
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -16,11 +16,11 @@ from typing import NamedTuple
 
 from carp_common.detour_view import View, address_length, packed
 from carp_detour.plan.claims import EVERYTHING, Claims, bit_of
-from carp_detour.plan.verdicts import Answers, Trials
+from carp_detour.plan.snapshot import PathResults, ProbeResults
 
-RING = b"ring"
-TRIAL = b"slot"
-ANSWER = b"here"
+RING_PROBE = b"ring"
+PATH_PROBE = b"slot"
+PROBE_ACK = b"here"
 
 _SHORTEST_INTERVAL_S = 0.1
 _CALLS_PER_S = 100
@@ -37,14 +37,14 @@ round.
 """
 
 
-class Call(NamedTuple):
+class Probe(NamedTuple):
     address: str
     word: bytes
     source: str = ""
     """Where the reply should go, as in ``View.sources``."""
 
 
-class Calls:
+class ProbeTracker:
     """Give it all replies. It asks only what the pings that search for dead hosts do not."""
 
     def __init__(self) -> None:
@@ -56,12 +56,12 @@ class Calls:
         self._spread_sizes: set[int] = set()
         self._claims: dict[str, Claims] = {}
         """Of each address that is in the ring."""
-        self._reached: set[Call] = set()
-        self._missed: dict[Call, int] = {}
+        self._reached: set[Probe] = set()
+        self._missed: dict[Probe, int] = {}
         """The rounds since the last reply to each call."""
         self._ask_at = 0.0
         self._has_changed = False
-        self.answers = Answers()
+        self.answers = ProbeResults()
 
     def follow(self, view: View) -> None:
         self._nodes = {}
@@ -94,14 +94,14 @@ class Calls:
         }
         self._has_changed = True
 
-    def receive(self, call: Call, *, is_answered: bool, claims: Claims = EVERYTHING) -> None:
+    def receive(self, call: Probe, *, is_answered: bool, claims: Claims = EVERYTHING) -> None:
         """A trial without the answer has left with its real source, because our own rules are
         missing.
 
         It proves nothing.
         """
         self._missed.pop(call, None)
-        if call.word == TRIAL:
+        if call.word == PATH_PROBE:
             if is_answered and call not in self._reached:
                 self._reached.add(call)
                 self._has_changed = True
@@ -112,7 +112,7 @@ class Calls:
             self._ask_at = 0.0  # A new master needs its trial before it can hand over again.
             self._has_changed = True
 
-    def step(self, now: float, missing: frozenset[str] = frozenset()) -> list[Call]:
+    def step(self, now: float, missing: frozenset[str] = frozenset()) -> list[Probe]:
         """Bring ``answers`` up to date.
 
         Returns the calls to send now. The ``missing`` hosts reply to nothing, so they fail no
@@ -140,18 +140,18 @@ class Calls:
             self._conclude()
         return due
 
-    def _wanted(self) -> Iterator[Call]:
+    def _wanted(self) -> Iterator[Probe]:
         """A host without the rules would reply to the foreign source, so only those of the ring get
         a trial.
         """
-        yield from (Call(address, RING) for address in self._further_addresses)
+        yield from (Probe(address, RING_PROBE) for address in self._further_addresses)
         for address, claims in self._claims.items():
             for (size, source), bits in self._networks.items():
                 may_get_slots = not source and size in self._spread_sizes
                 if size == address_length(address) and (claims.connections & bits or may_get_slots):
-                    yield Call(address, TRIAL, source)
+                    yield Probe(address, PATH_PROBE, source)
 
-    def _has_failed(self, call: Call) -> bool:
+    def _has_failed(self, call: Probe) -> bool:
         return self._missed[call] > (
             _ATTEMPTS_ON_TWO_CARDS if call.source else _ATTEMPTS_ON_ONE_CARD
         )
@@ -160,14 +160,16 @@ class Calls:
         failed = set(filter(self._has_failed, self._missed))
         self._reached -= failed
 
-        def trials(source: str) -> Trials:
+        def trials(source: str) -> PathResults:
             reached = frozenset(call.address for call in self._reached if call.source == source)
-            return Trials(
+            return PathResults(
                 reached, frozenset(call.address for call in failed if call.source == source)
             )
 
         other_networks = {source: trials(source) for _, source in self._networks if source}
-        answers = Answers(frozenset(self._claims), *trials(""), other_networks, dict(self._claims))
+        answers = ProbeResults(
+            frozenset(self._claims), *trials(""), other_networks, dict(self._claims)
+        )
         if answers != self.answers:
             self.answers = answers
         self._has_changed = False

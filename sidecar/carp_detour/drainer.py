@@ -3,7 +3,7 @@
 ``kernel/ring_rules`` explains how.
 """
 
-__all__ = ["PassingBack"]
+__all__ = ["Drainer"]
 
 import contextlib
 import math
@@ -16,16 +16,16 @@ from typing import Any
 from carp_common.detour_view import View, packed
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.departure import is_replaced
-from carp_detour.kernel import call_rules, ring_rules, segments, tickles
+from carp_detour.kernel import probe_rules, ring_rules, segments, tickles
+from carp_detour.kernel.draining_counter import DrainingCounter
 from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.leases import fingerprint
-from carp_detour.kernel.older_count import OlderCount
 from carp_detour.kernel.uplink import Uplink, address_changes, find_uplink, local_addresses
 from carp_detour.part import RENEW_S
 from carp_detour.plan import claims
-from carp_detour.plan.ring import Ring, cut_off, handover_warnings, ring_of
-from carp_detour.plan.slots import offers_of
-from carp_detour.plan.verdicts import Verdicts
+from carp_detour.plan.ring import Ring, addresses_with_lost_connections, handover_warnings, ring_of
+from carp_detour.plan.slots import spread_candidates
+from carp_detour.plan.snapshot import Verdicts
 
 _LISTEN_S = 0.9
 """The first rules wait this long for all claims and trials.
@@ -35,7 +35,7 @@ Rules that skip a claimant would reset its older connections.
 _CLOSE_S = 5.0
 
 
-class PassingBack:
+class Drainer:
     """A ``Part``.
 
     It works in a thread, because the translation must not wait for a count of connections.
@@ -45,7 +45,7 @@ class PassingBack:
         self._folder = folder
         self._netfilter = Netfilter()
         self._tables = {size: _Table(self._netfilter, size) for size in ring_rules.TABLES}
-        self._count = OlderCount(self._netfilter)
+        self._count = DrainingCounter(self._netfilter)
         self._given = self._planned = View(""), Verdicts()
         self._rings: dict[int, Ring] = {}
         self._services = frozenset[bytes]()
@@ -188,7 +188,7 @@ def _may_get_slots(view: View) -> set[bytes]:
     """The spread addresses that this node may serve without having them."""
     if view.problem:  # Without the pods, this node cannot know whether the master gives it slots.
         return {packed(address) for spread in view.spread for address in spread.addresses}
-    return {packed(offer.address) for offer in offers_of(view) if view.node in offer.nodes}
+    return {packed(offer.address) for offer in spread_candidates(view) if view.node in offer.nodes}
 
 
 class _Table:
@@ -239,7 +239,7 @@ class _Table:
         before = self.ring
         self._write(ring, find_uplink(ring.own, addresses), claimed)
         if before:
-            self._wake_clients(cut_off(before, ring), addresses)
+            self._wake_clients(addresses_with_lost_connections(before, ring), addresses)
         if ring.neighbor and now >= self._rehearse_at:
             self._rehearse(ring, ring.neighbor, now)
 
@@ -279,4 +279,4 @@ class _Table:
         self._rehearse_at = now + RENEW_S / 2
         without_ports = min(ring.services), 0, 0
         address, _, port = min(ring.ports, default=without_ports)
-        segments.send(self._size, [call_rules.rehearsal(address, port)], via=neighbor)
+        segments.send(self._size, [probe_rules.firewall_test_segment(address, port)], via=neighbor)

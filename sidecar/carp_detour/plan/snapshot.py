@@ -1,6 +1,6 @@
 """What this node has found out about the other hosts."""
 
-__all__ = ["Answers", "Silences", "Trials", "Verdicts"]
+__all__ = ["PathResults", "ProbeResults", "Silences", "Verdicts"]
 
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -9,7 +9,7 @@ from typing import NamedTuple
 from carp_detour.plan.claims import Claims
 
 
-class Trials(NamedTuple):
+class PathResults(NamedTuple):
     """Addresses of hosts.
 
     One that is in neither set is not tried, or has not been tried long enough.
@@ -21,7 +21,7 @@ class Trials(NamedTuple):
     """They do not, or no packet does."""
 
 
-class Answers(NamedTuple):
+class ProbeResults(NamedTuple):
     """Addresses of hosts, by what their rules have answered to the calls of ``plan/calls``.
 
     A silence changes nothing here.
@@ -31,17 +31,17 @@ class Answers(NamedTuple):
     """Their last reply came from the rules of a ring."""
     reached: frozenset[str] = frozenset()
     filtered: frozenset[str] = frozenset()
-    """These two are the ``Trials`` for clients in the network of the InternalIPs."""
-    other_networks: Mapping[str, Trials] = MappingProxyType({})
+    """These two are the ``PathResults`` for clients in the network of the InternalIPs."""
+    other_networks: Mapping[str, PathResults] = MappingProxyType({})
     """For clients in other networks, by the address that this node has there."""
     claims: Mapping[str, Claims] = MappingProxyType({})
 
-    def trials(self, source: str) -> Trials:
+    def trials(self, source: str) -> PathResults:
         """``source``: as in ``View.sources``."""
         return (
-            self.other_networks.get(source, Trials())
+            self.other_networks.get(source, PathResults())
             if source
-            else Trials(self.reached, self.filtered)
+            else PathResults(self.reached, self.filtered)
         )
 
 
@@ -78,7 +78,7 @@ class Verdicts(NamedTuple):
     """Those of the dead whose connections may be reset."""
     returning: frozenset[str] = frozenset()
     """Those of the living that were dead, and whose pods may not run yet."""
-    answers: Answers = Answers()
+    answers: ProbeResults = ProbeResults()
     silences: Silences = Silences()
     booted: frozenset[str] = frozenset()
     """Those of the returning that have started again, and so have lost all their connections."""

@@ -6,7 +6,7 @@ If the ring then brings such a connection here, the old entry would claim its pa
 would reset it.
 """
 
-__all__ = ["OlderCount"]
+__all__ = ["DrainingCounter"]
 
 import time
 from collections.abc import Iterable
@@ -29,7 +29,7 @@ connections until then.
 """
 
 
-class OlderCount:
+class DrainingCounter:
     """Nothing is counted until an address leaves, and nothing after the last of its connections has
     ended.
     """

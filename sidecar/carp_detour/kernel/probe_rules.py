@@ -26,11 +26,11 @@ __all__ = [
     "BOTH_WAYS",
     "HAS_CLAIMS",
     "ON_LINK_TTL",
-    "answer_calls",
+    "answer_probes",
+    "firewall_test_segment",
+    "has_answered_recently",
     "hooks",
-    "is_heard",
-    "make_calls",
-    "rehearsal",
+    "send_probes",
 ]
 
 import socket
@@ -42,8 +42,8 @@ from ipaddress import ip_address
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.kernel import ip_rules as ip
 from carp_detour.kernel import segments
-from carp_detour.plan.calls import ANSWER, RING, TRIAL
 from carp_detour.plan.claims import EVERYTHING, Claims, encode
+from carp_detour.plan.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE
 
 ON_LINK_TTL = 255
 """A call that has passed a router has less, and gets no answer, because a packet cannot be passed
@@ -75,7 +75,7 @@ def hooks(table: nft.Table) -> list[bytes]:
     ]
 
 
-def make_calls(
+def send_probes(
     table: nft.Table, own: bytes, sources: Iterable[bytes], heard_s: float
 ) -> Iterator[bytes]:
     """Replaces the rules that this node needs to ask others.
@@ -103,14 +103,16 @@ def _rehearse(table: nft.Table) -> Iterator[bytes]:
     # nft: meta priority ca7b:0 notrack
     yield table.rule("rehearsing", segments.untrack())
     # nft: meta priority ca7b:0 tcp sport 9 update @stuck { meta protocol timeout 3s }
-    yield table.rule("rehearsing", is_rehearsal, ip.LOAD_ETHER_TYPE, ip.remember("stuck", _STUCK_S))
+    yield table.rule(
+        "rehearsing", is_rehearsal, ip.LOAD_ETHER_TYPE, ip.add_to_set("stuck", _STUCK_S)
+    )
     # nft: meta priority ca7b:0 tcp sport 9 delete @stuck { meta protocol }
-    yield table.rule("calling", is_rehearsal, ip.LOAD_ETHER_TYPE, ip.forget("stuck"))
+    yield table.rule("calling", is_rehearsal, ip.LOAD_ETHER_TYPE, ip.delete_from_set("stuck"))
     # nft: meta priority ca7b:0 tcp sport 9 drop
     yield table.rule("calling", is_rehearsal, ip.DROP)
 
 
-def rehearsal(address: bytes, port: int) -> segments.Segment:
+def firewall_test_segment(address: bytes, port: int) -> segments.Segment:
     """To a firewall, it looks like the copy of a client's packet for this Service.
 
     It never leaves the node.
@@ -123,8 +125,10 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
     is_request = version.is_icmp(version.echo_request)
     is_reply = version.is_icmp(version.echo_reply)
     is_from_us = version.source() + nft.lookup("own")
-    is_trial = is_request + _has(_WORD_AT, TRIAL) + version.source() + nft.lookup("sources")
-    is_reply_to_trial = is_reply + _has(_WORD_AT, ANSWER) + _has(_MARK_AT, BOTH_WAYS) + is_from_us
+    is_trial = is_request + _has(_WORD_AT, PATH_PROBE) + version.source() + nft.lookup("sources")
+    is_reply_to_trial = (
+        is_reply + _has(_WORD_AT, PROBE_ACK) + _has(_MARK_AT, BOTH_WAYS) + is_from_us
+    )
     is_stuck = ip.LOAD_ETHER_TYPE + nft.lookup("stuck")
     # Behind the downloads of a full uplink, a living host would seem dead.
     go_first = ip.constant(_CONTROL) + ip.set_meta(ip.META_PRIORITY)
@@ -136,7 +140,9 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
         ip.ACCEPT,
     )
     # nft: icmp type echo-request @th,192,32 RING ip saddr @own meta priority set 0:7 accept
-    yield table.rule("calling", is_request, _has(_WORD_AT, RING), is_from_us, go_first, ip.ACCEPT)
+    yield table.rule(
+        "calling", is_request, _has(_WORD_AT, RING_PROBE), is_from_us, go_first, ip.ACCEPT
+    )
     # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources meta protocol @stuck drop
     yield table.rule("calling", is_trial, is_stuck, ip.DROP)
     # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own meta protocol
@@ -157,7 +163,7 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
     #      meta priority set 0:7 @th,64,32 set OWN ip saddr set 192.0.0.8 accept
     yield table.rule("calling", is_reply_to_trial, go_first, _hide_source(own), ip.ACCEPT)
     # nft: icmp type echo-reply @th,192,32 ANSWER ip saddr @own meta priority set 0:7
-    yield table.rule("calling", is_reply, _has(_WORD_AT, ANSWER), is_from_us, go_first)
+    yield table.rule("calling", is_reply, _has(_WORD_AT, PROBE_ACK), is_from_us, go_first)
 
 
 def _receive(
@@ -178,15 +184,15 @@ def _receive(
     # of the two detours runs.
     is_answered = (
         ip.is_protocol(version.icmp)
-        + _has(_WORD_AT, ANSWER)
+        + _has(_WORD_AT, PROBE_ACK)
         + version.destination()
         + nft.lookup("own")
     )
     # nft: meta l4proto icmp @th,192,32 ANSWER ip daddr @own update @heard { ip saddr timeout TIME }
-    yield table.rule("replied", is_answered, version.source(), ip.remember("heard", heard_s))
+    yield table.rule("replied", is_answered, version.source(), ip.add_to_set("heard", heard_s))
 
 
-def is_heard(node: bytes, *, inverted: bool = False) -> bytes:
+def has_answered_recently(node: bytes, *, inverted: bool = False) -> bytes:
     """The beginning of a rule.
 
     ``nft`` cannot list the lookup of a constant, so this makes the constant from the packet.
@@ -196,7 +202,7 @@ def is_heard(node: bytes, *, inverted: bool = False) -> bytes:
     )
 
 
-def answer_calls(
+def answer_probes(
     table: nft.Table, own: bytes, *, is_strict: bool, claims: Claims = EVERYTHING
 ) -> Iterator[bytes]:
     """The table needs the ``hooks``, and a set ``own`` with the address of this node.
@@ -211,8 +217,8 @@ def answer_calls(
         + version.destination()
         + nft.lookup("own")
     )
-    is_trial = is_call + _has(_WORD_AT, TRIAL) + _is_foreign(size)
-    answer = _write(_WORD_AT, ANSWER)
+    is_trial = is_call + _has(_WORD_AT, PATH_PROBE) + _is_foreign(size)
+    answer = _write(_WORD_AT, PROBE_ACK)
 
     # The answer comes first, because the rule ends where a call of version 0.2.0 does.
     # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING
@@ -220,7 +226,7 @@ def answer_calls(
     yield table.rule(
         "called",
         is_call,
-        _has(_WORD_AT, RING),
+        _has(_WORD_AT, RING_PROBE),
         answer,
         _write(_MARK_AT, HAS_CLAIMS),
         _write(_CLAIMS_AT, encode(claims)),
