@@ -11,7 +11,7 @@ that have a limit:
                  is silent, for at most ``resetAfter``, the address is *awaited*: unknown packets are dropped, and their clients try again.
 """
 
-__all__ = ["MOST_HOPS", "Ring", "addresses_with_lost_connections", "handover_warnings", "ring_of"]
+__all__ = ["MAX_HOPS", "Ring", "addresses_with_lost_connections", "handover_warnings", "ring_of"]
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache

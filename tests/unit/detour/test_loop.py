@@ -33,9 +33,9 @@ class Part:
 
 @pytest.fixture(autouse=True)
 def node_with_kube_proxy(monkeypatch):
-    monkeypatch.setattr(loop, "find_obstacle", lambda _: "")
+    monkeypatch.setattr(loop, "unsupported_reason", lambda _: "")
     monkeypatch.setattr(loop, "own_subnets", lambda _: ())
-    monkeypatch.setattr(loop, "Prober", lambda *_: SimpleNamespace(findings=Findings({}), problem=""))
+    monkeypatch.setattr(loop, "HostProber", lambda *_: SimpleNamespace(findings=Findings({}), problem=""))
 
 
 def status_after_a_renewal(detour, folder):
