@@ -27,6 +27,7 @@ __all__ = [
     "mac_from_bytes",
     "mac_to_bytes",
     "neighbor_solicitation",
+    "neighbor_solicitation_message",
     "unsolicited_neighbor_advert",
     "wrap_tunnel_packet",
 ]
@@ -231,12 +232,17 @@ def _icmpv6_frame(
     return _ETHERNET.pack(*macs, _ETHERTYPE_IPV6) + header + body
 
 
+def neighbor_solicitation_message(target: IPv6Address) -> bytes:
+    """Return the ICMPv6 message of a neighbor solicitation, without options and checksum."""
+    return struct.pack("!BBHI16s", _SOLICITATION, 0, 0, 0, target.packed)
+
+
 def neighbor_solicitation(
     sender_mac: str, sender: str, target: str, destination_mac: str | None = None
 ) -> bytes:
     """Asks all hosts which one has ``target``, or only the host with ``destination_mac``. With :: as ``sender``, it claims no address."""
     source, wanted = IPv6Address(sender), IPv6Address(target)
-    body = struct.pack("!BBHI16s", _SOLICITATION, 0, 0, 0, wanted.packed)
+    body = neighbor_solicitation_message(wanted)
     if not source.is_unspecified:
         body += struct.pack("!BB6s", _SOURCE_LINK_ADDRESS, 1, mac_to_bytes(sender_mac))
     if destination_mac is not None:

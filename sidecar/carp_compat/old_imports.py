@@ -183,6 +183,7 @@ MOVED_NAMES = {
         "Questions": "carp_detour.plan.hosts:DueProbes",
     },
     "carp_detour.plan.ring": {
+        "MOST_HOPS": "carp_detour.plan.slots:MAX_HOPS",
         "cut_off": "carp_detour.plan.ring:addresses_with_lost_connections",
     },
     "carp_detour.plan.slots": {

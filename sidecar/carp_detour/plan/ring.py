@@ -11,7 +11,7 @@ that have a limit:
                  is silent, for at most ``resetAfter``, the address is *awaited*: unknown packets are dropped, and their clients try again.
 """
 
-__all__ = ["MAX_HOPS", "Ring", "addresses_with_lost_connections", "handover_warnings", "ring_of"]
+__all__ = ["Ring", "addresses_with_lost_connections", "handover_warnings", "ring_of"]
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from carp_common.detour_view import PROTOCOLS, FrontendKey, View, address_length, packed
 from carp_detour.plan.claims import Claims, bit_of, unambiguous_bits
-from carp_detour.plan.slots import MAX_HOPS, spread_candidates
+from carp_detour.plan.slots import spread_candidates
 from carp_detour.plan.snapshot import Verdicts
 
 _MOST_NAMED = 5
