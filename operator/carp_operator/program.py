@@ -11,10 +11,8 @@ import secrets
 import signal
 import socket
 import time
-from collections.abc import Coroutine
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 from carp_common.backoff import Backoff
 from carp_operator import __version__
@@ -37,6 +35,7 @@ from carp_operator.metrics import Metrics
 from carp_operator.plan.planner import Planner
 from carp_operator.plan.services import ServicePlanner
 from carp_operator.plan.world import World
+from carp_operator.tasks import unless_stopped, until_one_ends
 from carp_protocol.auth import PASSWORD_LENGTH, STRICT_KEY_LENGTH
 from carp_protocol.config import Mode
 
@@ -46,7 +45,6 @@ _HANGS_S = 180.0
 """The loop goes round at least each minute, and a request with its pauses takes less than two."""
 _RETRY_S = (0.5, 5.0)
 """First and longest pause between two terms. After a term that was longer than the longest pause, the next pause is short again."""
-_STOP_S = 3.0
 
 _log = logging.getLogger(__name__)
 
@@ -104,7 +102,7 @@ class _Term:
     async def work(self) -> None:
         """Until the API server refuses what it needs: ApiError or WatchError. Raises what a bug raises."""
         await check_definitions(self._api, services=self._services)
-        await _until_one_ends(self._reconcile(), *(one.run() for one in self.watches))
+        await until_one_ends(self._reconcile(), *(one.run() for one in self.watches))
 
     async def _reconcile(self) -> None:
         if self._services:
@@ -121,9 +119,7 @@ class _Term:
         )
         self.reconciler.last_step_s = time.monotonic()
         self.learnt = True
-        await _until_one_ends(
-            self.reconciler.run(), self._labels.run(), self._relist_now_and_then()
-        )
+        await until_one_ends(self.reconciler.run(), self._labels.run(), self._relist_now_and_then())
 
     def _wake(self) -> None:
         self.reconciler.wake()
@@ -180,7 +176,7 @@ class _Leader:
 
     async def lead(self) -> None:
         """Until the lease is lost. Raises what a bug raises."""
-        await _until_one_ends(self._work(), *([self.lease.hold()] if self.lease else []))
+        await until_one_ends(self._work(), *([self.lease.hold()] if self.lease else []))
 
     async def _work(self) -> None:
         backoff = Backoff(*_RETRY_S)
@@ -213,19 +209,6 @@ class _Leader:
         return 0.0
 
 
-async def _until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
-    """Then the others are cancelled. Raises what that one raises."""
-    tasks = {asyncio.create_task(work) for work in works}
-    try:
-        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks, timeout=_STOP_S)
-    for task in done:
-        task.result()
-
-
 async def run(settings: Settings, api: Api) -> int:
     """Until SIGTERM or SIGINT (0), or a bug (1). A lease that is lost, as when the API server is away, is waited for again."""
     metrics = Metrics()
@@ -243,9 +226,9 @@ async def run(settings: Settings, api: Api) -> int:
         ),
         marking(api, metrics, enabled=settings.mark_pods),
     ):
-        while not lease or await _unless_stopped(lease.acquire(), stop):
+        while not lease or await unless_stopped(lease.acquire(), stop):
             try:
-                lease_is_lost = await _unless_stopped(leader.lead(), stop)
+                lease_is_lost = await unless_stopped(leader.lead(), stop)
             except Exception:  # noqa: BLE001  what is left is to say so, and to let the next one in
                 _log.exception("the operator ends because of a bug; please report it")
                 return 1
@@ -255,17 +238,3 @@ async def run(settings: Settings, api: Api) -> int:
             if not lease_is_lost:
                 break
     return 0
-
-
-async def _unless_stopped(work: Coroutine[Any, Any, None], stop: asyncio.Event) -> bool:
-    """Whether ``work`` ended before the order to stop. Raises what it raises."""
-    task = asyncio.create_task(work)
-    stopped = asyncio.create_task(stop.wait())
-    done, pending = await asyncio.wait({task, stopped}, return_when=asyncio.FIRST_COMPLETED)
-    for one in pending:
-        one.cancel()
-    if pending:
-        await asyncio.wait(pending, timeout=_STOP_S)
-    if task in done:
-        task.result()
-    return task in done

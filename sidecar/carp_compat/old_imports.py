@@ -277,6 +277,9 @@ MOVED_NAMES = {
     "carp_operator.controller.cache": {
         "Seen": "carp_operator.controller.cache:SeenVersions",
     },
+    "carp_operator.controller.jury": {
+        "JuryWatch": "carp_operator.compat:JuryWatch",
+    },
     "carp_operator.controller.watch": {
         "learn": "carp_operator.controller.watch:fill_cache",
         "learn_api_servers": "carp_operator.controller.watch:refresh_api_servers",
@@ -284,6 +287,10 @@ MOVED_NAMES = {
     "carp_operator.kube.api": {
         "PAGE": "carp_operator.kube.api:PAGE_SIZE",
         "trusting": "carp_operator.kube.api:make_tls_context",
+    },
+    "carp_operator.kube.quick_api": {
+        "QuickApi": "carp_operator.compat:QuickApi",
+        "open_quick_api": "carp_operator.compat:open_quick_api",
     },
     "carp_operator.plan.allocation": {
         "Running": "carp_operator.plan.allocation:CurrentAllocation",

@@ -403,8 +403,10 @@ def test_probes_and_metrics(cluster: Cluster, member: KubeMember) -> None:
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
 
     def page(path: str) -> str:
+        # The empty ProxyHandler keeps a proxy in the environment from getting this request.
         code = (
-            f"import urllib.request as r; print(r.urlopen('http://127.0.0.1:10113{path}', timeout=5).read().decode())"
+            "import urllib.request as r; direct = r.build_opener(r.ProxyHandler({})); "
+            f"print(direct.open('http://127.0.0.1:10113{path}', timeout=5).read().decode())"
         )
         return member.host.namespace.run("/usr/bin/env", "python3", "-c", code)
 

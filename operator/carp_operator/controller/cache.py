@@ -3,9 +3,10 @@
 A report of a CarpNode changes one group, a heartbeat of a kubelet nothing: telling these apart is what keeps a large cluster cheap.
 """
 
-__all__ = ["Cache", "Kind", "SeenVersions"]
+__all__ = ["Cache", "Kind", "SeenVersions", "VersionedCache"]
 
 import logging
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -72,17 +73,97 @@ class SeenVersions:
         return False
 
 
-class Cache:
-    """Fill it with ``put``, ``drop`` and ``replace_all``; take what changed with ``take_changes``."""
+class VersionedCache(ABC):
+    """Base class of the caches that watches fill. It filters out updates that are out of date.
 
-    def __init__(self, first_vhid: int = 1, last_vhid: int = 255) -> None:
-        self.world = World(first_vhid=first_vhid, last_vhid=last_vhid)
-        self._changes = Changes()
+    An object can arrive from a watch, from a list, or in the response to one of our own writes, and
+    these overtake each other. So this class remembers the resourceVersion of each object. A
+    subclass decides in ``_store`` and ``_remove`` what it keeps of the objects.
+    """
+
+    def __init__(self) -> None:
         self._versions: dict[tuple[Kind, str], int] = {}
         self._newest: dict[Kind, int] = {}
         self._uids: dict[tuple[Kind, str], str] = {}
         self._gone: dict[str, None] = {}
-        """uids of objects that were deleted: an answer to one of our own writes may come after the news of that."""
+        """The uids of deleted objects, the oldest first.
+
+        The response to one of our own writes can arrive after the watch has reported the deletion.
+        """
+
+    @abstractmethod
+    def _store(self, kind: Kind, name: str, body: Body) -> None:
+        """Keep the newest version of an object."""
+
+    @abstractmethod
+    def _remove(self, kind: Kind, name: str) -> None:
+        """Remove a deleted object."""
+
+    def put(self, kind: Kind, body: Body) -> None:
+        """Store an object, unless the cache has a newer version or knows that it was deleted."""
+        metadata = body.get("metadata") or {}
+        name = _name_of(kind, metadata)
+        uid = str(metadata.get("uid", ""))
+        version = _number(metadata.get("resourceVersion"))
+        if version < self._versions.get((kind, name), 0) or (uid and uid in self._gone):
+            return
+        self._versions[kind, name] = version
+        self._uids[kind, name] = uid
+        self._store(kind, name, body)
+
+    def drop(self, kind: Kind, body: Body) -> None:
+        """Remove a deleted object, unless a new object with the same name has replaced it."""
+        name = _name_of(kind, body["metadata"])
+        uid = str(body["metadata"].get("uid", ""))
+        if self._uids.get((kind, name), uid) == uid:
+            self._forget(kind, name)
+        self._gone[uid] = None
+        if len(self._gone) > _REMEMBERED:
+            del self._gone[next(iter(self._gone))]
+
+    def replace_all(self, kind: Kind, bodies: Iterable[Body], version: int) -> None:
+        """Store the complete list of a kind, which has the resourceVersion ``version``.
+
+        An object that is not in the list is removed, unless it is newer than the list.
+        """
+        names = set()
+        for body in bodies:
+            names.add(_name_of(kind, body["metadata"]))
+            self.put(kind, body)
+        for name, cached_version in self._versions_of(kind).items():
+            if name not in names and cached_version <= version:
+                self._forget(kind, name)
+
+    def note_version(self, kind: Kind, version: object) -> None:
+        """Record that the API server has reached this resourceVersion."""
+        self._newest[kind] = max(self._newest.get(kind, 0), _number(version))
+
+    def seen(self, kind: Kind) -> SeenVersions:
+        """Return the versions that have arrived so far, to compare them with a later list."""
+        versions = self._versions_of(kind)
+        newest = max([self._newest.get(kind, 0), *versions.values()])
+        return SeenVersions(kind, newest, versions, frozenset(self._gone))
+
+    def _versions_of(self, kind: Kind) -> dict[str, int]:
+        return {
+            name: version
+            for (cached_kind, name), version in self._versions.items()
+            if cached_kind is kind
+        }
+
+    def _forget(self, kind: Kind, name: str) -> None:
+        self._versions.pop((kind, name), None)
+        self._uids.pop((kind, name), None)
+        self._remove(kind, name)
+
+
+class Cache(VersionedCache):
+    """Fill it with ``put``, ``drop`` and ``replace_all``; take what changed with ``take_changes``."""
+
+    def __init__(self, first_vhid: int = 1, last_vhid: int = 255) -> None:
+        super().__init__()
+        self.world = World(first_vhid=first_vhid, last_vhid=last_vhid)
+        self._changes = Changes()
         self._logged: set[str] = set()
         """Fields that the API server did not store."""
         self.ring_versions: dict[str, str] = {}
@@ -127,38 +208,6 @@ class Cache:
         """What could not be acted upon: it comes again with the next changes."""
         self._changes.add(changes)
 
-    def note_version(self, kind: Kind, version: object) -> None:
-        """The API server has sent this resourceVersion."""
-        self._newest[kind] = max(self._newest.get(kind, 0), _number(version))
-
-    def seen(self, kind: Kind) -> SeenVersions:
-        versions = {
-            name: number
-            for (known_kind, name), number in self._versions.items()
-            if known_kind is kind
-        }
-        return SeenVersions(
-            kind,
-            max([self._newest.get(kind, 0), *versions.values()]),
-            versions,
-            frozenset(self._gone),
-        )
-
-    def put(self, kind: Kind, body: Body) -> None:
-        """An object as it is now. An older version than the one known is a watch that lags behind what we have written ourselves."""
-        metadata = body.get("metadata") or {}
-        name = _name_of(kind, metadata)
-        uid = str(metadata.get("uid", ""))
-        number = _number(metadata.get("resourceVersion"))
-        if number < self._versions.get((kind, name), 0) or (uid and uid in self._gone):
-            return
-        self._versions[kind, name] = number
-        self._uids[kind, name] = uid
-        try:
-            self._put[kind](name, body)
-        except BadObject as error:
-            _log.error("%s %s stays as it is: %s", kind, name, error)
-
     def put_answer(self, kind: Kind, sent: Body, answer: Body) -> None:
         """An object as the API server stored it when the operator sent ``sent``.
 
@@ -195,42 +244,25 @@ class Cache:
         fields = {f"{field} of {kind}" for one in altered if one.stored for field in one.fields}
         for field in sorted(fields - self._logged):
             _log.error(
-                "the API server does not store the field %s as it was sent; apply the CustomResourceDefinitions of this release",
+                "the API server does not store the field %s as it was sent; "
+                "apply the CustomResourceDefinitions of this release",
                 field,
             )
         self._logged |= fields
 
-    def drop(self, kind: Kind, body: Body) -> None:
-        """An object that is gone; another one of its name may be there already."""
-        name = _name_of(kind, body["metadata"])
-        uid = str(body["metadata"].get("uid", ""))
-        if self._uids.get((kind, name), uid) == uid:
-            self._forget(kind, name)
-        self._gone[uid] = None
-        if len(self._gone) > _REMEMBERED:
-            del self._gone[next(iter(self._gone))]
+    def _store(self, kind: Kind, name: str, body: Body) -> None:
+        try:
+            self._put[kind](name, body)
+        except BadObject as error:
+            _log.error("%s %s stays as it is: %s", kind, name, error)
 
-    def _forget(self, kind: Kind, name: str) -> None:
-        self._versions.pop((kind, name), None)
-        self._uids.pop((kind, name), None)
+    def _remove(self, kind: Kind, name: str) -> None:
         self._drop[kind](name)
 
     def replace_all(self, kind: Kind, bodies: Iterable[Body], version: int) -> None:
-        """Every object of a kind as of ``version``: those that are not among them are gone, unless they came later."""
         if kind is Kind.CARP_NODE:
             self._send_again()
-        names = set()
-        for body in bodies:
-            names.add(_name_of(kind, body["metadata"]))
-            self.put(kind, body)
-        known = [
-            (name, number)
-            for (known_kind, name), number in self._versions.items()
-            if known_kind is kind
-        ]
-        for name, number in known:
-            if name not in names and number <= version:
-                self._forget(kind, name)
+        super().replace_all(kind, bodies, version)
 
     def _send_again(self) -> None:
         """What was not stored as it was sent: the definitions may have been brought up to date."""
@@ -244,7 +276,7 @@ class Cache:
             self.world.altered_statuses[group] = replace(one, again=True)
             self._changes.statuses.add(group)
 
-    # ---- services ---------------------------------------------------------------------------------------------
+    # ---- services --------------------------------------------------------------------------------
 
     def _put_pool(self, name: str, body: Body) -> None:
         self._change(self.world.pools, name, read_pool(body))
@@ -269,7 +301,7 @@ class Cache:
         else:
             objects[name] = now
 
-    # ---- groups -----------------------------------------------------------------------------------------------
+    # ---- groups ----------------------------------------------------------------------------------
 
     def _put_group(self, name: str, body: Body) -> None:
         if (body.get("metadata") or {}).get("deletionTimestamp"):
@@ -294,7 +326,7 @@ class Cache:
         if self.world.groups.pop(name, None) is not None:
             self._changes.groups.add(name)
 
-    # ---- nodes ------------------------------------------------------------------------------------------------
+    # ---- nodes -----------------------------------------------------------------------------------
 
     def _put_node(self, name: str, body: Body) -> None:
         node = read_node(body)
@@ -385,7 +417,7 @@ class Cache:
         if carp_node is not None:
             self._changes.reports |= carp_node.groups.keys() | carp_node.spec_groups.keys()
 
-    # ---- secrets ----------------------------------------------------------------------------------------------
+    # ---- secrets ---------------------------------------------------------------------------------
 
     def _put_secret(self, name: str, body: Body) -> None:
         if (found := read_ring(body)) is not None:

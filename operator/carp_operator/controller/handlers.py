@@ -7,6 +7,7 @@ So kopf writes no finalizer and no annotation. ``watch.py`` starts kopf.
 __all__ = [
     "CONNECT_TIMEOUT_S",
     "GROUPS",
+    "QUORUM",
     "RECONNECT_S",
     "SECRET_FIELDS",
     "SERVER_TIMEOUT_S",
@@ -30,6 +31,8 @@ GROUPS = kopf.OperatorRegistry()
 """What CarpGroups need. The operator may read Secrets only in its own namespace."""
 SERVICES = kopf.OperatorRegistry()
 """What Services of type LoadBalancer need, in all namespaces. It does not run with ``--no-services``."""
+QUORUM = kopf.OperatorRegistry()
+"""The handlers for ``quorum.py``. With ``--mark-pods`` they run in every replica."""
 
 SECRET_FIELDS = "type!=helm.sh/release.v1"  # noqa: S105  a field selector
 """Helm keeps each release in a Secret of up to 1 MB."""
@@ -59,6 +62,7 @@ class _NoDifferences(kopf.AnnotationsDiffBaseStorage):
 
 @kopf.on.startup(registry=GROUPS)
 @kopf.on.startup(registry=SERVICES)
+@kopf.on.startup(registry=QUORUM)
 async def configure(settings: kopf.OperatorSettings, **_: Any) -> None:
     settings.posting.enabled = False
     settings.scanning.disabled = True  # Scanning needs the right to list all CRDs and namespaces.
@@ -78,8 +82,18 @@ async def configure(settings: kopf.OperatorSettings, **_: Any) -> None:
     settings.persistence.finalizer = f"{GROUP}/never-set"
 
 
+@kopf.on.startup(registry=QUORUM)
+async def shorten_timeouts(settings: kopf.OperatorSettings, **_: Any) -> None:
+    """Reconnect sooner than ``configure`` does, because no pod is marked while a watch is down."""
+    settings.watching.connect_timeout = 2
+    settings.networking.connect_timeout = 2
+    settings.networking.request_timeout = 10
+    settings.networking.error_backoffs = (RECONNECT_S,) * 4
+
+
 @kopf.on.login(registry=GROUPS)
 @kopf.on.login(registry=SERVICES)
+@kopf.on.login(registry=QUORUM)
 async def login(memo: Memo, **_: Any) -> kopf.AiohttpSession:
     """The session renews its own token. If the API server refuses it, kopf asks again, gets the same session, and ends."""
     return memo.session
@@ -92,12 +106,14 @@ async def carp_group_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None
 
 
 @kopf.on.event(GROUP, VERSION, "carpnodes", registry=GROUPS)
+@kopf.on.event(GROUP, VERSION, "carpnodes", registry=QUORUM)
 async def carp_node_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
     """An agent reports the interfaces of its node and the state of its groups."""
     memo.deliver(Kind.CARP_NODE, event)
 
 
 @kopf.on.event("v1", "nodes", registry=GROUPS)
+@kopf.on.event("v1", "nodes", registry=QUORUM)
 async def node_changed(event: kopf.RawEvent, memo: Memo, **_: Any) -> None:
     """Labels and cordons decide which nodes are members of a group, and in which order."""
     memo.deliver(Kind.NODE, event)

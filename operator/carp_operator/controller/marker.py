@@ -1,9 +1,15 @@
-"""Sets the pods of a silent host to not ready, as Kubernetes would a minute later. Only a kubelet sets them to ready again.
+"""Marks the pods of a silent host: sets them to not ready, as Kubernetes would a minute later.
 
-Every replica does this without the Lease, because the leader may be on that host. Each write names the version of the pod that was
-read, so it fails if another replica was faster, if the kubelet has spoken since, or if a new pod has got the name.
+A host is silent if it does not answer the pings of most other nodes (see ``quorum.py``). Once its
+pods are marked, every proxy and ingress controller stops sending requests to them. Only a kubelet
+sets a pod to ready again.
 
-Pods, Services and EndpointSlices are read after a verdict and never watched, so they cost nothing while all hosts answer.
+Every replica of the operator does this without holding the Lease, because the leader may run on the
+silent host. Each write carries the uid and the resourceVersion that were read. So it fails if
+another replica was faster, if the kubelet has updated the pod since, or if a new pod has the name.
+
+Pods, Services and EndpointSlices are listed after a decision to mark, and are never watched. So
+they cost nothing while all hosts answer.
 """
 
 __all__ = ["marking"]
@@ -29,28 +35,29 @@ from carp_operator.api.pod import (
 )
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
+from carp_operator.kube.async_api import AsyncApi, open_async_api
 from carp_operator.kube.bodies import event_body
-from carp_operator.kube.quick_api import QuickApi, open_quick_api
 from carp_operator.metrics import Metrics
 from carp_operator.plan.marks import choose_pods, pods_marked_event
 from carp_operator.plan.silent_hosts import MarkDecision, SilenceTracker
 
-from .jury import JuryWatch
+from .quorum import QuorumWatch
 
-_WRITES_AT_ONCE = 16
-"""Far fewer than an API server grants to the ServiceAccounts of a cluster together."""
+_PARALLEL_WRITES = 16
+"""This is far below what an API server allows all ServiceAccounts of a cluster together."""
 _RETRY_S = 2.0
-_UNREACHABLE_S = 0.5
-"""The pause after a broken connection. The next one may lead to another API server."""
-_HUNG_S = 3.0
+_RECONNECT_S = 0.5
+"""The pause after a broken connection. The next connection may reach another API server."""
+_SLOW_READ_S = 3.0
+"""If the lists take longer than this, the API server has probably delayed the watches too."""
 _CATCH_UP_S = 1.0
-"""An API server that answers so late has probably held up the reports of the nodes too. They get this time to arrive."""
+"""How long the delayed reports of the nodes then get to arrive."""
 _AFTER_A_BUG_S = 60.0
 
 _log = logging.getLogger(__name__)
 
 
-class _Services(NamedTuple):
+class _SpecialServices(NamedTuple):
     """The Services that ``choose_pods`` treats specially, by namespace and name."""
 
     local: set[tuple[str, str]]
@@ -59,11 +66,11 @@ class _Services(NamedTuple):
 
 @contextlib.asynccontextmanager
 async def marking(api: Api, metrics: Metrics, *, enabled: bool) -> AsyncIterator[None]:
-    """Marks in the background while the block runs. Unless ``enabled``, it sends no request at all."""
+    """Mark pods in the background while the block runs. Unless ``enabled``, do nothing."""
     if not enabled:
         yield
         return
-    task = asyncio.create_task(_mark_for_ever(api, metrics))
+    task = asyncio.create_task(_mark_forever(api, metrics))
     try:
         yield
     finally:
@@ -71,12 +78,12 @@ async def marking(api: Api, metrics: Metrics, *, enabled: bool) -> AsyncIterator
         await asyncio.wait({task}, timeout=_RETRY_S)
 
 
-async def _mark_for_ever(api: Api, metrics: Metrics) -> None:
+async def _mark_forever(api: Api, metrics: Metrics) -> None:
     while True:
         try:
-            async with open_quick_api(api) as quick_api:
-                await _Marker(quick_api, metrics).run()
-        except Exception:  # noqa: BLE001  the addresses do not depend on marks, so the operator goes on
+            with open_async_api(api) as async_api:
+                await _Marker(async_api, metrics).run()
+        except Exception:  # noqa: BLE001  no virtual IP depends on marks, so we keep running
             _log.exception(
                 "no pods are marked for %.0f s because of a bug; please report it", _AFTER_A_BUG_S
             )
@@ -85,83 +92,87 @@ async def _mark_for_ever(api: Api, metrics: Metrics) -> None:
 
 
 class _Marker:
-    """Runs one task for each verdict, so that the trouble of one host delays no other."""
+    """Runs one task for each silent host, so that an error with one host delays no other."""
 
-    def __init__(self, api: QuickApi, metrics: Metrics) -> None:
+    def __init__(self, api: AsyncApi, metrics: Metrics) -> None:
         self._api = api
         self._metrics = metrics
         self._changed = asyncio.Event()
-        self._watch = JuryWatch(api, self._changed.set)
-        self._writes = asyncio.Semaphore(_WRITES_AT_ONCE)
+        self._watch = QuorumWatch(api.blocking, self._changed.set)
+        self._write_slots = asyncio.Semaphore(_PARALLEL_WRITES)
         self._silences = SilenceTracker()
-        self._hosts_in_work: set[str] = set()
+        self._active_hosts: set[str] = set()
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch.run())
             while True:
                 self._changed.clear()
-                jury = self._watch.jury()
+                quorum = self._watch.quorum()
                 now_s = time.monotonic()
-                self._metrics.marking.set(jury is not None)
-                for host, verdict in self._silences.judge(jury, now_s, time.time()).items():
-                    if host not in self._hosts_in_work:
-                        self._hosts_in_work.add(host)
-                        tasks.create_task(self._carry_out(verdict))
+                self._metrics.marking.set(quorum is not None)
+                for host, decision in self._silences.judge(quorum, now_s, time.time()).items():
+                    if host not in self._active_hosts:
+                        self._active_hosts.add(host)
+                        tasks.create_task(self._mark_host(decision))
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(self._silences.wait_s(now_s)):
                         await self._changed.wait()
 
-    def _still_holds(self, host: str) -> bool:
-        return host in self._silences.judge(self._watch.jury(), time.monotonic(), time.time())
+    def _is_still_silent(self, host: str) -> bool:
+        return host in self._silences.judge(self._watch.quorum(), time.monotonic(), time.time())
 
-    async def _carry_out(self, verdict: MarkDecision) -> None:
-        """One attempt. ``run`` starts another one while the verdict holds, which is for a minute at most."""
+    async def _mark_host(self, decision: MarkDecision) -> None:
+        """Make one attempt. ``run`` starts another while the decision holds, for up to a minute."""
         try:
-            await self._attempt(verdict)
+            await self._attempt(decision)
         except ApiError as error:
-            pause_s = max(_RETRY_S, error.retry_after_s) if error.status else _UNREACHABLE_S
+            pause_s = max(_RETRY_S, error.retry_after_s) if error.status else _RECONNECT_S
             _log.warning(
                 "not all pods of %s are marked, trying again in %g s: %s",
-                verdict.host,
+                decision.host,
                 pause_s,
                 error,
             )
             await asyncio.sleep(pause_s)
-        self._hosts_in_work.remove(verdict.host)
+        self._active_hosts.remove(decision.host)
         self._changed.set()
 
-    async def _attempt(self, verdict: MarkDecision) -> None:
+    async def _attempt(self, decision: MarkDecision) -> None:
+        """Read the pods and Services, choose the pods to mark, and mark them."""
         began_s = time.monotonic()
         pods, endpoints, services = await asyncio.gather(
-            self._pods_on(verdict.host), self._endpoints(), self._services()
+            self._pods_on(decision.host), self._endpoints(), self._services()
         )
-        if time.monotonic() - began_s > _HUNG_S:
+        if time.monotonic() - began_s > _SLOW_READ_S:
             await asyncio.sleep(_CATCH_UP_S)
-        jury = self._watch.jury()
-        # While we were reading, the host may have come back, or the reports of the nodes may have stopped arriving.
-        if jury is None or not self._still_holds(verdict.host):
+        quorum = self._watch.quorum()
+        # While we were reading, the host may have come back, or the watches may have broken.
+        if quorum is None or not self._is_still_silent(decision.host):
             return
         choice = choose_pods(
             pods,
             endpoints,
-            self._silences.living_hosts(jury, time.monotonic()),
+            self._silences.living_hosts(quorum, time.monotonic()),
             services.local,
             services.unready,
         )
-        settled = self._silences.settled_pods(verdict)
-        # A pod is marked once in a silence, whichever replica did it. If it is ready again later, its kubelet is alive.
+        settled = self._silences.settled_pods(decision)
+        # A pod is marked only once while its host is silent, whichever replica does it. If it
+        # becomes ready again, its kubelet is alive.
         settled.update(pod.uid for pod in pods if pod.is_marked)
         due = [pod for pod in choice.to_mark if pod.uid not in settled]
-        random.shuffle(due)  # Replicas share the work if they begin with different pods.
+        # The replicas share the work if they begin with different pods.
+        random.shuffle(due)
         outcomes = await asyncio.gather(
-            *(self._mark(verdict.host, pod, settled) for pod in due), return_exceptions=True
+            *(self._mark_pod(decision.host, pod, settled) for pod in due), return_exceptions=True
         )
         if all(pod.uid in settled for pod in due):
-            self._silences.close(verdict)
-        # Only a replica that has marked a pod writes the Event. Errors are raised afterwards, so that one pod cannot hide the others.
+            self._silences.close(decision)
+        # Only a replica that has marked a pod writes the Event. Errors are raised afterwards, so
+        # that one failed pod does not suppress the Event about the others.
         if True in outcomes:
-            await self._report(verdict, len(choice.needed))
+            await self._write_event(decision, len(choice.needed))
         for outcome in outcomes:
             if isinstance(outcome, BaseException):
                 raise outcome
@@ -180,17 +191,20 @@ class _Marker:
                 endpoints += read_endpoints(body)
         return endpoints
 
-    async def _services(self) -> _Services:
-        services = _Services(set(), set())
+    async def _services(self) -> _SpecialServices:
+        services = _SpecialServices(set(), set())
         async for page in self._api.pages(paths.services()):
             services.local.update(read_local_services(page["items"]))
             services.unready.update(read_unready_services(page["items"]))
         return services
 
-    async def _mark(self, host: str, pod: Pod, settled: set[str]) -> bool:
-        """Whether this write has marked the pod."""
-        async with self._writes:
-            if not self._still_holds(host):
+    async def _mark_pod(self, host: str, pod: Pod, settled: set[str]) -> bool:
+        """Mark one pod, and return whether it was our write that did it.
+
+        The pod is added to ``settled`` if it needs no further attempt.
+        """
+        async with self._write_slots:
+            if not self._is_still_silent(host):
                 return False
             try:
                 await self._api.merge_strategic(
@@ -206,12 +220,15 @@ class _Marker:
         self._metrics.pod_marks.labels("ok").inc()
         return True
 
-    async def _report(self, verdict: MarkDecision, needed: int) -> None:
-        """The pods are counted in the API server, because other replicas have marked some of them."""
+    async def _write_event(self, decision: MarkDecision, needed: int) -> None:
+        """Report the marks in an Event. ``needed`` pods were spared because a Service needs them.
+
+        We list the pods again to count them, because other replicas have marked some.
+        """
         try:
-            marked = sum(pod.is_marked for pod in await self._pods_on(verdict.host))
-            event = pods_marked_event(verdict, self._watch.uid_of(verdict.host), marked, needed)
-            _log.warning("%s: %s: %s", verdict.host, event.reason, event.note)
+            marked = sum(pod.is_marked for pod in await self._pods_on(decision.host))
+            event = pods_marked_event(decision, self._watch.uid_of(decision.host), marked, needed)
+            _log.warning("%s: %s: %s", decision.host, event.reason, event.note)
             await self._api.create(
                 paths.events("default"),
                 event_body(event, "default", socket.gethostname(), time.time()),
@@ -219,7 +236,9 @@ class _Marker:
         except ApiError as error:
             if not error.is_conflict:  # Another replica has written the same Event.
                 _log.warning(
-                    "the Event about the marked pods of %s was not written: %s", verdict.host, error
+                    "the Event about the marked pods of %s was not written: %s",
+                    decision.host,
+                    error,
                 )
 
 

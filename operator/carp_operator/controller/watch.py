@@ -13,6 +13,7 @@ __all__ = [
     "fill_cache",
     "refresh_api_servers",
     "relist",
+    "relist_kind",
 ]
 
 import asyncio
@@ -31,11 +32,12 @@ from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import CONTROLLER, GROUP, VERSION
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json, Listing
+from carp_operator.kube.async_api import with_retries
 from carp_operator.kube.session import open_session
 from carp_operator.plan.world import Changes
 
 from . import handlers
-from .cache import Cache, Kind
+from .cache import Cache, Kind, VersionedCache
 from .control_plane import find_api_servers, find_control_plane
 from .handlers import CONNECT_TIMEOUT_S, RECONNECT_S, SECRET_FIELDS, SERVER_TIMEOUT_S
 
@@ -52,7 +54,6 @@ _FIRST_S = 20.0
 _AGAIN_S = SERVER_TIMEOUT_S + 60.0
 """The next watch of a kind must be accepted this long after the one before."""
 _CANCEL_S = 1.0
-_MOST_REFUSALS = 10
 _REFUSED_S = 60.0
 """kopf waits for as long as an overloaded API server asks, which is at most this long."""
 
@@ -76,13 +77,14 @@ class Watches:
     def __init__(
         self,
         api: Api,
-        cache: Cache,
+        cache: VersionedCache,
         wake: Callable[[], None],
         relist: Callable[[], None],
         namespace: str | None,
         watched: Mapping[str, Kind] = GROUPS,
         *,
         registry: kopf.OperatorRegistry | None = None,
+        streaming_changed: Callable[[], None] = lambda: None,
     ) -> None:
         self._api = api
         self._cache = cache
@@ -96,6 +98,8 @@ class Watches:
         self.has_listed = asyncio.Event()
         """The cache has the first list of every kind, so an object that it lacks does not exist."""
         self._in_cache: set[Kind] = set()
+        self._streaming: set[Kind] = set()
+        self._streaming_changed = streaming_changed
 
         # Only the thread of kopf changes the rest once it runs.
         self._first_lists: dict[str, list[Json]] = {name: [] for name in watched}
@@ -111,6 +115,14 @@ class Watches:
     def are_open(self) -> bool:
         """Whether changes of every kind arrive."""
         return self._accepted == self._watched.keys()
+
+    @property
+    def are_streaming(self) -> bool:
+        """Whether every watch is connected at this moment.
+
+        Unlike ``are_open``, this is false while kopf reconnects, even for a few milliseconds.
+        """
+        return len(self._streaming) == len(self._watched)
 
     async def run(self) -> None:
         """Fill the cache with what happens and call ``wake``, until cancelled. If the watches end or do not begin: WatchError."""
@@ -161,7 +173,10 @@ class Watches:
     async def _operate(self, main: asyncio.AbstractEventLoop) -> None:
         """Until the first of kopf's tasks ends. ``kopf.operator`` would wait for all of them, and some do not end."""
         async with open_session(
-            self._api, partial(self._note_answer, main), partial(self._note_page, main)
+            self._api,
+            partial(self._note_answer, main),
+            partial(self._note_page, main),
+            partial(self._note_request, main),
         ) as session:
 
             def deliver(kind: Kind, event: kopf.RawEvent) -> None:
@@ -180,6 +195,11 @@ class Watches:
             ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in ended:
                 task.result()
+
+    def _note_request(self, main: asyncio.AbstractEventLoop, url: URL) -> None:
+        """kopf sends a request. If it is about a watched kind, the last watch of that has ended."""
+        if kind := self._watched.get(url.name):
+            main.call_soon_threadsafe(self._set_streaming, kind, False)
 
     def _note_page(self, main: asyncio.AbstractEventLoop, url: URL, page: Json) -> None:
         """kopf has received a page of a list. Its first list of each kind is ours too, which spares the API server a second one."""
@@ -225,6 +245,7 @@ class Watches:
             name in self._accepted and previous_lasted_s < SERVER_TIMEOUT_S - CONNECT_TIMEOUT_S
         )
         self._accepted.add(name)
+        main.call_soon_threadsafe(self._set_streaming, self._watched[name], True)
         if name in self._listed_again:
             self._listed_again.remove(name)
             if not self._listed_again:  # Our list covers all kinds, so one is enough.
@@ -236,6 +257,13 @@ class Watches:
         pause_s = max(0.0, RECONNECT_S - previous_lasted_s)
         self._due[name] = now + pause_s + _AGAIN_S
         await asyncio.sleep(pause_s)
+
+    def _set_streaming(self, kind: Kind, is_streaming: bool) -> None:
+        if is_streaming:
+            self._streaming.add(kind)
+        else:
+            self._streaming.discard(kind)
+        self._streaming_changed()
 
     def _take_first_list(self, kind: Kind, bodies: list[Json], version: int) -> None:
         self._cache.replace_all(kind, bodies, version)
@@ -272,7 +300,8 @@ async def check_definitions(api: Api, *, services: bool = False) -> None:
         raise ApiError(
             404,
             "NotFound",
-            "the API server does not know all kinds of kubecarp; install the CustomResourceDefinitions of this release",
+            "the API server does not know all kinds of kubecarp; "
+            "install the CustomResourceDefinitions of this release",
         )
 
 
@@ -301,29 +330,25 @@ async def relist(api: Api, cache: Cache, namespace: str, *, services: bool = Fal
         }
         await refresh_api_servers(api, cache)
     for kind, path in where.items():
-        seen = cache.seen(kind)
-        fields = SECRET_FIELDS if kind is Kind.SECRET else ""
-        bodies, version = await _list(api, Listing(path, fields))
-        if seen.is_undone_by(bodies, version):
-            raise WatchError(
-                f"the API server has an older state of {kind}s than before, as after a restore of etcd"
-            )
-        cache.replace_all(kind, bodies, version)
+        await relist_kind(api, cache, kind, path)
+
+
+async def relist_kind(api: Api, cache: VersionedCache, kind: Kind, path: str) -> None:
+    """Bring one kind up to date. Raises ApiError and WatchError, as ``relist`` does."""
+    seen = cache.seen(kind)
+    fields = SECRET_FIELDS if kind is Kind.SECRET else ""
+    bodies, version = await _list(api, Listing(path, fields))
+    if seen.is_undone_by(bodies, version):
+        raise WatchError(
+            f"the API server has an older state of {kind}s than before, as after a restore of etcd"
+        )
+    cache.replace_all(kind, bodies, version)
 
 
 async def _list(api: Api, listing: Listing) -> tuple[list[Json], int]:
-    """The objects and their version. An overloaded API server is asked for the same page again."""
-    refusals = 0
-    while True:
-        try:
-            await asyncio.to_thread(api.finish, listing)
-        except ApiError as error:
-            refusals += 1
-            if not error.retry_after_s or refusals > _MOST_REFUSALS:
-                raise
-            await asyncio.sleep(error.retry_after_s)
-        else:
-            return listing.items, listing.version
+    """Return the objects and their resourceVersion. A retry continues with the same page."""
+    await with_retries(partial(asyncio.to_thread, api.finish, listing))
+    return listing.items, listing.version
 
 
 async def refresh_api_servers(api: Api, cache: Cache) -> None:

@@ -1,6 +1,9 @@
-"""Requests to the API server with the dynamic client of the ``kubernetes`` package. Objects are plain dicts.
+"""The client for the Kubernetes API server, which the operator and ``kubectl carp`` share.
 
-The requests block, so call them in a worker thread.
+``Api`` wraps the dynamic client of the ``kubernetes`` package. It takes URL paths (see
+``paths.py``) and exchanges objects as plain dicts. Every failure is an ``ApiError``.
+
+All requests block. In a coroutine, call them in a worker thread, or use ``async_api.py``.
 """
 
 __all__ = [
@@ -12,9 +15,11 @@ __all__ = [
     "Listing",
     "make_tls_context",
     "retry_after_s_untrusted",
+    "status_error_untrusted",
 ]
 
 import contextlib
+import copy
 import json
 import random
 import re
@@ -45,32 +50,55 @@ from .kubeconfig import load_kubeconfig
 Json = dict[str, Any]
 
 _TIMEOUT_S = (5.0, 30.0)
-"""To connect, and to answer: an API server that takes longer is as good as none."""
+"""The connect timeout and the read timeout of an ordinary request."""
 _TEXT_TIMEOUT_S = (5.0, 5.0)
-"""The same for what the API server has to fetch from a node, which may be down."""
+"""The same timeouts for a log, which the API server fetches from a node that may be down."""
 SOCKET_OPTIONS = tcp_keepalive_socket_options(idle=5, interval=5, count=2)
-"""A peer that vanishes without closing its connections is noticed after 10 to 15 s. A watch sends nothing, so the kernel would wait."""
-if hasattr(socket, "TCP_USER_TIMEOUT"):  # Linux: the same for a request that is not acknowledged
-    SOCKET_OPTIONS.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 10_000))
-_QUICK_OPTIONS = tcp_keepalive_socket_options(idle=1, interval=1, count=2)
-"""Near the cluster, the same is noticed after 3 s. Even the kernel of a busy server answers at once."""
+"""TCP keepalive, which detects after 10 to 15 s that the server has vanished.
+
+A client sends nothing during a watch, so without keepalive the kernel would never notice.
+"""
+# On Linux, a request that is not acknowledged gets a similar timeout.
 if hasattr(socket, "TCP_USER_TIMEOUT"):
-    _QUICK_OPTIONS.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 3000))
-_QUICK_CONNECTS_S = (0.5, 0.5, 1.0, 1.0)
-"""The limits of the attempts to connect that come before the usual one. The ClusterIP leads each
-connection to a random API server, also to a dead one, and only a new connection gets a new chance."""
+    SOCKET_OPTIONS.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 10_000))
+_QUICK_SOCKET_OPTIONS = tcp_keepalive_socket_options(idle=1, interval=1, count=2)
+"""The same for a client inside the cluster, which detects a dead server after 3 s.
+
+That is safe, because the kernel of a server answers keepalives at once, however busy the server is.
+"""
+if hasattr(socket, "TCP_USER_TIMEOUT"):
+    _QUICK_SOCKET_OPTIONS.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 3000))
+_QUICK_CONNECT_TIMEOUTS_S = (0.5, 0.5, 1.0, 1.0)
+"""The timeouts of the short connection attempts that come before the usual one.
+
+The ClusterIP of the Service ``kubernetes`` leads each connection to a random API server, even to a
+dead one. Only a new connection can reach another server.
+"""
 PAGE_SIZE = 500
-"""Objects a list answers with at once: what kubectl asks for."""
-_PATIENCE_S = 10.0
-"""A request that the API server puts off is repeated for this long. kubectl tries ten times, usually a second apart."""
-_LONGEST_PAUSE_S = 60
-"""A longer Retry-After counts as this one."""
-_SAME_TIME_S = 5.0
-"""A smaller difference between two clocks may come from the header Date, which has whole seconds and takes time to arrive."""
-_LONGEST_TEXT = 200
-"""Of a refusal that is no object; longer ones are pages for a browser."""
-_UNDECLARED = "field not declared in schema"
-"""What the API server says of an unknown field in an apply. The status is 500, as for many other failures."""
+"""The number of objects in one page of a list. kubectl uses the same."""
+_RETRY_FOR_S = 10.0
+"""How long a request is retried while the API server answers with ``Retry-After``.
+
+kubectl tries ten times, usually a second apart.
+"""
+_DEADLINE_CONNECT_S = 2.0
+"""The connect timeout of a client with a deadline."""
+_DEADLINE_POOL_SIZE = 32
+"""How many connections a client with a deadline can reuse. Its requests come in bursts."""
+_MAX_RETRY_AFTER_S = 60
+"""A longer ``Retry-After`` is shortened to this."""
+_CLOCK_TOLERANCE_S = 5.0
+"""A smaller difference between our clock and the server's is ignored.
+
+The ``Date`` header has whole seconds only, and takes time to arrive.
+"""
+_MAX_ERROR_TEXT = 200
+"""A plain-text error that is longer than this is taken for a web page, and is not shown."""
+_UNKNOWN_FIELD = "field not declared in schema"
+"""Part of the API server's message about an unknown field in a server-side apply.
+
+The HTTP status is 500, as for many other failures, so only the text identifies this error.
+"""
 _CONTENT_TYPES = {
     "apply": "application/apply-patch+yaml",
     "merge": "application/merge-patch+json",
@@ -81,14 +109,18 @@ _CONTENT_TYPES = {
 
 
 class ApiError(OperatorError):
-    """The API server refused or could not be reached (status 0); the text is its sentence."""
+    """A request has failed. The text is a message for the user.
+
+    ``status`` is the HTTP status, or 0 if there was no usable response. ``reason`` is the reason
+    code of Kubernetes, or one of ours, such as ``Unreachable``.
+    """
 
     def __init__(self, status: int, reason: str, message: str) -> None:
         super().__init__(message)
         self.status = status
         self.reason = reason
         self.retry_after_s = 0.0
-        """The pause that an overloaded API server asks for."""
+        """The pause that an overloaded API server has asked for, or 0."""
 
     @property
     def is_missing(self) -> bool:
@@ -98,10 +130,17 @@ class ApiError(OperatorError):
     def is_conflict(self) -> bool:
         return self.status == 409
 
+    @property
+    def is_timeout(self) -> bool:
+        cause = self.__cause__
+        # For urllib3, a refused connection is a kind of timeout too.
+        is_refused = isinstance(cause, urllib3.exceptions.NewConnectionError)
+        return isinstance(cause, urllib3.exceptions.TimeoutError) and not is_refused
+
 
 @dataclass(slots=True)
 class Listing:
-    """A list that is being read page by page."""
+    """The state of a list request, which ``Api.finish`` can resume after an error."""
 
     path: str
     fields: str = ""
@@ -109,14 +148,16 @@ class Listing:
     items: list[Json] = field(default_factory=list)
     version: int = 0
     limit: str = str(PAGE_SIZE)
-    following: str = ""
-    """The token of the next page."""
+    continue_token: str = ""
+    """Identifies the next page. It is empty before the first page and after the last."""
 
 
 class Api:
-    """One API server as one user. ``context``: of the kubeconfig; inside a pod its ServiceAccount is used.
+    """A connection to the API server, with the credentials of one user.
 
-    ``quick`` gives up a silent connection within seconds, which suits the operator but not a laptop.
+    Inside a pod, and without ``kubeconfig`` and ``context``, it uses the pod's ServiceAccount.
+    ``quick`` gives up an unresponsive connection within seconds, which suits the operator but not a
+    laptop on a slow network.
     """
 
     def __init__(
@@ -124,83 +165,117 @@ class Api:
     ) -> None:
         configuration = Configuration()
         try:
-            _load(configuration, kubeconfig, context)
+            _load_configuration(configuration, kubeconfig, context)
         except (ConfigError, OSError) as error:
-            raise ApiError(
-                0,
-                "NoConfiguration",
-                f"no cluster to talk to: {error}; set KUBECONFIG, or run inside a pod",
-            ) from error
+            message = f"no cluster to talk to: {error}; set KUBECONFIG, or run inside a pod"
+            raise ApiError(0, "NoConfiguration", message) from error
         configuration.retries = False
-        configuration.socket_options = _QUICK_OPTIONS if quick else SOCKET_OPTIONS
+        configuration.socket_options = _QUICK_SOCKET_OPTIONS if quick else SOCKET_OPTIONS
         self.configuration = configuration
+        self._early_timeouts_s = _QUICK_CONNECT_TIMEOUTS_S if quick else ()
+        self._timeout_s = _TIMEOUT_S
+        self._retries = True
+        self._client = self._make_client()
+        proxy = self._pools.proxy
+        self.proxy = str(proxy) if proxy else None
+        self.server: str = configuration.host
+        self.ahead_s = 0.0
+        """How far the clock of the API server was ahead of ours at its last response."""
+        self.certified_hosts: tuple[str, ...] = ()
+        """The addresses and DNS names in the server's certificate at the last handshake."""
+
+    def with_limits(self, *, deadline_s: float, retries: bool) -> "Api":
+        """Return a client for the same server and user, with a connection pool of its own.
+
+        A request fails if the server sends nothing for ``deadline_s``. Without ``retries``, a
+        ``Retry-After`` is left to the caller, in ``ApiError.retry_after_s``.
+        """
+        limited = copy.copy(self)
+        limited._limit(deadline_s, retries=retries)  # noqa: SLF001  a copy of ourselves
+        return limited
+
+    def _limit(self, deadline_s: float, *, retries: bool) -> None:
+        self._timeout_s = (_DEADLINE_CONNECT_S, deadline_s)
+        self._retries = retries
+        self._client = self._make_client()
+        self._pools.connection_pool_kw["maxsize"] = _DEADLINE_POOL_SIZE
+
+    def drop_connections(self) -> None:
+        """Make later requests use new connections. Running requests are not disturbed."""
+        self._pools.clear()
+
+    @property
+    def _pools(self) -> urllib3.PoolManager:
+        pools: urllib3.PoolManager = self._client.client.rest_client.pool_manager
+        return pools
+
+    def _make_client(self) -> DynamicClient:
+        configuration = self.configuration
         try:
             client = ApiClient(configuration)
-        except (
-            ImportError,
-            ValueError,
-            urllib3.exceptions.HTTPError,
-        ) as error:  # a SOCKS proxy needs another package
-            raise ApiError(
-                0, "NoConfiguration", f"the proxy {configuration.proxy} cannot be used: {error}"
-            ) from error
-        self._client = DynamicClient(client, discoverer=_no_discovery)  # type: ignore[no-untyped-call]
+        except (ImportError, ValueError, urllib3.exceptions.HTTPError) as error:
+            # The ImportError comes from a SOCKS proxy, which needs another package.
+            message = f"the proxy {configuration.proxy} cannot be used: {error}"
+            raise ApiError(0, "NoConfiguration", message) from error
         pools = client.rest_client.pool_manager
-        https_pool = _with_own_contexts(
+        https_pool = _custom_pool_class(
             pools.pool_classes_by_scheme["https"],
             configuration,
             self._note_certificate,
-            _QUICK_CONNECTS_S if quick else (),
+            self._early_timeouts_s,
         )
         pools.pool_classes_by_scheme = pools.pool_classes_by_scheme | {"https": https_pool}
-        self.proxy = str(pools.proxy) if pools.proxy else None
-        self.server: str = configuration.host
-        self.ahead_s = 0.0
-        """How far the clock of the API server was ahead of ours at its last answer."""
-        self.certified_hosts: tuple[str, ...] = ()
-        """The addresses and DNS names in the certificate of the API server that answered last."""
+        return DynamicClient(client, discoverer=_no_discovery)  # type: ignore[no-untyped-call]
 
     def _note_certificate(self, certificate: Mapping[str, Any]) -> None:
         names = certificate.get("subjectAltName", ())
         self.certified_hosts = tuple(host for kind, host in names if kind in {"DNS", "IP Address"})
 
     def get(self, path: str) -> Json:
-        found: Json = self.request("GET", path)
-        return found
+        """Return the object at ``path``."""
+        body: Json = self.request("GET", path)
+        return body
 
     def list(self, path: str, fields: str = "", labels: str = "") -> tuple[list[Json], int]:
-        """Every object of a collection, and the resourceVersion at which it was so. ``fields`` and ``labels`` are selectors."""
+        """Return all objects of a collection, and the resourceVersion of the list.
+
+        ``fields`` is a field selector, and ``labels`` is a label selector.
+        """
         listing = Listing(path, fields, labels)
         self.finish(listing)
         return listing.items, listing.version
 
     def finish(self, listing: Listing) -> None:
-        """Read the remaining pages of a list. After an ApiError, another call goes on with the same page."""
+        """Read the remaining pages of a list into ``listing``.
+
+        After an ApiError, another call continues with the page that failed.
+        """
         selectors = {"fieldSelector": listing.fields, "labelSelector": listing.labels}
         while True:
-            query = selectors | {"limit": listing.limit, "continue": listing.following}
+            query = selectors | {"limit": listing.limit, "continue": listing.continue_token}
             try:
                 page = self.request(
                     "GET", listing.path, query={name: text for name, text in query.items() if text}
                 )
             except ApiError as error:
-                has_expired = error.status == HTTPStatus.GONE and listing.following
+                has_expired = error.status == HTTPStatus.GONE and listing.continue_token
                 if not has_expired:
                     raise
-                # etcd has dropped the version of the first page. That could happen again, so we ask for everything in one piece.
+                # etcd has compacted the version of the first page. That could happen again, so we
+                # start over and request everything in one response.
                 listing.items = []
                 listing.limit = ""
-                listing.following = ""
+                listing.continue_token = ""
                 continue
             listing.items += page.get("items") or ()
             metadata = page.get("metadata") or {}
-            listing.following = metadata.get("continue") or ""
-            if not listing.following:
+            listing.continue_token = metadata.get("continue") or ""
+            if not listing.continue_token:
                 listing.version = int(metadata.get("resourceVersion") or 0)
                 return
 
     def apply(self, path: str, body: Mapping[str, Any]) -> Json:
-        """Server-side apply as the operator. It overrules other writers of its fields."""
+        """Server-side apply as the operator. This overrules other managers of the same fields."""
         applied: Json = self.request(
             "PATCH",
             path,
@@ -211,57 +286,62 @@ class Api:
         return applied
 
     def store_spec(self, path: str, body: Mapping[str, Any]) -> Json:
-        """Apply an object of ours, whatever the version of its definition.
+        """Create or update a custom resource, even if the installed CRD is older than we are.
 
-        Server-side apply fails as a whole if the definition does not know a field. An ordinary patch drops that field and stores the rest.
+        Server-side apply fails as a whole if the CRD does not know a field. We then fall back to a
+        JSON patch, which drops that field and stores the rest.
         """
         try:
             return self.apply(path, body)
         except ApiError as error:
-            if _UNDECLARED not in str(error):
+            if _UNKNOWN_FIELD not in str(error):
                 raise
         try:
-            return self._put_part(path, "spec", body["spec"])
+            return self._replace_section(path, "spec", body["spec"])
         except ApiError as error:
             if not error.is_missing:
                 raise
         return self.create(path.rpartition("/")[0], body)
 
     def store_status(self, path: str, body: Mapping[str, Any]) -> Json:
-        """Make this the whole status of an object of ours, whatever the version of its definition.
+        """Replace the whole status of a custom resource, even if the installed CRD is older.
 
-        Server-side apply leaves in it what an ordinary patch once wrote, such as a master that is gone. Then another patch removes it.
+        Server-side apply keeps fields that a JSON patch once wrote, such as a master that is gone.
+        If the result differs from ``body``, a JSON patch therefore replaces the status.
         """
         try:
             applied = self.apply(f"{path}/status", body)
             if applied.get("status") == body["status"]:
                 return applied
         except ApiError as error:
-            if _UNDECLARED not in str(error):
+            if _UNKNOWN_FIELD not in str(error):
                 raise
-        return self._put_part(f"{path}/status", "status", body["status"])
+        return self._replace_section(f"{path}/status", "status", body["status"])
 
-    def _put_part(self, path: str, part: str, value: Mapping[str, Any]) -> Json:
-        patch = [{"op": "add", "path": f"/{part}", "value": value}]
+    def _replace_section(self, path: str, section: str, value: Mapping[str, Any]) -> Json:
+        patch = [{"op": "add", "path": f"/{section}", "value": value}]
         stored: Json = self.request(
             "PATCH", path, patch, kind="json patch", query={"fieldManager": FIELD_MANAGER}
         )
         return stored
 
     def merge(self, path: str, body: Mapping[str, Any]) -> Json:
-        """A merge patch."""
+        """Send a JSON merge patch."""
         merged: Json = self.request("PATCH", path, body, kind="merge")
         return merged
 
     def merge_strategic(self, path: str, body: Mapping[str, Any]) -> Json:
-        """A patch that merges lists by their keys, which Kubernetes has for its own kinds alone."""
+        """Send a strategic merge patch, which merges lists by key. Only built-in kinds have it."""
         merged: Json = self.request(
             "PATCH", path, body, kind="strategic merge", query={"fieldManager": FIELD_MANAGER}
         )
         return merged
 
     def replace_group(self, path: str, body: Mapping[str, Any], version: str) -> Json:
-        """Give a CarpGroup this metadata and this spec; refused with a conflict when it is not of this resourceVersion any more."""
+        """Replace the labels, annotations and spec of a CarpGroup.
+
+        Fails with a conflict if the group no longer has the resourceVersion ``version``.
+        """
         patch: list[Json] = [
             {"op": "replace", "path": "/metadata/resourceVersion", "value": version},
             {"op": "replace", "path": "/metadata/labels", "value": body["metadata"]["labels"]},
@@ -278,15 +358,16 @@ class Api:
         return stored
 
     def delete(self, path: str, uid: str, version: str) -> None:
-        """Refused with a conflict when it is another object, or not of this resourceVersion any more."""
+        """Delete an object. Fails with a conflict if its uid or resourceVersion has changed."""
         self.request("DELETE", path, {"preconditions": {"uid": uid, "resourceVersion": version}})
 
     def create(self, path: str, body: Mapping[str, Any]) -> Json:
+        """Create an object in the collection at ``path``."""
         created: Json = self.request("POST", path, body)
         return created
 
     def replace(self, path: str, body: Mapping[str, Any]) -> Json:
-        """A PUT; refused with a conflict when the object is not of the resourceVersion in ``body`` any more."""
+        """Replace an object. Fails with a conflict if the resourceVersion in ``body`` is old."""
         replaced: Json = self.request("PUT", path, body)
         return replaced
 
@@ -299,23 +380,28 @@ class Api:
         kind: str = "json",
         query: Mapping[str, str] | None = None,
     ) -> Any:
-        """One request; raises ApiError."""
+        """Send a request, and return the JSON object in the response.
+
+        ``kind`` chooses the content type of ``body``, such as ``merge`` or ``json patch``.
+        """
         content = _as_yaml(body) if kind == "apply" else body
-        data = self._ask(method, path, query or {}, body=content, content_type=_CONTENT_TYPES[kind])
+        data = self._send(
+            method, path, query or {}, body=content, content_type=_CONTENT_TYPES[kind]
+        )
         try:
-            answer = json.loads(data)
+            response = json.loads(data)
         except (ValueError, RecursionError):
-            answer = None
-        if not isinstance(answer, dict):
+            response = None
+        if not isinstance(response, dict):
             raise ApiError(
                 0, "NotJson", f"{self.server} is not an API server: its answer is not a JSON object"
             )
-        return answer
+        return response
 
     def text(self, path: str, query: Mapping[str, str]) -> str:
-        """Get an answer that is text, such as a log. Raises ApiError."""
+        """Get a plain-text resource, such as the log of a container."""
         try:
-            answer = self._ask(
+            response = self._send(
                 "GET",
                 path,
                 query,
@@ -325,41 +411,47 @@ class Api:
         except ApiError as error:
             if not isinstance(error.__cause__, urllib3.exceptions.ReadTimeoutError):
                 raise
-            # The API server has accepted the connection. We cannot know whether it, the node or the way between them is slow.
+            # The API server has accepted the connection. We cannot know whether the server, the
+            # node or the network between them is slow.
             raise ApiError(
                 0,
                 error.reason,
                 f"the API server did not deliver it within {_TEXT_TIMEOUT_S[1]:g} s",
             ) from error
-        return answer.decode(errors="replace")
+        return response.decode(errors="replace")
 
-    def _ask(self, method: str, path: str, query: Mapping[str, str], **options: Any) -> bytes:
-        """The body of the answer. Only a request that the API server asks for again is repeated, because another may have had effect."""
-        deadline = time.monotonic() + _PATIENCE_S
+    def _send(self, method: str, path: str, query: Mapping[str, str], **options: Any) -> bytes:
+        """Return the body of the response.
+
+        A request is retried only if the API server asks for that with ``Retry-After``. After any
+        other failure, the request may already have had its effect.
+        """
+        deadline = time.monotonic() + _RETRY_FOR_S
         while True:
             try:
-                return self._ask_once(method, path, query, options)
+                return self._send_once(method, path, query, options)
             except ApiError as error:
-                if not error.retry_after_s or time.monotonic() + error.retry_after_s > deadline:
+                is_too_late = time.monotonic() + error.retry_after_s > deadline
+                if not self._retries or not error.retry_after_s or is_too_late:
                     raise
                 time.sleep(error.retry_after_s * random.uniform(1.0, 1.2))  # noqa: S311  jitter
 
-    def _ask_once(self, method: str, path: str, query: Mapping[str, str], options: Json) -> bytes:
+    def _send_once(self, method: str, path: str, query: Mapping[str, str], options: Json) -> bytes:
         try:
             options = {
                 "query_params": list(query.items()),
                 "serialize": False,
-                "_request_timeout": _TIMEOUT_S,
+                "_request_timeout": self._timeout_s,
             } | options
             response = self._client.request(method, path, **options)
             self.ahead_s = _ahead_s_untrusted(response.headers.get("Date", ""))
             return bytes(response.data)
         except DynamicApiError as error:
-            refusal = self._refusal_untrusted(path, error)
-            refusal.retry_after_s = retry_after_s_untrusted(
-                refusal.status, (error.headers or {}).get("Retry-After", "")
+            api_error = self._to_api_error_untrusted(path, error)
+            api_error.retry_after_s = retry_after_s_untrusted(
+                api_error.status, (error.headers or {}).get("Retry-After", "")
             )
-            raise refusal from error
+            raise api_error from error
         except (urllib3.exceptions.HTTPError, OSError, ConfigException) as error:
             raise ApiError(
                 0, "Unreachable", f"the API server {self.server} cannot be reached: {error}"
@@ -367,58 +459,75 @@ class Api:
         except (ValueError, RecursionError):
             return b""
 
-    def _refusal_untrusted(self, path: str, error: DynamicApiError) -> ApiError:
-        """The answer is a Status, plain text (for an unknown kind, and with 429), or the web page of a load balancer."""
+    def _to_api_error_untrusted(self, path: str, error: DynamicApiError) -> ApiError:
+        """Translate an error response.
+
+        Its body is a Status object, plain text (for an unknown kind, and with 429), or the web page
+        of a load balancer.
+        """
         if not error.status:
-            return ApiError(
-                0, "Unreachable", f"the API server {self.server} cannot be reached: {error.reason}"
-            )
+            message = f"the API server {self.server} cannot be reached: {error.reason}"
+            return ApiError(0, "Unreachable", message)
         text = (error.body or "").strip()
-        with contextlib.suppress(ValueError, RecursionError):
-            if isinstance(answer := json.loads(text), dict) and "message" in answer:
-                return ApiError(error.status, str(answer.get("reason", "")), str(answer["message"]))
-        is_sentence = (
-            0 < len(text) <= _LONGEST_TEXT and text.isprintable() and not text.startswith("<")
-        )
-        if is_sentence:
+        if api_error := status_error_untrusted(error.status, text):
+            return api_error
+        is_plain_text = text.isprintable() and not text.startswith("<")
+        if is_plain_text and 0 < len(text) <= _MAX_ERROR_TEXT:
             return ApiError(error.status, error.reason, f"{path}: {text}")
-        return ApiError(
-            error.status,
-            error.reason,
-            f"the API server {self.server} answers {error.status} {error.reason}",
-        )
+        message = f"the API server {self.server} answers {error.status} {error.reason}"
+        return ApiError(error.status, error.reason, message)
+
+
+def status_error_untrusted(status: int, text: str) -> ApiError | None:
+    """Return the error that a Kubernetes Status object describes, or None for any other text."""
+    with contextlib.suppress(ValueError, RecursionError):
+        body = json.loads(text)
+        if isinstance(body, dict) and "message" in body:
+            return ApiError(status, str(body.get("reason", "")), str(body["message"]))
+    return None
 
 
 def retry_after_s_untrusted(status: int, retry_after: str) -> float:
-    """0 if the API server does not ask for another attempt. These are the statuses after which client-go makes one."""
-    is_passing = (
+    """Return the pause that a ``Retry-After`` header asks for, or 0 if there is to be no retry.
+
+    Like client-go, we retry only after 429 and 5xx.
+    """
+    is_temporary = (
         status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
     )
-    if not is_passing or not re.fullmatch("[0-9]{1,9}", retry_after):
+    if not is_temporary or not re.fullmatch("[0-9]{1,9}", retry_after):
         return 0.0
-    return min(max(1, int(retry_after)), _LONGEST_PAUSE_S)
+    return min(max(1, int(retry_after)), _MAX_RETRY_AFTER_S)
 
 
 def _ahead_s_untrusted(date: str) -> float:
+    """Return how far the time in a ``Date`` header is ahead of our clock."""
     try:
         ahead_s = parsedate_to_datetime(date).timestamp() - time.time()
     except (ValueError, OverflowError):
         return 0.0
-    return ahead_s if abs(ahead_s) > _SAME_TIME_S else 0.0
+    return ahead_s if abs(ahead_s) > _CLOCK_TOLERANCE_S else 0.0
 
 
 def _as_yaml(body: object) -> str:
-    """The API server reads an apply as YAML, which refuses the two halves in which JSON escapes a character such as an emoji."""
+    """Encode the body of a server-side apply, which the API server parses as YAML.
+
+    JSON is valid YAML, except for the surrogate pairs with which it escapes a character such as an
+    emoji. So we use YAML's own escapes for everything outside printable ASCII.
+    """
     return re.sub(
-        "[^ -~]", lambda found: f"\\U{ord(found[0]):08x}", json.dumps(body, ensure_ascii=False)
+        "[^ -~]", lambda match: f"\\U{ord(match[0]):08x}", json.dumps(body, ensure_ascii=False)
     )
 
 
-def _load(configuration: Configuration, kubeconfig: str | None, context: str | None) -> None:
-    """A kubeconfig that is named, else the pod's own ServiceAccount, else the usual kubeconfig."""
+def _load_configuration(
+    configuration: Configuration, kubeconfig: str | None, context: str | None
+) -> None:
+    """Use the named kubeconfig, else the pod's ServiceAccount, else the default kubeconfig."""
     if kubeconfig is None and context is None:
         try:
-            kubernetes.config.load_incluster_config(client_configuration=configuration)  # type: ignore[no-untyped-call]
+            load_in_cluster = kubernetes.config.load_incluster_config
+            load_in_cluster(client_configuration=configuration)  # type: ignore[no-untyped-call]
             return
         except ConfigException:
             pass
@@ -426,58 +535,67 @@ def _load(configuration: Configuration, kubeconfig: str | None, context: str | N
 
 
 def make_tls_context(configuration: Configuration) -> ssl.SSLContext:
-    """Accepts what kubectl accepts: any certificate of the CA file is an anchor, and an old CA may lack key identifiers.
+    """Return a TLS context that accepts the same certificates as kubectl.
 
-    The default of urllib3 refuses the CAs of many clusters from Python 3.13 on (VERIFY_X509_STRICT).
+    Any certificate in the CA file is a trust anchor, and an old CA may lack key identifiers. From
+    Python 3.13 on, the default of urllib3 (VERIFY_X509_STRICT) rejects the CAs of many clusters.
     """
-    wanted = ssl.CERT_REQUIRED if configuration.verify_ssl else ssl.CERT_NONE
-    context = create_urllib3_context(cert_reqs=wanted, verify_flags=ssl.VERIFY_X509_PARTIAL_CHAIN)
+    verify_mode = ssl.CERT_REQUIRED if configuration.verify_ssl else ssl.CERT_NONE
+    context = create_urllib3_context(
+        cert_reqs=verify_mode, verify_flags=ssl.VERIFY_X509_PARTIAL_CHAIN
+    )
     if configuration.verify_ssl and not (configuration.ssl_ca_cert or configuration.ca_cert_data):
         context.load_default_certs()
     return context
 
 
-def _with_own_contexts(
+def _custom_pool_class(
     pool: type[urllib3.HTTPSConnectionPool],
     configuration: Configuration,
-    connected: Callable[[Json], None],
-    early_limits_s: Sequence[float],
+    on_certificate: Callable[[Json], None],
+    early_timeouts_s: Sequence[float],
 ) -> type[urllib3.HTTPSConnectionPool]:
-    """The same kind of pool, but each of its connections gets a new context from ``trusting``.
+    """Return a subclass of ``pool`` that changes how its connections are made.
 
-    ``connected`` gets the certificate of the server after each handshake.
-    ``early_limits_s`` are the timeouts of additional attempts to connect, before the usual one.
+    Each connection gets a new context from ``make_tls_context``. urllib3 loads the certificates
+    into the context whenever it connects, and if two threads do that to the same context, OpenSSL
+    frees memory twice.
 
-    urllib3 loads the certificates into the context whenever it connects. If two threads do that to one context, OpenSSL frees memory twice.
+    ``on_certificate`` receives the server's certificate after each handshake. ``early_timeouts_s``
+    are the timeouts of additional connection attempts that come before the usual one.
     """
 
-    class HTTPSConnection(pool.ConnectionCls):  # type: ignore[name-defined,misc]  # a SOCKS proxy has its own class
+    # The base class is not fixed, because a SOCKS proxy has its own.
+    class HTTPSConnection(pool.ConnectionCls):  # type: ignore[name-defined,misc]
         timeout: float | None
 
         def connect(self) -> None:
-            usual_s = self.timeout
-            for limit_s in early_limits_s:
-                self.timeout = limit_s
+            usual_timeout_s = self.timeout
+            for timeout_s in early_timeouts_s:
+                self.timeout = timeout_s
                 try:
                     self._connect_once()
-                except (TimeoutError, urllib3.exceptions.ConnectTimeoutError):  # or refused
+                except (TimeoutError, urllib3.exceptions.ConnectTimeoutError):
+                    # urllib3 reports a refused connection as a ConnectTimeoutError too.
                     if self.sock is not None:
                         self.sock.close()
                 else:
                     return
                 finally:
-                    self.timeout = usual_s
+                    self.timeout = usual_timeout_s
             self._connect_once()
 
         def _connect_once(self) -> None:
             self.ssl_context = make_tls_context(configuration)
             super().connect()
-            connected(self.sock.getpeercert() or {})
+            on_certificate(self.sock.getpeercert() or {})
 
-    return type(
-        pool.__name__, (pool,), {"ConnectionCls": HTTPSConnection}
-    )  # Both names are in the messages of urllib3.
+    # Both classes keep their names, because those appear in the error messages of urllib3.
+    return type(pool.__name__, (pool,), {"ConnectionCls": HTTPSConnection})
 
 
 def _no_discovery(_client: DynamicClient, _cache: str | None) -> None:
-    """Our paths are known. The client would ask for them, and keep the answers in a file in /tmp that other users may write."""
+    """Skip API discovery, because we know our paths.
+
+    The client would also cache the results in a file in /tmp, which other users can write.
+    """

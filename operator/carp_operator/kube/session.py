@@ -1,4 +1,7 @@
-"""The HTTP session of the watches: aiohttp with the server, the TLS settings, the proxy and the credentials of ``Api``."""
+"""The aiohttp session through which kopf lists and watches objects.
+
+It uses the server, the TLS settings, the proxy and the credentials of an ``Api``.
+"""
 
 __all__ = ["open_session"]
 
@@ -25,13 +28,19 @@ def open_session(
     api: Api,
     answered: Callable[[URL, int], Awaitable[None]],
     received: Callable[[URL, Json], None] | None = None,
+    requesting: Callable[[URL], None] | None = None,
 ) -> ClientSession:
-    """Call it in the event loop that uses the session. ``answered`` gets the URL and the status of each answer, and may delay it.
+    """Create the session. Call this in the event loop that will use it.
 
-    ``received`` gets the body of each successful answer that is not a watch.
+    The callbacks let the caller observe the requests:
 
-    ``kopf.login_via_client`` would lose the proxy and the TLS server name of a kubeconfig. From Python 3.13 on, it would also refuse the
-    CA of many clusters (see ``trusting``).
+    - ``requesting`` gets the URL before each request.
+    - ``answered`` gets the URL and the status of each response, and may delay the response.
+    - ``received`` gets the body of each successful response that is not a watch.
+
+    We do not use ``kopf.login_via_client``, because it loses the proxy and the TLS server name of a
+    kubeconfig. From Python 3.13 on, it also rejects the CA of many clusters (see
+    ``make_tls_context``).
     """
     configuration = api.configuration
     tls = make_tls_context(configuration)
@@ -45,22 +54,24 @@ def open_session(
         tls.load_cert_chain(configuration.cert_file, configuration.key_file)
 
     async def send(request: ClientRequest, handler: ClientHandlerType) -> ClientResponse:
-        """Tokens expire, so each request asks for the current one."""
-        if credentials := configuration.get_api_key_with_prefix(
-            "BearerToken", alias="authorization"
-        ):
+        if requesting:
+            requesting(request.url)
+        # Tokens expire, so each request fetches the current one.
+        credentials = configuration.get_api_key_with_prefix("BearerToken", alias="authorization")
+        if credentials:
             request.headers["Authorization"] = credentials
         request.server_hostname = configuration.tls_server_name or None
         try:
             response = await handler(request)
         except ClientConnectorCertificateError:
-            read_ca()  # The cluster may have a new CA, which the kubelet has written to the file. The next request then succeeds.
+            # The cluster may have a new CA, which the kubelet has written to the file. If so, the
+            # next request succeeds.
+            read_ca()
             raise
         await answered(request.url, response.status)
         if received and response.status == HTTPStatus.OK and "watch" not in request.url.query:
-            received(
-                request.url, await response.json()
-            )  # aiohttp keeps the body, so the caller can still read it.
+            # aiohttp keeps the body, so the caller can still read it.
+            received(request.url, await response.json())
         return response
 
     connector = RacingConnector(
@@ -71,7 +82,7 @@ def open_session(
 
 def _make_socket(options: Iterable[tuple[int, int, int]], address: AddrInfoType) -> socket.socket:
     family, kind, protocol, *_ = address
-    made = socket.socket(family, kind, protocol)
+    sock = socket.socket(family, kind, protocol)
     for option in options:
-        made.setsockopt(*option)
-    return made
+        sock.setsockopt(*option)
+    return sock

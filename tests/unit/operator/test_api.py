@@ -20,7 +20,7 @@ from carp_operator.cli.cluster import Cluster
 from carp_operator.cli.main import main
 from carp_operator.cli.session import Session
 from carp_operator.controller import watch
-from carp_operator.kube import quick_api
+from carp_operator.kube import async_api
 from carp_operator.kube.api import Api, ApiError, Listing
 
 PATH = "/apis/kubecarp.io/v1alpha1/carpgroups"
@@ -191,8 +191,7 @@ def pauses(monkeypatch):
     async def sleep(seconds):
         made.append(seconds)
 
-    for module in (watch, quick_api):
-        monkeypatch.setattr(module, "asyncio", Mock(wraps=asyncio, sleep=sleep))
+    monkeypatch.setattr(async_api, "asyncio", Mock(wraps=asyncio, sleep=sleep))
     return made
 
 
@@ -203,6 +202,22 @@ async def test_a_list_goes_on_where_it_was_put_off(answering, asked, pauses):
 
 
 async def test_so_does_a_list_for_marks(answering, asked, pauses):
-    async with quick_api.open_quick_api(answering(200, "OK", LAST_PAGE, first=REFUSED_PAGE)) as api:
+    with async_api.open_async_api(answering(200, "OK", LAST_PAGE, first=REFUSED_PAGE)) as api:
         assert [page["items"] async for page in api.pages(PATH)] == [["a"], ["b"]]
     assert (["continue=next" in path for path in asked], pauses) == ([False, True, True], [32])
+
+
+def test_a_client_without_retries_leaves_even_a_short_pause_to_the_caller(answering):
+    api = answering(200, "OK", b"{}", first=[(429, {"Retry-After": "1"}, {})])
+    with pytest.raises(ApiError) as refused:
+        api.with_limits(deadline_s=5, retries=False).get(PATH)
+    assert refused.value.retry_after_s == 1
+
+
+async def test_an_urgent_request_has_a_deadline(answering, monkeypatch):
+    monkeypatch.setattr(async_api, "_DEADLINE_S", 0.1)
+    api = answering(200, "OK", b"")
+    with socket.create_server(("127.0.0.1", 0)) as silent, async_api.open_async_api(api) as urgent:
+        api.configuration.host = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        with pytest.raises(ApiError, match="did not answer in time"):
+            await urgent.create(PATH, {})

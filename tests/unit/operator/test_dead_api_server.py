@@ -6,8 +6,9 @@ import ssl
 import pytest
 from aiohttp import web
 
+from carp_operator.compat import open_quick_api
 from carp_operator.kube.api import Api, ApiError
-from carp_operator.kube.quick_api import open_quick_api
+from carp_operator.kube.async_api import open_async_api
 from lab.pki import Authority, kubeconfig
 
 DEAD_DRAWS = 2
@@ -43,7 +44,7 @@ async def api(tmp_path):
     url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     made = Api(str(kubeconfig(tmp_path / "config", url, authority.certificate, {"token": "x"})), quick=True)
     yield made
-    made._client.client.rest_client.pool_manager.clear()
+    made.drop_connections()
     server.close()
     for transport in transports:
         transport.abort()
@@ -57,6 +58,11 @@ async def test_a_request_of_the_leader(api):
 
 
 async def test_a_list_for_marks(api):
+    with open_async_api(api) as quick:
+        assert [page["items"] async for page in quick.pages("/api/v1/nodes")] == [[]]
+
+
+async def test_a_request_through_the_session_of_the_watches(api):
     async with open_quick_api(api) as quick:
         assert [page["items"] async for page in quick.pages("/api/v1/nodes")] == [[]]
 
@@ -65,6 +71,5 @@ async def test_the_attempts_end_if_no_server_listens(tmp_path, unused_tcp_port):
     path = kubeconfig(
         tmp_path / "config", f"https://127.0.0.1:{unused_tcp_port}", Authority(tmp_path).certificate, {"token": "x"}
     )
-    async with open_quick_api(Api(str(path), quick=True)) as quick:
-        with pytest.raises(ApiError, match="cannot be reached"):
-            await quick.create("/api/v1/nodes", {})
+    with open_async_api(Api(str(path), quick=True)) as quick, pytest.raises(ApiError, match="cannot be reached"):
+        await quick.create("/api/v1/nodes", {})

@@ -1,4 +1,4 @@
-"""The writes that mark the pods of a silent host, with an API server in memory."""
+"""The writes that mark the pods of a silent host, with a fake API server."""
 
 import asyncio
 import contextlib
@@ -6,6 +6,7 @@ import copy
 import time
 
 from carp_operator.api.group import format_time
+from carp_operator.compat import JuryWatch
 from carp_operator.controller import marker
 from carp_operator.kube import paths
 from carp_operator.kube.api import ApiError
@@ -26,6 +27,7 @@ class Api:
     def __init__(self):
         self.pods = {name: named(name, status=READY) for name in ("stale", "fresh")}
         self.events = []
+        self.blocking = self
         hosts = {"stale": "b", "fresh": "b", "other": "a"}
         endpoints = [{"targetRef": {"uid": pod}, "nodeName": host} for pod, host in hosts.items()]
         endpoint_slice = named("web", addressType="IPv4", endpoints=endpoints)
@@ -58,9 +60,16 @@ class Api:
         self.events.append(body)
 
 
+class Watch(JuryWatch):
+    """Reads the votes from the fake server. test_quorum.py tests the real watch."""
+
+    quorum = JuryWatch.jury
+
+
 async def test_a_pod_stays_ready_if_its_kubelet_has_written_it_since_it_was_read(monkeypatch):
     monkeypatch.setattr(silent_hosts, "_WAIT_S", 0)
-    monkeypatch.setattr(marker, "open_quick_api", contextlib.nullcontext)
+    monkeypatch.setattr(marker, "open_async_api", contextlib.nullcontext)
+    monkeypatch.setattr(marker, "QuorumWatch", Watch)
     api = Api()
     async with marker.marking(api, Metrics(), enabled=True):
         await until(lambda: api.events)

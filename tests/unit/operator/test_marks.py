@@ -310,13 +310,14 @@ class LaggingApi:
 async def test_two_false_alarms_in_a_row_leave_each_client_its_last_pod(monkeypatch, policy, marked):
     cluster = Cluster("abcd")
     api = LaggingApi()
+    api.blocking = None
     api.spec = {"internalTrafficPolicy": policy}
     monkeypatch.setattr(
         marker, "time", SimpleNamespace(monotonic=lambda: cluster.now_s, time=lambda: EPOCH_S + cluster.now_s)
     )
     replica = marker._Marker(api, Metrics())
     replica._silences = cluster.silences
-    replica._watch = SimpleNamespace(jury=lambda: Quorum(cluster.ready, cluster.votes), uid_of=str)
+    replica._watch = SimpleNamespace(quorum=lambda: Quorum(cluster.ready, cluster.votes), uid_of=str)
     for host in "cd":
         cluster.report("ab", host)
         cluster.judge()
