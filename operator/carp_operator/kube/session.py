@@ -68,10 +68,14 @@ def open_session(
             # next request succeeds.
             read_ca()
             raise
-        await answered(request.url, response.status)
-        if received and response.status == HTTPStatus.OK and "watch" not in request.url.query:
-            # aiohttp keeps the body, so the caller can still read it.
-            received(request.url, await response.json())
+        try:
+            await answered(request.url, response.status)
+            if received and response.status == HTTPStatus.OK and "watch" not in request.url.query:
+                # aiohttp keeps the body, so the caller can still read it.
+                received(request.url, await response.json())
+        except BaseException:  # Also a cancellation. The caller never gets the response to close.
+            response.close()
+            raise
         return response
 
     connector = RacingConnector(
