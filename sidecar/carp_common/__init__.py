@@ -1,1 +1,4 @@
-"""What more than one program of kubecarp needs: tools, and the formats that they exchange. It knows none of the programs."""
+"""Utilities and file formats that several kubecarp programs share.
+
+This package imports none of the programs (the sidecar, the agent, the detour and the operator).
+"""

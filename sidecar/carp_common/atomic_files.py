@@ -1,4 +1,4 @@
-"""Replaces a file in one step, so that a reader finds the old content or the new one, and never a part."""
+"""Replaces files atomically, so that a reader sees either the old or the new content in full."""
 
 __all__ = ["replace_file", "sync_folder"]
 
@@ -6,7 +6,7 @@ import contextlib
 import os
 from pathlib import Path
 
-_FOR_GROUP = 0o640
+_GROUP_READABLE_MODE = 0o640
 
 
 def replace_file(
@@ -18,40 +18,49 @@ def replace_file(
     durable: bool = True,
     own_draft: Path | None = None,
 ) -> None:
-    """Write a draft, and rename it to ``path``. Raises OSError, and then the old file stays.
+    """Write ``data`` to a temporary file, and rename that file to ``path``.
 
-    With ``for_group``, the group of this process may read the file, whatever the umask is. With ``durable``, a power cut leaves no partial
-    file either. ``own_draft`` names the draft in a folder to which no other user can write.
+    With ``for_group``, the Unix group of this process may read the file, whatever the umask is.
+    With ``durable``, the data is synced first, so that even a power cut leaves no partial file.
+    ``own_draft`` sets the path of the temporary file. It must be in a directory to which no other
+    user can write.
+
+    Raises OSError, in which case the old file is unchanged.
     """
     if own_draft is None:
-        # Another user may have put a link in the place of the draft, so we write only to a file that we have just created.
-        draft = path.with_name(f".{path.name}.new")
-        draft.unlink(missing_ok=True)
+        # Another user may have put a symlink at the temporary path, so we write only to a file that
+        # we have just created.
+        temporary = path.with_name(f".{path.name}.new")
+        temporary.unlink(missing_ok=True)
         flags = os.O_EXCL
     else:
-        draft = own_draft
+        temporary = own_draft
         flags = os.O_TRUNC
-    number = os.open(draft, os.O_CREAT | os.O_WRONLY | os.O_CLOEXEC | flags, mode)
+    descriptor = os.open(temporary, os.O_CREAT | os.O_WRONLY | os.O_CLOEXEC | flags, mode)
     try:
-        with open(number, "wb") as file:
+        with open(descriptor, "wb") as file:
             file.write(data)
             file.flush()
             if for_group:
-                os.fchown(number, -1, os.getegid())
-                os.fchmod(number, _FOR_GROUP)
+                os.fchown(descriptor, -1, os.getegid())
+                os.fchmod(descriptor, _GROUP_READABLE_MODE)
             if durable:
-                os.fsync(number)
-        draft.replace(path)
+                os.fsync(descriptor)
+        temporary.replace(path)
     except OSError:
-        with contextlib.suppress(OSError):  # The first error is the one that helps.
-            draft.unlink()
+        # The caller needs the original error, not one from the cleanup.
+        with contextlib.suppress(OSError):
+            temporary.unlink()
         raise
 
 
 def sync_folder(folder: Path) -> None:
-    """Make the replacements in a folder last through a power cut. Until then an old file may come back. Raises OSError."""
-    number = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    """Sync a directory, so that the renames in it survive a power cut. Raises OSError.
+
+    Until the directory is synced, a replaced file may have its old content again after a crash.
+    """
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        os.fsync(number)
+        os.fsync(descriptor)
     finally:
-        os.close(number)
+        os.close(descriptor)

@@ -1,4 +1,4 @@
-"""How long to wait before the next attempt. No clock: it gives seconds, the caller waits."""
+"""Exponential backoff for retries. It only computes delays, and the caller does the waiting."""
 
 __all__ = ["Backoff", "jittered"]
 
@@ -6,12 +6,15 @@ import os
 
 
 def jittered(seconds: float) -> float:
-    """Between half of it and all of it, so that a thousand agents do not come back in one moment."""
+    """Return a random delay between half of ``seconds`` and ``seconds``.
+
+    The jitter keeps the nodes of a large cluster from all retrying at the same moment.
+    """
     return seconds * (0.5 + int.from_bytes(os.urandom(2)) / 131_072)
 
 
 class Backoff:
-    """Doubles from ``first_s`` to ``longest_s``."""
+    """A retry delay that starts at ``first_s`` and doubles up to ``longest_s``."""
 
     def __init__(self, first_s: float, longest_s: float, *, jitter: bool = True) -> None:
         self._jitter = jitter
@@ -20,11 +23,14 @@ class Backoff:
         self._next_s = first_s
 
     def next_s(self, *, longest_s: float | None = None) -> float:
-        """Seconds to wait now; ``longest_s`` is a lower limit for this kind of failure."""
+        """Return the seconds to wait before the next attempt, and double the delay.
+
+        ``longest_s`` caps only this one delay, for a kind of failure that should be retried sooner.
+        """
         wait_s = min(self._next_s, self._longest_s if longest_s is None else longest_s)
         self._next_s = min(2 * self._next_s, self._longest_s)
         return jittered(wait_s) if self._jitter else wait_s
 
     def reset(self) -> None:
-        """All is well again."""
+        """Return to the initial delay. Call this after an attempt has succeeded."""
         self._next_s = self._first_s

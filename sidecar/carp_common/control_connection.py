@@ -1,4 +1,8 @@
-"""The client's end of the control socket, for the commands and for the agent. It needs only the standard library."""
+"""A blocking client for the control socket of the sidecar, which is the CARP daemon of a host.
+
+The protocol is one JSON object per line over a Unix socket. The command line and the node agent
+both use this client, so it needs only the standard library.
+"""
 
 __all__ = ["Connection"]
 
@@ -10,7 +14,11 @@ from typing import Any, Self
 
 
 class Connection(ABC):
-    """One blocking connection. Each program supplies the exceptions, because its users need other advice."""
+    """One connection to the control socket.
+
+    A subclass supplies the exceptions, because each program gives its users different advice.
+    ``send_s`` is the timeout for connecting and sending, and the default timeout for a response.
+    """
 
     def __init__(self, path: str, send_s: float, max_line_bytes: int) -> None:
         self._path = path
@@ -32,7 +40,7 @@ class Connection(ABC):
         self._socket.close()
 
     def send(self, **fields: Any) -> None:
-        """Send a request; fields of None are left out."""
+        """Send one request. Fields whose value is None are omitted."""
         request = {name: value for name, value in fields.items() if value is not None}
         self._socket.settimeout(self._send_s)
         try:
@@ -41,7 +49,7 @@ class Connection(ABC):
             raise self._gone() from error
 
     def read(self, timeout_s: float) -> dict[str, Any] | None:
-        """The next line, or None if none comes in time."""
+        """Return the next JSON object from the sidecar, or None after the timeout."""
         deadline = time.monotonic() + timeout_s
         start = 0
         while (end := self._buffer.find(b"\n", start)) < 0:
@@ -63,14 +71,18 @@ class Connection(ABC):
         return self._parse_line_untrusted(line)
 
     def ask(self, timeout_s: float | None = None, **fields: Any) -> dict[str, Any]:
-        """The whole answer to a request, refusals too, on a connection that does not watch."""
+        """Send a request and return the whole response, even if it reports an error.
+
+        Do not call this after a ``watch`` request, because an event would be taken for the
+        response.
+        """
         if timeout_s is None:
             timeout_s = self._send_s
         self.send(**fields)
-        answer = self.read(timeout_s)
-        if answer is None:
+        response = self.read(timeout_s)
+        if response is None:
             raise self._gone(f"the sidecar did not answer within {timeout_s:g} s")
-        return answer
+        return response
 
     def _parse_line_untrusted(self, line: bytes) -> dict[str, Any]:
         try:
@@ -83,12 +95,15 @@ class Connection(ABC):
 
     @abstractmethod
     def _unreachable(self, error: OSError | ValueError) -> Exception:
-        """No connection was made."""
+        """Return the exception for a connection attempt that failed."""
 
     @abstractmethod
     def _gone(self, silence: str = "") -> Exception:
-        """The connection broke, or ``silence`` says for how long no answer came."""
+        """Return the exception for a connection that broke or timed out.
+
+        ``silence`` is the message for a timeout, and is empty if the connection broke.
+        """
 
     @abstractmethod
     def _bad_line(self, fault: str, /) -> Exception:
-        """The other end sent a line that no sidecar sends."""
+        """Return the exception for a malformed line. ``fault`` is, for example, "not JSON"."""

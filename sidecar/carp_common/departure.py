@@ -1,8 +1,16 @@
-"""The agent reports to the other containers of its pod whether another pod will take its place when it ends."""
+"""The file in which the node agent tells the other containers of its pod why the pod is ending.
+
+They need to know whether another pod will replace this one on the node, as in an upgrade, or
+whether kubecarp is being removed from the node. The file contains one of the constants below.
+"""
 
 __all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "RUNNING"]
 
 DEPARTURE_FILE = "departure"
-REPLACED, REMOVED = b"replaced\n", b"removed\n"
+"""The name of the file, in a directory that the containers share."""
+REPLACED = b"replaced\n"
+"""The pod is ending, and another pod will take its place."""
+REMOVED = b"removed\n"
+"""The pod is ending, and no other pod will take its place."""
 RUNNING = b"running\n"
-"""The pod does not end yet, and the agent will report when it does."""
+"""The pod is not ending yet. The agent will update the file when it is."""

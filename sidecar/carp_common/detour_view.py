@@ -1,7 +1,13 @@
-"""What the agent knows of the cluster, and the file in which it hands that to the detour.
+"""The snapshot of the cluster (the "view") that the node agent passes to the detour in a file.
 
-The file is JSON lines: a head, and a line for each frontend. A pod that starts changes few lines, and both sides work only on those.
-It lives only as long as the pod, so writer and reader always have the same version.
+The agent watches the Kubernetes API. The detour is the program that steers Service traffic away
+from the pods of unresponsive nodes, before Kubernetes has noticed the failure. It has no access to
+the API, and knows the cluster only from this file.
+
+The file is in JSON Lines format: a header line, followed by one line for each frontend (a port at
+an address of a Service). A pod that starts changes only a few lines, and both programs process only
+the changed lines. The file lives only as long as their own pod, so the writer and the reader always
+have the same version.
 """
 
 __all__ = [
@@ -37,19 +43,24 @@ from typing import Any, NamedTuple
 
 VIEW_FILE = "view.json"
 STATUS_FILE = "status.json"
-"""The detour answers in this file, whose content the agent passes on to the status of the CarpNode."""
+"""The file in which the detour reports its status. The agent copies that to the CarpNode."""
 SLOTS = 512
-"""Of a spread address. With more of them the shares would be more equal, but each table would take longer to write."""
+"""The number of hash buckets ("slots") into which the clients of a spread address are divided.
+
+A spread address is a virtual IP whose connections are shared among several nodes. More slots would
+make the shares more equal, but each nftables table would take longer to write.
+"""
 REWRITE_S = 30.0
-"""The agent writes the file also without a change, to show that it still follows the pods."""
+"""The agent rewrites even an unchanged file this often, to show that it still watches the pods."""
 API_SERVICE = "default/kubernetes"
 """The Service through which pods reach the API servers."""
 PROTOCOLS = {"TCP": 6, "UDP": 17, "SCTP": 132}
 FrontendKey = tuple[bytes, int, int]
+"""The packed address, the IP protocol number and the port of a frontend."""
 
 
 class Rank(IntEnum):
-    """kube-proxy chooses among the endpoints of the lowest rank that a frontend has."""
+    """How much kube-proxy prefers an endpoint. It uses only those of the lowest rank present."""
 
     SAME_NODE = 0
     SAME_ZONE = 1
@@ -58,7 +69,7 @@ class Rank(IntEnum):
 
 
 class SkipReason(StrEnum):
-    """Why a frontend is left to kube-proxy."""
+    """Why the detour does not handle a frontend, and leaves it to kube-proxy."""
 
     POLICY_LOCAL = "PolicyLocal"
     SESSION_AFFINITY = "SessionAffinity"
@@ -74,9 +85,9 @@ class Host(NamedTuple):
 
     name: str
     addresses: tuple[str, ...]
-    """Its InternalIPs. The first one is probed."""
+    """The InternalIPs of the node. The detour probes the first one."""
     ready: bool = True
-    """False if Kubernetes has lost contact with it, or its kubelet reports a fault."""
+    """False if Kubernetes has lost contact with the node, or its kubelet reports a fault."""
 
 
 class Endpoint(NamedTuple):
@@ -85,7 +96,7 @@ class Endpoint(NamedTuple):
     address: bytes
     port: int
     host: str
-    """Empty if it is outside the cluster."""
+    """The name of the pod's node. It is empty for an endpoint outside the cluster."""
     rank: Rank = Rank.READY
 
 
@@ -93,7 +104,7 @@ class Frontend(NamedTuple):
     """One port at one address of a Service."""
 
     service: str
-    """namespace/name"""
+    """The Service, as ``namespace/name``."""
     address: bytes
     protocol: int
     port: int
@@ -101,60 +112,69 @@ class Frontend(NamedTuple):
     external: bool = True
     """False for a ClusterIP."""
     sources: tuple[IPv4Network | IPv6Network, ...] = ()
-    """Who may connect. Empty: everybody."""
+    """The networks from which clients may connect. If it is empty, every client may."""
     obstacle: SkipReason | None = None
+    """Why this frontend is left to kube-proxy, or None if the detour handles it."""
     policy_local: bool = False
     has_affinity: bool = False
 
     @property
     def key(self) -> FrontendKey:
+        """What identifies the frontend in a packet: address, protocol and port."""
         return self.address, self.protocol, self.port
 
 
 class Spread(NamedTuple):
-    """The spread addresses of a group that runs on this node."""
+    """The addresses of one CARP group on this node whose connections several nodes share."""
 
     addresses: tuple[str, ...]
     nodes: tuple[str, ...]
-    """The members that the operator allows to have slots."""
+    """The members of the group to which the operator allows slots to be assigned."""
 
 
 class Subnet(NamedTuple):
-    """An address of this node."""
+    """An address of this node, with its prefix length."""
 
     address: bytes
     prefix_length: int
 
     def has(self, other: bytes) -> bool:
-        differences = int.from_bytes(self.address) ^ int.from_bytes(other)
-        return len(other) == len(self.address) and not differences >> (
-            8 * len(other) - self.prefix_length
-        )
+        """Return whether the packed address ``other`` is in this subnet."""
+        if len(other) != len(self.address):
+            return False
+        differing_bits = int.from_bytes(self.address) ^ int.from_bytes(other)
+        host_bits = 8 * len(other) - self.prefix_length
+        return not differing_bits >> host_bits
 
 
 class View(NamedTuple):
-    """All that one node needs. It stays valid while the API server is down."""
+    """Everything that the detour of one node needs. It stays valid while the API server is down."""
 
     node: str
+    """The name of this node."""
     hosts: tuple[Host, ...] = ()
-    """The detour probes all of them but its own."""
+    """The nodes of the cluster. The detour probes all of them except its own."""
     frontends: tuple[Frontend, ...] = ()
     addresses: tuple[str, ...] = ()
-    """Those that kubecarp has given to Services."""
+    """The virtual IPs that kubecarp has assigned to Services."""
     problem: str = ""
-    """Why the view has no frontends."""
+    """A message that explains why the view has no frontends. It is empty if nothing is wrong."""
     spread: tuple[Spread, ...] = ()
     subnets: tuple[Subnet, ...] = ()
-    """Without the addresses of Services. The detour reads them from the kernel, so they are not in the file."""
+    """The addresses of this node, without the virtual IPs.
+
+    The detour reads them from the kernel, so they are not in the file.
+    """
 
     def sources(self) -> dict[bytes, str]:
-        """For each address of a Service, the address that this node has in the network of its clients.
+        """Map each virtual IP to the address that this node has in the network of its clients.
 
-        It is empty for the network of the InternalIP, to which spread addresses always belong. An address in no subnet is left out.
+        The value is empty if that is the network of the InternalIP, to which spread addresses
+        always belong. A virtual IP that is in no subnet of this node is omitted.
         """
-        own_by_version = (self.node_addresses(size).get(self.node) for size in self.sizes())
-        internal = {packed(own) for own in own_by_version if own}
-        spread = {packed(address) for one in self.spread for address in one.addresses}
+        internal_by_family = (self.node_addresses(length).get(self.node) for length in self.sizes())
+        internal = {packed(own) for own in internal_by_family if own}
+        spread = {packed(address) for group in self.spread for address in group.addresses}
         sources = {}
         for address in map(packed, self.addresses):
             own_in_subnet = [subnet.address for subnet in self.subnets if subnet.has(address)]
@@ -166,7 +186,7 @@ class View(NamedTuple):
         return sources
 
     def pods_on(self, host: str) -> frozenset[bytes]:
-        """The addresses of the endpoints on a host."""
+        """Return the packed addresses of the endpoints on a node."""
         return frozenset(
             endpoint.address
             for frontend in self.frontends
@@ -175,109 +195,109 @@ class View(NamedTuple):
         )
 
     def sizes(self) -> set[int]:
-        """The IP versions of the addresses, as their sizes."""
+        """Return the address families of the virtual IPs, as address lengths (4 or 16 bytes)."""
         return set(map(address_length, self.addresses))
 
     def node_addresses(self, size: int) -> dict[str, str]:
-        """By node, its first InternalIP of this size. A kubelet may mistake the address of a Service for one."""
-        of_services = set(self.addresses)
+        """Map each node name to its first InternalIP that is ``size`` bytes long.
+
+        Virtual IPs are skipped, because a kubelet may mistake one for an InternalIP.
+        """
+        virtual_ips = set(self.addresses)
         candidates = (
             (host.name, address) for host in self.hosts for address in reversed(host.addresses)
         )
         return {
             name: address
             for name, address in candidates
-            if address_length(address) == size and address not in of_services
+            if address_length(address) == size and address not in virtual_ips
         }
 
 
 def address_length(address: str) -> int:
-    """In bytes."""
+    """Return the length of an IP address in bytes: 4 for IPv4 and 16 for IPv6."""
     return 16 if ":" in address else 4
 
 
 def packed(address: str) -> bytes:
-    """IPv4 takes a shorter way, because a verdict has to wait while a thread converts thousands."""
+    """Convert an IP address from text to bytes.
+
+    IPv4 bypasses the slow ``ipaddress`` module. A thread may convert thousands of addresses, and
+    the detection of a failed node has to wait for the interpreter meanwhile.
+    """
     return ip_address(address).packed if ":" in address else bytes(map(int, address.split(".")))
 
 
 def encode(view: View) -> bytes:
-    """The file. Further frontends can be appended."""
-    head = json.dumps(
-        [view.node, view.hosts, view.addresses, view.problem, view.spread], separators=(",", ":")
-    ).encode()
-    return b"".join([head, b"\n", *map(encode_frontend, view.frontends)])
+    """Return the content of the view file. Further encoded frontends can be appended to it."""
+    fields = [view.node, view.hosts, view.addresses, view.problem, view.spread]
+    header = json.dumps(fields, separators=(",", ":")).encode()
+    return b"".join([header, b"\n", *map(encode_frontend, view.frontends)])
 
 
 def encode_frontend(frontend: Frontend) -> bytes:
+    """Return the line of the view file for one frontend."""
     endpoints = [(str(ip_address(address)), *rest) for address, *rest in frontend.endpoints]
-    texts = {
+    as_text = {
         "address": str(ip_address(frontend.address)),
         "sources": list(map(str, frontend.sources)),
         "endpoints": endpoints,
     }
-    return json.dumps(frontend._asdict() | texts, separators=(",", ":")).encode() + b"\n"
+    return json.dumps(frontend._asdict() | as_text, separators=(",", ":")).encode() + b"\n"
 
 
 def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> View:
-    """Give the same ``known`` each time, and only new lines are parsed. Raises ValueError."""
-    known = {} if known is None else known
+    """Parse the content of the view file. Raises ValueError if it is malformed.
+
+    ``known`` is a cache of parsed lines, which this function updates. If you pass the same
+    dictionary each time, only new lines are parsed.
+    """
+    cache = {} if known is None else known
     try:
         lines = io.BytesIO(data)
-        node, listed, addresses, problem, groups = json.loads(lines.readline())
-        hosts = tuple(
-            Host(name, tuple(host_addresses), ready) for name, host_addresses, ready in listed
-        )
-        spread = tuple(
-            Spread(tuple(of_group), tuple(map(sys.intern, nodes))) for of_group, nodes in groups
-        )
-        # The lines themselves would need much memory. Python's hash has 64 bits and a random key.
-        found = [
-            (hash(line), known.get(hash(line)) or _frontend_untrusted(json.loads(line)))
+        node, host_rows, addresses, problem, groups = json.loads(lines.readline())
+        hosts = tuple(Host(name, tuple(ips), ready) for name, ips, ready in host_rows)
+        spread = tuple(Spread(tuple(ips), tuple(map(sys.intern, nodes))) for ips, nodes in groups)
+        # The cache key is the hash, because the lines themselves would need much memory.
+        # A collision is unlikely, since Python's hash has 64 bits and a random key.
+        entries = [
+            (hash(line), cache.get(hash(line)) or _frontend_untrusted(json.loads(line)))
             for line in lines
         ]
-        known.clear()
-        known.update(found)
-        return View(
-            node, hosts, tuple(frontend for _, frontend in found), tuple(addresses), problem, spread
-        )
+        cache.clear()
+        cache.update(entries)
+        frontends = tuple(frontend for _, frontend in entries)
+        return View(node, hosts, frontends, tuple(addresses), problem, spread)
     except (TypeError, KeyError, RecursionError) as error:
         raise ValueError(str(error)) from error
 
 
 def _frontend_untrusted(fields: Any) -> Frontend:
     address = ip_address(fields["address"])
-    address_of_family = type(address)
+    same_family = type(address)
     sources = tuple(map(ip_network, fields["sources"]))
-    if fields["protocol"] not in PROTOCOLS.values() or any(
-        source.version != address.version for source in sources
-    ):
+    mixes_families = any(source.version != address.version for source in sources)
+    if fields["protocol"] not in PROTOCOLS.values() or mixes_families:
         raise ValueError(f"the protocol or the source ranges do not fit {address}")
     endpoints = tuple(
-        Endpoint(
-            address_of_family(text).packed, _port_untrusted(port), sys.intern(host), Rank(rank)
-        )
+        Endpoint(same_family(text).packed, _port_untrusted(port), sys.intern(host), Rank(rank))
         for text, port, host, rank in fields["endpoints"]
     )
-    obstacle = SkipReason(fields["obstacle"]) if fields["obstacle"] else None
-    port = _port_untrusted(fields["port"])
-    external, policy_local, has_affinity = (
-        bool(fields[name]) for name in ("external", "policy_local", "has_affinity")
-    )
-    key = address.packed, int(fields["protocol"]), port
     return Frontend(
-        str(fields["service"]),
-        *key,
-        endpoints,
-        external,
-        sources,
-        obstacle,
-        policy_local,
-        has_affinity,
+        service=str(fields["service"]),
+        address=address.packed,
+        protocol=int(fields["protocol"]),
+        port=_port_untrusted(fields["port"]),
+        endpoints=endpoints,
+        external=bool(fields["external"]),
+        sources=sources,
+        obstacle=SkipReason(fields["obstacle"]) if fields["obstacle"] else None,
+        policy_local=bool(fields["policy_local"]),
+        has_affinity=bool(fields["has_affinity"]),
     )
 
 
-@lru_cache(typed=True)  # so that the pods share one object
+@lru_cache(typed=True)  # Endpoints with the same port then share one int object.
 def _port_untrusted(port: object) -> int:
     if not isinstance(port, int) or not 0 < port <= 0xFFFF:
         raise ValueError(f"{port!r:.20} is not a port")

@@ -1,6 +1,7 @@
-"""Ethernet, ARP, neighbor discovery and IP frames, to and from bytes. No IO.
+"""Encodes and decodes Ethernet frames with CARP adverts, ARP or IPv6 neighbor discovery.
 
-This layer checks only Ethernet and IP. ``carp_protocol`` checks the TTL and the payload.
+This module does no I/O. For an advert, it validates only the Ethernet and IP headers, and
+``carp_protocol`` validates the TTL and the payload.
 """
 
 __all__ = [
@@ -35,12 +36,7 @@ __all__ = [
 import struct
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from socket import (
-    AF_INET,
-    AF_INET6,
-    inet_ntop,
-    inet_pton,
-)  # pure functions, ten times faster than ipaddress
+from socket import AF_INET, AF_INET6, inet_ntop, inet_pton  # ten times faster than ipaddress
 from typing import NamedTuple
 
 from carp_protocol.errors import BadPacket
@@ -64,8 +60,8 @@ _ETHERTYPE_IPV4 = 0x0800
 _ETHERTYPE_ARP = 0x0806
 _ETHERTYPE_IPV6 = 0x86DD
 _IPV4 = struct.Struct("!BBHHHBBH4s4s")
-_KNOWN_HEADERS = 256
-"""How many IPv4 headers are decoded only once. Each sender uses one or two."""
+_HEADER_CACHE_SIZE = 256
+"""How many decoded IPv4 headers are cached. Each sender uses one or two different headers."""
 _IPV6 = struct.Struct("!IHBB16s16s")
 _ARP = struct.Struct("!HHBBH6s4s6s4s")
 _ARP_REQUEST = 1
@@ -75,45 +71,57 @@ _SOLICITATION = 135
 _ADVERTISEMENT = 136
 _SOURCE_LINK_ADDRESS = 1
 _TARGET_LINK_ADDRESS = 2
-_NA_TARGET_AT, _NA_OPTIONS_AT = 8, 24  # bytes (RFC 4861, 4.4)
+
+# bytes (RFC 4861, 4.4)
+_NA_TARGET_AT = 8
+_NA_OPTIONS_AT = 24
 _OPTION_UNIT = 8  # bytes; an option with a MAC has one unit (RFC 4861, 4.6)
 _NA_ROUTER = 0x80
 _NA_OVERRIDE = 0x20
 
 
 class ReceivedAdvert(NamedTuple):
-    """An IP packet of protocol 112, sound as far as IP goes."""
+    """A packet of IP protocol 112 (CARP or VRRP) with a valid IP header."""
 
     source: str
     destination: str
     ttl: int
     payload: bytes
     mac: bytes
-    """The source of the frame."""
+    """The source MAC of the Ethernet frame."""
 
 
 class ArpReply(NamedTuple):
-    """A host answers that ``address`` is at ``mac``."""
+    """An ARP reply, which says that ``address`` is at ``mac``."""
 
     address: str
     mac: str
 
 
 class ArpDefense(ArpReply):
-    """A host answers an announcement of ``address``. That does not prove that it answers clients too."""
+    """An ARP reply with which a host defends ``address`` against a gratuitous ARP for it.
+
+    It does not prove that the host also answers the ARP requests of clients.
+    """
 
     __slots__ = ()
 
 
 class ArpRequest(NamedTuple):
-    """A host asks, and its own ``address`` is at ``mac``. In an announcement, it asks for its own address."""
+    """An ARP request. ``address`` and ``mac`` are those of the sender.
+
+    In a gratuitous ARP request, the sender asks for its own address.
+    """
 
     address: str
     mac: str
 
 
 class NeighborAdvert(NamedTuple):
-    """A host answers that the IPv6 ``address`` is at ``mac`` (the Ethernet source if the option is missing)."""
+    """A neighbor advertisement, which says that the IPv6 ``address`` is at ``mac``.
+
+    If the packet lacks the link-layer address option, ``mac`` is the source of the frame.
+    """
 
     address: str
     mac: str
@@ -127,63 +135,67 @@ Frame = ReceivedAdvert | ArpReply | ArpRequest | NeighborAdvert
 
 
 def mac_to_bytes(mac: str) -> bytes:
-    """Six bytes of aa:bb:cc:dd:ee:ff."""
+    """Convert a MAC such as "aa:bb:cc:dd:ee:ff" to six bytes."""
     return bytes.fromhex(mac.replace(":", ""))
 
 
 def mac_from_bytes(mac: bytes) -> str:
-    """aa:bb:cc:dd:ee:ff of six bytes."""
+    """Convert six bytes to a MAC such as "aa:bb:cc:dd:ee:ff"."""
     return mac.hex(":")
 
 
 class AdvertHeader:
-    """Ethernet and IP header of the adverts of one sender to the group, encoded once.
+    """The cached Ethernet and IP headers of one sender's multicast adverts.
 
-    The family is that of ``source``; 0.0.0.0 when the interface has no address of its own.
+    ``source`` is the IP address of the sender, and determines the address family. Pass the
+    unspecified address if the interface has no address of its own.
     """
 
     def __init__(self, source_mac: str, source: str) -> None:
         address = ip_address(source)
         self.family = address.version
         self._source = address.packed
-        self._heads: dict[int, bytes] = {}
-        """By length of the payload, of which a group has one or two."""
+        self._headers: dict[int, bytes] = {}
+        """The encoded headers by payload length. A group uses one or two lengths."""
         if isinstance(address, IPv4Address):
             self._destination = GROUP_IPV4.packed
-            self._link_head = _ETHERNET.pack(
+            self._ethernet_header = _ETHERNET.pack(
                 GROUP_MAC_IPV4, mac_to_bytes(source_mac), _ETHERTYPE_IPV4
             )
         else:
             self._destination = GROUP_IPV6.packed
-            self._link_head = _ETHERNET.pack(
+            self._ethernet_header = _ETHERNET.pack(
                 GROUP_MAC_IPV6, mac_to_bytes(source_mac), _ETHERTYPE_IPV6
             )
 
     def frame(self, payload: bytes) -> bytes:
-        """A whole frame around ``payload``."""
-        head = self._heads.get(len(payload))
-        if head is None:
-            head = self._heads[len(payload)] = self._link_head + self._ip_header(len(payload))
-        return head + payload
+        """Return a complete Ethernet frame that carries ``payload``."""
+        header = self._headers.get(len(payload))
+        if header is None:
+            header = self._headers[len(payload)] = self._ethernet_header + self._ip_header(
+                len(payload)
+            )
+        return header + payload
 
     def _ip_header(self, length: int) -> bytes:
-        ends = (self._source, self._destination)
+        addresses = (self._source, self._destination)
         if self.family == 6:
-            return _IPV6.pack(0x6000_0000, length, PROTOCOL_CARP, HOP_LIMIT, *ends)
-        # The identification is 0, as NetBSD sends it, because the packet is never fragmented (RFC 6864). So the header stays the same.
+            return _IPV6.pack(0x6000_0000, length, PROTOCOL_CARP, HOP_LIMIT, *addresses)
+        # The identification field is 0, as NetBSD sends it. RFC 6864 allows that for a packet that
+        # is never fragmented, and it keeps the header constant.
         fields = (0x45, LOW_DELAY, _IPV4.size + length, 0, DONT_FRAGMENT, HOP_LIMIT, PROTOCOL_CARP)
-        return _IPV4.pack(*fields, checksum(_IPV4.pack(*fields, 0, *ends)), *ends)
+        return _IPV4.pack(*fields, checksum(_IPV4.pack(*fields, 0, *addresses)), *addresses)
 
 
 def ipv4_frame(
     macs: tuple[bytes, bytes], source: str, destination: str, protocol: int, payload: bytes
 ) -> bytes:
-    """Any IPv4 packet that is not fragmented. ``macs`` are destination and source."""
-    ends = IPv4Address(source).packed, IPv4Address(destination).packed
+    """Encode a frame with an unfragmented IPv4 packet. ``macs`` is (destination, source)."""
+    addresses = IPv4Address(source).packed, IPv4Address(destination).packed
     fields = (0x45, 0, _IPV4.size + len(payload), 0, DONT_FRAGMENT, HOP_LIMIT, protocol)
     return (
         _ETHERNET.pack(*macs, _ETHERTYPE_IPV4)
-        + _IPV4.pack(*fields, checksum(_IPV4.pack(*fields, 0, *ends)), *ends)
+        + _IPV4.pack(*fields, checksum(_IPV4.pack(*fields, 0, *addresses)), *addresses)
         + payload
     )
 
@@ -206,24 +218,30 @@ def _arp(operation: int, source_mac: str, sender: str, target: str, destination_
 def arp_request(
     sender_mac: str, sender: str, target: str, destination_mac: str = BROADCAST_MAC
 ) -> bytes:
-    """Asks which host has ``target``. With 0.0.0.0 as ``sender``, it claims no address (RFC 5227)."""
+    """Encode an ARP request for ``target``.
+
+    With 0.0.0.0 as ``sender``, it is an ARP probe, which claims no address (RFC 5227).
+    """
     return _arp(_ARP_REQUEST, sender_mac, sender, target, destination_mac)
 
 
 def gratuitous_arp_request(mac: str, address: str) -> bytes:
-    """Announces as a request that ``address`` is at ``mac``."""
+    """Encode a broadcast ARP request which announces that ``address`` is at ``mac``."""
     return _arp(_ARP_REQUEST, mac, address, address, BROADCAST_MAC)
 
 
 def gratuitous_arp_reply(mac: str, address: str) -> bytes:
-    """The same as a reply, because some devices accept only one of the two."""
+    """Encode the announcement as an ARP reply, because some devices accept only one form."""
     return _arp(_ARP_REPLY, mac, address, address, BROADCAST_MAC)
 
 
 def _icmpv6_frame(
     macs: tuple[bytes, bytes], source: IPv6Address, destination: IPv6Address, body: bytes
 ) -> bytes:
-    """``macs`` are destination and source; ``body`` holds a zero checksum in bytes 2 and 3."""
+    """Encode an ICMPv6 frame, and fill in the checksum, which must be zero in ``body``.
+
+    ``macs`` is (destination, source).
+    """
     pseudo_header = source.packed + destination.packed + struct.pack("!I3xB", len(body), _ICMPV6)
     body = body[:2] + checksum(pseudo_header + body).to_bytes(2, "big") + body[4:]
     header = _IPV6.pack(
@@ -240,27 +258,34 @@ def neighbor_solicitation_message(target: IPv6Address) -> bytes:
 def neighbor_solicitation(
     sender_mac: str, sender: str, target: str, destination_mac: str | None = None
 ) -> bytes:
-    """Asks all hosts which one has ``target``, or only the host with ``destination_mac``. With :: as ``sender``, it claims no address."""
-    source, wanted = IPv6Address(sender), IPv6Address(target)
-    body = neighbor_solicitation_message(wanted)
+    """Encode a neighbor solicitation for ``target``.
+
+    It is multicast, unless ``destination_mac`` is given. With "::" as ``sender``, it claims no
+    address.
+    """
+    source = IPv6Address(sender)
+    target_address = IPv6Address(target)
+    source_mac = mac_to_bytes(sender_mac)
+    body = struct.pack("!BBHI16s", _SOLICITATION, 0, 0, 0, target_address.packed)
     if not source.is_unspecified:
-        body += struct.pack("!BB6s", _SOURCE_LINK_ADDRESS, 1, mac_to_bytes(sender_mac))
+        body += struct.pack("!BB6s", _SOURCE_LINK_ADDRESS, 1, source_mac)
     if destination_mac is not None:
-        return _icmpv6_frame(
-            (mac_to_bytes(destination_mac), mac_to_bytes(sender_mac)), source, wanted, body
-        )
-    group = IPv6Address(IPv6Address("ff02::1:ff00:0").packed[:13] + wanted.packed[13:])
-    return _icmpv6_frame(
-        (b"\x33\x33" + group.packed[12:], mac_to_bytes(sender_mac)), source, group, body
-    )
+        macs = (mac_to_bytes(destination_mac), source_mac)
+        return _icmpv6_frame(macs, source, target_address, body)
+    solicited_node_prefix = IPv6Address("ff02::1:ff00:0").packed[:13]
+    group = IPv6Address(solicited_node_prefix + target_address.packed[13:])
+    group_mac = b"\x33\x33" + group.packed[12:]
+    return _icmpv6_frame((group_mac, source_mac), source, group, body)
 
 
 def unsolicited_neighbor_advert(
     mac: str, address: str, *, router: bool, sender_mac: str = ""
 ) -> bytes:
-    """Announces to all nodes that ``address`` is at ``mac``. They replace what they have in their caches.
+    """Encode a neighbor advertisement which tells all nodes that ``address`` is at ``mac``.
 
-    ``sender_mac``: our own, if ``mac`` is that of another host. Otherwise switches would send its traffic here.
+    It has the override flag, so the nodes replace their cache entries. If ``mac`` belongs to
+    another host, pass our own MAC as ``sender_mac``. Otherwise the switches would learn the other
+    host's MAC on our port.
     """
     target = IPv6Address(address)
     flags = _NA_OVERRIDE | (_NA_ROUTER if router else 0)
@@ -279,12 +304,12 @@ def unsolicited_neighbor_advert(
 
 
 def wrap_tunnel_packet(packet: bytes) -> bytes:
-    """An IP packet that came without an Ethernet header, with an empty one."""
+    """Prefix a dummy Ethernet header to an IP packet from a tunnel, so that it can be decoded."""
     return bytes(12) + (b"\x86\xdd" if packet[:1] >= b"\x60" else b"\x08\x00") + packet
 
 
 def decode_frame_untrusted(frame: bytes) -> Frame:
-    """An advert, ARP or a neighbor advertisement; raises only BadPacket."""
+    """Decode an advert, an ARP packet or a neighbor advertisement. Raises only BadPacket."""
     if len(frame) < _ETHERNET.size:
         raise BadPacket("truncated", f"{len(frame)} bytes are no Ethernet frame")
     destination_mac, source_mac, ethertype = _ETHERNET.unpack_from(frame)
@@ -299,7 +324,7 @@ def decode_frame_untrusted(frame: bytes) -> Frame:
 
 
 class _Ipv4Header(NamedTuple):
-    """What an IPv4 header says, once it was found sound."""
+    """The fields of a valid IPv4 header."""
 
     source: str
     destination: str
@@ -308,9 +333,12 @@ class _Ipv4Header(NamedTuple):
     total_length: int
 
 
-@lru_cache(_KNOWN_HEADERS)
+@lru_cache(_HEADER_CACHE_SIZE)
 def _ipv4_header_untrusted(header: bytes) -> _Ipv4Header:
-    """The meaning of a header with its options; the adverts of one sender all have the same bytes (see ``AdvertHeader``)."""
+    """Validate and decode an IPv4 header, including its options.
+
+    Caching pays, because all adverts of one sender have the same header (see ``AdvertHeader``).
+    """
     first, _, total_length, _, fragment, ttl, protocol, _, source, destination = _IPV4.unpack_from(
         header
     )
@@ -369,34 +397,32 @@ def _decode_ipv6_untrusted(packet: bytes, source_mac: bytes) -> ReceivedAdvert |
 
 
 def _decode_neighbor_advert_untrusted(
-    body: bytes, hop_limit: int, ends: bytes, source_mac: bytes
+    body: bytes, hop_limit: int, addresses: bytes, source_mac: bytes
 ) -> NeighborAdvert:
-    """``ends``: source and destination of the IPv6 header, which the checksum covers."""
+    """Decode an ICMPv6 body. ``addresses`` are the source and destination, for the checksum."""
     if len(body) < _NA_OPTIONS_AT:
         raise BadPacket("truncated", f"neighbor advertisement of {len(body)} bytes")
     if body[0] != _ADVERTISEMENT or body[1] != 0:
         raise BadPacket("unexpected-frame", f"ICMPv6 type {body[0]} code {body[1]}")
-    if (
-        hop_limit != HOP_LIMIT
-    ):  # With less, it has passed a router, so it is not from this segment (RFC 4861, 7.1.2).
+    # A packet with a lower hop limit has passed a router, so it is not from this segment (RFC 4861,
+    # 7.1.2).
+    if hop_limit != HOP_LIMIT:
         raise BadPacket("bad-neighbor-advert", f"hop limit {hop_limit}")
-    pseudo_header = ends + struct.pack("!I3xB", len(body), _ICMPV6)
+    pseudo_header = addresses + struct.pack("!I3xB", len(body), _ICMPV6)
     if checksum(pseudo_header + body) != 0:
         raise BadPacket("bad-neighbor-advert", "checksum")
 
-    mac = source_mac  # An answer to a unicast solicitation may lack the option with the MAC.
-    place = _NA_OPTIONS_AT
-    while place < len(
-        body
-    ):  # An option has a byte for its type, a byte for its length, and its value.
-        length = body[place + 1] * _OPTION_UNIT if place + 1 < len(body) else 0
-        if length == 0 or place + length > len(
-            body
-        ):  # With the length 0, this loop would never end.
+    mac = source_mac  # A reply to a unicast solicitation may lack the option with the MAC.
+    offset = _NA_OPTIONS_AT
+    while offset < len(body):
+        # An option has one byte for its type, one byte for its length, and then its value.
+        length = body[offset + 1] * _OPTION_UNIT if offset + 1 < len(body) else 0
+        # With a length of 0, this loop would never end.
+        if length == 0 or offset + length > len(body):
             raise BadPacket("bad-neighbor-advert", "option length")
-        if body[place] == _TARGET_LINK_ADDRESS and length == _OPTION_UNIT:
-            mac = body[place + 2 : place + _OPTION_UNIT]
-        place += length
+        if body[offset] == _TARGET_LINK_ADDRESS and length == _OPTION_UNIT:
+            mac = body[offset + 2 : offset + _OPTION_UNIT]
+        offset += length
     return NeighborAdvert(
         inet_ntop(AF_INET6, body[_NA_TARGET_AT:_NA_OPTIONS_AT]), mac_from_bytes(mac)
     )
@@ -413,7 +439,7 @@ def _decode_arp_untrusted(packet: bytes, destination_mac: bytes) -> ArpReply | A
     kind = _ARP_KINDS.get(operation)
     if kind is None:
         raise BadPacket("unexpected-frame", f"ARP operation {operation}")
-    answers_one_host = target_mac == destination_mac and not destination_mac[0] & _GROUP_BIT
-    if kind is ArpReply and answers_one_host and target == sender:
+    is_unicast = target_mac == destination_mac and not destination_mac[0] & _GROUP_BIT
+    if kind is ArpReply and is_unicast and target == sender:
         kind = ArpDefense
     return kind(address=inet_ntop(AF_INET, sender), mac=mac_from_bytes(mac))

@@ -1,6 +1,7 @@
-"""Connects the threads: an inbox with one place for each kind of news, and workers that do one job at a time.
+"""Passes messages from background threads to the main thread of a program.
 
-The inbox cannot grow, because news replaces older news of the same kind.
+An ``Inbox`` keeps only the latest message of each kind, so it cannot grow. A ``Worker`` runs one
+job at a time in a thread, and delivers each result to an inbox.
 """
 
 __all__ = ["Inbox", "Worker", "start_thread"]
@@ -13,29 +14,40 @@ from carp_common.logs import Log
 
 
 class Inbox:
-    """``put`` from any thread, ``take`` from one. Not from a signal handler: it could interrupt ``take`` just before it waits."""
+    """A mailbox that keeps the latest message of each kind.
+
+    Any thread may call ``put``, and one thread calls ``take``. Do not call ``put`` from a signal
+    handler, because the handler could interrupt ``take`` just before it begins to wait.
+    """
 
     def __init__(self) -> None:
-        self._news: dict[str, Any] = {}
+        self._messages: dict[str, Any] = {}
         self._arrived = threading.Condition()
 
     def put(self, kind: str, value: object = None) -> None:
-        """Leave news of a kind."""
+        """Store a message, replacing an unread message of the same kind."""
         with self._arrived:
-            self._news[kind] = value
+            self._messages[kind] = value
             self._arrived.notify()
 
     def take(self, timeout_s: float) -> dict[str, Any]:
-        """What is new by kind, at once or when the first comes; empty after the time."""
+        """Remove and return all unread messages, by kind.
+
+        If there are none, wait for the first. The result is empty after the timeout.
+        """
         with self._arrived:
-            if not self._news:
+            if not self._messages:
                 self._arrived.wait(timeout_s)
-            news, self._news = self._news, {}
-            return news
+            messages = self._messages
+            self._messages = {}
+            return messages
 
 
 class Worker:
-    """A thread that runs one job after the other and puts each result into the inbox, as news of the kind the job was given."""
+    """A thread that runs one job at a time, and puts each result into an inbox.
+
+    ``at_end`` is called in the thread when it stops.
+    """
 
     def __init__(
         self, name: str, inbox: Inbox, log: Log, at_end: Callable[[], None] = lambda: None
@@ -47,20 +59,21 @@ class Worker:
         self._jobs: list[tuple[str, Callable[[], object]]] = []
         self._wake = threading.Semaphore(0)
         self.busy = False
-        """Set by the one who gives jobs, and cleared by it when it takes the result."""
+        """Whether a job is outstanding. ``do`` sets it, and the caller clears it on the result."""
 
     def start(self) -> None:
+        """Start the thread."""
         start_thread(self._name, self._run, self._inbox, self._log)
 
     def do(self, kind: str, job: Callable[[], object]) -> None:
-        """Begin a job; not while it is busy."""
+        """Start a job, whose result arrives as a message of this kind. The worker must be idle."""
         assert not self.busy
         self.busy = True
         self._jobs.append((kind, job))
         self._wake.release()
 
     def end(self) -> None:
-        """No more jobs."""
+        """Let the thread stop after its current job."""
         self._wake.release()
 
     def _run(self) -> None:
@@ -74,7 +87,11 @@ class Worker:
 
 
 def start_thread(name: str, run: Callable[[], object], inbox: Inbox, log: Log) -> None:
-    """A thread that ends with the process; a defect in it is logged and ends the process, which then starts again."""
+    """Start a daemon thread that reports an unexpected exception to the main thread.
+
+    The exception is logged, and a "crashed" message is put into the inbox. The main thread then
+    ends the process, which is restarted.
+    """
 
     def guarded() -> None:
         try:

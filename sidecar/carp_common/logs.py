@@ -1,4 +1,8 @@
-"""One line per event. A thread writes the lines, so that no election and no other work waits for the reader."""
+"""Structured logging with one line per event, which never blocks the thread that logs.
+
+A background thread writes the lines. So a slow consumer of the log, such as a full pipe, cannot
+delay a CARP election or any other work.
+"""
 
 __all__ = ["LEVELS", "BackgroundLogHandler", "JsonFormatter", "Log", "log_event"]
 
@@ -17,29 +21,33 @@ LEVELS = {
     "error": logging.ERROR,
 }
 
-_QUEUED_LINES = 1000
-"""Lines that wait for a slow reader. Further lines are dropped and counted."""
+_MAX_QUEUED_LINES = 1000
+"""How many lines may wait for a slow reader. Further lines are dropped and counted."""
 _FLUSH_S = 1.0
 """Seconds that ``flush`` and ``close`` wait for the last lines to be written."""
-_MAX_SENTENCE_CHARS = 1000
-"""A sentence of the agent may list the problems of all groups."""
+_MAX_MESSAGE_CHARS = 1000
+"""Longer messages are truncated. One message of the agent may list the problems of all groups."""
 
 
 def log_event(logger: logging.Logger, level: int, sentence: str, /, **fields: Any) -> None:
-    """Log one event with its fields (``group``, ``vhid``, ``interface``, ``from_``, ``to``, ``reason``...); None is left out."""
+    """Log the message ``sentence`` with structured fields, such as ``group`` or ``reason``.
+
+    Fields whose value is None are omitted. A trailing underscore is removed from a name, so that
+    you can write ``from_``.
+    """
     if logger.isEnabledFor(level):
         kept = {name.rstrip("_"): value for name, value in fields.items() if value is not None}
         logger.log(level, "%s", sentence, extra={"fields": kept})
 
 
 class JsonFormatter(logging.Formatter):
-    """One JSON object per line with stable keys."""
+    """Formats each record as one line of JSON, with keys that stay the same between releases."""
 
     def format(self, record: logging.LogRecord) -> str:
         fields = getattr(record, "fields", {})
         line: dict[str, Any] = {
-            "time": fields.get("time")
-            or write_time(record.created),  # A change is logged a moment after it happened.
+            # An event may carry its own time, because it is logged a moment after it happened.
+            "time": fields.get("time") or write_time(record.created),
             "level": record.levelname.lower(),
             "logger": record.name,
             "msg": record.getMessage(),
@@ -52,17 +60,18 @@ class JsonFormatter(logging.Formatter):
 
 
 class BackgroundLogHandler(logging.Handler):
-    """Formats lines at once, writes them in a thread, and drops them if the reader is too slow.
+    """A handler that formats records at once and writes them in a background thread.
 
-    The number of dropped lines follows as a warning of the logger ``program``, or without one as a bare sentence.
+    If the reader of the stream is too slow, lines are dropped, and a later line reports how many.
+    That line is a warning of the logger named ``program``, or plain text if ``program`` is empty.
     """
 
     def __init__(self, stream: TextIO, *, program: str = "") -> None:
         super().__init__()
         self._stream = stream
         self._program = program
-        self._lines: Queue[str | None] = Queue(_QUEUED_LINES)
-        """None ends the thread."""
+        self._lines: Queue[str | None] = Queue(_MAX_QUEUED_LINES)
+        """The lines that wait to be written. None tells the writer thread to stop."""
         self._dropped = 0
         self._queued = 0
         self._written = 0
@@ -71,22 +80,25 @@ class BackgroundLogHandler(logging.Handler):
         self._start_writer()
 
     def _start_writer(self) -> None:
-        self._is_resting = False
+        self._writer_stopped = False
         self._writer = threading.Thread(target=self._write, name="logs", daemon=True)
         self._writer.start()
 
     def rest(self) -> None:
-        """Write the lines so far, and end the thread until the next line. It stays if the reader hangs."""
+        """Write the queued lines, and stop the writer thread until the next line is logged.
+
+        If the reader hangs, the thread keeps running.
+        """
         assert self.lock is not None
         with self.lock:  # ``emit`` runs under this lock too.
             self.flush()
-            if not self._is_resting and not self._reader_hangs:
+            if not self._writer_stopped and not self._reader_hangs:
                 self._lines.put(None)
                 self._writer.join(_FLUSH_S)
-                self._is_resting = True
+                self._writer_stopped = True
 
     def emit(self, record: logging.LogRecord) -> None:
-        if self._is_resting:
+        if self._writer_stopped:
             self._start_writer()
         try:
             line = self.format(record)
@@ -100,16 +112,19 @@ class BackgroundLogHandler(logging.Handler):
             self._queued += 1
 
     def flush(self) -> None:
-        """Wait until the lines so far are written. A reader that hangs costs a second, and that only once."""
-        wanted = self._queued
+        """Wait until the queued lines are written.
+
+        If the reader hangs, the first call gives up after a second, and later calls do not wait.
+        """
+        target = self._queued
         with self._progress:
             if self._writer.is_alive() and not self._reader_hangs:
                 self._reader_hangs = not self._progress.wait_for(
-                    lambda: self._written >= wanted, _FLUSH_S
+                    lambda: self._written >= target, _FLUSH_S
                 )
 
     def close(self) -> None:
-        """Write what waits, for at most a second, and stop."""
+        """Write the queued lines, waiting only briefly for a slow reader, and stop the thread."""
         logging.getLogger().removeHandler(self)
         try:
             self._lines.put(None, timeout=_FLUSH_S)
@@ -121,53 +136,57 @@ class BackgroundLogHandler(logging.Handler):
 
     def _write(self) -> None:
         while True:
-            waiting = self._take_all()
-            lines = [line for line in waiting if line is not None]
-            text = "".join(f"{line}\n" for line in lines) + self._report_of_loss()
+            batch = self._take_all()
+            lines = [line for line in batch if line is not None]
+            text = "".join(f"{line}\n" for line in (*lines, *self._dropped_lines_warning()))
             try:
                 if text:
                     self._stream.write(text)
                     self._stream.flush()
             except (OSError, ValueError):
-                pass  # The reader has gone, and the work goes on.
+                pass  # The stream is closed, which must not stop the program.
             with self._progress:
                 self._written += len(lines)
                 self._reader_hangs = False
                 self._progress.notify_all()
-            if None in waiting:
+            if None in batch:
                 return
 
     def _take_all(self) -> list[str | None]:
-        """Waits for the first line."""
-        waiting = [self._lines.get()]
+        """Wait for at least one line, and return all that are queued."""
+        batch = [self._lines.get()]
         try:
             while True:
-                waiting.append(self._lines.get_nowait())
+                batch.append(self._lines.get_nowait())
         except Empty:
-            return waiting
+            return batch
 
-    def _report_of_loss(self) -> str:
-        """A whole line, or nothing if no line was dropped since the last call."""
+    def _dropped_lines_warning(self) -> list[str]:
+        """Return a warning line if any lines were dropped since the last call."""
         dropped = self._dropped
         if not dropped:
-            return ""
+            return []
         self._dropped -= dropped  # Another thread may have dropped one more meanwhile.
-        sentence = f"{dropped} log lines were dropped because the reader was too slow"
-        if self._program:
-            sentence = self.format(
-                logging.LogRecord(self._program, logging.WARNING, "", 0, sentence, None, None)
-            )
-        return f"{sentence}\n"
+        message = f"{dropped} log lines were dropped because the reader was too slow"
+        if not self._program:
+            return [message]
+        record = logging.LogRecord(self._program, logging.WARNING, "", 0, message, None, None)
+        return [self.format(record)]
 
 
 class Log:
-    """The JSON log of the agent or the detour, whose lines all have one ``logger``. Every thread may call its methods."""
+    """A thread-safe JSON logger that writes to a file descriptor, for the agent and the detour.
+
+    Every line has ``name`` as its ``logger``. Keyword arguments of the methods become JSON fields.
+    """
 
     def __init__(self, level: str = "info", *, fd: int = 1, name: str = "carp_agent") -> None:
-        stream = open(fd, "w", encoding="utf-8", closefd=False)  # noqa: SIM115 - it lasts as long as the process
+        # The stream lives as long as the process.
+        stream = open(fd, "w", encoding="utf-8", closefd=False)  # noqa: SIM115
         self._handler = BackgroundLogHandler(stream, program=name)
         self._handler.setFormatter(JsonFormatter())
-        self._logger = logging.Logger(name, LEVELS[level])  # noqa: LOG001 - getLogger would let two logs share their level and file
+        # With getLogger, two instances of the same name would share their level and their file.
+        self._logger = logging.Logger(name, LEVELS[level])  # noqa: LOG001
         self._logger.addHandler(self._handler)
 
     def debug(self, sentence: str, **fields: Any) -> None:
@@ -183,14 +202,17 @@ class Log:
         self._log(logging.ERROR, sentence, fields)
 
     def crash(self, what: str, error: BaseException) -> None:
-        """An unexpected exception: a defect, with its traceback."""
+        """Log an unexpected exception, which is a bug, with its traceback."""
         self._logger.error(
             "%s failed because of an internal error; please report it", what, exc_info=error
         )
 
     def flush(self) -> None:
-        """Wait until the lines so far are written, unless the reader hangs. Python does this when the process ends."""
+        """Wait until the queued lines are written, unless the reader hangs.
+
+        Python does the same when the process exits.
+        """
         self._handler.flush()
 
-    def _log(self, level: int, sentence: str, fields: dict[str, Any]) -> None:
-        log_event(self._logger, level, sentence[:_MAX_SENTENCE_CHARS], **fields)
+    def _log(self, level: int, message: str, fields: dict[str, Any]) -> None:
+        log_event(self._logger, level, message[:_MAX_MESSAGE_CHARS], **fields)

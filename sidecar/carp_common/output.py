@@ -1,4 +1,8 @@
-"""Keeps the text of users and of other hosts from acting on a terminal, a log or a shell. All programs print through these."""
+"""Escapes untrusted text before it is printed.
+
+Text from users and from other hosts could otherwise inject control sequences into a terminal, lines
+into a log, or commands into a shell. All kubecarp programs print through these functions.
+"""
 
 __all__ = ["escape_unencodable", "json_text", "printable", "shell_quote", "write_document"]
 
@@ -10,7 +14,7 @@ from typing import TextIO
 
 
 def printable(text: object) -> str:
-    """``text`` on one line, with an escape such as ``\\x1b`` for each control character and invisible character."""
+    """Return ``text`` on one line, with control and invisible characters escaped (``\\x1b``)."""
     line = str(text)
     if line.isprintable():
         return line
@@ -20,21 +24,23 @@ def printable(text: object) -> str:
 
 
 def shell_quote(text: object) -> str:
-    """``text`` as one argument of a command that the user may paste into a shell."""
+    """Quote ``text`` as one argument of a command that the user may paste into a shell."""
     import shlex
 
-    word = str(text)
-    if word.isprintable():
-        return shlex.quote(word)
-    return (
-        "$'"
-        + os.fsencode(word).decode("latin-1").encode("unicode_escape").decode().replace("'", r"\'")
-        + "'"
-    )
+    argument = str(text)
+    if argument.isprintable():
+        return shlex.quote(argument)
+    # ANSI-C quoting, as in $'a\nb', can express any byte.
+    escaped = os.fsencode(argument).decode("latin-1").encode("unicode_escape").decode()
+    return "$'" + escaped.replace("'", r"\'") + "'"
 
 
 def json_text(document: object, *, indent: int | None = None) -> str:
-    """JSON that keeps every script readable. ``json.dumps`` alone lets some control characters through then, such as U+009B."""
+    """Return JSON in which non-ASCII letters stay readable, and that is safe to print.
+
+    With ``ensure_ascii=False``, ``json.dumps`` lets some control characters through, such as
+    U+009B. If the result has one, we fall back to pure ASCII.
+    """
     import json  # Every command imports this module, and not all need JSON.
 
     text = json.dumps(document, indent=indent, ensure_ascii=False, default=str)
@@ -44,7 +50,10 @@ def json_text(document: object, *, indent: int | None = None) -> str:
 
 
 def escape_unencodable(*streams: TextIO) -> None:
-    """Let the streams write ``\\u00e9`` for a letter that their locale lacks. That is the escape of JSON, so JSON stays valid."""
+    """Make the streams write an escape such as ``\\u00e9`` for a character that their locale lacks.
+
+    This is the escape syntax of JSON, so JSON output stays valid.
+    """
     codecs.register_error("kubecarp-escape", _escape)
     for stream in streams:
         if isinstance(stream, io.TextIOWrapper):
@@ -60,7 +69,10 @@ def _escape(error: UnicodeError) -> tuple[str, int]:
 
 
 def write_document(text: str) -> None:
-    """Print TOML, YAML or HTML. A program will read it as UTF-8, whatever the locale of this terminal is."""
+    """Print a TOML, YAML or HTML document in UTF-8, whatever the locale is.
+
+    The program that reads the document later expects that encoding.
+    """
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
     sys.stdout.write(text)

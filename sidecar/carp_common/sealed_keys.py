@@ -1,12 +1,13 @@
-"""What the operator and the agents agree on about encrypted keys. No IO.
+"""The format in which the operator sends encrypted CARP keys to the agent of a node.
 
-The operator encrypts the keys of all groups of a node together, with HPKE (RFC 9180): X25519, HKDF-SHA-256, ChaCha20-Poly1305. Before that
-they are JSON: ``{"UID of the CarpGroup": {"key-1": "..."}}``.
+The operator encrypts the keys of all groups of a node together, with HPKE (RFC 9180) and the
+algorithms X25519, HKDF-SHA-256 and ChaCha20-Poly1305. The plaintext is JSON of the form
+``{"UID of the CarpGroup": {"key-1": "..."}}``.
 """
 
 __all__ = ["sealing_context"]
 
 
 def sealing_context(node: str) -> bytes:
-    """The ``info`` of HPKE: the keys open only on this node."""
+    """Return the ``info`` parameter of HPKE, which binds the ciphertext to one node."""
     return f"kubecarp.io/keys {node}".encode()

@@ -1,7 +1,8 @@
-"""Reconstructs the last failover of a group from the logs of its members.
+"""Reconstructs the last failover of a CARP group from the logs of its members.
 
-The log of each sidecar has one JSON object per line. Only lines about the group count. Lines that are no JSON are skipped, because other
-programs may write to the same log. The times are those of each member's own clock.
+The daemon on each member logs one JSON object per line. Only the records about the group are used.
+Lines that are not JSON are skipped, because other programs may write to the same log. Each time
+comes from the clock of the member that logged it.
 """
 
 __all__ = ["Failover", "TimelineEvent", "groups_in", "last_failover"]
@@ -11,12 +12,14 @@ import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, NamedTuple
 
-_BEFORE_S, _AFTER_S = 2.0, 5.0
-"""What happened this long before the last advert of the old master, and this long after the takeover, belongs to the failover."""
+# A failover's timeline starts _BEFORE_S before the last advert of the old master, and ends _AFTER_S
+# after the takeover.
+_BEFORE_S = 2.0
+_AFTER_S = 5.0
 _RACE_S = 1.0
-"""A member that steps down this soon after it took over has lost a race."""
+"""A member that steps down this soon after its takeover has lost a race with another backup."""
 _EVENTS = frozenset(
     {
         "address-conflict",
@@ -34,68 +37,74 @@ _EVENTS = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class TimelineEvent:
-    """Something that a member saw or did. ``after_s``: seconds since the takeover, negative before it."""
+    """Something that a member observed or did during a failover."""
 
     after_s: float
+    """The seconds since the takeover, which are negative for an earlier event."""
     member: str
     text: str
     state: str = ""
-    """The state of the member from this moment on; empty if it did not change."""
+    """The state that the member entered, or an empty string if its state did not change."""
 
 
 @dataclass(frozen=True, slots=True)
 class Failover:
-    """``began``: when the new master decided to take over, in UTC. ``moments`` are in the order of their times.
-
-    ``states``: of each member before the first moment; empty if its log does not show it.
-    """
+    """The timeline of one failover."""
 
     group: str
     began: datetime
+    """When the new master decided to take over, in UTC."""
     master: str
     reason: str
     moments: tuple[TimelineEvent, ...]
+    """The events in chronological order."""
     states: Mapping[str, str]
+    """The state of each member before the first event. It is empty if the log does not show it."""
+
+
+class _Record(NamedTuple):
+    """One parsed line of a member's log."""
+
+    time: float
+    """In seconds since the epoch."""
+    member: str
+    fields: dict[str, Any]
 
 
 def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | None:
-    """The last failover of ``group`` in the ``logs`` of its members; None if they have none."""
-    changes = [
-        (at, member, change)
-        for member, lines in logs.items()
-        for at, change in _changes(group, lines)
-    ]
+    """Return the last failover of ``group``, or None if the logs contain none.
+
+    ``logs`` maps the name of each member to the lines of its log.
+    """
+    records = [record for member, lines in logs.items() for record in _parse(group, member, lines)]
     takeovers = [
-        (at, member, change)
-        for at, member, change in changes
-        if _is_takeover(change) and not _was_race(at, member, change, changes)
+        record for record in records if _is_takeover(record) and not _lost_race(record, records)
     ]
     if not takeovers:
         return None
-    began, master, takeover = max(takeovers, key=lambda one: one[0])
-    moments = list(_silence(master, takeover))
-    earliest_s = min((moment.after_s for moment in moments), default=0.0) - _BEFORE_S
-    # Changes around the takeover are the moments. Earlier ones only show in which state each member was when these begin.
+    takeover = max(takeovers, key=lambda record: record.time)
+    events = list(_detection_events(takeover))
+    earliest_s = min((event.after_s for event in events), default=0.0) - _BEFORE_S
+    # The records around the takeover become events. Earlier records only show in which state each
+    # member was when the timeline begins.
     states = dict.fromkeys(logs, "")
-    for at, member, change in changes:
-        state = str(change.get("to", "")) if change["event"] == "transition" else ""
-        after_s = at - began
+    for time, member, fields in records:
+        state = str(fields.get("to", "")) if fields["event"] == "transition" else ""
+        after_s = time - takeover.time
         if after_s < earliest_s:
             states[member] = state or states[member]
         elif after_s <= _AFTER_S:
-            moments.append(
-                TimelineEvent(after_s, member, str(change.get("msg", change["event"])), state)
-            )
-    moments.sort(key=lambda moment: moment.after_s)
-    # The sentence is "BACKUP -> MASTER: why". We only show its end, and decide nothing by it.
-    reason = str(takeover.get("msg", "")).partition(": ")[2]
-    return Failover(
-        group, datetime.fromtimestamp(began, UTC), master, reason, tuple(moments), states
-    )
+            text = str(fields.get("msg", fields["event"]))
+            events.append(TimelineEvent(after_s, member, text, state))
+    events.sort(key=lambda event: event.after_s)
+    # The message has the form "BACKUP -> MASTER: reason". The reason is only used for display.
+    reason = str(takeover.fields.get("msg", "")).partition(": ")[2]
+    began = datetime.fromtimestamp(takeover.time, UTC)
+    return Failover(group, began, takeover.member, reason, tuple(events), states)
 
 
 def groups_in(lines: Iterable[str]) -> set[str]:
-    """The groups of which a log has events."""
+    """Return the names of the groups that appear in a log."""
     groups = set()
     for line in lines:
         _, brace, rest = line.partition("{")
@@ -104,48 +113,45 @@ def groups_in(lines: Iterable[str]) -> set[str]:
     return groups
 
 
-def _changes(group: str, lines: Iterable[str]) -> Iterator[tuple[float, dict[str, Any]]]:
-    """The lines about the group and about avoided hosts, each with its time in seconds since the epoch."""
+def _parse(group: str, member: str, lines: Iterable[str]) -> Iterator[_Record]:
+    """Yield the records about the group, and those about hosts that traffic is steered around."""
     for line in lines:
-        _, brace, rest = line.partition("{")  # a container runtime may have put the time in front
+        _, brace, rest = line.partition("{")  # A container runtime may have prefixed a timestamp.
         try:
-            change = json.loads(brace + rest)
-            if change["event"] == "host" or (
-                change["group"] == group and change["event"] in _EVENTS
-            ):
-                yield datetime.fromisoformat(change["time"]).timestamp(), change
+            fields = json.loads(brace + rest)
+            event = fields["event"]
+            if event == "host" or (fields["group"] == group and event in _EVENTS):
+                yield _Record(datetime.fromisoformat(fields["time"]).timestamp(), member, fields)
         except (KeyError, TypeError, ValueError, RecursionError):
             continue
 
 
-def _is_takeover(change: Mapping[str, Any]) -> bool:
-    return change["event"] == "transition" and (change.get("from"), change.get("to")) == (
-        "BACKUP",
-        "MASTER",
-    )
+def _is_takeover(record: _Record) -> bool:
+    transition = (record.fields.get("from"), record.fields.get("to"))
+    return record.fields["event"] == "transition" and transition == ("BACKUP", "MASTER")
 
 
-def _was_race(
-    at: float,
-    member: str,
-    _: Mapping[str, Any],
-    changes: Iterable[tuple[float, str, Mapping[str, Any]]],
-) -> bool:
-    """Whether the member stepped down a moment later, because a better one took over at the same time."""
+def _lost_race(takeover: _Record, records: Iterable[_Record]) -> bool:
+    """Return whether the member stepped down at once, because a better one took over as well."""
     return any(
-        one == member and 0 <= when - at <= _RACE_S and change.get("reason") == "better-master"
-        for when, one, change in changes
+        record.member == takeover.member
+        and 0 <= record.time - takeover.time <= _RACE_S
+        and record.fields.get("reason") == "better-master"
+        for record in records
     )
 
 
-def _silence(master: str, takeover: Mapping[str, Any]) -> Iterator[TimelineEvent]:
-    """The last advert of the old master and the first question to it, from the fields of the transition."""
-    source, silent_s, asked_s = (
-        takeover.get(name) for name in ("predecessor", "silent_s", "asked_s")
-    )
+def _detection_events(takeover: _Record) -> Iterator[TimelineEvent]:
+    """Yield events for the last advert of the old master and for the first probe of it.
+
+    Neither has a log line of its own. The record of the takeover says how long ago they were.
+    """
+    master = takeover.member
+    source = takeover.fields.get("predecessor")
+    silent_s = takeover.fields.get("silent_s")
+    probed_s = takeover.fields.get("asked_s")
     if source and isinstance(silent_s, float):
         yield TimelineEvent(-silent_s, master, f"the last advert of {source} before the takeover")
-    if source and isinstance(asked_s, float):
-        yield TimelineEvent(
-            -asked_s, master, f"an advert is late: asks {source} whether it is alive"
-        )
+    if source and isinstance(probed_s, float):
+        text = f"an advert is late: asks {source} whether it is alive"
+        yield TimelineEvent(-probed_s, master, text)

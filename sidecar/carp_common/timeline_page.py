@@ -1,4 +1,7 @@
-"""A failover as a page for an incident report: one HTML file without scripts, for light and dark screens and for paper."""
+"""Renders the timeline of a failover as an HTML page for an incident report.
+
+The page is a single file without scripts. It suits light screens, dark screens and paper.
+"""
 
 __all__ = ["timeline_page"]
 
@@ -15,18 +18,23 @@ _PAGE = """\
 <style>
 :root {{ color-scheme: light dark; --text: #1b1f24; --quiet: #59636e; --page: #fff; --line: #d1d9e0;
   --master: #c6efd2; --backup: #eef1f4; --handover: #fbe7b2 }}
-@media (prefers-color-scheme: dark) {{ :root {{ --text: #e6edf3; --quiet: #9198a1; --page: #0d1117; --line: #3d444d;
+@media (prefers-color-scheme: dark) {{ :root {{
+  --text: #e6edf3; --quiet: #9198a1; --page: #0d1117; --line: #3d444d;
   --master: #1c5a32; --backup: #21262d; --handover: #6b4d0b }} }}
 body {{ margin: 2rem auto; max-width: 70rem; padding: 0 1rem; font: 16px/1.45 system-ui, sans-serif;
   color: var(--text); background: var(--page) }}
 h1 {{ font-size: 1.5rem; margin-bottom: .2rem }}
 p {{ color: var(--quiet); margin-top: 0 }}
 table {{ border-collapse: collapse; width: 100% }}
-th, td {{ padding: .4rem .7rem; text-align: left; vertical-align: top; border-left: 1px solid var(--line) }}
-th:first-child, td:first-child {{ border-left: 0; text-align: right; white-space: nowrap; color: var(--quiet) }}
+th, td {{ padding: .4rem .7rem; text-align: left; vertical-align: top;
+  border-left: 1px solid var(--line) }}
+th:first-child, td:first-child {{ border-left: 0; text-align: right; white-space: nowrap;
+  color: var(--quiet) }}
 thead th {{ border-bottom: 2px solid var(--line) }}
-.MASTER {{ background: var(--master) }} .BACKUP {{ background: var(--backup) }} .HANDOVER {{ background: var(--handover) }}
-.key {{ margin-top: 1rem }} .key span {{ padding: .1rem .5rem; margin-right: .5rem; color: var(--text) }}
+.MASTER {{ background: var(--master) }} .BACKUP {{ background: var(--backup) }}
+.HANDOVER {{ background: var(--handover) }}
+.key {{ margin-top: 1rem }}
+.key span {{ padding: .1rem .5rem; margin-right: .5rem; color: var(--text) }}
 tr.takeover td {{ border-top: 2px solid var(--text) }}
 </style>
 <h1>{title}</h1>
@@ -37,32 +45,34 @@ tr.takeover td {{ border-top: 2px solid var(--text) }}
 {rows}
 </tbody>
 </table>
-<p class="key"><span class="MASTER">MASTER</span><span class="HANDOVER">HANDOVER</span><span class="BACKUP">BACKUP</span>
+<p class="key"><span class="MASTER">MASTER</span><span class="HANDOVER">HANDOVER</span>\
+<span class="BACKUP">BACKUP</span>
 Times count from the takeover, by the clock of each member.</p>
 </html>
 """
 
 
 def timeline_page(failover: Failover) -> str:
-    """The page. It has a column for each member, whose colour is the state of that member."""
+    """Return the HTML. It has a column for each member, coloured by the state of that member."""
     members = sorted(failover.states)
     states = dict(failover.states)
-    last_row = {moment.member: number for number, moment in enumerate(failover.moments)}
+    last_row = {event.member: row for row, event in enumerate(failover.moments)}
     rows = []
-    for number, moment in enumerate(failover.moments):
-        states[moment.member] = moment.state or states[moment.member]
+    for row, event in enumerate(failover.moments):
+        states[event.member] = event.state or states[event.member]
         cells = []
         for member in members:
-            # A master that has died cannot log it. So after the takeover, one that logs nothing more loses its colour.
+            # A master that has died cannot log its death. So after the takeover, a former master
+            # that logs nothing more loses its colour.
             is_former_master = (
-                moment.after_s >= 0 and member != failover.master and states[member] == "MASTER"
+                event.after_s >= 0 and member != failover.master and states[member] == "MASTER"
             )
-            if is_former_master and last_row.get(member, -1) < number:
+            if is_former_master and last_row.get(member, -1) < row:
                 states[member] = ""
-            text = moment.text if member == moment.member else ""
+            text = event.text if member == event.member else ""
             cells.append(f'<td class="{escape(states[member])}">{escape(text)}</td>')
-        takeover = ' class="takeover"' if moment.after_s == 0 else ""
-        rows.append(f"<tr{takeover}><td>{moment.after_s * 1000:+.0f} ms</td>{''.join(cells)}</tr>")
+        takeover = ' class="takeover"' if event.after_s == 0 else ""
+        rows.append(f"<tr{takeover}><td>{event.after_s * 1000:+.0f} ms</td>{''.join(cells)}</tr>")
     return _PAGE.format(
         title=escape(f"{failover.master} took over {failover.group}"),
         began=f"{failover.began:%Y-%m-%d %H:%M:%S}.{failover.began.microsecond // 1000:03}",

@@ -1,6 +1,8 @@
-"""The one reader of the files that users give to any of the programs. It knows what a path can be, and ``user_text`` what is inside.
+"""Reads the files that users name, such as configurations and keys, with helpful error messages.
 
-It is in this package because all programs share it. The election does not import it.
+This module handles everything that a path can turn out to be: a pipe, a device, a huge file or a
+file without permission. ``carp_protocol.user_text`` decodes the content. Reading may block, so the
+code of the election never imports this module.
 """
 
 __all__ = ["MB", "BadFile", "UnreadableFile", "read_bytes", "read_text"]
@@ -17,15 +19,18 @@ from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.user_text import to_text
 
 MB = 1024 * 1024
-_CHUNK = 64 * 1024
-_WRITER_S = 0.25
-"""A program has this long to open the other end of a named pipe."""
+_CHUNK_BYTES = 64 * 1024
+_WRITER_TIMEOUT_S = 0.25
+"""How long we wait for a program to open the other end of a named pipe."""
 _SILENCE_S = 300.0
-"""A pipe that has a writer may be silent this long. In ``<(sops -d FILE)``, somebody may have to type a passphrase first."""
-_FLAGS = (
-    os.O_RDONLY | getattr(os, "O_NONBLOCK", 0) | getattr(os, "O_BINARY", 0)
-)  # Windows has only the last one.
-_NO_FILES = {
+"""How long we wait for data from a pipe that has a writer.
+
+With ``<(sops -d FILE)``, somebody may have to type a passphrase first.
+"""
+
+# Only Windows has O_BINARY, and it lacks O_NONBLOCK.
+_OPEN_FLAGS = os.O_RDONLY | getattr(os, "O_NONBLOCK", 0) | getattr(os, "O_BINARY", 0)
+_UNSUPPORTED_TYPES = {
     stat.S_IFDIR: "a directory",
     stat.S_IFCHR: "a device",
     stat.S_IFBLK: "a device",
@@ -34,7 +39,7 @@ _NO_FILES = {
 
 
 class BadFile(ConfigError):
-    """A file that cannot be used. ``sentence`` follows its path, and says why."""
+    """A file cannot be used. ``sentence`` says why, and is worded to follow the path."""
 
     def __init__(self, path: str, sentence: str) -> None:
         super().__init__([Problem(path, sentence)])
@@ -42,11 +47,15 @@ class BadFile(ConfigError):
 
 
 class UnreadableFile(BadFile):
-    """The path is at fault, not the content."""
+    """A file cannot be opened or read, as opposed to having invalid content."""
 
 
 def read_text(path: str, limit: int, *, stdin: bool = False, damaged: bool = False) -> str:
-    """The text of a file of at most ``limit`` bytes, as ``to_text`` returns it. With ``stdin``, ``-`` is standard input. Raises BadFile."""
+    """Return the text of a file of at most ``limit`` bytes. Raises BadFile.
+
+    With ``stdin``, the path ``-`` means standard input. With ``damaged``, bytes that cannot be
+    decoded are tolerated, as is useful for logs.
+    """
     if stdin and path == "-":
         data = sys.stdin.buffer.read(limit + 1)
         _check_size(path, len(data), limit)
@@ -61,22 +70,27 @@ def read_text(path: str, limit: int, *, stdin: bool = False, damaged: bool = Fal
 def read_bytes(
     path: str, limit: int, *, if_missing: str = "give the right path"
 ) -> tuple[bytes, int]:
-    """The content and the permissions of a file or a pipe. Raises BadFile."""
+    """Return the content and the permission bits of a file or a pipe. Raises BadFile.
+
+    ``if_missing`` is the advice that the error message gives if the path cannot be opened.
+    """
     try:
-        # We look before we open, because opening a device can have an effect: /dev/watchdog would restart the host.
-        found = os.stat(path)
-        kind = _NO_FILES.get(stat.S_IFMT(found.st_mode))
+        # We check the file type first, because merely opening a device can have side effects. For
+        # example, /dev/watchdog would restart the host.
+        status = os.stat(path)
+        kind = _UNSUPPORTED_TYPES.get(stat.S_IFMT(status.st_mode))
         if kind and str(Path(path).resolve()) != os.devnull and path != "/dev/stdin":
             raise UnreadableFile(path, f"cannot be read: it is {kind}; give the path of a file")
-        _check_size(path, found.st_size, limit)
-        file = os.open(path, _FLAGS)
+        _check_size(path, status.st_size, limit)
+        descriptor = os.open(path, _OPEN_FLAGS)
         try:
-            data, mode = _content(file, limit), _mode(file)
+            data = _read_all(descriptor, limit)
+            mode = _mode(descriptor)
         finally:
-            os.close(file)
+            os.close(descriptor)
     except PermissionError as error:
         raise UnreadableFile(
-            path, f"cannot be read: {error.strerror}; {_how_to_allow(path)}"
+            path, f"cannot be read: {error.strerror}; {_permission_advice(path)}"
         ) from error
     except OSError as error:
         raise UnreadableFile(path, f"cannot be read: {error.strerror}; {if_missing}") from error
@@ -92,21 +106,22 @@ def _check_size(path: str, size: int, limit: int) -> None:
     if size > limit:
         raise BadFile(
             path,
-            f"is larger than {limit / MB:g} MB, the limit for such a file; check that it is the right one",
+            f"is larger than {limit / MB:g} MB, the limit for such a file; "
+            "check that it is the right one",
         )
 
 
-def _content(file: int, limit: int) -> bytearray:
-    """Read to the end, or until there is more than ``limit``."""
-    is_pipe = stat.S_ISFIFO(os.fstat(file).st_mode)
-    has_writer = not is_pipe or _readable(file, _WRITER_S)
+def _read_all(descriptor: int, limit: int) -> bytearray:
+    """Read until the end of the file, or until there are more than ``limit`` bytes."""
+    is_pipe = stat.S_ISFIFO(os.fstat(descriptor).st_mode)
+    has_writer = not is_pipe or _readable(descriptor, _WRITER_TIMEOUT_S)
     data = bytearray()
     while len(data) <= limit:
         try:
-            chunk = os.read(file, _CHUNK)
+            chunk = os.read(descriptor, _CHUNK_BYTES)
         except BlockingIOError:
             has_writer = True
-            if not _readable(file, _SILENCE_S):
+            if not _readable(descriptor, _SILENCE_S):
                 raise OSError(
                     errno.ETIMEDOUT, f"it is a pipe that was silent for {_SILENCE_S:g} s"
                 ) from None
@@ -119,25 +134,29 @@ def _content(file: int, limit: int) -> bytearray:
     return data
 
 
-def _readable(file: int, timeout_s: float) -> bool:
-    waiting = select.poll()
-    waiting.register(file, select.POLLIN)
-    return bool(waiting.poll(timeout_s * 1000))
+def _readable(descriptor: int, timeout_s: float) -> bool:
+    poll = select.poll()
+    poll.register(descriptor, select.POLLIN)
+    return bool(poll.poll(timeout_s * 1000))
 
 
-def _mode(file: int) -> int:
-    """The permissions of an open file. On a read-only mount those of others do not count.
+def _mode(descriptor: int) -> int:
+    """Return the permission bits of an open file, without group and others on a read-only mount.
 
-    Docker, Compose and Kubernetes mount secrets like that, with mode 0444 or 0440, and nobody in the container could change it.
+    Docker, Compose and Kubernetes mount secrets read-only with mode 0444 or 0440. Nobody in the
+    container could change that mode, so callers should not reject the file for it.
     """
-    mode = stat.S_IMODE(os.fstat(file).st_mode)
-    if mode & 0o077 and os.name == "posix" and os.fstatvfs(file).f_flag & os.ST_RDONLY:
+    mode = stat.S_IMODE(os.fstat(descriptor).st_mode)
+    if mode & 0o077 and os.name == "posix" and os.fstatvfs(descriptor).f_flag & os.ST_RDONLY:
         return mode & 0o700
     return mode
 
 
-def _how_to_allow(path: str) -> str:
-    """What to do about a file that may not be opened. In a container root often has no right to read the files of others."""
+def _permission_advice(path: str) -> str:
+    """Return advice for a file that this process may not open.
+
+    The advice also covers root, which in a container often may not read the files of other users.
+    """
     if os.name != "posix":
         return "allow this user to read it"
     user = os.geteuid()
@@ -148,8 +167,10 @@ def _how_to_allow(path: str) -> str:
         return f"run this command with sudo, or {advice}" if user else advice
     if owner == user:
         return f"run: chmod u+r {shell_quote(path)}"
-    if (
-        owner == 0
-    ):  # Giving root's key away would help this command, and keep the service from reading it.
+    # Changing the owner would help this command, but keep the service from reading the file.
+    if owner == 0:
         return "it belongs to root, so run this command with sudo"
-    return f"it belongs to user {owner}, and this process runs as user {user}: let it belong to user {user}"
+    return (
+        f"it belongs to user {owner}, and this process runs as user {user}: "
+        f"let it belong to user {user}"
+    )

@@ -1,7 +1,12 @@
-"""A small HTTP server in threads, with limits for clients, connections and time.
+"""A small threaded HTTP server for metrics and health checks, which resists floods of clients.
 
-Any host may open connections. A client gets a thread only when its request is complete, and the oldest silent client makes room for a
-new one. Kubelet ends a container that does not answer it, so programs of this host also have a socket of their own.
+Any host may open connections, so the number of connections, threads and seconds is limited. One
+thread accepts connections and reads their requests. A client gets a thread of its own only when its
+request is complete. When too many clients wait, the oldest one with an incomplete request is
+disconnected.
+
+The kubelet kills a container that does not answer its probes. So a server that listens on all
+addresses has a second socket for the loopback address, with limits of its own.
 """
 
 __all__ = ["HttpResponse", "WebServer", "listen_when_possible"]
@@ -20,127 +25,152 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any
 
 _CLIENTS = 8
-"""Requests that one socket serves at the same time, and in ``_TURN_S`` if it is rationed. A scraper and two probes need three."""
+"""How many requests one socket serves at a time. A scraper and two kubelet probes need three.
+
+A rate-limited socket also starts no more than this many requests in ``_TURN_S``.
+"""
 _TURN_S = 1.0
-"""Seconds after which a client that does not read its answer has to make room for one that waits."""
+"""Seconds after which a client that does not read its response must make room for a waiting one."""
 _WAITING = 64
-"""Connections of one socket that are not being served yet."""
+"""How many connections of one socket may wait to be served."""
 _READ_S = 5.0
-"""Seconds a client may take to read its answer."""
+"""Seconds that a client may take to read its response."""
 _CONNECTION_S = 10.0
-"""Seconds a client may take to send its request."""
+"""Seconds that a client may take to send its request."""
 _REQUEST_BYTES = 65_536
 """We stop reading after this many bytes. http.server rejects a longer line."""
 _PAUSE_S = 0.01
-"""Seconds between two rounds of accepting and reading, so that a crowd takes little processor time from the elections."""
-_QUEUE = 128
-"""Connections that wait to be accepted."""
-_THIS_HOST = {"0.0.0.0": "127.0.0.1", "::": "::1"}
-"""The address at which kubelet asks, if the server listens on all addresses."""
+"""Seconds between two rounds of accepting and reading.
+
+The pause keeps a flood of clients from taking much processor time from the CARP elections.
+"""
+_LISTEN_BACKLOG = 128
+_LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}
+"""For each wildcard address, the loopback address to which the kubelet sends its probes."""
 
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """An HTTP answer."""
+    """The status code, body and content type of a response."""
 
     status: int
     body: bytes
     content_type: str = "text/plain; charset=utf-8"
 
 
-_Pages = Callable[[str, str], HttpResponse]
+_Responder = Callable[[str, str], HttpResponse]
+"""Returns the response for a path and the value of the Accept header."""
 
 
 class WebServer:
-    """Serves ``page(path, accept)`` for GET, HEAD and OPTIONS. Raises OSError if it cannot bind.
+    """Answers GET, HEAD and OPTIONS requests with the result of ``page(path, accept)``.
 
-    An empty ``host`` means every address. With ``dual_stack``, "::" includes those of IPv4. ``rationed`` limits the requests in a
-    second, which protects the elections of a process. But it also lets a busy client hold up all others at its socket.
+    An empty ``host`` means all addresses. With ``dual_stack``, "::" includes those of IPv4.
+    ``rationed`` limits the requests per second, which protects the elections in the same process.
+    The price is that one busy client can delay all other clients of its socket.
+
+    The constructor raises OSError if it cannot bind.
     """
 
     def __init__(
-        self, host: str, port: int, page: _Pages, *, dual_stack: bool = True, rationed: bool = True
+        self,
+        host: str,
+        port: int,
+        page: _Responder,
+        *,
+        dual_stack: bool = True,
+        rationed: bool = True,
     ) -> None:
         if not host:
             host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"
-        self._servers = [
-            _Server(listening, page, rationed=rationed)
+        self._listeners = [
+            _Listener(listening, page, rationed=rationed)
             for listening in _listen(host, port, dual_stack=dual_stack)
         ]
 
     @property
     def bound(self) -> tuple[str, int]:
-        """Address and port it really listens on."""
-        return self._servers[0].bound
+        """The address and the port on which the server really listens."""
+        return self._listeners[0].bound
 
     def run(self, stop: int | None) -> None:
-        """Serve until the file descriptor ``stop`` is readable. Without one, serve until the process ends."""
+        """Serve until the file descriptor ``stop`` is readable, or forever if it is None."""
         try:
             while True:
                 poll = select.poll()
                 if stop is not None:
                     poll.register(stop, select.POLLIN)
-                for server in self._servers:
-                    for connection in (server.socket, *server.silent):
+                for listener in self._listeners:
+                    for connection in (listener.socket, *listener.incomplete):
                         poll.register(connection, select.POLLIN)
-                # No socket wakes us when a request that waits gets its turn, so we look again soon.
-                some_wait = any(server.ready for server in self._servers)
-                timeout_s = _PAUSE_S if some_wait else _TURN_S
+                # No socket becomes readable when a waiting request may start, so we poll again
+                # soon.
+                has_waiting_requests = any(listener.ready for listener in self._listeners)
+                timeout_s = _PAUSE_S if has_waiting_requests else _TURN_S
                 readable = {descriptor for descriptor, _ in poll.poll(timeout_s * 1000)}
                 if stop in readable:
                     return
-                for server in self._servers:
-                    server.step(readable)
+                for listener in self._listeners:
+                    listener.step(readable)
                 time.sleep(_PAUSE_S)
         finally:
             self.close()
 
     def close(self) -> None:
-        """``run`` does this when it ends."""
-        for server in self._servers:
-            server.close()
+        """Close the sockets. ``run`` does this itself when it returns."""
+        for listener in self._listeners:
+            listener.close()
 
 
 def listen_when_possible(
     host: str,
     port: int,
-    page: _Pages,
+    page: _Responder,
     *,
     retry_s: float,
     stop: threading.Event,
     complain: Callable[[str], None],
     rationed: bool = True,
 ) -> WebServer | None:
-    """Try until it works, because the address may belong to an interface that comes later. None if ``stop`` is set before that."""
-    complained = False
+    """Return a server as soon as it can bind, or None if ``stop`` is set first.
+
+    Binding is retried because the address may belong to an interface that appears later.
+    ``complain`` is called once, with a warning about the first failure.
+    """
+    has_warned = False
     while not stop.is_set():
         try:
             return WebServer(host, port, page, rationed=rationed)
         except OSError as error:
-            if not complained:
+            if not has_warned:
                 complain(
-                    f"cannot listen on {host}:{port} for metrics: {error.strerror or error}; trying again"
+                    f"cannot listen on {host}:{port} for metrics: {error.strerror or error}; "
+                    "trying again"
                 )
-            complained = True
+            has_warned = True
         stop.wait(retry_s)
     return None
 
 
 def _listen(host: str, port: int, *, dual_stack: bool) -> list[socket.socket]:
-    """A socket for all hosts and, at the same port, one for this host. TCP prefers the one with the more specific address."""
+    """Open the listening socket and, for a wildcard address, a loopback socket on the same port.
+
+    The kernel gives each connection to the socket with the more specific address.
+    """
     family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
     listen = partial(
         socket.create_server,
         family=family,
-        backlog=_QUEUE,
+        backlog=_LISTEN_BACKLOG,
         dualstack_ipv6=dual_stack and family == socket.AF_INET6,
     )
     listening = [listen(address)]
-    if this_host := _THIS_HOST.get(str(address[0])):
-        # Only now, so that a port of another program is refused and not shared.
+    if loopback := _LOOPBACK.get(str(address[0])):
+        # We set SO_REUSEPORT only after binding, so that the bind fails if another program has the
+        # port, instead of sharing the port with it.
         listening[0].setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        with contextlib.suppress(OSError):  # there is no such address on this host
-            listening.append(listen((this_host, listening[0].getsockname()[1]), reuse_port=True))
+        with contextlib.suppress(OSError):  # This host lacks the loopback address.
+            listening.append(listen((loopback, listening[0].getsockname()[1]), reuse_port=True))
     return listening
 
 
@@ -151,7 +181,7 @@ class _Handler(BaseHTTPRequestHandler):
     server_version = "kubecarp"
     sys_version = ""
 
-    def __init__(self, connection: socket.socket, request: bytes, page: _Pages) -> None:
+    def __init__(self, connection: socket.socket, request: bytes, page: _Responder) -> None:
         self._request = request
         self._page = page
         super().__init__(connection, ("", 0), None)  # type: ignore[arg-type]
@@ -162,64 +192,70 @@ class _Handler(BaseHTTPRequestHandler):
         self.rfile = io.BytesIO(self._request)
 
     def do_GET(self) -> None:
-        page = self._page(self.path.partition("?")[0], self.headers.get("Accept", ""))
-        self.send_response(page.status)
-        self.send_header("Content-Type", page.content_type)
-        self.send_header("Content-Length", str(len(page.body)))
+        response = self._page(self.path.partition("?")[0], self.headers.get("Accept", ""))
+        self.send_response(response.status)
+        self.send_header("Content-Type", response.content_type)
+        self.send_header("Content-Length", str(len(response.body)))
         self.end_headers()
         if self.command != "HEAD":
-            self.wfile.write(page.body)
+            self.wfile.write(response.body)
 
-    do_HEAD = do_GET  # noqa: N815  the name http.server calls
-    do_OPTIONS = do_GET  # noqa: N815  HAProxy asks like this unless its configuration names a method
+    # http.server looks up these names. HAProxy's health check uses OPTIONS by default.
+    do_HEAD = do_GET  # noqa: N815
+    do_OPTIONS = do_GET  # noqa: N815
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
-        """A request is no event."""
+        """Do not log requests."""
 
 
-class _Server:
-    """One listening socket. Its clients are first silent, then ready, then served. Each of these tables has the oldest client first."""
+class _Listener:
+    """One listening socket and its clients.
 
-    def __init__(self, listening: socket.socket, page: _Pages, *, rationed: bool) -> None:
+    A client moves through three collections, each of which has the oldest client first:
+    ``incomplete`` while it sends its request, ``ready`` while it waits for a thread, and
+    ``_served`` while a thread sends the response.
+    """
+
+    def __init__(self, listening: socket.socket, page: _Responder, *, rationed: bool) -> None:
         listening.setblocking(False)
         self.socket = listening
         self.bound: tuple[str, int] = listening.getsockname()[:2]
-        self.silent: dict[socket.socket, tuple[float, bytearray]] = {}
+        self.incomplete: dict[socket.socket, tuple[float, bytearray]] = {}
         """When each client connected, and the part of its request that has arrived."""
         self.ready: deque[tuple[socket.socket, bytes]] = deque()
         self._served: dict[socket.socket, float] = {}
         self._lock = threading.Lock()
-        """For ``_served``, from which each thread removes its client."""
-        self._starts = deque([-_TURN_S] * _CLIENTS, _CLIENTS)
+        """Protects ``_served``, from which each thread removes its own client."""
+        self._start_times = deque([-_TURN_S] * _CLIENTS, _CLIENTS)
         self._rationed = rationed
         self._page = page
 
     def step(self, readable: set[int]) -> None:
-        """Do what is possible without waiting."""
+        """Read, accept and start serving as much as is possible without blocking."""
         now = time.monotonic()
-        for connection, (opened, _) in list(self.silent.items()):
+        for connection, (opened, _) in list(self.incomplete.items()):
             if now - opened > _CONNECTION_S:
                 self._drop(connection)
             elif connection.fileno() in readable:
                 self._read_untrusted(connection)
         if self.socket.fileno() in readable:
             self._accept(now)
-        while self.ready and self._may_start(now) and self._take_place(self.ready[0][0], now):
-            self._starts.append(now)
+        while self.ready and self._may_start(now) and self._reserve_thread(self.ready[0][0], now):
+            self._start_times.append(now)
             connection, request = self.ready.popleft()
             try:
                 threading.Thread(
-                    target=self._answer, args=(connection, request), daemon=True
+                    target=self._respond, args=(connection, request), daemon=True
                 ).start()
             except RuntimeError:  # The process has reached its limit of threads.
                 self._release(connection)
 
     def close(self) -> None:
-        for connection in (self.socket, *self.silent, *dict(self.ready)):
+        for connection in (self.socket, *self.incomplete, *dict(self.ready)):
             connection.close()
 
     def _may_start(self, now: float) -> bool:
-        return not self._rationed or now - self._starts[0] >= _TURN_S
+        return not self._rationed or now - self._start_times[0] >= _TURN_S
 
     def _accept(self, now: float) -> None:
         for _ in range(_CLIENTS):
@@ -228,35 +264,38 @@ class _Server:
             except OSError:
                 return
             connection.setblocking(False)
-            self.silent[connection] = (now, bytearray())
-            if len(self.silent) + len(self.ready) > _WAITING:
-                self._drop(next(iter(self.silent)))
+            self.incomplete[connection] = (now, bytearray())
+            if len(self.incomplete) + len(self.ready) > _WAITING:
+                self._drop(next(iter(self.incomplete)))
 
     def _read_untrusted(self, connection: socket.socket) -> None:
-        _, request = self.silent[connection]
+        _, request = self.incomplete[connection]
         try:
             data = connection.recv(_REQUEST_BYTES)
         except OSError:
             self._drop(connection)
             return
         request += data
-        has_whole_head = b"\n\r\n" in request or b"\n\n" in request
+        has_all_headers = b"\n\r\n" in request or b"\n\n" in request
         is_too_long = len(request) > _REQUEST_BYTES  # http.server then answers with an error.
-        has_ended_after_a_line = not data and request.endswith(
-            b"\n"
-        )  # as with `echo GET /healthz | nc`
-        if has_whole_head or is_too_long or has_ended_after_a_line:
-            del self.silent[connection]
+        # For example, `echo GET /healthz | nc` sends one line and closes its side.
+        has_ended_after_a_line = not data and request.endswith(b"\n")
+        if has_all_headers or is_too_long or has_ended_after_a_line:
+            del self.incomplete[connection]
             self.ready.append((connection, bytes(request)))
         elif not data:
             self._drop(connection)
 
     def _drop(self, connection: socket.socket) -> None:
-        del self.silent[connection]
+        del self.incomplete[connection]
         connection.close()
 
-    def _take_place(self, connection: socket.socket, now: float) -> bool:
-        """Whether the client can be served now. If not, we hang up on the slowest one, whose thread then frees its place."""
+    def _reserve_thread(self, connection: socket.socket, now: float) -> bool:
+        """Reserve one of the limited threads for a client, and return whether one was free.
+
+        If none is free and the oldest client has had its time, we disconnect that client. Its
+        thread then ends, and a later call succeeds.
+        """
         with self._lock:
             if len(self._served) < _CLIENTS:
                 self._served[connection] = now
@@ -267,9 +306,10 @@ class _Server:
                     slowest.shutdown(socket.SHUT_RDWR)
             return False
 
-    def _answer(self, connection: socket.socket, request: bytes) -> None:
+    def _respond(self, connection: socket.socket, request: bytes) -> None:
         try:
-            with contextlib.suppress(OSError):  # A client that goes away in the middle is no event.
+            # A client that disconnects early is not worth a log line.
+            with contextlib.suppress(OSError):
                 _Handler(connection, request, self._page)
                 connection.shutdown(socket.SHUT_WR)
         finally:

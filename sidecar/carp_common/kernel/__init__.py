@@ -1,1 +1,4 @@
-"""How to ask the kernel: netlink, nftables and conntrack. It knows none of our rules."""
+"""Generic clients and encoders for netlink, nftables and conntrack.
+
+The rules that kubecarp installs are not defined here, but in the programs that need them.
+"""

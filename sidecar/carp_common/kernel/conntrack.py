@@ -1,13 +1,22 @@
-"""Lists the TCP and UDP connections that the kernel tracks, and makes it forget single ones.
+"""Lists the TCP and UDP connections in the kernel's conntrack table, and deletes single entries.
 
-A request to delete always names one connection. New kernels can delete by a filter, but a kernel that does not know the filter may forget
-all connections of the host instead.
+A deletion always names exactly one connection. New kernels can delete by a filter, but a kernel
+that does not support the filter may delete all connections of the host instead.
 """
 
 __all__ = [
-    "ASSURED", "CLOSE_WAIT", "ESTABLISHED", "FIN_WAIT", "SEEN_REPLY", "TIME_WAIT", "TRANSLATED", "Connection", "Direction", "connections",
+    "ASSURED",
+    "CLOSE_WAIT",
+    "ESTABLISHED",
+    "FIN_WAIT",
+    "SEEN_REPLY",
+    "TIME_WAIT",
+    "TRANSLATED",
+    "Connection",
+    "Direction",
+    "connections",
     "delete_connections",
-]  # fmt: skip
+]
 
 import contextlib
 import socket
@@ -28,21 +37,40 @@ from carp_common.kernel.nft_encoding import (
     number,
 )
 
-SEEN_REPLY, ASSURED, TRANSLATED = 0x2, 0x4, 0x20
-"""Bits of the status. The last one means that the destination is translated."""
-ESTABLISHED, FIN_WAIT, CLOSE_WAIT, TIME_WAIT = 3, 4, 5, 7
-"""States of TCP. In the middle two, one side has closed and the other may still send."""
+# The bits of ``Connection.status``.
+SEEN_REPLY = 0x2
+ASSURED = 0x4
+TRANSLATED = 0x20
+"""The destination of the connection was translated (DNAT)."""
+
+# TCP states. In FIN_WAIT and CLOSE_WAIT, one side has closed and the other may still send.
+ESTABLISHED = 3
+FIN_WAIT = 4
+CLOSE_WAIT = 5
+TIME_WAIT = 7
 
 # linux/netfilter/nfnetlink_conntrack.h
-_CONNTRACK, _GET, _DELETE = 1, 1, 2
-_ORIGINAL, _REPLY, _STATUS, _PROTOCOL_INFO, _ID, _ZONE, _STATUS_MASK = 1, 2, 3, 4, 12, 18, 26
-_TUPLE_IP, _TUPLE_PROTO = 1, 2
-_PROTO_NUM, _PROTO_SRC_PORT, _PROTO_DST_PORT = 1, 2, 3
-_PROTOINFO_TCP, _PROTOINFO_TCP_STATE = 1, 1
+_CONNTRACK = 1
+_GET = 1
+_DELETE = 2
+_ORIGINAL = 1
+_REPLY = 2
+_STATUS = 3
+_PROTOCOL_INFO = 4
+_ID = 12
+_ZONE = 18
+_STATUS_MASK = 26
+_TUPLE_IP = 1
+_TUPLE_PROTO = 2
+_PROTO_NUM = 1
+_PROTO_SRC_PORT = 2
+_PROTO_DST_PORT = 3
+_PROTOINFO_TCP = 1
+_PROTOINFO_TCP_STATE = 1
 
 
 class Direction(NamedTuple):
-    """What the packets of one direction look like when they arrive."""
+    """The addresses and ports that the packets of one direction have when they arrive."""
 
     protocol: int
     source: bytes
@@ -52,49 +80,55 @@ class Direction(NamedTuple):
 
 
 class Connection(NamedTuple):
+    """One entry of the conntrack table."""
+
     original: Direction
     reply: Direction
     status: int
     tcp_state: int
-    """0 for UDP."""
+    """One of the TCP states above, or 0 for UDP."""
     identity: bytes
-    """The attributes that name this connection, and no later one with the same ports."""
+    """Netlink attributes that identify this connection, but no later one with the same ports."""
 
 
 def connections(
     netfilter: Netfilter, *, status: int = 0, mask: int = 0, hints: Iterable[bytes] = ()
 ) -> Iterator[Connection]:
-    """Those of both families whose status is ``status`` in the bits of ``mask``. Raises OSError.
+    """Yield the IPv4 and IPv6 connections whose status bits under ``mask`` equal ``status``.
 
-    Connections that have none of the addresses in ``hints`` may be left out, which is much faster than parsing them.
+    ``hints`` are packed addresses. Connections that involve none of them may be skipped, which is
+    much faster than parsing them. Raises OSError.
     """
-    # netlink aligns everything to 4 bytes, so an answer with one of the addresses has its last 4 bytes as one of its words.
-    endings = {int.from_bytes(address[-4:], sys.byteorder) for address in hints}
-    wanted = number(_STATUS, status) + number(_STATUS_MASK, mask) if mask else b""
-    for answer in netfilter.dump(
-        message(_GET, DUMP, socket.AF_UNSPEC, wanted, subsystem=_CONNTRACK)
-    ):
-        if endings and endings.isdisjoint(memoryview(answer).cast("I")):
+    # Netlink aligns everything to 4 bytes. So if an entry contains one of the addresses, the last
+    # 4 bytes of that address are among the 32-bit words of the entry.
+    last_words = {int.from_bytes(address[-4:], sys.byteorder) for address in hints}
+    status_filter = number(_STATUS, status) + number(_STATUS_MASK, mask) if mask else b""
+    request = message(_GET, DUMP, socket.AF_UNSPEC, status_filter, subsystem=_CONNTRACK)
+    for entry in netfilter.dump(request):
+        if last_words and last_words.isdisjoint(memoryview(entry).cast("I")):
             continue
-        fields = dict(attributes(answer))
-        found_status = int.from_bytes(fields[_STATUS])
-        if found_status & mask != status:
-            continue  # Linux ignores the filter before 5.15
+        fields = dict(attributes(entry))
+        entry_status = int.from_bytes(fields[_STATUS])
+        if entry_status & mask != status:
+            continue  # Linux ignores the filter before 5.15.
         original = _direction(fields[_ORIGINAL])
         if original.protocol in (socket.IPPROTO_TCP, socket.IPPROTO_UDP):
             id_and_zone = [attribute(kind, fields[kind]) for kind in (_ID, _ZONE) if kind in fields]
             identity = nested(_ORIGINAL, fields[_ORIGINAL]) + b"".join(id_and_zone)
-            yield Connection(
-                original, _direction(fields[_REPLY]), found_status, _tcp_state(fields), identity
-            )
+            reply = _direction(fields[_REPLY])
+            yield Connection(original, reply, entry_status, _tcp_state(fields), identity)
 
 
 def delete_connections(netfilter: Netfilter, unwanted: Iterable[Connection]) -> int:
-    """Returns how many they were. The next packet of each counts as the first of a new connection. Raises OSError."""
-    # The list is complete before the first request, because ``unwanted`` may come from a dump on the same socket.
+    """Delete conntrack entries, and return how many were given. Raises OSError.
+
+    The kernel treats the next packet of each as the first packet of a new connection.
+    """
+    # We build the whole list before the first request, because ``unwanted`` may be reading a dump
+    # from the same socket.
     requests = [_deletion(connection) for connection in unwanted]
     for request in requests:
-        with contextlib.suppress(FileNotFoundError):  # it has ended meanwhile
+        with contextlib.suppress(FileNotFoundError):  # The connection has ended meanwhile.
             netfilter.ask(request)
     return len(requests)
 
@@ -106,9 +140,8 @@ def _deletion(connection: Connection) -> bytes:
 
 def _direction(data: bytes) -> Direction:
     fields = dict(attributes(data))
-    (_, source), (_, destination) = sorted(
-        attributes(fields[_TUPLE_IP])
-    )  # In both families, the source has the lower number.
+    # In both address families, the source attribute has a lower type than the destination.
+    (_, source), (_, destination) = sorted(attributes(fields[_TUPLE_IP]))
     transport = dict(attributes(fields[_TUPLE_PROTO]))
     source_port = int.from_bytes(transport.get(_PROTO_SRC_PORT, b""))
     destination_port = int.from_bytes(transport.get(_PROTO_DST_PORT, b""))

@@ -1,4 +1,4 @@
-"""Reads the tables of iptables-legacy, which netlink does not show."""
+"""Reads the tables of iptables-legacy with ``getsockopt``, because netlink does not show them."""
 
 __all__ = ["legacy_table", "legacy_table_names"]
 
@@ -15,55 +15,58 @@ _FAMILIES = {
     nft.IPV4: ("ip_tables_names", socket.IPPROTO_IP),
     nft.IPV6: ("ip6_tables_names", socket.IPPROTO_IPV6),
 }
-_GET_INFO, _GET_ENTRIES = 64, 65
-_INFO, _ENTRIES = (
-    struct.Struct("=32s48xI"),
-    struct.Struct("@32sI0Q"),
-)  # the name of a table and its size
+_GET_INFO = 64
+_GET_ENTRIES = 65
+
+# Both structures hold the name of a table and its size.
+_INFO = struct.Struct("=32s48xI")
+_ENTRIES = struct.Struct("@32sI0Q")
 
 
 def legacy_table_names(family: int) -> list[str]:
-    """The tables that exist. Raises OSError."""
-    listing, _ = _FAMILIES[family]
+    """Return the names of the tables that exist in an address family. Raises OSError."""
+    proc_file, _ = _FAMILIES[family]
     try:
-        return Path("/proc/thread-self/net", listing).read_text().split()
+        return Path("/proc/thread-self/net", proc_file).read_text().split()
     except FileNotFoundError:
         return []
 
 
 def legacy_table(family: int, name: str, largest: int | None = None) -> bytes:
-    """Its rules and the names of its chains, in the kernel's format. Raises OSError.
+    """Return the rules and chain names of a table, in the kernel's binary format.
 
-    The result is empty if there is no such table, or if it has more than ``largest`` bytes.
+    The result is empty if the table does not exist, or if it has more than ``largest`` bytes.
+    Raises OSError.
     """
     if name not in legacy_table_names(family):
         return b""  # Asking for the table would create it.
     _, level = _FAMILIES[family]
     try:
-        with socket.socket(family, socket.SOCK_DGRAM) as channel:
-            _, size = _INFO.unpack(
-                _ask(channel, level, _GET_INFO, bytearray(_INFO.pack(name.encode(), 0)))
-            )
+        with socket.socket(family, socket.SOCK_DGRAM) as sock:
+            info = bytearray(_INFO.pack(name.encode(), 0))
+            _, size = _INFO.unpack(_getsockopt(sock, level, _GET_INFO, info))
             if largest is not None and size > largest:
                 return b""
             table = bytearray(_ENTRIES.size + size)
             _ENTRIES.pack_into(table, 0, name.encode(), size)
-            _ask(channel, level, _GET_ENTRIES, table)
+            _getsockopt(sock, level, _GET_ENTRIES, table)
     except FileNotFoundError:
         return b""
     return bytes(memoryview(table)[_ENTRIES.size :])
 
 
-def _ask(channel: socket.socket, level: int, option: int, request: bytearray) -> bytearray:
-    """The answer replaces the request. Python's own ``getsockopt`` cannot pass one."""
-    import ctypes  # Only hosts with iptables-legacy need its memory.
+def _getsockopt(sock: socket.socket, level: int, option: int, request: bytearray) -> bytearray:
+    """Call getsockopt(2), which overwrites ``request`` with the result, and return that buffer.
 
-    start, size = ctypes.c_char.from_buffer(request), ctypes.c_uint(len(request))
-    if _libc().getsockopt(channel.fileno(), level, option, ctypes.byref(start), ctypes.byref(size)):
-        number = ctypes.get_errno()
-        raise OSError(
-            number, f"the rules of iptables-legacy cannot be read ({os.strerror(number)})"
-        )
+    Python's own ``getsockopt`` cannot pass input to the kernel.
+    """
+    import ctypes  # Imported late, so that only hosts with iptables-legacy spend memory on it.
+
+    start = ctypes.c_char.from_buffer(request)
+    size = ctypes.c_uint(len(request))
+    if _libc().getsockopt(sock.fileno(), level, option, ctypes.byref(start), ctypes.byref(size)):
+        code = ctypes.get_errno()
+        raise OSError(code, f"the rules of iptables-legacy cannot be read ({os.strerror(code)})")
     return request
 
 

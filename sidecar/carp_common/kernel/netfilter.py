@@ -1,4 +1,7 @@
-"""Requests to nftables and conntrack. They block while another program's transaction runs, so they are not for an event loop."""
+"""A blocking netlink client, mainly for nftables and conntrack.
+
+A request may block while another program's transaction runs, so do not call it in an event loop.
+"""
 
 __all__ = ["Netfilter"]
 
@@ -12,33 +15,36 @@ from carp_common.kernel.socket_buffers import enlarge_buffers
 
 _NETLINK_NETFILTER = 12
 _TIMEOUT_S = 5.0
-_READ_BYTES = 32_768  # the kernel puts no more into one part of a dump
-_USUAL_BYTES = 65_536
+_READ_BYTES = 32_768  # The kernel puts no more than this into one datagram of a dump.
+_DEFAULT_SEND_BUFFER_BYTES = 65_536
 
 
 class Netfilter:
-    """For one thread. The methods raise OSError."""
+    """A netlink socket that is opened on demand. It is not thread-safe.
+
+    ``protocol`` selects another netlink family, such as NETLINK_ROUTE. All requests raise OSError.
+    """
 
     def __init__(self, protocol: int = _NETLINK_NETFILTER) -> None:
         self._protocol = protocol
         self._socket: socket.socket | None = None
 
     def close(self) -> None:
-        """The next request opens another socket."""
+        """Close the socket. The next request opens a new one."""
         if self._socket is not None:
             self._socket.close()
         self._socket = None
 
     def commit(self, messages: Sequence[bytes]) -> None:
-        """Carry out all these messages of nftables, or none."""
+        """Apply these nftables messages in one atomic transaction."""
         self.ask(transaction(messages))
 
     def ask(self, request: bytes) -> list[bytes]:
-        """The attributes of each answer to a request with the flag ``ACK``."""
+        """Send a request with the flag ``ACK`` or ``DUMP``, and return each reply's attributes."""
         return list(self.dump(request))
 
     def finds(self, request: bytes) -> bool:
-        """Whether the object exists for which a request with the flag ``ACK`` asks."""
+        """Send a GET request with the flag ``ACK``, and return whether the object exists."""
         try:
             self.ask(request)
         except FileNotFoundError:
@@ -46,14 +52,15 @@ class Netfilter:
         return True
 
     def dump(self, request: bytes, *, skip: int = 4) -> Iterator[bytes]:
-        """Each answer to a request with the flag ``DUMP``. Read them all before the next request.
+        """Send a request and yield the body of each reply. Read them all before the next request.
 
-        In netfilter, the attributes of an answer begin after the four bytes that ``skip`` leaves out.
+        The first ``skip`` bytes of each body are omitted. The default skips the netfilter header,
+        so that only the attributes remain.
         """
         try:
-            channel = self._send(request)
+            sock = self._send(request)
             while True:
-                for message in netlink.messages(channel.recv(_READ_BYTES)):
+                for message in netlink.messages(sock.recv(_READ_BYTES)):
                     if message.kind not in (netlink.ERROR, netlink.DONE):
                         yield message.body[skip:]
                     elif message.errno:
@@ -61,14 +68,15 @@ class Netfilter:
                     else:
                         return
         except BaseException:
-            self.close()  # or the next request would read the remaining answers to this one
+            # Otherwise the next request would read the remaining replies to this one.
+            self.close()
             raise
 
     def _send(self, request: bytes) -> socket.socket:
         if self._socket is None:
             self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, self._protocol)
             self._socket.settimeout(_TIMEOUT_S)
-        if len(request) > _USUAL_BYTES:
+        if len(request) > _DEFAULT_SEND_BUFFER_BYTES:
             enlarge_buffers(self._socket, send=len(request))
         self._socket.send(request)
         return self._socket

@@ -1,13 +1,36 @@
-"""The language of nftables, as netlink bytes: tables, chains, sets and the expressions of a rule. Pure; knows none of our rules.
+"""Encodes nftables tables, chains, sets and rules as netlink messages. It does no I/O.
 
-An expression loads a value into a register, or works with what is there. The numbers are those of linux/netfilter/nf_tables.h.
+A rule is a sequence of expressions. Each expression either loads a value into a register or works
+with the value that is there. The functions here return encoded expressions, which you combine by
+concatenating the bytes. The constants are from linux/netfilter/nf_tables.h.
 """
 
 __all__ = [
-    "ACK", "APPEND", "CREATE", "DUMP",
-    "Table", "Type", "attribute", "ct", "element", "expression", "extend_transaction", "goto", "lookup", "masked", "match", "message", "meta",
-    "nested", "number", "payload", "registers", "text", "transaction", "verdict",
-]  # fmt: skip
+    "ACK",
+    "APPEND",
+    "CREATE",
+    "DUMP",
+    "Table",
+    "Type",
+    "attribute",
+    "ct",
+    "element",
+    "expression",
+    "extend_transaction",
+    "goto",
+    "lookup",
+    "masked",
+    "match",
+    "message",
+    "meta",
+    "nested",
+    "number",
+    "payload",
+    "registers",
+    "text",
+    "transaction",
+    "verdict",
+]
 
 import struct
 from collections.abc import Iterator, Sequence
@@ -26,90 +49,181 @@ from carp_common.kernel.netlink import (
     split,
 )
 
-INET, IPV4, NETDEV, IPV6 = 1, 2, 5, 10
+# Table families.
+INET = 1
+IPV4 = 2
+NETDEV = 5
+IPV6 = 10
 PRE_ROUTING, LOCAL_IN, FORWARD, LOCAL_OUT, POST_ROUTING = range(5)
-VERDICT_REGISTER, REGISTER = 0, 1
-META_MARK, META_NFPROTO, META_L4PROTO = 3, 15, 16
+
+
+# Registers, and what can be loaded into them.
+VERDICT_REGISTER = 0
+REGISTER = 1
+META_MARK = 3
+META_NFPROTO = 15
+META_L4PROTO = 16
 LINK_HEADER, NETWORK_HEADER, TRANSPORT_HEADER = range(3)
-EQUAL, NOT_EQUAL = 0, 1
-DROP, ACCEPT, JUMP, GOTO = 0, 1, -3, -4
-ANONYMOUS, CONSTANT, MAP, TIMEOUT, DYNAMIC = 0x1, 0x2, 0x8, 0x10, 0x20
 
-# The numbers of attributes. Each name has NFTA_ before it in the kernel.
+
+# Comparison operators.
+EQUAL = 0
+NOT_EQUAL = 1
+
+
+# Verdicts.
+DROP = 0
+ACCEPT = 1
+JUMP = -3
+GOTO = -4
+
+
+# Flags of a set.
+ANONYMOUS = 0x1
+CONSTANT = 0x2
+MAP = 0x8
+TIMEOUT = 0x10
+DYNAMIC = 0x20
+
+
+# Attribute types. The kernel's names have the prefix NFTA_.
 TABLE_NAME = 1  # Chains, rules, sets and lists of elements name their table with the same number.
-CHAIN_NAME, CHAIN_HOOK, CHAIN_TYPE = 3, 4, 7
-HOOK_HOOKNUM, HOOK_PRIORITY, HOOK_DEV = 1, 2, 3
-RULE_CHAIN, RULE_EXPRESSIONS = 2, 4
-SET_NAME, SET_FLAGS, SET_KEY_TYPE, SET_KEY_LEN, SET_DATA_TYPE, SET_DATA_LEN = 2, 3, 4, 5, 6, 7
-SET_DESC, SET_ID, SET_USERDATA = 9, 10, 13
-SET_DESC_SIZE = 1
-SET_ELEM_LIST_SET, SET_ELEM_LIST_ELEMENTS = 2, 3
-SET_ELEM_KEY, SET_ELEM_DATA, SET_ELEM_FLAGS, SET_ELEM_TIMEOUT, SET_ELEM_KEY_END = 1, 2, 3, 4, 10
-LIST_ELEM = 1
-DATA_VALUE, DATA_VERDICT = 1, 2
-VERDICT_CODE, VERDICT_CHAIN = 1, 2
-EXPR_NAME, EXPR_DATA = 1, 2
-META_DREG, META_KEY, META_SREG = (
-    1,
-    2,
-    3,
-)  # DREG is the register that gets a value, and SREG the one that has it.
-PAYLOAD_DREG, PAYLOAD_BASE, PAYLOAD_OFFSET, PAYLOAD_LEN = 1, 2, 3, 4
-CT_DREG, CT_KEY, CT_DIRECTION = 1, 2, 3
-BITWISE_SREG, BITWISE_DREG, BITWISE_LEN, BITWISE_MASK, BITWISE_XOR = 1, 2, 3, 4, 5
-CMP_SREG, CMP_OP, CMP_DATA = 1, 2, 3
-LOOKUP_SET, LOOKUP_SREG, LOOKUP_DREG, LOOKUP_FLAGS = 1, 2, 3, 5
-IMMEDIATE_DREG, IMMEDIATE_DATA = 1, 2
+CHAIN_NAME = 3
+CHAIN_HOOK = 4
+CHAIN_TYPE = 7
+HOOK_HOOKNUM = 1
+HOOK_PRIORITY = 2
+HOOK_DEV = 3
+RULE_CHAIN = 2
+RULE_EXPRESSIONS = 4
 
-_NFTABLES, _BATCH_BEGIN, _BATCH_END = 10, 16, 17
-_NEWTABLE, _GETTABLE, _DELTABLE, _NEWCHAIN, _GETCHAIN, _DELCHAIN, _NEWRULE, _DELRULE = (
-    0,
-    1,
-    2,
-    3,
-    4,
-    5,
-    6,
-    8,
-)
-_NEWSET, _NEWELEMENT, _GETELEMENT, _DELELEMENT = 9, 12, 13, 14
+
+# Attributes of sets and their elements.
+SET_NAME = 2
+SET_FLAGS = 3
+SET_KEY_TYPE = 4
+SET_KEY_LEN = 5
+SET_DATA_TYPE = 6
+SET_DATA_LEN = 7
+SET_DESC = 9
+SET_ID = 10
+SET_USERDATA = 13
+SET_DESC_SIZE = 1
+SET_ELEM_LIST_SET = 2
+SET_ELEM_LIST_ELEMENTS = 3
+SET_ELEM_KEY = 1
+SET_ELEM_DATA = 2
+SET_ELEM_FLAGS = 3
+SET_ELEM_TIMEOUT = 4
+SET_ELEM_KEY_END = 10
+LIST_ELEM = 1
+DATA_VALUE = 1
+DATA_VERDICT = 2
+VERDICT_CODE = 1
+VERDICT_CHAIN = 2
+
+
+# Attributes of expressions. DREG is the destination register, and SREG the source register.
+EXPR_NAME = 1
+EXPR_DATA = 2
+META_DREG = 1
+META_KEY = 2
+META_SREG = 3
+PAYLOAD_DREG = 1
+PAYLOAD_BASE = 2
+PAYLOAD_OFFSET = 3
+PAYLOAD_LEN = 4
+CT_DREG = 1
+CT_KEY = 2
+CT_DIRECTION = 3
+BITWISE_SREG = 1
+BITWISE_DREG = 2
+BITWISE_LEN = 3
+BITWISE_MASK = 4
+BITWISE_XOR = 5
+CMP_SREG = 1
+CMP_OP = 2
+CMP_DATA = 3
+LOOKUP_SET = 1
+LOOKUP_SREG = 2
+LOOKUP_DREG = 3
+LOOKUP_FLAGS = 5
+IMMEDIATE_DREG = 1
+IMMEDIATE_DATA = 2
+
+
+# The netfilter subsystem, and its message types.
+_NFTABLES = 10
+_BATCH_BEGIN = 16
+_BATCH_END = 17
+_NEWTABLE = 0
+_GETTABLE = 1
+_DELTABLE = 2
+_NEWCHAIN = 3
+_GETCHAIN = 4
+_DELCHAIN = 5
+_NEWRULE = 6
+_DELRULE = 8
+_NEWSET = 9
+_NEWELEMENT = 12
+_GETELEMENT = 13
+_DELELEMENT = 14
+
+
+# User data of a set, which tells the ``nft`` command the byte order of the keys.
 _KEYS_IN_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)  # NFTNL_UDATA_SET_KEYBYTEORDER
 _FIRST_SMALL_REGISTER = 8
-_ELEMENTS_AT_ONCE = 500  # of at most 128 bytes: their list is an attribute, of at most 64 KiB
+_ELEMENTS_PER_MESSAGE = 500
+"""An element has at most 128 bytes, and their list is one attribute, which is limited to 64 KiB."""
 
 
 class Type(NamedTuple):
-    """The type of the keys or the values of a set. The kernel needs the size, and ``nft list`` needs the code."""
+    """The data type of the keys or values of a set.
+
+    The kernel needs the size in bytes. The code only tells ``nft list`` how to print the data.
+    """
 
     code: int
     size: int
 
     def then(self, other: "Type") -> "Type":
-        """The concatenation, in which each part is padded to 4 bytes."""
+        """Return the concatenation of this type and ``other``. Each part is padded to 4 bytes."""
         return Type(self.code << 6 | other.code, aligned(self.size) + aligned(other.size))
 
 
-FAMILY, ADDRESS4, ADDRESS6, MAC = Type(2, 1), Type(7, 4), Type(8, 16), Type(9, 6)
-PROTOCOL, PORT, MARK, VERDICT = Type(12, 1), Type(13, 2), Type(19, 4), Type(0xFFFFFF00, 0)
+FAMILY = Type(2, 1)
+ADDRESS4 = Type(7, 4)
+ADDRESS6 = Type(8, 16)
+MAC = Type(9, 6)
+PROTOCOL = Type(12, 1)
+PORT = Type(13, 2)
+MARK = Type(19, 4)
+VERDICT = Type(0xFFFFFF00, 0)
 
 
 def text(kind: int, value: str) -> bytes:
+    """Encode a string attribute."""
     return attribute(kind, value.encode() + b"\0")
 
 
 def number(kind: int, value: int) -> bytes:
+    """Encode a 32-bit attribute in network byte order."""
     return attribute(kind, struct.pack("!I", value & 0xFFFFFFFF))
 
 
 def message(
     kind: int, flags: int, family: int, *attributes: bytes, subsystem: int = _NFTABLES
 ) -> bytes:
+    """Encode a request to a netfilter subsystem."""
     body = struct.pack("=BBH", family, 0, 0) + b"".join(attributes)
     return request(subsystem << 8 | kind, flags, body)
 
 
 def transaction(messages: Sequence[bytes]) -> bytes:
-    """The kernel carries out all messages or none. It acknowledges the last one, and reports every one that fails."""
+    """Wrap messages in a batch, which the kernel applies completely or not at all.
+
+    The kernel acknowledges the last message, and reports each message that fails.
+    """
     subsystem = struct.pack("!BBH", 0, 0, _NFTABLES)
     begin = request(_BATCH_BEGIN, 0, subsystem)
     end = request(_BATCH_END, 0, subsystem)
@@ -119,56 +233,71 @@ def transaction(messages: Sequence[bytes]) -> bytes:
 
 
 def extend_transaction(whole: bytes, messages: Sequence[bytes]) -> bytes:
-    """A transaction with more messages at its end. The kernel would ignore a second transaction in the same datagram."""
+    """Append messages to the encoded transaction ``whole``.
+
+    We cannot simply append a second transaction, because the kernel would ignore it in the same
+    datagram.
+    """
     *start, end = split(whole)
     return b"".join([*start, *messages, end])
 
 
 class Table(NamedTuple):
-    """Makes the messages that concern one table."""
+    """Encodes the messages for one nftables table."""
 
     family: int
     name: str
 
     def create(self) -> bytes:
+        """Create the table, unless it exists."""
         return self._message(_NEWTABLE, CREATE)
 
     def find(self) -> bytes:
-        """A request that fails if the table does not exist. It waits for no transaction."""
+        """Get the table. This fails if it does not exist, and never waits for a transaction."""
         return self._message(_GETTABLE, ACK)
 
     def find_chain(self, name: str) -> bytes:
-        """The same for a chain."""
+        """Get a chain. This fails if it does not exist, and never waits for a transaction."""
         return self._message(_GETCHAIN, ACK, text(CHAIN_NAME, name))
 
     def remove(self) -> list[bytes]:
-        """A table that does not exist cannot be deleted, but one that exists can be created."""
+        """Delete the table, whether it exists or not.
+
+        Deleting a missing table would fail, but creating an existing one succeeds. So the first
+        message creates the table.
+        """
         return [self.create(), self._message(_DELTABLE, 0)]
 
     def chain(self, name: str) -> bytes:
+        """Create a regular chain, which packets reach only by a jump or a goto."""
         return self._message(_NEWCHAIN, CREATE, text(CHAIN_NAME, name))
 
     def remove_chain(self, name: str) -> bytes:
+        """Delete a chain."""
         return self._message(_DELCHAIN, 0, text(CHAIN_NAME, name))
 
     def flush_rules(self) -> bytes:
+        """Delete the rules of all chains."""
         return self._message(_DELRULE, 0)
 
     def flush_chain(self, name: str) -> bytes:
+        """Delete the rules of one chain."""
         return self._message(_DELRULE, 0, text(RULE_CHAIN, name))
 
     def base_chain(
         self, name: str, hook: int, priority: int, *, kind: str = "filter", device: str = ""
     ) -> bytes:
+        """Create a chain that is attached to a netfilter hook. Ingress hooks need a ``device``."""
         on_device = text(HOOK_DEV, device) if device else b""
-        place = nested(
+        attachment = nested(
             CHAIN_HOOK, number(HOOK_HOOKNUM, hook), number(HOOK_PRIORITY, priority), on_device
         )
         return self._message(
-            _NEWCHAIN, CREATE, text(CHAIN_NAME, name), place, text(CHAIN_TYPE, kind)
+            _NEWCHAIN, CREATE, text(CHAIN_NAME, name), attachment, text(CHAIN_TYPE, kind)
         )
 
     def rule(self, chain: str, *expressions: bytes) -> bytes:
+        """Append a rule to a chain."""
         return self._message(
             _NEWRULE,
             CREATE | APPEND,
@@ -179,7 +308,10 @@ class Table(NamedTuple):
     def set(
         self, name: str, key: Type, value: Type | None = None, *, flags: int = 0, size: int = 0
     ) -> bytes:
-        """With ``value`` it is a map. A set with a ``size`` takes no more elements than that, and is filled faster."""
+        """Create a set, or a map if ``value`` is given.
+
+        A set with a ``size`` accepts no more elements than that, and the kernel fills it faster.
+        """
         parts = [
             text(SET_NAME, name),
             number(SET_KEY_TYPE, key.code),
@@ -189,21 +321,24 @@ class Table(NamedTuple):
         if value is not None:
             flags |= MAP
             parts += [number(SET_DATA_TYPE, value.code), number(SET_DATA_LEN, value.size)]
-        if key == MARK:  # or ``nft list`` would show other numbers
+        if key == MARK:  # Otherwise ``nft list`` would show the marks with swapped bytes.
             parts.append(attribute(SET_USERDATA, _KEYS_IN_HOST_ORDER))
         if size:
             parts.append(nested(SET_DESC, number(SET_DESC_SIZE, size)))
         return self._message(_NEWSET, CREATE, number(SET_FLAGS, flags), *parts)
 
     def elements(self, name: str, elements: Sequence[bytes]) -> Iterator[bytes]:
-        for start in range(0, len(elements), _ELEMENTS_AT_ONCE):
-            some = nested(SET_ELEM_LIST_ELEMENTS, *elements[start : start + _ELEMENTS_AT_ONCE])
-            yield self._message(_NEWELEMENT, CREATE, text(SET_ELEM_LIST_SET, name), some)
+        """Yield the messages that add encoded elements to a set."""
+        for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
+            chunk = nested(SET_ELEM_LIST_ELEMENTS, *elements[start : start + _ELEMENTS_PER_MESSAGE])
+            yield self._message(_NEWELEMENT, CREATE, text(SET_ELEM_LIST_SET, name), chunk)
 
     def list_elements(self, name: str) -> bytes:
+        """Dump the elements of a set."""
         return self._message(_GETELEMENT, DUMP, text(SET_ELEM_LIST_SET, name))
 
     def flush_set(self, name: str) -> bytes:
+        """Delete all elements of a set."""
         return self._message(_DELELEMENT, 0, text(SET_ELEM_LIST_SET, name))
 
     def _message(self, kind: int, flags: int, *attributes: bytes) -> bytes:
@@ -211,7 +346,10 @@ class Table(NamedTuple):
 
 
 def element(key: bytes, value: bytes = b"", *, chain: str = "", lasts_ms: int = 0) -> bytes:
-    """An element of a set, or of a map that leads to ``value`` or to ``chain``."""
+    """Encode an element of a set, or of a map to ``value``, or of a verdict map to ``chain``.
+
+    With ``lasts_ms``, the element expires after that many milliseconds.
+    """
     parts = [nested(SET_ELEM_KEY, attribute(DATA_VALUE, key))]
     if value:
         parts.append(nested(SET_ELEM_DATA, attribute(DATA_VALUE, value)))
@@ -223,7 +361,10 @@ def element(key: bytes, value: bytes = b"", *, chain: str = "", lasts_ms: int = 
 
 
 def registers(*types: Type) -> Iterator[int]:
-    """Where each part of a concatenation belongs. The whole is in ``REGISTER`` then."""
+    """Yield the register into which each part of a concatenated key must be loaded.
+
+    The whole key then begins at ``REGISTER``.
+    """
     register = _FIRST_SMALL_REGISTER
     for part in types:
         yield register
@@ -231,20 +372,25 @@ def registers(*types: Type) -> Iterator[int]:
 
 
 def expression(name: str, *attributes: bytes) -> bytes:
+    """Encode an expression of the type ``name``, such as "counter"."""
     return nested(LIST_ELEM, text(EXPR_NAME, name), nested(EXPR_DATA, *attributes))
 
 
 def meta(key: int, register: int = REGISTER) -> bytes:
+    """Load metadata of the packet, such as its mark."""
     return expression("meta", number(META_DREG, register), number(META_KEY, key))
 
 
 def payload(base: int, offset: int, size: int, register: int = REGISTER) -> bytes:
-    place = number(PAYLOAD_BASE, base) + number(PAYLOAD_OFFSET, offset) + number(PAYLOAD_LEN, size)
-    return expression("payload", number(PAYLOAD_DREG, register), place)
+    """Load ``size`` bytes of the packet, at ``offset`` from the header ``base``."""
+    location = (
+        number(PAYLOAD_BASE, base) + number(PAYLOAD_OFFSET, offset) + number(PAYLOAD_LEN, size)
+    )
+    return expression("payload", number(PAYLOAD_DREG, register), location)
 
 
 def ct(key: int, register: int = REGISTER, *, original: bool = False) -> bytes:
-    """Load what conntrack knows. Addresses and ports need ``original``."""
+    """Load a conntrack field. Addresses and ports need a direction, so pass ``original``."""
     return expression(
         "ct",
         number(CT_DREG, register),
@@ -254,7 +400,7 @@ def ct(key: int, register: int = REGISTER, *, original: bool = False) -> bytes:
 
 
 def masked(load: bytes, mask: bytes, flip: bytes = b"") -> bytes:
-    """Load ``load & mask ^ flip``."""
+    """Run the expression ``load``, and replace its value by ``value & mask ^ flip``."""
     return load + expression(
         "bitwise",
         number(BITWISE_SREG, REGISTER),
@@ -266,7 +412,7 @@ def masked(load: bytes, mask: bytes, flip: bytes = b"") -> bytes:
 
 
 def match(load: bytes, data: bytes, comparison: int = EQUAL) -> bytes:
-    """Go on with the rule only if what ``load`` brings into the register begins like this."""
+    """Run ``load``, and continue the rule only if the first bytes of its value match ``data``."""
     return load + expression(
         "cmp",
         number(CMP_SREG, REGISTER),
@@ -276,7 +422,10 @@ def match(load: bytes, data: bytes, comparison: int = EQUAL) -> bytes:
 
 
 def lookup(name: str, *, into: int | None = None, inverted: bool = False) -> bytes:
-    """Go on only if the set has what is in the register. A map puts its value ``into`` a register."""
+    """Continue the rule only if the set contains the value of ``REGISTER``.
+
+    For a map, ``into`` is the register that receives the mapped value.
+    """
     destination = b"" if into is None else number(LOOKUP_DREG, into)
     return expression(
         "lookup",
@@ -288,6 +437,7 @@ def lookup(name: str, *, into: int | None = None, inverted: bool = False) -> byt
 
 
 def verdict(code: int, chain: str = "") -> bytes:
+    """Issue a verdict, such as ``DROP``. ``JUMP`` and ``GOTO`` need a ``chain``."""
     return expression(
         "immediate",
         number(IMMEDIATE_DREG, VERDICT_REGISTER),
@@ -302,4 +452,5 @@ def _verdict_data(code: int, chain: str) -> bytes:
 
 
 def goto(chain: str) -> bytes:
+    """Continue in another chain, without returning to this one."""
     return verdict(GOTO, chain)

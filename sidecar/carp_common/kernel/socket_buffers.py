@@ -1,4 +1,4 @@
-"""Buffers of sockets beyond the limit of the host, which Python does not offer."""
+"""Enlarges socket buffers beyond the host's limits (net.core.rmem_max and wmem_max)."""
 
 __all__ = ["enlarge_buffers"]
 
@@ -11,7 +11,11 @@ _SO_RCVBUFFORCE = 33
 
 
 def enlarge_buffers(target: socket.socket, *, receive: int = 0, send: int = 0) -> None:
-    """Ask for buffers of these sizes, in bytes. In rootless containers, which lack NET_ADMIN on the host, a limit of the host applies."""
+    """Request receive and send buffers of these sizes in bytes. 0 leaves a buffer unchanged.
+
+    Exceeding the host's limit needs NET_ADMIN on the host. In a rootless container, which lacks
+    that capability, the buffer is silently capped.
+    """
     for size, limited, forced in (
         (receive, socket.SO_RCVBUF, _SO_RCVBUFFORCE),
         (send, socket.SO_SNDBUF, _SO_SNDBUFFORCE),
