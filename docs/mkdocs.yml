@@ -6,40 +6,62 @@ site_dir: ../build/site
 theme: {name: mkdocs, user_color_mode_toggle: true, highlightjs: false}
 markdown_extensions: [tables, fenced_code, toc]
 validation: {links: {not_found: warn, anchors: warn, absolute_links: warn, unrecognized_links: warn}}
+not_in_nav: /docs/troubleshooting.md
 nav:
   - Home: README.md
-  - Use:
-      - Install: docs/how-to/install.md
-      - Distributions: docs/how-to/distributions.md
-      - Services: docs/how-to/services.md
-      - Connections that survive: docs/explanation/detour.md
-      - Clients that only listen: docs/explanation/silent-clients.md
-      - Behind an ingress controller: docs/how-to/ingress.md
-      - Every node serves: docs/how-to/spread.md
-      - Groups in Kubernetes: docs/how-to/groups.md
-      - Control plane: docs/tutorials/control-plane.md
-      - Two gateways: examples/gateway/README.md
-  - Choose and move:
-      - How it works: docs/explanation/how-it-works.md
-      - Comparison: docs/explanation/comparison.md
-      - Measurements: docs/explanation/measurements.md
-      - From MetalLB or kube-vip: docs/how-to/migrate-services.md
-      - From keepalived: docs/how-to/migrate-from-keepalived.md
-      - From a BSD, a firewall or ucarp: docs/how-to/import-bsd.md
-  - Operate:
-      - Troubleshooting: docs/how-to/troubleshooting.md
-      - Commands: docs/reference/commands.md
-      - Monitoring: docs/how-to/monitoring.md
-      - Security: docs/explanation/security.md
-      - Changes: CHANGELOG.md
-  - Networks:
-      - Hypervisors, switches, clouds: docs/how-to/networks.md
-      - kube-proxy, CNI, firewalls: docs/how-to/kubernetes-networking.md
-      - OPNsense, BSD, ucarp: docs/how-to/interop.md
+  - Contents: docs/README.md
+  - Tutorials:
+      - docs/tutorials/two-hosts.md
+      - docs/tutorials/first-service.md
+      - docs/tutorials/control-plane.md
+  - How-to guides:
+      - docs/how-to/packages.md
+      - docs/how-to/hosts.md
+      - examples/gateway/README.md
+      - docs/how-to/interop.md
+      - docs/how-to/install.md
+      - docs/how-to/distributions.md
+      - docs/how-to/services.md
+      - docs/how-to/groups.md
+      - docs/how-to/kubernetes-networking.md
+      - docs/how-to/ingress.md
+      - docs/how-to/spread.md
+      - docs/how-to/test-cluster.md
+      - docs/how-to/networks.md
+      - docs/how-to/firewalls.md
+      - docs/how-to/health-checks.md
+      - docs/how-to/monitoring.md
+      - docs/how-to/maintenance.md
+      - docs/how-to/upgrade.md
+      - docs/how-to/deploy-with-tools.md
+      - docs/how-to/migrate-from-keepalived.md
+      - docs/how-to/migrate-services.md
+      - docs/how-to/import-bsd.md
+      - docs/how-to/troubleshooting.md
   - Reference:
-      - CarpGroup and CarpPool: docs/reference/api.md
-      - Configuration of hosts: docs/reference/configuration.md
-      - Helm values: charts/kubecarp/README.md
-      - Control socket: docs/reference/control-socket.md
-      - Protocol: docs/reference/protocol.md
+      - docs/reference/glossary.md
+      - docs/reference/requirements.md
+      - docs/reference/configuration.md
+      - docs/reference/api.md
+      - docs/reference/services.md
+      - charts/kubecarp/README.md
+      - docs/reference/commands.md
+      - docs/reference/reasons.md
+      - docs/reference/metrics.md
+      - docs/reference/election.md
+      - docs/reference/mac.md
+      - docs/reference/connections.md
+      - docs/reference/import.md
+      - docs/reference/control-socket.md
+      - docs/reference/protocol.md
+      - docs/reference/compatibility.md
+  - Explanation:
+      - docs/explanation/how-it-works.md
+      - docs/explanation/virtual-mac.md
+      - docs/explanation/silent-clients.md
+      - docs/explanation/detour.md
+      - docs/explanation/security.md
+      - docs/explanation/comparison.md
+      - docs/explanation/measurements.md
+  - Changelog: CHANGELOG.md
   - Contribute: CONTRIBUTING.md

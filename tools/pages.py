@@ -34,7 +34,7 @@ def markdown_pages() -> list[str]:
 def reference() -> str:
     """The fields of the kinds that users write."""
     lines = [
-        "# Reference of the API",
+        "# Kubernetes API",
         "",
         "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the [old names](../../CHANGELOG.md#old-names).",
         "Selectors and conditions have the usual fields of Kubernetes. CarpNode is internal, and `kubectl explain carpnode` describes it.",
@@ -58,7 +58,7 @@ def reference() -> str:
                 schema["properties"][part]["description"],
                 "",
             ]
-            lines += ["| field | type | |", "|---|---|---|"]
+            lines += ["| field | type | meaning |", "|---|---|---|"]
             lines += [
                 f"| `{path}` | {kind} | {text} |"
                 for path, kind, text in _fields(schema["properties"][part], "")
@@ -71,7 +71,7 @@ def reference() -> str:
                 "",
                 *(f"- {rule['message']}" for rule in rules),
             ]
-    lines += ["", "## Conditions of a CarpGroup", "", "| type | |", "|---|---|"]
+    lines += ["", "## Conditions of a CarpGroup", "", "| type | meaning |", "|---|---|"]
     lines += [f"| `{kind}` | {_comment(ConditionType, kind.name)} |" for kind in ConditionType]
     lines += ["", "Reasons: " + ", ".join(f"`{reason}`" for reason in Reason) + "."]
     lines += [

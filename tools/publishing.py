@@ -31,8 +31,8 @@ _BEGIN, _END = "<!-- {}: make pages -->\n", "<!-- end -->\n"
 
 _BUILT = {
     "kubernetes": """\
-There is no published image yet, so build one in the clone. Replace `registry.example.com` by a registry from which your nodes can pull.
-If their processor is not like yours, add `--platform linux/amd64` or `linux/arm64` to the build.
+There is no published image yet, so build one in the clone. Replace `registry.example.com` with a registry from which your nodes can pull.
+If the nodes have another processor architecture than your computer, add `--platform linux/amd64` or `linux/arm64` to the build.
 
 ```
 docker build -t registry.example.com/kubecarp:VERSION .
@@ -43,7 +43,8 @@ helm install kubecarp charts/kubecarp --namespace kubecarp-system --set image.re
 ```
 """,
     "hosts": """\
-Run `make deb` in the clone. Copy `dist/kubecarp_VERSION_all.deb` to two or more hosts with Debian 12, Ubuntu 24.04 or later.
+Run `make deb` in a clone of this repository to build the package.
+Copy `dist/kubecarp_VERSION_all.deb` to two or more hosts with Debian 12, Ubuntu 24.04 or later.
 """,
     "files": """\
 These files are not published yet. `make deb` builds only the Debian package, and needs no root.
@@ -52,7 +53,7 @@ Its first run installs what it needs and takes a few minutes, longer if it has t
 """,
     "image": """\
 Build the image in a checkout, and push it to a registry from which your nodes can pull.
-If their processor is not like yours, as with a Mac, add `--platform linux/amd64` or `linux/arm64` to the build.
+If the nodes have another processor architecture than your computer, add `--platform linux/amd64` or `linux/arm64` to the build.
 
 ```
 docker build -t registry.example.com/kubecarp:VERSION .

@@ -113,7 +113,7 @@ def write_host_packages(folder: Path) -> Release:
     """Write only what a plain host installs: the Debian package, and the wheel of which it is made."""
     if not shutil.which("dpkg-deb"):
         raise ProgramError(
-            "the Debian package is made by dpkg-deb. Install the package dpkg, or use pip as docs/how-to/install.md shows"
+            "the Debian package is made by dpkg-deb. Install the package dpkg, or use pip as docs/how-to/packages.md shows"
         )
     release = Release(folder)
     _run(
@@ -200,7 +200,7 @@ def main() -> int:
         return 130
     for path in sorted(release.folder.glob("*")):
         print(f"{path.stat().st_size / 1e6:6.1f} MB  {path.relative_to(ROOT)}")
-    print("docs/how-to/install.md says how to install them.")
+    print("docs/how-to/packages.md and docs/how-to/install.md say how to install them.")
     return 0
 
 

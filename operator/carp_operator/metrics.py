@@ -1,4 +1,4 @@
-"""Figures of the operator for Prometheus (docs/how-to/monitoring.md)."""
+"""Figures of the operator for Prometheus (docs/reference/metrics.md)."""
 
 __all__ = ["Metrics"]
 

@@ -19,7 +19,7 @@ from lab.pki import kubeconfig
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 
 SILENT_S = 30.0
-"""docs/how-to/monitoring.md promises this for connections that die without being closed."""
+"""docs/reference/metrics.md promises this for connections that die without being closed."""
 CRD = "apiextensions.k8s.io/v1/CustomResourceDefinition"
 
 

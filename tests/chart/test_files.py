@@ -123,7 +123,7 @@ def test_every_alert_has_a_switch() -> None:
 
 def exported() -> set[str]:
     """Every metric that documentation and operator know, with the suffixes of a histogram."""
-    names = set(re.findall(r"^\| `(carp_\w+)` \|", (ROOT / "docs/how-to/monitoring.md").read_text(), re.MULTILINE))
+    names = set(re.findall(r"^\| `(carp_\w+)` \|", (ROOT / "docs/reference/metrics.md").read_text(), re.MULTILINE))
     operator = Metrics().text(World()).decode()
     names |= set(re.findall(r"^# TYPE (\w+)", operator, re.MULTILINE))
     return names | {f"{name}_bucket" for name in names} | {"up"}

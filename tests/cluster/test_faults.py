@@ -66,7 +66,7 @@ def test_the_table_is_true_when_the_operator_dies_with_the_master(kubecarp: Real
 def test_a_health_check_takes_the_address_off_a_node_whose_program_has_stopped(
     kubecarp: RealCluster, program: str, port: int
 ) -> None:
-    """With the checks of docs/how-to/kubernetes-networking.md. Without one, the address stays on such a node."""
+    """With the checks of docs/how-to/health-checks.md. Without one, the address stays on such a node."""
     check = {"name": program, "httpGet": {"port": port, "path": "/healthz"}, "period": "1s"}
     kubecarp.apply(carp_group("checked", "10.77.0.101", healthChecks=[check]))
     try:

@@ -55,7 +55,11 @@ mount -t proc none proc
 for folder in fs kernel vm; do mount --bind proc/sys/$folder proc/sys/$folder; mount -o remount,bind,ro proc/sys/$folder; done
 mount -t sysfs -o ro none sys
 mount -t cgroup2 none sys/fs/cgroup
-mount --rbind /dev dev
+mount -t tmpfs -o mode=755 none dev  # Its own /dev, because journald creates /dev/log there.
+for node in null zero full random urandom tty; do touch dev/$node; mount --bind /dev/$node dev/$node; done
+mkdir dev/pts
+mount -t devpts -o newinstance,ptmxmode=666 none dev/pts
+ln -s pts/ptmx dev/ptmx
 mount -t tmpfs none run
 pivot_root . mnt
 umount -l mnt

@@ -1,4 +1,4 @@
-"""Host firewalls and the address: the rules that docs/how-to/kubernetes-networking.md gives to copy."""
+"""Host firewalls and the address: the rules that docs/how-to/firewalls.md gives to copy."""
 
 import socket
 import sys
@@ -12,7 +12,7 @@ from lab.sidecar import STEADY, VIP4, Sidecar, group
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
-PAGE = "docs/how-to/kubernetes-networking.md"
+PAGE = "docs/how-to/firewalls.md"
 OWN = "10.77.0.1"
 SERVERS = """
 import selectors, socket, sys

@@ -15,7 +15,7 @@ from carp_sidecar.console.metrics import render
 from carp_sidecar.runtime.measurements import Histogram, Measurements
 from unit.fake_daemon import group_status, status_document
 
-DOCUMENT = Path(__file__).resolve().parents[2] / "docs/how-to/monitoring.md"
+DOCUMENT = Path(__file__).resolve().parents[2] / "docs/reference/metrics.md"
 
 
 def full_status() -> dict[str, object]:

@@ -1,4 +1,4 @@
-"""Installed alerts link to docs/how-to/troubleshooting.md, and users search it for the reasons that they see."""
+"""Installed alerts link to docs/how-to/troubleshooting.md, and users search the reference for the reasons that they see."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,9 @@ import pytest
 
 from lab.manifests import REFUSED_LATER
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs/how-to/troubleshooting.md").read_text()
+ROOT = Path(__file__).resolve().parents[2]
+PAGE = (ROOT / "docs/how-to/troubleshooting.md").read_text()
+REASONS = (ROOT / "docs/reference/reasons.md").read_text()
 
 RELEASED_ANCHORS = (
     # The alerts of 211f64c have no links. These are the ones of 09c477a.
@@ -29,4 +31,4 @@ def test_the_link_of_a_released_alert_leads_to_a_section(anchor):
 
 
 def test_each_reason_for_which_a_group_is_refused_is_explained():
-    assert [case.reason for case in REFUSED_LATER if f"`{case.reason}`" not in PAGE] == []
+    assert [case.reason for case in REFUSED_LATER if f"`{case.reason}`" not in REASONS] == []

@@ -1,4 +1,4 @@
-"""Random faults that overlap. When they have ended, the group is in the state that docs/explanation/how-it-works.md predicts.
+"""Random faults that overlap. When they have ended, the group is in the state that docs/reference/election.md predicts.
 
 SEEDS=500 runs more of them. The log of a failed case shows its faults.
 """

@@ -2,7 +2,7 @@
 
 Both sides begin with a greeting that has a random nonce. Frames follow. Each belongs to a *channel*,
 which a backup opens for one group, and is encrypted and signed with keys that are derived from the
-group's key, both nonces, the channel and the direction. docs/explanation/silent-clients.md has the format.
+group's key, both nonces, the channel and the direction. docs/reference/protocol.md has the format.
 """
 
 __all__ = [

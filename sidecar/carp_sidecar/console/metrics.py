@@ -1,4 +1,4 @@
-"""The metrics page: turns a status document and measurements into Prometheus families (docs/how-to/monitoring.md lists them)."""
+"""The metrics page: turns a status document and measurements into Prometheus families (docs/reference/metrics.md lists them)."""
 
 __all__ = ["render"]
 

@@ -274,7 +274,7 @@ def test_words() -> None:
 
 
 def test_the_page_about_it_names_every_command_word_and_annotation() -> None:
-    page = (ROOT / "docs/reference/commands.md").read_text()
+    page = (ROOT / "docs/reference/commands.md").read_text() + (ROOT / "docs/reference/reasons.md").read_text()
     sources = (ROOT / "operator" / "carp_operator" / "cli" / "findings.py").read_text()
     words = set(re.findall(r'Level\.[A-Z]+, "([A-Za-z]+)"', sources))
     assert len(words) > 8

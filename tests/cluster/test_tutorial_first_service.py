@@ -1,0 +1,85 @@
+"""The tutorial for a first Service, and the same steps in the README, pasted on a client of a real cluster.
+
+The fixture has installed the chart, because step 1 of the tutorial needs Docker and a registry.
+"""
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from lab.documentation import code_blocks
+from lab.image import KUBECARP
+from lab.namespace import wait_until
+from lab.services import assigned
+from tools.programs import find
+
+pytestmark = [
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "curl"),
+    pytest.mark.timeout(600),
+]
+
+PAGE = "docs/tutorials/first-service.md"
+(CHOOSE_ADDRESSES,) = code_blocks(PAGE, "2. Choose the addresses")
+(CREATE_POOL,) = code_blocks(PAGE, "3. Create a pool")
+CREATE_SERVICE, REQUEST = code_blocks(PAGE, "4. Create a web server and its Service")
+(SHOW_MASTER,) = code_blocks(PAGE, "5. See which node has the address")
+(HAND_OVER,) = code_blocks(PAGE, "6. Move the address")
+(CLEAN_UP,) = code_blocks(PAGE, "7. Clean up")
+README_SERVICE = code_blocks("README.md", "A Service in a cluster")[-1]
+
+# The nodes cannot pull nginx, so they run the web server that docs/how-to/test-cluster.md suggests.
+IN_THE_LAB = {
+    "192.0.2.200-192.0.2.209": "10.77.0.101-10.77.0.110",
+    "--image=nginx --replicas=3": f"--image={KUBECARP} --replicas=3 -- python3 -m http.server 80",
+}
+COMMAND_S = 400
+CHANGE_S = 60
+
+
+@pytest.fixture
+def paste(kubecarp):
+    """A function that runs commands in a shell on the client, which has kubectl and the plugin."""
+    folders = [find("kubectl").parent, Path(sys.executable).parent, "/usr/bin", "/bin"]
+    environment = [
+        f"PATH={':'.join(map(str, folders))}",
+        f"KUBECONFIG={kubecarp.plane.admin}",
+        f"HOME={kubecarp.lab.directory}",
+    ]
+
+    def run(commands):
+        for example, replacement in IN_THE_LAB.items():
+            commands = commands.replace(example, replacement)
+        return kubecarp.client.namespace.run("env", "-i", *environment, "bash", "-ec", commands, timeout_s=COMMAND_S)
+
+    yield run
+    run(f"{CLEAN_UP.strip()} --ignore-not-found")
+    wait_until(
+        lambda: "lan-" not in run("kubectl get carp -o name") and not run("kubectl get pods -l app=web -o name"),
+        CHANGE_S,
+        "the group of the pool and the pods are gone",
+        1,
+    )
+
+
+def test_the_tutorial_serves_a_page_before_and_after_a_handover(kubecarp, paste):
+    assert "lan" in paste(CHOOSE_ADDRESSES + CREATE_POOL)
+    assert "200 OK" in paste(CREATE_SERVICE + REQUEST)
+    (address,) = assigned(kubecarp.api)
+    assert address in paste(SHOW_MASTER)
+
+    # A reader takes a moment between two steps, in which the checks of the backups begin to pass.
+    wait_until(lambda: "3/3" in paste("kubectl carp status web --check || true"), CHANGE_S, "all members are ready", 1)
+    wait_until(lambda: len(kubecarp.holders(address)) == 1, CHANGE_S, "one node has the address")
+    before = kubecarp.holders(address)
+    assert "200 OK" in paste(f"VIP={address}\n{HAND_OVER}")
+    assert kubecarp.holders(address) != before
+    paste(CLEAN_UP)
+
+
+@pytest.mark.acceptance
+def test_the_readme_gives_a_service_an_address(kubecarp, paste):
+    paste(README_SERVICE)
+    (address,) = assigned(kubecarp.api)
+    assert address.startswith("10.77.0.1")
+    assert "200 OK" in paste(f"kubectl wait deployment/web --for=condition=Available --timeout=3m\n{REQUEST}")
