@@ -1,4 +1,9 @@
-"""The daemon around carp_protocol: sockets, netlink, clocks and files of a host. It knows nothing of Kubernetes."""
+"""The ``carp-sidecar`` program, which moves virtual IP addresses between Linux hosts.
+
+``carp_protocol`` decides which host is master, and does no IO. This package connects it to the
+sockets, netlink, clocks and files of a host. The daemon is called "the sidecar" because it runs
+beside the agent in a Kubernetes pod, but it knows nothing of Kubernetes and also runs on its own.
+"""
 
 __all__ = ["__version__"]
 

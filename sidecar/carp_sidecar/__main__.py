@@ -6,7 +6,11 @@ import sys
 
 
 def main() -> int:
-    """Run one command. ``run`` starts as two processes, and the guardian never gets beyond ``supervise``."""
+    """Run one command and return its exit code.
+
+    ``run`` forks first. The parent becomes the guardian, which cleans up if the daemon is killed,
+    and never returns from ``supervise()``. The child goes on to load the daemon.
+    """
     guardian = None
     if sys.argv[1:2] == ["run"]:
         from carp_sidecar.guardian.supervisor import supervise

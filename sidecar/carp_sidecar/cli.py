@@ -1,4 +1,8 @@
-"""The command line: what it accepts, what --help says, and exit codes. Every command imports what it needs when it runs."""
+"""The command line of ``carp-sidecar``: its arguments, help texts and exit codes.
+
+The commands are implemented elsewhere. Each is imported only when it runs, so that the daemon does
+not load the code of the other commands.
+"""
 
 __all__ = ["build_parser", "main"]
 
@@ -14,18 +18,19 @@ from carp_protocol.config import DEFAULT_CONTROL_SOCKET
 from carp_protocol.errors import CarpError, ConfigError
 from carp_sidecar import __version__
 
-if TYPE_CHECKING:  # it imports sockets, which `key` and `check` do not need
+if TYPE_CHECKING:  # That module imports socket, which `key` and `check` do not need.
     from carp_sidecar.guardian.supervisor import Connection
 
 _PROGRAM = "carp-sidecar"
 _VERSION = f"{_PROGRAM} {__version__}"
 _DEFAULT_CONFIG = "/etc/kubecarp/sidecar.toml"
 _KEEPALIVED_CONFIG = "/etc/keepalived/keepalived.conf"
-_FAILED, _UNUSABLE = 1, 2
-_INTERRUPTED, _PIPE_CLOSED = 130, 141
-"""128 + SIGINT and 128 + SIGPIPE, as a shell reports them."""
-_NO_GROUP = 2**32 - 1
-"""(gid_t) -1: chown(2) leaves the group alone."""
+_EXIT_FAILED = 1
+_EXIT_USAGE = 2
+_EXIT_INTERRUPTED = 130  # 128 + SIGINT, as a shell reports it
+_EXIT_PIPE_CLOSED = 141  # 128 + SIGPIPE
+_INVALID_GID = 2**32 - 1
+"""This is (gid_t) -1, for which chown(2) leaves the group unchanged."""
 
 _DESCRIPTION = """\
 Moves virtual IP addresses between Linux hosts. The hosts elect the master of each
@@ -50,15 +55,15 @@ environment:
   NO_COLOR    no colour on a terminal, if set
 
 examples:
-  carp-sidecar demo                           watch an address survive the failure of its host
-  carp-sidecar import keepalived.conf         the same configuration for kubecarp
-  carp-sidecar import config.xml --join       a backup for the addresses of OPNsense or pfSense
-  carp-sidecar check                          what would run, or every problem of the configuration
-  carp-sidecar run                            run in the foreground, as systemd and containers want it
-  carp-sidecar status                         the groups of this host, and where their masters are
-  carp-sidecar handover intranet              give the addresses of group intranet to the next host, without loss
-  carp-sidecar demote '*' --exclude           before maintenance: leave every group
-  carp-sidecar undemote '*'                   after it
+  carp-sidecar demo                       watch an address survive the failure of its host
+  carp-sidecar import keepalived.conf     the same configuration for kubecarp
+  carp-sidecar import config.xml --join   a backup for the addresses of OPNsense or pfSense
+  carp-sidecar check                      what would run, or every problem of the configuration
+  carp-sidecar run                        run in the foreground, for systemd and containers
+  carp-sidecar status                     the groups of this host, and where their masters are
+  carp-sidecar handover intranet          move the group intranet to the next host, without loss
+  carp-sidecar demote '*' --exclude       before maintenance: leave every group
+  carp-sidecar undemote '*'               after it
   (umask 077; carp-sidecar key > /etc/kubecarp/key)
 
 `carp-sidecar COMMAND --help` says more about a command."""
@@ -67,7 +72,11 @@ examples:
 def build_parser(
     command: str = "",
 ) -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentParser]]:
-    """The parser, and those of its commands by name; for ``run`` without the client commands, which cost its start some milliseconds."""
+    """Return the argument parser, and the parsers of its commands by name.
+
+    If ``command`` is ``run``, the client and diagnostic commands are left out, because building
+    their parsers delays the start of the daemon by some milliseconds.
+    """
     parser = argparse.ArgumentParser(
         _PROGRAM,
         description=_DESCRIPTION,
@@ -81,7 +90,7 @@ def build_parser(
     _add_local_commands(commands)
     if command != "run":
         _add_client_commands(commands)
-        _add_examinations(commands)
+        _add_diagnostic_commands(commands)
     return parser, dict(commands.choices)
 
 
@@ -89,9 +98,10 @@ _Commands = Any
 """argparse's own type for sub-parsers is private."""
 
 
-def _add(
+def _add_command(
     commands: _Commands, name: str, summary: str, text: str, *, output: Sequence[str] = ()
 ) -> argparse.ArgumentParser:
+    """Add a command. ``output`` lists the formats that its ``--output`` option accepts."""
     parser: argparse.ArgumentParser = commands.add_parser(
         name, help=summary, description=text, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -108,42 +118,64 @@ def _add(
 
 
 def _add_local_commands(commands: _Commands) -> None:
-    run = _add(
-        commands, "run", "run the daemon in the foreground",
+    run = _add_command(
+        commands,
+        "run",
+        "run the daemon in the foreground",
         "Runs the daemon until SIGTERM or SIGINT; both hand the addresses over before it ends.\n"
         "SIGHUP reads the configuration again. Needs CAP_NET_ADMIN and CAP_NET_RAW.",
-    )  # fmt: skip
-    _add_configuration(run)
+    )
+    _add_config_argument(run)
     run.add_argument(
-        "--agent-group", type=_group_id, metavar="GID",
-        help="an agent of this group writes FILE, which may be missing at first, and uses the control socket",
-    )  # fmt: skip
+        "--agent-group",
+        type=_group_id,
+        metavar="GID",
+        help=(
+            "an agent of this group writes FILE, which may be missing at first, "
+            "and uses the control socket"
+        ),
+    )
     run.add_argument(
-        "--allow-exec", action="store_true",
-        help="with --agent-group: let health checks of the agent's groups run programs on this host, as the user of the daemon",
-    )  # fmt: skip
-    check = _add(
-        commands, "check", "validate a configuration",
-        "Reads a configuration and its key files as `run` would, and prints what would run. If there are\n"
-        "problems, it prints all of them with their places, and the exit code is 2. If the systemd unit is\n"
-        "installed, a file that the service cannot read is a problem too. Notes about doubtful addresses,\n"
+        "--allow-exec",
+        action="store_true",
+        help=(
+            "with --agent-group: let health checks of the agent's groups run programs on this "
+            "host, as the user of the daemon"
+        ),
+    )
+    check = _add_command(
+        commands,
+        "check",
+        "validate a configuration",
+        "Reads a configuration and its key files as `run` would, and prints what would run. "
+        "If there are\n"
+        "problems, it prints all of them with their places, and the exit code is 2. "
+        "If the systemd unit is\n"
+        "installed, a file that the service cannot read is a problem too. "
+        "Notes about doubtful addresses,\n"
         "old spellings and the like go to standard error, and do not change the exit code.",
         output=("table", "json"),
-    )  # fmt: skip
-    _add_configuration(check)
-    _add(
-        commands, "key", "print a new key",
-        "Prints a new random key for authentication mode Strict: 32 bytes as 64 hexadecimal digits.\n"
+    )
+    _add_config_argument(check)
+    _add_command(
+        commands,
+        "key",
+        "print a new key",
+        "Prints a new random key for authentication mode Strict: "
+        "32 bytes as 64 hexadecimal digits.\n"
         "Every member of a group needs the same key, in a file that only its owner may read:\n\n"
         "  (umask 077; carp-sidecar key > /etc/kubecarp/key)",
-    )  # fmt: skip
+    )
     _add_import(commands)
-    completion = _add(
-        commands, "completion", "print a completion script for a shell",
-        "Prints a script that completes commands, options and group names:\n\n  source <(carp-sidecar completion bash)",
-    )  # fmt: skip
+    completion = _add_command(
+        commands,
+        "completion",
+        "print a completion script for a shell",
+        "Prints a script that completes commands, "
+        "options and group names:\n\n  source <(carp-sidecar completion bash)",
+    )
     completion.add_argument("shell", choices=("bash", "zsh"), help="bash or zsh")
-    _add(
+    _add_command(
         commands,
         "version",
         "print the version",
@@ -151,36 +183,46 @@ def _add_local_commands(commands: _Commands) -> None:
     )
 
 
-def _add_configuration(parser: argparse.ArgumentParser) -> None:
-    """``run`` and ``check`` take their file in both ways, so that one word turns the one command into the other."""
-    either = parser.add_mutually_exclusive_group()
-    either.add_argument(
+def _add_config_argument(parser: argparse.ArgumentParser) -> None:
+    """Accept the configuration file as a positional argument and as ``--config``.
+
+    ``run`` and ``check`` both do this, so a user can turn one command into the other by changing a
+    single word.
+    """
+    exclusive = parser.add_mutually_exclusive_group()
+    exclusive.add_argument(
         "file", nargs="?", metavar="FILE", help=f"the configuration (default: {_DEFAULT_CONFIG})"
     )
-    either.add_argument(
+    exclusive.add_argument(
         "-c", "--config", metavar="FILE", default=_DEFAULT_CONFIG, help="the same as FILE"
     )
 
 
-def _configuration(arguments: argparse.Namespace) -> str:
+def _config_path(arguments: argparse.Namespace) -> str:
     path: str = arguments.config if arguments.file is None else arguments.file
     return path
 
 
 def _add_import(commands: _Commands) -> None:
-    parser = _add(
-        commands, "import", "translate a configuration of keepalived, a BSD, OPNsense, pfSense or ucarp",
-        "Translates a configuration and prints it. Then it lists every statement that it could not translate,\n"
+    parser = _add_command(
+        commands,
+        "import",
+        ("translate a configuration of keepalived, a BSD, OPNsense, pfSense or ucarp"),
+        "Translates a configuration and prints it. "
+        "Then it lists every statement that it could not translate,\n"
         "with its line and what to do about it. If there are any, the exit code is 1.\n\n"
-        "It recognizes these files by their content. Except for keepalived, give all files of one host together:\n\n"
+        "It recognizes these files by their content. Except for keepalived, "
+        "give all files of one host together:\n\n"
         "  keepalived          keepalived.conf\n"
         "  FreeBSD             rc.conf, the files of rc.conf.d, sysctl.conf\n"
         "  OpenBSD, NetBSD     hostname.carpN or ifconfig.carpN, sysctl.conf\n"
         "  OPNsense, pfSense   config.xml\n"
-        "  ucarp               its command line in a script or unit, vip-NNN.conf, /etc/network/interfaces\n\n"
-        "Passwords of CARP are never printed. They go to files of mode 600 beside the new configuration:\n\n"
+        "  ucarp               its command line in a script or unit, vip-NNN.conf, "
+        "/etc/network/interfaces\n\n"
+        "Passwords of CARP are never printed. "
+        "They go to files of mode 600 beside the new configuration:\n\n"
         "  carp-sidecar import rc.conf sysctl.conf --join -o /etc/kubecarp/sidecar.toml",
-    )  # fmt: skip
+    )
     parser.add_argument(
         "file",
         nargs="?",
@@ -195,9 +237,12 @@ def _add_import(commands: _Commands) -> None:
         "-o", "--output", metavar="FILE", default="", help="write the new configuration to FILE"
     )
     parser.add_argument_group("for keepalived").add_argument(
-        "-i", "--config-id", metavar="NAME", default="",
+        "-i",
+        "--config-id",
+        metavar="NAME",
+        default="",
         help="import the lines with @NAME, as keepalived does (default: the name of this host)",
-    )  # fmt: skip
+    )
     carp = parser.add_argument_group("for the BSDs, OPNsense, pfSense and ucarp")
     carp.add_argument(
         "--join", action="store_true", help="become a backup of that host instead of replacing it"
@@ -215,24 +260,34 @@ def _add_import(commands: _Commands) -> None:
     )
 
 
-def _add_examinations(commands: _Commands) -> None:
-    demo = _add(
-        commands, "demo", "watch an address survive the failure of its host",
-        "Starts three hosts and a client, breaks things for half a minute, and measures how long the address\n"
-        "does not respond. The hosts are network namespaces with real sidecars. If this machine does not allow\n"
-        "that, they are simulated, and the demo says why. It needs no configuration and no rights, and leaves\n"
-        "the network of this machine alone. If a step ends with the wrong master, the exit code is 1.",
-    )  # fmt: skip
+def _add_diagnostic_commands(commands: _Commands) -> None:
+    demo = _add_command(
+        commands,
+        "demo",
+        "watch an address survive the failure of its host",
+        "Starts three hosts and a client, breaks things for half a minute, "
+        "and measures how long the address\n"
+        "does not respond. The hosts are network namespaces with real sidecars. "
+        "If this machine does not allow\n"
+        "that, they are simulated, and the demo says why. "
+        "It needs no configuration and no rights, and leaves\n"
+        "the network of this machine alone. If a step ends with the wrong master, "
+        "the exit code is 1.",
+    )
     demo.add_argument(
         "--simulate", action="store_true", help="simulate the hosts even if real sidecars could run"
     )
-    doctor = _add(
-        commands, "doctor", "test the network for an address before you use it",
-        "Tests between the hosts of a group what it will need: multicast, IP protocol 112, a virtual MAC, ARP.\n"
-        "Run it on all of them at the same time, with a free address of their network. Each problem is a\n"
+    doctor = _add_command(
+        commands,
+        "doctor",
+        "test the network for an address before you use it",
+        "Tests between the hosts of a group what it will need: multicast, IP protocol 112, "
+        "a virtual MAC, ARP.\n"
+        "Run it on all of them at the same time, with a free address of their network. "
+        "Each problem is a\n"
         "sentence that says what to change. If there are any, the exit code is 1.",
         output=("table", "json"),
-    )  # fmt: skip
+    )
     doctor.add_argument(
         "address", type=_ipv4, metavar="ADDRESS", help="the IPv4 address that the group will have"
     )
@@ -246,14 +301,17 @@ def _add_examinations(commands: _Commands) -> None:
         metavar="SECONDS",
         help="how long to wait for the other hosts (default: 60)",
     )
-    timeline = _add(
-        commands, "timeline", "show what happened in the last failover of a group",
-        "Shows the last failover of a group, as the logs of its members tell it. Without LOG, it reads the\n"
+    timeline = _add_command(
+        commands,
+        "timeline",
+        "show what happened in the last failover of a group",
+        "Shows the last failover of a group, as the logs of its members tell it. Without LOG, "
+        "it reads the\n"
         "journal of this host. To see all members, collect their logs first:\n\n"
         "  for host in a b; do ssh $host journalctl -u carp-sidecar -o cat > $host.log; done\n"
         "  carp-sidecar timeline intranet a.log b.log -o html > incident.html",
         output=("table", "html"),
-    )  # fmt: skip
+    )
     timeline.add_argument("group", metavar="GROUP")
     timeline.add_argument(
         "logs",
@@ -264,26 +322,35 @@ def _add_examinations(commands: _Commands) -> None:
 
 
 def _add_client_commands(commands: _Commands) -> None:
-    status = _add(
-        commands, "status", "show the groups, or one of them in detail",
+    status = _add_command(
+        commands,
+        "status",
+        "show the groups, or one of them in detail",
         "Shows the state of all groups, or everything about one.\n"
         "HEALTH is the number of health checks that pass. NOTE says what needs your attention.",
         output=("table", "wide", "json", "name"),
-    )  # fmt: skip
+    )
     status.add_argument("group", nargs="?", metavar="GROUP")
-    _add(
-        commands, "watch", "follow changes as they happen",
-        "Shows the table of `status` and updates it at each change. If the output is no terminal, it\n"
-        "prints one line for each change. With -o json, it prints the status and then one document for\n"
+    _add_command(
+        commands,
+        "watch",
+        "follow changes as they happen",
+        "Shows the table of `status` and updates it at each change. "
+        "If the output is no terminal, it\n"
+        "prints one line for each change. With -o json, "
+        "it prints the status and then one document for\n"
         "each change.",
         output=("table", "wide", "json"),
-    )  # fmt: skip
-    handover = _add(
-        commands, "handover", "hand a group over to another host without loss",
-        "Lets another host take over a group. This host answers until the other one does. The command\n"
+    )
+    handover = _add_command(
+        commands,
+        "handover",
+        "hand a group over to another host without loss",
+        "Lets another host take over a group. This host answers until the other one does. "
+        "The command\n"
         "waits for that. If no other host can serve or takes over, the exit code is 1.",
         output=("table", "json"),
-    )  # fmt: skip
+    )
     handover.add_argument(
         "--to",
         metavar="PEER",
@@ -295,51 +362,64 @@ def _add_client_commands(commands: _Commands) -> None:
         help="also to a host that cannot serve, which then has 30 s to recover",
     )
     handover.add_argument("--no-wait", action="store_true", help="do not wait for the successor")
-    demote = _add(
-        commands, "demote", "move the addresses off this host until `undemote`",
-        "Demotes this host in a group, and prints which addresses will move. The demotion lasts until you\n"
+    demote = _add_command(
+        commands,
+        "demote",
+        "move the addresses off this host until `undemote`",
+        "Demotes this host in a group, and prints which addresses will move. "
+        "The demotion lasts until you\n"
         "run `undemote`, even if the host restarts.\n\n"
-        "AMOUNT is not subtracted from the priority. In Strict mode, the least demoted member that can\n"
+        "AMOUNT is not subtracted from the priority. In Strict mode, "
+        "the least demoted member that can\n"
         "serve becomes master, and priorities count only between equally demoted members. So even\n"
-        "`demote web 1` moves the addresses from a host with priority 255 to one with priority 100.\n\n"
-        "In Compatible mode, AMOUNT is added to the advskew, up to 240. Another member takes over if it\n"
-        "has a lower advskew then, and preemption. The dialect OpenBSD compares demotions first instead.",
+        "`demote web 1` moves the addresses from a host with priority 255 to one with "
+        "priority 100.\n\n"
+        "In Compatible mode, AMOUNT is added to the advskew, up to 240. "
+        "Another member takes over if it\n"
+        "has a lower advskew then, and preemption. "
+        "The dialect OpenBSD compares demotions first instead.",
         output=("table", "json"),
-    )  # fmt: skip
-    _add(
+    )
+    _add_command(
         commands,
         "undemote",
         "undo `demote` and `resign`",
         "Undoes `demote` and `resign`.\nAfter a `handover`, it also lets this host preempt again.",
         output=("table", "json"),
     )
-    _add(
+    _add_command(
         commands,
         "resign",
         "step down now, and leave the election",
-        "Steps down at once, so that the best other host takes over. This host stays out of the election\n"
+        "Steps down at once, so that the best other host takes over. "
+        "This host stays out of the election\n"
         "until you run `undemote` or restart it.",
         output=("table", "json"),
     )
-    _add(
-        commands, "reload", "read the configuration again",
-        "Reads the configuration again and changes only what differs. If the new configuration has\n"
+    _add_command(
+        commands,
+        "reload",
+        "read the configuration again",
+        "Reads the configuration again and changes only what differs. "
+        "If the new configuration has\n"
         "problems, it prints them and keeps the old one, and the exit code is 2.",
         output=("table", "json"),
-    )  # fmt: skip
+    )
     for name in ("handover", "demote", "undemote", "resign"):
         commands.choices[name].add_argument(
             "group", metavar="GROUP", help="a group, or '*' for all"
         )
-    how_much = demote.add_mutually_exclusive_group()
-    how_much.add_argument(
+    amount_or_exclude = demote.add_mutually_exclusive_group()
+    amount_or_exclude.add_argument(
         "amount",
         nargs="?",
         type=_amount,
         metavar="AMOUNT",
         help="the demotion, 1 to 254 (default: 128)",
     )
-    how_much.add_argument("--exclude", action="store_true", help="leave the election altogether")
+    amount_or_exclude.add_argument(
+        "--exclude", action="store_true", help="leave the election altogether"
+    )
     for name in ("status", "watch", "handover", "demote", "undemote", "resign", "reload"):
         text = f"the control socket of the daemon (default: {DEFAULT_CONTROL_SOCKET})"
         commands.choices[name].add_argument(
@@ -363,13 +443,16 @@ def _ipv4(text: str) -> str:
 
 
 def _group_id(text: str) -> int:
-    if not text.isascii() or not text.isdigit() or not int(text) < _NO_GROUP:
+    if not text.isascii() or not text.isdigit() or not int(text) < _INVALID_GID:
         raise argparse.ArgumentTypeError(f"{text!r} is not the number of a group")
     return int(text)
 
 
 def main(argv: Sequence[str] | None = None, guardian: "Connection | None" = None) -> int:
-    """Run one command and return the exit code. ``guardian`` supervises this process, if the command is ``run``."""
+    """Run one command and return its exit code.
+
+    For ``run``, ``guardian`` is the connection to the parent process that supervises the daemon.
+    """
     escape_unencodable(sys.stdout, sys.stderr)
     try:
         words = list(sys.argv[1:] if argv is None else argv)
@@ -377,9 +460,8 @@ def main(argv: Sequence[str] | None = None, guardian: "Connection | None" = None
         if words and words[0] not in commands:
             _suggest_command(parser, words[0], commands)
         arguments, unknown = parser.parse_known_args(words)
-        if (
-            unknown
-        ):  # argparse would show the usage of the program, where no option of the command is
+        if unknown:
+            # parse_args() would show the program's usage, which lacks the command's options.
             commands[arguments.command].error(
                 f"unrecognized arguments: {printable(' '.join(unknown))}"
             )
@@ -387,29 +469,33 @@ def main(argv: Sequence[str] | None = None, guardian: "Connection | None" = None
         sys.stdout.flush()
         return code
     except ConfigError as error:
-        _complain(*map(str, error.problems))
-        return _UNUSABLE
+        _print_errors(*map(str, error.problems))
+        return _EXIT_USAGE
     except CarpError as error:
-        _complain(str(error))
-        return _FAILED
+        _print_errors(str(error))
+        return _EXIT_FAILED
     except KeyboardInterrupt:
-        return _INTERRUPTED
+        return _EXIT_INTERRUPTED
     except BrokenPipeError:
-        # The reader has gone, such as `head`. Without this, the interpreter would report that again when it flushes at exit.
+        # The reader of our output, such as `head`, has exited. Redirect stdout, or the interpreter
+        # would report the broken pipe again when it flushes at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return _PIPE_CLOSED
+        return _EXIT_PIPE_CLOSED
 
 
 def _suggest_command(parser: argparse.ArgumentParser, word: str, commands: Iterable[str]) -> None:
-    """End with a usage error if ``word`` is a command with a slip in it. For any other word, argparse lists all commands."""
+    """Exit with a suggestion if ``word`` is a misspelled command.
+
+    For any other word this returns, and argparse lists all commands.
+    """
     from difflib import get_close_matches
 
-    if not word.startswith("-") and (near := get_close_matches(word, commands, n=1, cutoff=0.7)):
-        parser.error(f"there is no command {printable(word)}; did you mean {near[0]}?")
+    if not word.startswith("-") and (matches := get_close_matches(word, commands, n=1, cutoff=0.7)):
+        parser.error(f"there is no command {printable(word)}; did you mean {matches[0]}?")
 
 
-def _complain(*sentences: str) -> None:
-    sys.stderr.write("".join(f"{_PROGRAM}: {printable(sentence)}\n" for sentence in sentences))
+def _print_errors(*messages: str) -> None:
+    sys.stderr.write("".join(f"{_PROGRAM}: {printable(message)}\n" for message in messages))
 
 
 def _dispatch(
@@ -419,11 +505,13 @@ def _dispatch(
 ) -> int:
     match arguments.command:
         case "run":
-            gc.disable()  # until everything is loaded: collecting meanwhile costs a tenth of the start (measured)
+            # Garbage collection during the imports was measured to cost a tenth of the startup
+            # time. The daemon enables it again when everything is loaded.
+            gc.disable()
             from carp_sidecar.daemon.process import run
 
             return run(
-                _configuration(arguments),
+                _config_path(arguments),
                 arguments.agent_group,
                 guardian,
                 allow_exec=arguments.allow_exec,
@@ -431,7 +519,7 @@ def _dispatch(
         case "check":
             from carp_sidecar.check.command import check
 
-            return check(_configuration(arguments), as_json=arguments.output == "json")
+            return check(_config_path(arguments), as_json=arguments.output == "json")
         case "version":
             sys.stdout.write(f"{_VERSION}\n")
             return 0
@@ -459,10 +547,11 @@ def _dispatch(
             from carp_sidecar.console.timeline import timeline
 
             return timeline(arguments)
-    return _ask_daemon(arguments)
+    return _run_client_command(arguments)
 
 
-def _ask_daemon(arguments: argparse.Namespace) -> int:
+def _run_client_command(arguments: argparse.Namespace) -> int:
+    """Run a command that talks to the daemon over its control socket."""
     from carp_sidecar.console import client
 
     match arguments.command:

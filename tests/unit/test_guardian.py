@@ -63,7 +63,7 @@ def test_the_exit_code_of_a_sidecar_that_ended_by_itself_is_passed_on(code: int)
 @pytest.mark.parametrize("pauses_s", [[0.1, 0.2, 0.4], [600]])
 def test_a_sidecar_that_always_crashes_is_started_less_and_less_often(pauses_s: list[float]) -> None:
     """The guardian obeys a request to stop during a pause, too."""
-    with supervised("os.kill(os.getpid(), signal.SIGSEGV)", FIRST_PAUSE_S=pauses_s[0]) as guardian:
+    with supervised("os.kill(os.getpid(), signal.SIGSEGV)", FIRST_RESTART_DELAY_S=pauses_s[0]) as guardian:
         for pause_s in pauses_s:
             assert guardian.stderr.readline().endswith(f" in {pause_s} s\n")
         guardian.terminate()

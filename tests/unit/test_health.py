@@ -541,7 +541,7 @@ async def test_a_program_that_cannot_be_killed_fails_the_check_and_is_not_starte
 ) -> None:
     """A file server is gone: whoever reads from it cannot even be killed."""
     monkeypatch.setattr(subprocesses, "_kill_group", lambda _: None)
-    monkeypatch.setattr(subprocesses, "_LAST_S", 0.05)
+    monkeypatch.setattr(subprocesses, "_KILL_TIMEOUT_S", 0.05)
     runs, hung = tmp_path / "runs", tmp_path / "hung"
     os.mkfifo(hung)
     probe = check(Exec(command=("/bin/sh", "-c", f"echo >> {runs}; read line < {hung}")), timeout_s=1.0)
@@ -554,11 +554,11 @@ async def test_a_program_that_cannot_be_killed_fails_the_check_and_is_not_starte
     server = os.open(hung, os.O_RDWR)
     try:
         os.write(server, b"\n\n")  # it is back
-        await until(lambda: all(process.returncode is not None for process in subprocesses._undead.values()))
+        await until(lambda: all(process.returncode is not None for process in subprocesses._stuck_processes.values()))
         assert (await _attempt(probe))[0]
     finally:
         os.close(server)
-    assert not subprocesses._undead
+    assert not subprocesses._stuck_processes
 
 
 def alive(pid: int) -> bool:

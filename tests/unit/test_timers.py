@@ -182,7 +182,7 @@ async def test_one_that_fails_does_not_hold_up_the_next() -> None:
 
 
 async def test_a_thread_computes_one_slice_while_the_loop_is_busy(monkeypatch) -> None:
-    monkeypatch.setattr("carp_sidecar.runtime.timers._TURN_LIMIT_S", 60)
+    monkeypatch.setattr("carp_sidecar.runtime.timers._ITERATION_TIMEOUT_S", 60)
     loop, steps = asyncio.get_running_loop(), []
 
     def step():

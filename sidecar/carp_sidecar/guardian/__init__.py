@@ -1,1 +1,4 @@
-"""The small process that outlives the sidecar and cleans up after it, and the sidecar's link to it."""
+"""The guardian: a small parent process that cleans up after the daemon if that is killed.
+
+``supervisor`` is the guardian itself, and ``link`` is the daemon's side of their connection.
+"""

@@ -1,4 +1,9 @@
-"""Gives the guardian its orders for the case that this process is killed, and notices when the guardian is killed."""
+"""The daemon's side of its connection to the guardian.
+
+The guardian is the parent process that removes the virtual IPs if the daemon is killed (see
+``supervisor``). This module keeps the guardian's cleanup instructions up to date, and notices when
+the guardian itself dies.
+"""
 
 __all__ = ["GuardianLink"]
 
@@ -13,7 +18,10 @@ log = logging.getLogger("carp_sidecar.guardian_link")
 
 
 class GuardianLink:
-    """The sidecar's end of the connection; for the loop's thread. Without a connection there is no guardian, as in unit tests."""
+    """Publishes cleanup instructions to the guardian. Use it only from the event loop's thread.
+
+    If ``connection`` is None, as in unit tests, there is no guardian and nothing is published.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, connection: Connection | None) -> None:
         self._loop = loop
@@ -21,8 +29,8 @@ class GuardianLink:
         self._cleanups: dict[str, Cleanup] = {}
         self._tables = b""
         self._hooks: dict[str, int] = {}
-        self._writing = False
-        self._stop_at = 0.0
+        self._is_write_scheduled = False
+        self._stop_deadline = 0.0
 
     def start(self, on_death: Callable[[], object]) -> None:
         """Call ``on_death`` if the guardian dies."""
@@ -35,28 +43,38 @@ class GuardianLink:
         self._write_soon()
 
     def clear(self, group: str) -> None:
-        """The guardian has nothing to do for a group any more."""
+        """Remove the cleanup instructions of a group."""
         if self._cleanups.pop(group, None):
             self._write_soon()
 
     def set_tables(self, transaction: bytes) -> None:
-        """Set the netfilter transaction that removes the fence. The guardian sends it last."""
+        """Set the netfilter transaction that removes our nftables tables.
+
+        The guardian sends it last.
+        """
         self._tables = transaction
         self._write_soon()
 
     def set_hook(self, group: str, pid: int) -> None:
-        """Set the process of a group's hook, which the guardian kills. 0: it has ended."""
+        """Record the process ID of a group's running hook, so that the guardian can kill it.
+
+        A ``pid`` of 0 means that the hook has exited.
+        """
         self._hooks[group] = pid
         self._write_soon()
 
     def allow_stop(self, for_s: float) -> None:
-        """If this process has to stop, give it at least this long."""
+        """Ask the guardian not to kill this process in the next ``for_s`` seconds of a shutdown."""
         if self._connection:
-            self._stop_at = max(self._stop_at, time.monotonic() + for_s)
-            self._connection.orders.allow_stop(self._stop_at)
+            self._stop_deadline = max(self._stop_deadline, time.monotonic() + for_s)
+            self._connection.orders.allow_stop(self._stop_deadline)
 
     def close(self) -> None:
-        """This process ends. The guardian removes the addresses that the kernel has not removed yet."""
+        """Write the final instructions before this process exits.
+
+        If a group still has instructions, the kernel has not confirmed the removal of its
+        addresses, and the guardian removes them.
+        """
         self._hooks.clear()
         if not self._cleanups:
             self._tables = b""
@@ -64,23 +82,24 @@ class GuardianLink:
         self.forget_guardian()
 
     def forget_guardian(self) -> None:
-        """The guardian has ended, so there is no one to write to."""
+        """Stop watching the guardian and writing to it."""
         if self._connection:
             self._loop.remove_reader(self._connection.lifeline)
             self._connection = None
 
     def _write_soon(self) -> None:
-        """Once for all groups that take over together."""
-        if not self._writing:
-            self._writing = True
+        """Schedule a write. All groups that take over in one loop iteration share it."""
+        if not self._is_write_scheduled:
+            self._is_write_scheduled = True
             self._loop.call_soon(self._write)
 
     def _write(self) -> None:
-        self._writing = False
+        self._is_write_scheduled = False
         hooks = filter(None, self._hooks.values())
         if self._connection and not self._connection.orders.write(
             self._cleanups.values(), self._tables, hooks
         ):
             log.warning(
-                "too many groups for the guardian: if this process is killed, some addresses stay until their lifetime ends"
+                "too many groups for the guardian: if this process is killed, "
+                "some addresses stay until their lifetime ends"
             )

@@ -1,9 +1,18 @@
-"""The main process of ``carp-sidecar run``. It starts the sidecar proper and outlives it.
+"""The guardian: the main process of ``carp-sidecar run``, which supervises the daemon.
 
-When the sidecar is killed, the guardian sends the bow-outs that were signed in advance, keeps the addresses until a successor announces
-them, removes what is left in the kernel, and starts the sidecar again. It does nothing while the sidecar lives.
+The guardian forks the daemon (the "sidecar") and sleeps while that is alive. If the sidecar is
+killed, the guardian does the following for each group of which this host was master:
 
-The guardian must stay small, so it imports little, and it forks the sidecar before anything else is imported.
+1. It sends the group's bow-out, an advert that makes a backup take over at once. The sidecar has
+   signed that advert in advance.
+2. It keeps the virtual IPs until a successor has announced them, so that clients are served in the
+   meantime.
+3. It removes what the sidecar has left in the kernel.
+
+Then it starts the sidecar again.
+
+The guardian must use little memory. So it imports few modules, and it forks before the rest of the
+program is imported.
 """
 
 __all__ = ["Cleanup", "CleanupStore", "Connection", "close_early", "supervise"]
@@ -23,32 +32,54 @@ import time
 from collections.abc import Iterable, Sequence
 
 SUCCESSOR_LIMIT_S = 0.4
-"""The addresses stay this long if no successor announces them. A demoted backup takes over after up to 0.26 s.
+"""How long the addresses stay if no successor announces them.
 
-``timing.HANDOVER_LIMIT_S`` and, below, ``ownership.YIELDING_S`` are the same. This small process does not import them.
+A demoted backup needs up to 0.26 s to take over. This value equals ``timing.HANDOVER_LIMIT_S`` of
+carp_protocol, and ``LINGER_S`` equals ``ownership.YIELDING_S``. They are repeated here so that the
+guardian need not import those modules.
 """
 LINGER_S = 0.04
-"""The addresses stay this long after a successor has announced the last of them, because clients may still send packets here."""
-LINGER_UNFENCED_S = 0.002
-"""Without a fence, this host answers ARP until they are gone, and each answer takes clients and switches back."""
-STOP_LIMIT_S = 8
-"""A sidecar that has not ended this long after SIGTERM is killed, unless it waits for a successor that prepares, or for
-its hooks. Container runtimes kill everything after 10 s."""
-FIRST_PAUSE_S, LAST_PAUSE_S = 0.1, 10.0
-"""Before the sidecar is started again. The pause doubles each time, until a sidecar has lived for 10 s."""
-ORDERS_SIZE = 16 << 20
-"""Bytes. A group needs about 500. Memory that is not written to costs nothing."""
+"""How long the addresses stay after a successor has announced the last of them.
 
-_STOPS = (signal.SIGTERM, signal.SIGINT)
-_HANDLED = (*_STOPS, signal.SIGHUP, signal.SIGCHLD, signal.SIGALRM)
-_LENGTH, _MOMENT = struct.Struct("=I"), struct.Struct("=d")
+Clients may still send packets here during that time.
+"""
+LINGER_UNFENCED_S = 0.002
+"""Replaces ``LINGER_S`` if there is no fence (the nftables rules that can suppress ARP replies).
+
+This host then answers ARP until the addresses are gone, and each reply draws clients and switches
+back to it.
+"""
+STOP_LIMIT_S = 8
+"""Seconds after SIGTERM at which a sidecar that is still running is killed.
+
+The sidecar can extend this while it waits for a successor to prepare, or for its hooks. Container
+runtimes kill everything after 10 s.
+"""
+FIRST_RESTART_DELAY_S = 0.1
+"""The delay before the sidecar is restarted. It doubles with each further restart."""
+MAX_RESTART_DELAY_S = 10.0
+"""The longest such delay. A sidecar that has run for this long resets the delay."""
+BUFFER_SIZE = 16 << 20
+"""The size in bytes of each buffer of ``CleanupStore``.
+
+A group needs about 500 bytes, and pages that are never written cost no memory.
+"""
+
+_STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+_HANDLED_SIGNALS = (*_STOP_SIGNALS, signal.SIGHUP, signal.SIGCHLD, signal.SIGALRM)
+_LENGTH = struct.Struct("=I")
+_DEADLINE = struct.Struct("=d")
 _CARP = 112  # IP protocol
-_SO_SNDBUFFORCE, _SO_ATTACH_FILTER, _SO_MARK = 32, 26, 36  # asm-generic/socket.h
+_SO_SNDBUFFORCE = 32  # asm-generic/socket.h
+_SO_ATTACH_FILTER = 26
+_SO_MARK = 36
 _SEND_BUFFER = 1 << 20  # bytes: the requests of 255 groups go out as one message
 _NETLINK_NETFILTER = 12  # linux/netlink.h
-_ETH_P_IP, _ETH_P_ALL = 0x0800, 3  # linux/if_ether.h
-_ARP, _NEIGHBOR_ADVERT = 0x0806, 136
-_ANNOUNCEMENTS = (  # classic BPF: ARP and neighbor advertisements pass
+_ETH_P_IP = 0x0800  # linux/if_ether.h
+_ETH_P_ALL = 3
+_ARP = 0x0806  # Ethernet type
+_NEIGHBOR_ADVERT = 136  # ICMPv6 type
+_ANNOUNCEMENT_FILTER = (  # classic BPF: ARP and neighbor advertisements pass
     (0x28, 0, 0, 12),  # load the Ethernet type
     (0x15, 5, 0, _ARP),
     (0x15, 0, 5, 0x86DD),
@@ -62,16 +93,22 @@ _ANNOUNCEMENTS = (  # classic BPF: ARP and neighbor advertisements pass
 
 
 class Cleanup:
-    """What the guardian does for one group if the sidecar is killed. Neither a dataclass nor a named tuple: their modules cost 1 MB.
+    """What the guardian has to do for one group if the sidecar is killed.
 
-    ``interface``: index of the interface on which the group announces its addresses.
-    ``advert_interface``: index of the one where it sends its adverts, which may be the same.
-    ``bow_outs``: the last adverts, signed in advance. With the address of a unicast peer, or as a whole Ethernet frame and "". Without
-    any, another host serves already, and the addresses are removed at once.
-    ``handover``: the mark and the IP packet that make the fence leave ARP to the successor. None without a fence.
-    ``addresses``: the addresses of the group, as bytes. The guardian waits until a successor has announced all of them.
-    ``drop``: netlink requests that remove the addresses.
-    ``rest``: netlink requests that take longer. They set devices down, after the addresses of all groups have been removed.
+    This is a plain class, because importing ``dataclasses`` or ``typing`` would cost 1 MB.
+
+    - ``interface`` is the index of the interface on which the addresses are announced.
+    - ``advert_interface`` is the index of the interface for adverts, which may be the same.
+    - ``bow_outs`` are the last adverts, signed in advance. Each is either the address of a unicast
+      peer with a CARP packet, or "" with a complete Ethernet frame. If there are none, another host
+      is already serving, and the addresses are removed at once.
+    - ``handover`` is the packet mark and the IP packet that make the fence (our nftables rules)
+      stop answering ARP, which the successor does from then on. It is None without a fence.
+    - ``addresses`` are the group's virtual IPs as bytes. The guardian waits until a successor has
+      announced all of them.
+    - ``drop`` holds the netlink requests that remove the addresses.
+    - ``rest`` holds the netlink requests that set devices down. They are slow, so they are sent
+      after the addresses of all groups have been removed.
     """
 
     __slots__ = (
@@ -105,57 +142,64 @@ class Cleanup:
         self.encoded = marshal.dumps(
             (interface, advert_interface, tuple(bow_outs), handover, tuple(addresses), drop, rest)
         )
-        """Made once, because the orders are written again whenever any group changes."""
+        """Encoded only once, because the whole store is rewritten whenever any group changes."""
 
 
 class CleanupStore:
-    """What the sidecar wants done after its death, in memory that it shares with the guardian.
+    """The cleanup instructions, in memory that the sidecar shares with the guardian.
 
-    There are two places. The sidecar writes to the one that is not in use, then switches with one byte. So the guardian finds a whole
-    version, whenever the sidecar was killed, and has nothing to read while it lives.
+    The store is double-buffered. The sidecar writes to the inactive buffer, and then switches
+    buffers by changing the first byte. So the guardian finds a complete version no matter when the
+    sidecar was killed, and it does not have to read anything while the sidecar is alive.
     """
 
     def __init__(self) -> None:
-        self._memory = mmap.mmap(-1, 1 + 2 * ORDERS_SIZE + _MOMENT.size)
+        self._memory = mmap.mmap(-1, 1 + 2 * BUFFER_SIZE + _DEADLINE.size)
 
     def write(self, cleanups: Iterable[Cleanup], tables: bytes, hooks: Iterable[int] = ()) -> bool:
-        """Replace everything. False: it is too long, and nothing changed.
+        """Replace all instructions. Return False, and change nothing, if they do not fit.
 
-        ``tables``: the netfilter transaction that removes the fence. ``hooks``: the process groups of those that are running.
+        ``tables`` is the netfilter transaction that removes our nftables tables. ``hooks`` are the
+        process group IDs of the running hooks.
         """
         data = marshal.dumps(([cleanup.encoded for cleanup in cleanups], tables, tuple(hooks)))
-        if _LENGTH.size + len(data) > ORDERS_SIZE:
+        if _LENGTH.size + len(data) > BUFFER_SIZE:
             return False
-        place = 1 - self._memory[0]
-        start = 1 + place * ORDERS_SIZE
+        buffer = 1 - self._memory[0]
+        start = 1 + buffer * BUFFER_SIZE
         _LENGTH.pack_into(self._memory, start, len(data))
         self._memory[start + _LENGTH.size : start + _LENGTH.size + len(data)] = data
-        self._memory[0] = place
+        self._memory[0] = buffer
         return True
 
     def allow_stop(self, until: float) -> None:
-        """Give the sidecar until then to end (monotonic clock), because it waits for a successor or a hook."""
-        self._memory[-_MOMENT.size :] = _MOMENT.pack(until)
+        """Extend a shutdown to ``until`` on the monotonic clock, to wait for a successor or hook."""
+        self._memory[-_DEADLINE.size :] = _DEADLINE.pack(until)
 
     def stop_allowed_s(self) -> int:
-        """For how many more seconds that lasts, rounded up."""
-        left_s = _MOMENT.unpack(self._memory[-_MOMENT.size :])[0] - time.monotonic()
+        """Return the seconds that are left of that extension, rounded up."""
+        left_s = _DEADLINE.unpack(self._memory[-_DEADLINE.size :])[0] - time.monotonic()
         return int(left_s) + 1 if left_s > 0 else 0
 
     def read(self) -> tuple[list[Cleanup], bytes, Sequence[int]]:
-        """What was written last; nothing if a sidecar that crashed has overwritten it."""
-        start = 1 + (self._memory[0] & 1) * ORDERS_SIZE
+        """Return the arguments of the last ``write``, or empty ones if the memory is corrupt."""
+        start = 1 + (self._memory[0] & 1) * BUFFER_SIZE
         length = _LENGTH.unpack_from(self._memory, start)[0]
         try:
-            orders = self._memory[start + _LENGTH.size : start + _LENGTH.size + length]
-            cleanups, tables, hooks = marshal.loads(orders)  # noqa: S302 - our own child wrote it
-            return [Cleanup(*marshal.loads(encoded)) for encoded in cleanups], tables, hooks  # noqa: S302
+            data = self._memory[start + _LENGTH.size : start + _LENGTH.size + length]
+            encoded, tables, hooks = marshal.loads(data)  # noqa: S302 - our own child wrote it
+            cleanups = [Cleanup(*marshal.loads(entry)) for entry in encoded]  # noqa: S302
+            return cleanups, tables, hooks
         except (EOFError, TypeError, ValueError):
             return [], b"", ()
 
 
 class Connection:
-    """The sidecar's end. ``lifeline`` is a descriptor that becomes readable when the guardian has died."""
+    """The sidecar's end of the connection to the guardian.
+
+    ``lifeline`` is a file descriptor that becomes readable when the guardian has died, and
+    ``orders`` is the memory that both processes share.
+    """
 
     __slots__ = ("lifeline", "orders")
 
@@ -165,65 +209,75 @@ class Connection:
 
 
 def supervise() -> Connection:
-    """Start the sidecar and supervise it. Returns in the sidecar only: the guardian ends here, with the sidecar's exit code."""
-    signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED)
-    name = _name()
-    orders = CleanupStore()
-    pause_s = 0.0
+    """Fork the sidecar, and restart it whenever it crashes.
+
+    This returns only in the child. The guardian exits here, with the exit code of the sidecar.
+    """
+    signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED_SIGNALS)
+    name = _process_name()
+    store = CleanupStore()
+    delay_s = 0.0
     while True:
         started = time.monotonic()
-        orders.write((), b"")  # The orders of the former sidecar have been carried out.
-        ours, theirs = socket.socketpair()
+        store.write((), b"")  # The instructions of the previous sidecar have been carried out.
+        guardian_end, sidecar_end = socket.socketpair()
         pid = os.fork()
         if not pid:
-            ours.close()
+            guardian_end.close()
             _become_sidecar(name)
-            return Connection(close_early(theirs).detach(), orders)
-        theirs.close()
-        _name("carp-guardian")
-        with ours:
-            sidecar = _Sidecar(pid, orders)
-            sidecar.wait(ours)
-        left = _clean_up(*orders.read())
+            return Connection(close_early(sidecar_end).detach(), store)
+        sidecar_end.close()
+        _process_name("carp-guardian")
+        with guardian_end:
+            sidecar = _Sidecar(pid, store)
+            sidecar.wait(guardian_end)
+        released_groups = _clean_up(*store.read())
         code = sidecar.exit_code()
         if sidecar.stopping:
-            sys.exit(max(code, 0))  # After a request to stop, an end by a signal is no failure.
+            sys.exit(max(code, 0))  # After a request to stop, death by a signal is not a failure.
         was_killed = code < 0
         had_internal_error = code == os.EX_SOFTWARE
-        failed_with_addresses = code > 0 and left > 0
+        failed_with_addresses = code > 0 and released_groups > 0
         if not (was_killed or had_internal_error or failed_with_addresses):
-            sys.exit(
-                code
-            )  # whether it starts again is for systemd or the container runtime to decide
-        pause_s = _next_pause_s(pause_s, lived_s=time.monotonic() - started)
+            sys.exit(code)  # systemd or the container runtime decides whether to restart.
+        delay_s = _next_restart_delay_s(delay_s, lived_s=time.monotonic() - started)
         how = f"was killed by signal {-code}" if was_killed else f"failed with exit code {code}"
-        released = f"; the addresses of {left} group(s) were released" if left else ""
-        _say(f"the sidecar {how}{released}; it starts again in {pause_s:g} s")
-        if signal.sigtimedwait(_STOPS, pause_s):  # This is the pause, which a request to stop ends.
+        released = (
+            f"; the addresses of {released_groups} group(s) were released"
+            if released_groups
+            else ""
+        )
+        _log(f"the sidecar {how}{released}; it starts again in {delay_s:g} s")
+        # Sleep for the delay, unless a request to stop arrives.
+        if signal.sigtimedwait(_STOP_SIGNALS, delay_s):
             sys.exit(0)
 
 
-def _next_pause_s(pause_s: float, *, lived_s: float) -> float:
-    """``pause_s``: the last one, or 0 if there was none."""
-    if not pause_s or lived_s >= LAST_PAUSE_S:
-        return FIRST_PAUSE_S
-    return min(2 * pause_s, LAST_PAUSE_S)
+def _next_restart_delay_s(delay_s: float, *, lived_s: float) -> float:
+    """Return the next restart delay. ``delay_s`` is the previous one, or 0 if there was none."""
+    if not delay_s or lived_s >= MAX_RESTART_DELAY_S:
+        return FIRST_RESTART_DELAY_S
+    return min(2 * delay_s, MAX_RESTART_DELAY_S)
 
 
 def _become_sidecar(name: str) -> None:
-    """Undo in the new process what belongs to the guardian. SIGHUP waits until the sidecar can reload."""
-    _name(name)
-    for number in _HANDLED:
-        signal.signal(number, signal.SIG_DFL)
+    """Restore the process name and the signal handling in the forked child.
+
+    SIGHUP stays blocked until the sidecar has installed its handler for reloads.
+    """
+    _process_name(name)
+    for signal_number in _HANDLED_SIGNALS:
+        signal.signal(signal_number, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, {*_HANDLED} - {signal.SIGHUP})
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {*_HANDLED_SIGNALS} - {signal.SIGHUP})
 
 
 def close_early(opened: socket.socket) -> socket.socket:
-    """Give a socket a high number, so that it is among the first that the kernel closes when this process is killed.
+    """Move a socket to a high descriptor, so that it closes early when this process is killed.
 
-    The kernel closes files from the last to the first, and a packet socket takes it 10 ms. With a low number, the guardian noticed the
-    death after 40 ms instead of 4 ms (measured).
+    The kernel closes the files of a dead process from the highest descriptor down, and each packet
+    socket takes 10 ms. With a low descriptor, the guardian was measured to notice the death after
+    40 ms instead of 4 ms.
     """
     lowest = min(os.sysconf("SC_OPEN_MAX"), 1024) - 16
     with opened:
@@ -231,66 +285,75 @@ def close_early(opened: socket.socket) -> socket.socket:
 
 
 class _Sidecar:
-    """The child process. Its signals are blocked except in ``wait``."""
+    """The guardian's handle on its child process.
 
-    def __init__(self, pid: int, orders: CleanupStore) -> None:
+    The guardian's signals are blocked outside of ``wait``, so the handlers here run only there.
+    """
+
+    def __init__(self, pid: int, store: CleanupStore) -> None:
         self.stopping = False
         self._pid = pid
-        self._orders = orders
+        self._store = store
         self._status: int | None = None
 
     def wait(self, lifeline: socket.socket) -> None:
-        """Until it is dead. Its end of the lifeline closes 4 ms after SIGKILL, and ``waitpid`` returns after 50 ms (measured)."""
-        for number in _STOPS:
-            signal.signal(number, self._stop)
+        """Forward signals to the sidecar until it has died.
+
+        This watches ``lifeline``, a socket whose other end the sidecar holds. That end was measured
+        to close 4 ms after SIGKILL, whereas ``waitpid`` returns only after 50 ms.
+        """
+        for signal_number in _STOP_SIGNALS:
+            signal.signal(signal_number, self._stop)
         signal.signal(signal.SIGHUP, lambda *_: self._send(signal.SIGHUP))
         signal.signal(signal.SIGALRM, self._kill)
         signal.signal(signal.SIGCHLD, self._reap)
-        # Python runs handlers between its instructions. A signal that comes just before the wait does not interrupt it, and would stay
-        # unhandled until the next one. So each signal also writes a byte that ends the wait.
+        # Python runs signal handlers between bytecode instructions. A signal that arrives just
+        # before poll() does not interrupt it, and would stay unhandled until the next signal. So
+        # each signal also writes a byte that wakes poll() up.
         signals, wakeup = socket.socketpair()
         with signals, wakeup:
-            readable = (
-                select.poll()
-            )  # select() refuses descriptors from 1024 on, and we may have inherited that many
+            # select() rejects descriptors above 1023, and we may have inherited that many.
+            readable = select.poll()
             readable.register(lifeline, select.POLLIN)
             readable.register(signals, select.POLLIN)
             wakeup.setblocking(False)
             signal.set_wakeup_fd(wakeup.fileno(), warn_on_full_buffer=False)
-            signal.pthread_sigmask(signal.SIG_UNBLOCK, _HANDLED)
-            while lifeline.fileno() not in dict(
-                readable.poll()
-            ):  # no timeout: the guardian exists for this event
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, _HANDLED_SIGNALS)
+            # There is no timeout, because the guardian has nothing else to do.
+            while lifeline.fileno() not in dict(readable.poll()):
                 signals.recv(64)
-            signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED)
+            signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED_SIGNALS)
             signal.set_wakeup_fd(-1)
         signal.alarm(0)
 
     def exit_code(self) -> int:
-        """As Python counts them: negative for the signal that killed it."""
+        """Return the sidecar's exit code, or minus the number of the signal that killed it."""
         if self._status is None:
             self._status = os.waitpid(self._pid, 0)[1]
         return os.waitstatus_to_exitcode(self._status)
 
     def _stop(self, *_: object) -> None:
-        """SIGTERM for SIGINT, too: a terminal sends that one to the sidecar itself."""
+        """Begin a shutdown. SIGINT is forwarded as SIGTERM too.
+
+        A terminal sends its SIGINT directly to the sidecar as well.
+        """
         self.stopping = True
         signal.alarm(STOP_LIMIT_S)
         self._send(signal.SIGTERM)
 
     def _kill(self, *_: object) -> None:
-        if left_s := self._orders.stop_allowed_s():
+        if left_s := self._store.stop_allowed_s():
             signal.alarm(left_s)
             return
-        _say("the sidecar did not end in time, so it is killed")
+        _log("the sidecar did not end in time, so it is killed")
         self._send(signal.SIGKILL)
 
-    def _send(self, number: signal.Signals) -> None:
-        if self._status is None:  # else its number may be another's
-            os.kill(self._pid, number)
+    def _send(self, signal_number: signal.Signals) -> None:
+        if self._status is None:  # Once the child is reaped, its PID may be reused.
+            os.kill(self._pid, signal_number)
 
     def _reap(self, *_: object) -> None:
-        """The first process of a container inherits the orphans of hooks and checks."""
+        """Reap all dead children. As PID 1 of a container, we inherit the orphans of hooks."""
         with contextlib.suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] == self._pid:
@@ -298,38 +361,42 @@ class _Sidecar:
 
 
 def _clean_up(cleanups: list[Cleanup], tables: bytes, hooks: Sequence[int]) -> int:
-    """Do what the sidecar left to be done. Returns the number of groups that had addresses.
+    """Carry out the sidecar's instructions. Return the number of groups that had addresses.
 
-    Hooks that still run are killed, because they could report an old state after the next hook has reported the new one.
+    Hooks that are still running are killed. Otherwise they could report an old state after a hook
+    of the next sidecar has reported the new one.
     """
     try:
         if cleanups:
             with _open_packets() as packets, _open_netlink() as netlink:
-                for one in cleanups:
-                    _mute(packets, one)
-                    _bow_out(packets, one)
+                for cleanup in cleanups:
+                    _stop_answering_arp(packets, cleanup)
+                    _bow_out(packets, cleanup)
                 _release(packets, netlink, cleanups)
         if tables:
             with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as netfilter:
                 netfilter.send(tables)
     except OSError as error:
-        _say(
-            f"cannot clean up ({error.strerror}). The kernel removes the addresses when their lifetime ends"
+        _log(
+            f"cannot clean up ({error.strerror}). "
+            "The kernel removes the addresses when their lifetime ends"
         )
-    for group in hooks:
-        with contextlib.suppress(OSError):  # it has ended, or belongs to another user
-            os.killpg(group, signal.SIGKILL)
+    for process_group in hooks:
+        with contextlib.suppress(OSError):  # The hook has exited, or belongs to another user.
+            os.killpg(process_group, signal.SIGKILL)
     return len(cleanups)
 
 
 def _open_packets() -> socket.socket:
-    """Sends frames, and receives what successors announce on all interfaces."""
+    """Open a packet socket that sends frames, and receives announcements on all interfaces."""
     packets = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL))
-    program = array.array("B", b"".join(struct.pack("=HBBI", *step) for step in _ANNOUNCEMENTS))
+    program = array.array(
+        "B", b"".join(struct.pack("=HBBI", *step) for step in _ANNOUNCEMENT_FILTER)
+    )
     packets.setsockopt(
         socket.SOL_SOCKET,
         _SO_ATTACH_FILTER,
-        struct.pack("@HP", len(_ANNOUNCEMENTS), program.buffer_info()[0]),
+        struct.pack("@HP", len(_ANNOUNCEMENT_FILTER), program.buffer_info()[0]),
     )
     return packets
 
@@ -338,18 +405,17 @@ def _open_netlink() -> socket.socket:
     netlink = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
     try:
         netlink.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, _SEND_BUFFER)
-    except PermissionError:  # in a user namespace: the host's limit has to do
+    except PermissionError:  # In a user namespace, we cannot exceed the host's limit.
         netlink.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER)
     return netlink
 
 
-def _mute(packets: socket.socket, cleanup: Cleanup) -> None:
-    """Answer packets to the addresses, but not ARP and neighbor discovery."""
+def _stop_answering_arp(packets: socket.socket, cleanup: Cleanup) -> None:
+    """Make the fence drop ARP and neighbor discovery. Other packets are still answered."""
     if cleanup.handover:
         mark, packet = cleanup.handover
-        with contextlib.suppress(
-            OSError
-        ):  # the loopback interface is down, and so the fence is open
+        # This fails if the loopback interface is down, and then there is no fence anyway.
+        with contextlib.suppress(OSError):
             frame = bytes(12) + struct.pack("!H", _ETH_P_IP) + packet
             packets.sendmsg(
                 [frame], [(socket.SOL_SOCKET, _SO_MARK, struct.pack("=I", mark))], 0, ("lo", 0)
@@ -358,7 +424,7 @@ def _mute(packets: socket.socket, cleanup: Cleanup) -> None:
 
 def _bow_out(packets: socket.socket, cleanup: Cleanup) -> None:
     for peer, packet in cleanup.bow_outs:
-        with contextlib.suppress(OSError):  # the interface is down or gone
+        with contextlib.suppress(OSError):  # The interface is down or gone.
             if not peer:
                 packets.sendto(packet, (socket.if_indextoname(cleanup.advert_interface), 0))
                 continue
@@ -373,66 +439,71 @@ def _bow_out(packets: socket.socket, cleanup: Cleanup) -> None:
 
 
 def _release(packets: socket.socket, netlink: socket.socket, cleanups: list[Cleanup]) -> None:
-    """Remove the addresses of each group when its successor has announced them. The kernel acts within ``send``."""
+    """Remove the addresses of each group once its successor has announced them, or at a deadline.
+
+    The kernel processes netlink requests within ``send``, so we need not wait for replies.
+    """
     began = time.monotonic()
-    # A group without bow-outs has a successor that serves already, so it waits for nothing.
-    due = {one: began + SUCCESSOR_LIMIT_S if one.bow_outs else began for one in cleanups}
-    awaited = {one: {*one.addresses} for one in cleanups}
-    while due:
+    # A group without bow-outs has a successor that is already serving, so it does not wait.
+    deadlines = {
+        cleanup: began + SUCCESSOR_LIMIT_S if cleanup.bow_outs else began for cleanup in cleanups
+    }
+    awaited = {cleanup: {*cleanup.addresses} for cleanup in cleanups}
+    while deadlines:
         now = time.monotonic()
-        ripe = [one for one, moment in due.items() if moment <= now]
-        if ripe:
-            _request(netlink, b"".join(one.drop for one in ripe))
-            for one in ripe:
-                del due[one]
+        expired = [cleanup for cleanup, deadline in deadlines.items() if deadline <= now]
+        if expired:
+            _request(netlink, b"".join(cleanup.drop for cleanup in expired))
+            for cleanup in expired:
+                del deadlines[cleanup]
             continue
-        packets.settimeout(min(due.values()) - now)
+        packets.settimeout(min(deadlines.values()) - now)
         announcement = _next_announcement(packets)
         if announcement is None:
             continue
         index, address = announcement
         announced_at = time.monotonic()
-        for one, moment in due.items():
-            if one.interface != index or address not in awaited[one]:
+        for cleanup, deadline in deadlines.items():
+            if cleanup.interface != index or address not in awaited[cleanup]:
                 continue
-            awaited[one].discard(address)
-            if not awaited[
-                one
-            ]:  # Clients may still send packets here, so the addresses stay a moment longer.
-                linger_s = LINGER_S if one.handover else LINGER_UNFENCED_S
-                due[one] = min(moment, announced_at + linger_s)
-    for (
-        one
-    ) in cleanups:  # These requests are slow, so they wait until no group has addresses any more.
-        _request(netlink, one.rest)
+            awaited[cleanup].discard(address)
+            if not awaited[cleanup]:
+                # Clients may still send packets here, so the addresses stay a moment longer.
+                linger_s = LINGER_S if cleanup.handover else LINGER_UNFENCED_S
+                deadlines[cleanup] = min(deadline, announced_at + linger_s)
+    # These requests are slow, so they wait until no group has addresses any more.
+    for cleanup in cleanups:
+        _request(netlink, cleanup.rest)
 
 
 def _next_announcement(packets: socket.socket) -> tuple[int, bytes] | None:
-    """The index of an interface, and the address that another host has announced there. None: no such frame has come."""
+    """Receive one announcement, and return its interface index and the announced address.
+
+    Return None after a timeout, or if the frame is one that this host has sent.
+    """
     try:
-        frame, (interface, _, kind, *_) = packets.recvfrom(128)
-        if kind == socket.PACKET_OUTGOING:
+        frame, (interface, _, packet_type, *_) = packets.recvfrom(128)
+        if packet_type == socket.PACKET_OUTGOING:
             return None
-        return socket.if_nametoindex(interface), _announced(frame)
-    except (
-        OSError
-    ):  # The time is up, or the interface of the frame, such as that of a pod, is gone.
+        return socket.if_nametoindex(interface), _announced_address(frame)
+    except OSError:
+        # Either a timeout, or the frame's interface (a pod's veth, for example) is gone.
         return None
 
 
 def _request(netlink: socket.socket, requests: bytes) -> None:
-    """The kernel refuses an empty message (ENODATA), such as that of a group without a device of its own."""
+    """Send netlink requests, if there are any. An empty message would fail with ENODATA."""
     if requests:
         netlink.send(requests)
 
 
-def _announced(frame: bytes) -> bytes:
-    """The sender's address of an ARP packet, or the target of a neighbor advertisement."""
+def _announced_address(frame: bytes) -> bytes:
+    """Return the sender address of an ARP packet, or the target of a neighbor advertisement."""
     return frame[28:32] if frame[12:14] == b"\x08\x06" else frame[62:78]
 
 
-def _name(new: str = "") -> str:
-    """The name of this process in ``ps`` and ``top``."""
+def _process_name(new: str = "") -> str:
+    """Return the name of this process in ``ps`` and ``top``, and change it if ``new`` is given."""
     with contextlib.suppress(OSError), open("/proc/self/comm", "r+") as comm:
         old = comm.read().rstrip("\n")
         if new:
@@ -441,6 +512,6 @@ def _name(new: str = "") -> str:
     return ""
 
 
-def _say(sentence: str) -> None:
+def _log(message: str) -> None:
     with contextlib.suppress(OSError):
-        os.write(2, f"carp-guardian: {sentence}\n".encode())
+        os.write(2, f"carp-guardian: {message}\n".encode())

@@ -1,1 +1,4 @@
-"""What every floor of the sidecar uses: timers, logs, subprocesses and measurements. It knows no group and no packet."""
+"""Basic services for all layers of the daemon: timers, logging, subprocesses and measurements.
+
+Nothing in this package imports the code for groups, packets or netlink.
+"""

@@ -1,12 +1,16 @@
-"""Sentences for the changes a daemon reports: one wording for the log and for ``watch``. No IO."""
+"""Describes the daemon's events in English, for the log and for ``carp-sidecar watch``.
+
+An event, or "change", is a JSON object of the control socket's change stream. Its field ``event``
+gives its type.
+"""
 
 __all__ = ["WARNING_EVENTS", "describe_change", "describe_reason"]
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 WARNING_EVENTS = frozenset({"split-brain", "address-conflict"})
-"""Changes that are warnings whatever they say."""
+"""The event types that are always logged as warnings."""
 
 _REASONS = {
     "started": "the sidecar started",
@@ -32,17 +36,20 @@ _REASONS = {
 
 
 def describe_reason(reason: str) -> str:
-    """A phrase for a reason; the reason itself if it is a new one."""
+    """Explain the reason code of a state transition. An unknown code is returned unchanged."""
     return _REASONS.get(reason, reason)
 
 
 def describe_change(change: Mapping[str, Any]) -> str:
-    """What happened, without the group's name and without the time."""
+    """Describe an event in one line, without its time and the name of its group."""
     match change["event"]:
         case "transition":
             return f"{change['from']} -> {change['to']}: {describe_reason(change['reason'])}"
         case "serving":
-            return f"the kernel has the addresses after {change['took_s'] * 1000:.1f} ms, and this member announces them"
+            return (
+                f"the kernel has the addresses after {change['took_s'] * 1000:.1f} ms, "
+                "and this member announces them"
+            )
         case "master" | "prepare" as event:
             verb = "follows" if event == "master" else "prepares to take over from"
             return f"{verb} the master {change['source']}"
@@ -52,9 +59,13 @@ def describe_change(change: Mapping[str, Any]) -> str:
         case "race":
             return f"{change['source']} was master for a moment, too; this member stays master"
         case "address-conflict":
-            return f"{change['mac']} answers for an address of the group but sends no adverts; find that host and take the address from it"
+            return (
+                f"{change['mac']} answers for an address of the group but sends no adverts; "
+                "find that host and take the address from it"
+            )
         case "health":
-            return f"health check {change['check']} {'passes' if change['passing'] else 'fails'}: {change['message']}"
+            result = "passes" if change["passing"] else "fails"
+            return f"health check {change['check']} {result}: {change['message']}"
         case "demotion":
             return _describe_demotion(change)
         case "config":
@@ -62,10 +73,10 @@ def describe_change(change: Mapping[str, Any]) -> str:
         case "link":
             return f"interface is {change['state']}"
         case "interfaces":
-            return f"this host has {_describe_interfaces(change['interfaces']) or 'no interface with a subnet'}"
-        case (
-            other
-        ):  # ``watch`` may be of an older version than the sidecar, which knows more events.
+            interfaces = "; ".join(map(_describe_interface, change["interfaces"]))
+            return f"this host has {interfaces or 'no interface with a subnet'}"
+        case other:
+            # ``watch`` may be older than the running daemon, which then has more event types.
             return str(other)
 
 
@@ -75,11 +86,10 @@ def _describe_demotion(change: Mapping[str, Any]) -> str:
     return f"demoted by {change['total']}" if change["total"] else "not demoted"
 
 
-def _describe_interfaces(interfaces: Sequence[Mapping[str, Any]]) -> str:
-    return "; ".join(
-        f"{entry['name']}{'' if entry['state'] == 'up' else ' (down)'} with {', '.join(entry['addresses']) or 'no address'}"
-        for entry in interfaces
-    )
+def _describe_interface(interface: Mapping[str, Any]) -> str:
+    state = "" if interface["state"] == "up" else " (down)"
+    addresses = ", ".join(interface["addresses"]) or "no address"
+    return f"{interface['name']}{state} with {addresses}"
 
 
 def _describe_config(change: Mapping[str, Any]) -> str:
@@ -92,5 +102,8 @@ def _describe_config(change: Mapping[str, Any]) -> str:
     if problems and change.get("runs"):
         return f"{name} is in use, but not all of it: {'; '.join(map(str, problems))}"
     if problems:
-        return f"the new configuration is refused and the old one runs on: {'; '.join(map(str, problems))}"
+        return (
+            "the new configuration is refused and the old one runs on: "
+            f"{'; '.join(map(str, problems))}"
+        )
     return f"{name} is in use"

@@ -1,4 +1,8 @@
-"""The log of the sidecar, as text for people or JSON for machines. ``carp_common.logs`` writes the lines."""
+"""Configures the daemon's log, as text for people or as JSON for programs.
+
+The handler that writes the lines is in ``carp_common.logs``. This module adds the text format, the
+logging of the daemon's events, and rate limiting for messages about rejected packets.
+"""
 
 __all__ = ["RejectedPackets", "configure", "iso_time", "log_change"]
 
@@ -17,9 +21,14 @@ from carp_common.times import write_time
 from carp_sidecar.runtime.event_text import WARNING_EVENTS, describe_change
 
 _SUMMARY_INTERVAL_S = 60.0
-"""Seconds between two lines about rejected packets of one group and reason: a flood of forged packets fills no disk."""
-_REJECTED_KEYS = 1024
-"""How many pairs of group and reason are counted. This limits the memory that forged packets can use."""
+"""Rejected packets are logged at most this often for each group and reason, so that a flood of
+forged packets cannot fill the disk.
+"""
+_MAX_COUNTERS = 1024
+"""The most pairs of group and reason that are counted.
+
+This bounds the memory that forged packets can use.
+"""
 
 _COLOURS = {
     logging.WARNING: "\x1b[33m",
@@ -28,13 +37,13 @@ _COLOURS = {
     logging.DEBUG: "\x1b[2m",
 }
 _RESET = "\x1b[0m"
-_QUOTED = frozenset(' "=')
-"""Characters that make a value of the text format need quotes."""
+_NEEDS_QUOTES = frozenset(' "=')
+"""In the text format, a value that contains one of these characters is quoted."""
 
 
 def log_change(logger: logging.Logger, change: Mapping[str, Any]) -> None:
-    """Log a change of the daemon (docs/reference/control-socket.md) in one line, as a warning if a person should look."""
-    loud = (
+    """Log an event of the daemon in one line, as a warning if it needs attention."""
+    is_warning = (
         change["event"] in WARNING_EVENTS
         or change.get("passing") is False
         or bool(change.get("problems"))
@@ -45,16 +54,18 @@ def log_change(logger: logging.Logger, change: Mapping[str, Any]) -> None:
         for name, value in change.items()
         if name not in {"problems", "message", "interfaces"}
     }
-    log_event(logger, logging.WARNING if loud else logging.INFO, describe_change(change), **fields)
+    log_event(
+        logger, logging.WARNING if is_warning else logging.INFO, describe_change(change), **fields
+    )
 
 
 def iso_time(at: float | None = None) -> str:
-    """RFC 3339 in UTC with milliseconds, of a wall clock reading or of now."""
+    """Format a Unix time, by default the current one, as RFC 3339 in UTC with milliseconds."""
     return write_time(time.time() if at is None else at)
 
 
-def _error(record: logging.LogRecord, *, full: bool) -> str:
-    """The exception of a record: with its traceback if ``full``, else only what happened."""
+def _format_exception(record: logging.LogRecord, *, full: bool) -> str:
+    """Format the exception of a log record, with its traceback if ``full``. Return "" if none."""
     if not record.exc_info or record.exc_info[1] is None:
         return ""
     if full:
@@ -63,7 +74,7 @@ def _error(record: logging.LogRecord, *, full: bool) -> str:
 
 
 class _TextFormatter(logging.Formatter):
-    """``12:00:00.123 INFO    intranet: sentence  key=value``, coloured on a terminal."""
+    """Formats a record as ``DATE TIME LEVEL group: message  key=value``, optionally in colour."""
 
     def __init__(self, *, colour: bool, tracebacks: bool) -> None:
         super().__init__()
@@ -72,74 +83,77 @@ class _TextFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         fields = dict(getattr(record, "fields", {}))
-        group, _ = fields.pop("group", None), fields.pop("time", None)
-        sentence = record.getMessage()
+        group = fields.pop("group", None)
+        fields.pop("time", None)
+        message = record.getMessage()
         if group is not None:
-            sentence = f"{group}: {sentence}"
-        if error := _error(record, full=False):
+            message = f"{group}: {message}"
+        if error := _format_exception(record, full=False):
             fields["error"] = error
-        pairs = " ".join(f"{name}={_value(value)}" for name, value in fields.items())
-        when = (
-            datetime.fromtimestamp(record.created, UTC)
-            .astimezone()
-            .isoformat(sep=" ", timespec="milliseconds")[:23]
-        )
-        line = printable(f"{when} {record.levelname:<7} {sentence}{'  ' if pairs else ''}{pairs}")
+        pairs = " ".join(f"{name}={_format_value(value)}" for name, value in fields.items())
+        local_time = datetime.fromtimestamp(record.created, UTC).astimezone()
+        when = local_time.isoformat(sep=" ", timespec="milliseconds")[:23]  # without the offset
+        line = printable(f"{when} {record.levelname:<7} {message}{'  ' if pairs else ''}{pairs}")
         if self._tracebacks and error:
             line += "".join(
-                f"\n{printable(part)}" for part in _error(record, full=True).split("\n")
+                f"\n{printable(part)}" for part in _format_exception(record, full=True).split("\n")
             )
         colour = _COLOURS.get(record.levelno) if self._colour else None
         return f"{colour}{line}{_RESET}" if colour else line
 
 
-def _value(value: object) -> str:
+def _format_value(value: object) -> str:
     text = str(value)
-    return (
-        json.dumps(text, ensure_ascii=False) if not text or not _QUOTED.isdisjoint(text) else text
-    )
+    if text and _NEEDS_QUOTES.isdisjoint(text):
+        return text
+    return json.dumps(text, ensure_ascii=False)
 
 
 def configure(log_format: str, level: str, *, stream: TextIO | None = None) -> BackgroundLogHandler:
-    """Log everything to ``stream`` (standard output by default); ``close`` the result at the end. Replaces an earlier one."""
+    """Send all log records to ``stream``, by default standard output.
+
+    This replaces the handler of an earlier call. Close the returned handler before you exit.
+    """
     stream = stream or sys.stdout
     escape_unencodable(stream)
-    terminal = stream.isatty()
+    is_terminal = stream.isatty()
     root = logging.getLogger()
     for handler in list(root.handlers):
         if isinstance(handler, BackgroundLogHandler):
             handler.close()
     handler = BackgroundLogHandler(stream)
-    if log_format == "text" or (log_format == "auto" and terminal):
-        handler.setFormatter(_TextFormatter(colour=terminal, tracebacks=level == "debug"))
+    if log_format == "text" or (log_format == "auto" and is_terminal):
+        handler.setFormatter(_TextFormatter(colour=is_terminal, tracebacks=level == "debug"))
     else:
         handler.setFormatter(JsonFormatter())
     root.addHandler(handler)
     root.setLevel(level.upper())
-    for chatty in ("asyncio", "pyroute2"):
-        logging.getLogger(chatty).setLevel(logging.WARNING)
+    for library in ("asyncio", "pyroute2"):
+        logging.getLogger(library).setLevel(logging.WARNING)
     return handler
 
 
 _QUIET_REASONS = frozenset({"unverified", "echo", "vrrp"})
-"""Rejections that belong to a healthy network: counted, but logged at debug level only."""
+"""Packets are rejected for these reasons in a healthy network too, so they are logged only at debug
+level.
+"""
 
 
 @dataclass(slots=True)
-class _Rejected:
+class _Counter:
     since: float
     count: int = 0
 
 
 class RejectedPackets:
-    """Logs rejected packets without following a flood: the first at once, then a count once a minute."""
+    """Logs rejected packets with a rate limit: the first at once, then a count once a minute."""
 
     def __init__(
         self, logger: logging.Logger, *, clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._logger = logger
         self._clock = clock
-        self._seen: dict[tuple[str, str], _Rejected] = {}
+        self._counters: dict[tuple[str, str], _Counter] = {}
 
     def record(
         self,
@@ -150,43 +164,46 @@ class RejectedPackets:
         detail: str = "",
         interface: str | None = None,
     ) -> None:
-        """One packet was rejected."""
+        """Log or count one rejected packet."""
         if reason in _QUIET_REASONS:
             self._logger.debug("%s: packet of %s rejected: %s %s", group, source, reason, detail)
             return
         key = (group, reason)
-        entry = self._seen.get(key)
-        if entry is None and len(self._seen) >= _REJECTED_KEYS:
+        counter = self._counters.get(key)
+        if counter is None and len(self._counters) >= _MAX_COUNTERS:
             key = ("", "other")
-            entry = self._seen.get(key)
-        if entry is None:
-            self._seen[key] = _Rejected(self._clock())
+            counter = self._counters.get(key)
+        if counter is None:
+            self._counters[key] = _Counter(self._clock())
             self._log(
                 "packet rejected", *key, interface=interface, source=source, detail=detail or None
             )
             return
-        entry.count += 1
-        self._summarise(key, entry)
+        counter.count += 1
+        self._summarise(key, counter)
 
     def flush(self) -> None:
-        """Log the counts that are due. Call this every minute, because there may be no further packet."""
-        for key, entry in list(self._seen.items()):
-            self._summarise(key, entry, forget=True)
+        """Log the counts that are due. Call this every minute, because a flood may have ended."""
+        for key, counter in list(self._counters.items()):
+            self._summarise(key, counter, forget=True)
 
-    def _summarise(self, key: tuple[str, str], entry: _Rejected, *, forget: bool = False) -> None:
+    def _summarise(self, key: tuple[str, str], counter: _Counter, *, forget: bool = False) -> None:
         now = self._clock()
-        elapsed_s = now - entry.since
+        elapsed_s = now - counter.since
         if elapsed_s < _SUMMARY_INTERVAL_S:
             return
-        if entry.count:
+        if counter.count:
             self._log(
-                f"{entry.count} more packets rejected in {elapsed_s:.0f} s", *key, count=entry.count
+                f"{counter.count} more packets rejected in {elapsed_s:.0f} s",
+                *key,
+                count=counter.count,
             )
-            entry.since, entry.count = now, 0
+            counter.since = now
+            counter.count = 0
         elif forget:
-            del self._seen[key]
+            del self._counters[key]
 
-    def _log(self, sentence: str, group: str, reason: str, **fields: Any) -> None:
+    def _log(self, message: str, group: str, reason: str, **fields: Any) -> None:
         log_event(
-            self._logger, logging.WARNING, sentence, group=group or None, reason=reason, **fields
+            self._logger, logging.WARNING, message, group=group or None, reason=reason, **fields
         )

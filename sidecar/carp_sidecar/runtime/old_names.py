@@ -1,23 +1,26 @@
-"""What earlier releases called the fields of the status and the metrics. Programs of users still read these names. No IO."""
+"""The names that earlier releases used in the status document and in metrics.
+
+Users' scripts and dashboards may still read these names, so the daemon provides both.
+"""
 
 __all__ = ["FIRST_METRICS_ADDRESS", "OLD_METRICS", "current_fence_name", "with_old_fields"]
 
 from typing import Any
 
 FIRST_METRICS_ADDRESS = "127.0.0.1:9120"
-"""The default of ``metrics_address`` in 211f64c."""
+"""The default of ``metrics_address`` in the first release."""
 
-# Each of these gives the current name for an old one.
+# Each of these maps an old name to the current one.
 OLD_METRICS = {"carp_gated": "carp_fenced"}
 _OLD_FIELDS = {"gate": "fence"}
 _OLD_FENCES = {"Gate": "Nftables"}
 
 
 def with_old_fields(status: dict[str, Any]) -> dict[str, Any]:
-    """The status document with each old field beside the current one."""
+    """Return the status document with a copy of each renamed field under its old name."""
     return status | {old: status[current] for old, current in _OLD_FIELDS.items()}
 
 
 def current_fence_name(active_fence: str) -> str:
-    """``fence.active`` of a group, which a running sidecar of any release has reported."""
+    """Translate a group's ``fence.active``, as a daemon of any release reports it."""
     return _OLD_FENCES.get(active_fence, active_fence)

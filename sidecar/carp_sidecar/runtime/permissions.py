@@ -1,6 +1,7 @@
-"""Gives an agent that runs as another user access to folders and the control socket, through a group that both are in.
+"""Shares folders and the control socket with the Kubernetes agent, which runs as another user.
 
-Needs no capability: the owner of a file may give it to any group of its own.
+Both processes are members of one Unix group, and the files are given to that group. This needs no
+capability, because the owner of a file may give it to any group that the owner is in.
 """
 
 __all__ = ["CannotShare", "give_to_group", "share_folder"]
@@ -15,22 +16,29 @@ from carp_protocol.errors import CarpError
 
 
 class CannotShare(CarpError):
-    """A file or folder cannot be given to the group; the text says why and what to do."""
+    """A file or folder cannot be given to the group. The message says why, and what to do."""
 
 
 def give_to_group(path: Path, group: int) -> None:
-    """Make ``group`` the group of what is at ``path``; a symbolic link is not followed. Raises CannotShare."""
+    """Change the group of ``path``, without following a symbolic link. Raises CannotShare."""
     try:
         os.chown(path, -1, group, follow_symlinks=False)
     except PermissionError as error:
-        sentence = "add it to the groups of this process (supplementalGroups of the pod, or setpriv --groups)"
+        remedy = (
+            "add it to the groups of this process (supplementalGroups of the pod, "
+            "or setpriv --groups)"
+        )
         raise CannotShare(
-            f"{path} cannot be given to group {group}: {error.strerror}; {sentence}"
+            f"{path} cannot be given to group {group}: {error.strerror}; {remedy}"
         ) from error
 
 
 def share_folder(folder: Path, group: int, mode: int) -> None:
-    """A folder of ``mode`` for ``group``: made if it is missing, adopted if it is empty and ours, else looked at. Raises CannotShare."""
+    """Make sure that ``group`` has the access to ``folder`` that ``mode`` gives to a group.
+
+    A missing folder is created. An empty folder that we own gets ``group`` and ``mode``. Any other
+    folder is only checked. Raises CannotShare.
+    """
     try:
         folder.parent.mkdir(parents=True, exist_ok=True)
         if not folder.exists():
@@ -38,19 +46,20 @@ def share_folder(folder: Path, group: int, mode: int) -> None:
         if folder.stat().st_uid == os.geteuid() and not any(folder.iterdir()):
             give_to_group(folder, group)
             folder.chmod(mode & ~stat.S_ISGID)
-            # RestrictSUIDSGID of systemd forbids this bit. An agent that gives its files to the group does not need it.
+            # systemd's RestrictSUIDSGID forbids the setgid bit. We can do without the bit, because
+            # the agent sets the group of its files itself.
             with contextlib.suppress(PermissionError):
                 folder.chmod(mode)
-        found = folder.stat()
+        status = folder.stat()
     except OSError as error:
         raise CannotShare(
             f"{folder} cannot be made: {error.strerror}; let this user write to {folder.parent}"
         ) from error
-    given = found.st_mode >> 3 if found.st_gid == group else found.st_mode
-    if mode >> 3 & 0o7 & ~given:
-        sentence = (
-            f"run: chgrp {group} {shell_quote(folder)} && chmod {mode:o} {shell_quote(folder)}"
-        )
+    # Compare the rwx bits that apply to the agent: those of the group, or else those of others.
+    granted = status.st_mode >> 3 if status.st_gid == group else status.st_mode
+    needed = (mode >> 3) & 0o7
+    if needed & ~granted:
+        remedy = f"run: chgrp {group} {shell_quote(folder)} && chmod {mode:o} {shell_quote(folder)}"
         raise CannotShare(
-            f"{folder} exists, but what group {group} may do there is too little; {sentence}"
+            f"{folder} exists, but what group {group} may do there is too little; {remedy}"
         )

@@ -1,4 +1,9 @@
-"""What the systemd unit keeps from the sidecar and from the programs that it starts. No IO."""
+"""A model of the file system restrictions that the systemd unit puts on the daemon.
+
+Hooks and health checks inherit these restrictions. ``carp-sidecar check`` and the import of
+keepalived.conf use the model to warn about files that the service could not read or write. This
+module does no IO.
+"""
 
 __all__ = [
     "HOMES",
@@ -19,58 +24,64 @@ from itertools import pairwise
 from pathlib import PurePosixPath
 
 HOMES = ("/home", "/root", "/run/user")
-"""ProtectHome=yes closes these."""
+"""The folders that ProtectHome=yes makes inaccessible."""
 TEMPORARY = ("/tmp", "/var/tmp")  # noqa: S108 - nothing is written there
-"""PrivateTmp=yes replaces these by empty folders."""
+"""The folders that PrivateTmp=yes replaces with empty ones."""
 SYSTEM = ("/usr", "/boot", "/efi", "/etc")
-"""ProtectSystem=full makes these read-only."""
+"""The folders that ProtectSystem=full makes read-only."""
 _READ_ONLY = {"yes": ("/usr", "/boot", "/efi"), "full": SYSTEM, "strict": ("/",)}
-"""By the value of ProtectSystem."""
+"""The read-only folders for each value of ProtectSystem."""
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108 - nothing is written there
-_PARENTS = {
+_DIRECTORY_ROOTS = {
     "ConfigurationDirectory": "/etc",
     "RuntimeDirectory": "/run",
     "StateDirectory": "/var/lib",
     "CacheDirectory": "/var/cache",
     "LogsDirectory": "/var/log",
 }
-"""Where systemd makes the folders that these settings name."""
-_MADE = frozenset({"/etc/kubecarp", "/run/kubecarp", "/var/lib/kubecarp"})
+"""Where systemd creates the folders that these settings name."""
+_DEFAULT_DIRECTORIES = frozenset({"/etc/kubecarp", "/run/kubecarp", "/var/lib/kubecarp"})
 _SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_PATH = re.compile(r"(?<![\w./:-])/[\w./-]+")
-"""A path from the root, also within a line for a shell. That of a URL is none."""
+_ABSOLUTE_PATH = re.compile(r"(?<![\w./:-])/[\w./-]+")
+"""Matches an absolute path, also within a shell command, but not the path of a URL."""
 _SHELL_OPTION = re.compile(r"-[a-z]*c")
-"""The word before a line for a shell."""
+"""Matches an option such as ``-c`` or ``-ec``, after which a shell command follows."""
 _HOME = re.compile(r"(?<![\w./:-])(?:\$HOME|\$\{HOME\})(?=/)")
 _QUOTED_OR_TILDE = re.compile(r"""(?P<quoted>"[^"]*"|'[^']*')|(?<![\w./:-])~(?:root)?(?=/)""")
 
 
 @dataclass(frozen=True, slots=True)
 class Sandbox:
-    """The limits of one unit."""
+    """The file system restrictions of one systemd unit."""
 
     hidden: tuple[str, ...]
     read_only: tuple[str, ...]
     obeys_permissions: bool
-    """The service runs as root, but without the right to use the files of other users."""
+    """Whether the service runs as root, but without the capability to override file permissions."""
     working_folder: str = "/"
-    """Where relative paths begin."""
+    """The working directory of the service."""
     search_path: str = _SYSTEMD_PATH
-    """Where the service looks for a program that is named without a folder."""
+    """The PATH of the service."""
     writable: tuple[str, ...] = (_SHARED_MEMORY,)
-    """The exceptions from ``read_only``. One counts only if it exists, and lies deeper than the read-only folder."""
-    made: frozenset[str] = _MADE
-    """Folders that systemd makes or mounts at the start. They are exceptions too."""
+    """The exceptions to ``read_only``.
+
+    Each applies only if it exists and is below the read-only folder.
+    """
+    made: frozenset[str] = _DEFAULT_DIRECTORIES
+    """The folders that systemd creates or mounts at startup. They are writable too."""
     required: tuple[str, ...] = ()
-    """Paths without which systemd refuses the start."""
+    """The paths that must exist, or systemd does not start the service."""
 
 
 SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
-"""That of examples/systemd/carp-sidecar.service."""
+"""The restrictions of examples/systemd/carp-sidecar.service."""
 
 
 def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
-    """The limits in the output of ``systemctl show``. A folder into which the user has mounted something does not count as hidden."""
+    """Derive the restrictions from the properties that ``systemctl show`` prints.
+
+    A folder into which the user has bind-mounted something does not count as hidden.
+    """
     hidden: list[str] = []
     if properties.get("ProtectHome") in ("yes", "tmpfs"):
         hidden += HOMES
@@ -83,11 +94,11 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
     if properties.get("ProtectHome") == "read-only":
         read_only += HOMES
     writable = [_SHARED_MEMORY, *_targets(properties, "ReadWritePaths")]
-    if properties.get("ProtectSystem") == "strict":  # It leaves these to ProtectHome.
+    if properties.get("ProtectSystem") == "strict":  # Only ProtectHome protects the homes.
         writable += HOMES
     made = [
         f"{parent}/{name.partition(':')[0]}"
-        for setting, parent in _PARENTS.items()
+        for setting, parent in _DIRECTORY_ROOTS.items()
         for name in _entries(properties, setting)
     ]
     made += _targets(properties, "BindPaths")
@@ -99,30 +110,23 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
     mounts = _targets(properties, "BindPaths", "BindReadOnlyPaths")
     is_root = properties.get("User", "") in ("", "root")
     may_read_everything = "cap_dac_" in properties.get("CapabilityBoundingSet", "")
-    has_other_groups = properties.get("Group", "") not in ("", "root") or bool(
-        properties.get("SupplementaryGroups")
-    )
-    working_folder = properties.get("WorkingDirectory", "").removeprefix(
-        "!"
-    )  # The mark says that it may be missing.
-    variables = {
-        name: value
-        for name, _, value in (
-            word.partition("=") for word in properties.get("Environment", "").split()
-        )
-    }
+    has_other_group = properties.get("Group", "") not in ("", "root")
+    has_other_groups = has_other_group or bool(properties.get("SupplementaryGroups"))
+    # A leading "!" means that the directory may be missing.
+    working_folder = properties.get("WorkingDirectory", "").removeprefix("!")
+    assignments = (entry.partition("=") for entry in _entries(properties, "Environment"))
+    variables = {name: value for name, _, value in assignments}
+    hidden = [
+        folder for folder in hidden if not any(folder_around(mount, [folder]) for mount in mounts)
+    ]
     return Sandbox(
-        tuple(
-            folder
-            for folder in hidden
-            if not any(folder_around(mount, [folder]) for mount in mounts)
-        ),
+        tuple(hidden),
         tuple(read_only),
         obeys_permissions=is_root and not may_read_everything and not has_other_groups,
         working_folder=working_folder if working_folder.startswith("/") else "/",
         search_path=variables.get("PATH", _SYSTEMD_PATH),
         writable=tuple(writable),
-        made=_MADE.union(made),
+        made=_DEFAULT_DIRECTORIES.union(made),
         required=tuple(required),
     )
 
@@ -132,12 +136,12 @@ def _entries(properties: Mapping[str, str], *settings: str) -> list[str]:
 
 
 def _targets(properties: Mapping[str, str], *settings: str) -> list[str]:
-    """The settings have entries such as ``-/etc/nginx`` or ``SOURCE:TARGET:OPTIONS``, where the service sees the target."""
+    """Return the paths that the service sees, from entries like ``-PATH`` or ``SOURCE:TARGET``."""
     return [entry.split(":")[:2][-1].lstrip("-+") for entry in _entries(properties, *settings)]
 
 
 def folder_around(path: str, folders: Iterable[str]) -> str:
-    """The innermost of ``folders`` that has the path in it; empty if none has."""
+    """Return the innermost of ``folders`` that contains ``path``, or "" if none does."""
     return max(
         (folder for folder in folders if PurePosixPath(path).is_relative_to(folder)),
         key=len,
@@ -146,12 +150,12 @@ def folder_around(path: str, folders: Iterable[str]) -> str:
 
 
 def _expand_home(line: str) -> str:
-    """A tilde in quotes stays, as in ``awk '$1 ~/eth0/'``."""
-    return _QUOTED_OR_TILDE.sub(lambda found: found["quoted"] or "/root", _HOME.sub("/root", line))
+    """Expand ``~`` and ``$HOME`` for root. A quoted tilde stays, as in ``awk '$1 ~/eth0/'``."""
+    return _QUOTED_OR_TILDE.sub(lambda match: match["quoted"] or "/root", _HOME.sub("/root", line))
 
 
 def paths_in(words: Iterable[str]) -> list[str]:
-    """The paths from the root that the words of a command name, without ``..`` and doubled slashes."""
+    """Return the absolute paths that occur in the arguments of a command, normalized."""
     expanded = [
         _expand_home(word) if _SHELL_OPTION.fullmatch(before) else word
         for before, word in pairwise(["", *words])
@@ -159,5 +163,5 @@ def paths_in(words: Iterable[str]) -> list[str]:
     return [
         posixpath.normpath("/" + path.lstrip("/"))
         for word in expanded
-        for path in _PATH.findall(word)
+        for path in _ABSOLUTE_PATH.findall(word)
     ]

@@ -1,6 +1,7 @@
-"""Runs one foreign program to its end: bounded in time and output, in a session of its own, without a zombie.
+"""Runs an external program, such as a hook or a health check, and waits until it exits.
 
-Knows nothing of checks or hooks.
+The program runs in its own session and with a timeout. Only the end of its output is kept, and it
+leaves no zombie process behind.
 """
 
 __all__ = ["Outcome", "run_program"]
@@ -17,19 +18,25 @@ _TAIL_BYTES = 4096
 _READ_BYTES = 65_536
 """The size of a Linux pipe, so that one read empties it."""
 _MESSAGE_LENGTH = 200
-"""Characters of the last output line that reach a log or a status."""
-_LAST_S = 1.0
-"""How long we wait for a killed program. It does not end if it hangs in the kernel, for a disk or a file server that is gone."""
+"""How many characters of the last line of output are shown in the log or the status."""
+_KILL_TIMEOUT_S = 1.0
+"""How long we wait for a killed program to exit.
+
+It never does if it hangs in the kernel, for example on a disk or a file server that is gone.
+"""
 _NOT_INHERITED = frozenset(
     {"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES"}
 )
 """With these variables, systemd would mistake the child for the sidecar."""
 _LAUNCHER = ("/bin/sh", "-c", 'exec "$@"', "sh")
-"""Python waits until the kernel has loaded the program, which never happens if its file server is gone. So we start a shell, and the
-shell becomes the program. Then only the child waits."""
+"""The shell through which every program is started.
 
-_undead: dict[tuple[str, ...], asyncio.subprocess.Process] = {}
-"""Programs that were killed and have not ended. None of them is started again, because they would pile up."""
+Python blocks until the kernel has loaded the executable, which never happens if its file server is
+gone. So we start a shell, which then executes the program. That way only the child blocks.
+"""
+
+_stuck_processes: dict[tuple[str, ...], asyncio.subprocess.Process] = {}
+"""Processes that were killed but have not exited, by their command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,18 +44,18 @@ class Outcome:
     """How a program ended."""
 
     exit_code: int | None
-    """None: it could not be started or was killed for taking too long. Negative: the signal that ended it."""
+    """None if the program could not be started or timed out. Negative if a signal ended it."""
     last_line: str
-    """The last line it printed, cut and without control characters."""
+    """The last line of output, truncated and without control characters."""
     problem: str
-    """Why it did not pass, as a phrase; empty when it ended with exit code 0."""
+    """A message that says why the program failed. It is empty after exit code 0."""
 
 
-class _Tail:
-    """The read end of the program's output; keeps only the last bytes."""
+class _OutputTail:
+    """A pipe for the program's output that keeps only the last bytes."""
 
     def __init__(self) -> None:
-        self._kept = bytearray()
+        self._buffer = bytearray()
         self._fd, self.write_end = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         os.set_blocking(self.write_end, True)
         self._loop = asyncio.get_running_loop()
@@ -62,24 +69,28 @@ class _Tail:
         if not data:
             self._loop.remove_reader(self._fd)
             return False
-        self._kept += data
-        del self._kept[:-_TAIL_BYTES]
+        self._buffer += data
+        del self._buffer[:-_TAIL_BYTES]
         return True
 
     def close(self) -> str:
-        """The last line that the program wrote. This reads only once more, because a child that is left may write without end."""
+        """Close the pipe and return the last line of output.
+
+        This reads only once more, because a background child of the program may write forever.
+        """
         self._read()
         self._loop.remove_reader(self._fd)
         os.close(self._fd)
-        lines = self._kept.decode("utf-8", "replace").split("\n")
+        lines = self._buffer.decode("utf-8", "replace").split("\n")
         last = next((line.strip() for line in reversed(lines) if line.strip()), "")
-        return "".join(c if c.isprintable() else " " for c in last[:_MESSAGE_LENGTH])
+        return "".join(
+            character if character.isprintable() else " " for character in last[:_MESSAGE_LENGTH]
+        )
 
 
 def _environment(extra: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in os.environ.items() if name not in _NOT_INHERITED} | dict(
-        extra
-    )
+    inherited = {name: value for name, value in os.environ.items() if name not in _NOT_INHERITED}
+    return inherited | dict(extra)
 
 
 async def run_program(
@@ -89,24 +100,25 @@ async def run_program(
     environment: Mapping[str, str] | None = None,
     on_start: Callable[[int], object] = lambda _: None,
 ) -> Outcome:
-    """Run ``argv`` as it is; no shell interprets it.
+    """Run ``argv`` and return how it ended. The arguments get no shell expansion.
 
-    After ``timeout_s``, or when cancelled, the whole process group is killed. Output is read until the program itself ends, so what it
-    leaves in the background must redirect its own output. ``on_start`` gets its process id.
+    After ``timeout_s``, or if the caller is cancelled, the whole process group is killed. Output is
+    read only until the program itself exits, so a process that it leaves in the background must
+    redirect its own output. ``on_start`` is called with the process ID.
     """
     command = tuple(argv)
-    former = _undead.pop(command, None)
-    if (
-        former and former.returncode is None
-    ):  # Each further run would hang at the same place, and they would pile up.
-        _undead[command] = former
+    stuck = _stuck_processes.pop(command, None)
+    # Another run would hang at the same place, and the processes would pile up.
+    if stuck and stuck.returncode is None:
+        _stuck_processes[command] = stuck
         return Outcome(
             None,
             "",
-            "not started again, because it was killed and has not ended; something that it uses hangs",
+            "not started again, because it was killed and has not ended; "
+            "something that it uses hangs",
         )
     try:
-        tail = _Tail()
+        tail = _OutputTail()
     except OSError as error:
         return _not_started(argv, error)
     try:
@@ -137,40 +149,37 @@ async def run_program(
     finally:
         if process.returncode is None:  # The time is up, or this task was cancelled.
             _kill_group(process.pid)
-            if not await _ends(process):
-                _undead[command] = process
+            if not await _exits_in_time(process):
+                _stuck_processes[command] = process
         last_line = tail.close()
     if timed_out:
         return Outcome(None, last_line, f"killed after {timeout_s:g} s")
     code = process.returncode
-    return Outcome(code, last_line, _describe(code) if code else "")
+    return Outcome(code, last_line, _describe_exit(code) if code else "")
 
 
 def _not_started(argv: Sequence[str], error: Exception) -> Outcome:
-    return Outcome(
-        None,
-        "",
-        f"{argv[0]} cannot be started by {_LAUNCHER[0]}: {getattr(error, 'strerror', None) or error}",
-    )
+    cause = getattr(error, "strerror", None) or error
+    return Outcome(None, "", f"{argv[0]} cannot be started by {_LAUNCHER[0]}: {cause}")
 
 
 def _kill_group(pid: int) -> None:
     try:
         os.killpg(pid, signal.SIGKILL)
-    except (ProcessLookupError, PermissionError):  # it has ended, or runs as another user now
+    except (ProcessLookupError, PermissionError):  # It has exited, or runs as another user now.
         return
 
 
-async def _ends(process: asyncio.subprocess.Process) -> bool:
+async def _exits_in_time(process: asyncio.subprocess.Process) -> bool:
     try:
-        async with asyncio.timeout(_LAST_S):
+        async with asyncio.timeout(_KILL_TIMEOUT_S):
             await process.wait()
     except TimeoutError:
         return False
     return True
 
 
-def _describe(code: int) -> str:
+def _describe_exit(code: int) -> str:
     if code > 0:
         return f"exit code {code}"
     try:

@@ -1,12 +1,16 @@
-"""When the event loop does what. Adverts come first.
+"""Schedules the work of the event loop so that adverts are sent on time.
 
-One rule keeps adverts on time however much there is to do: no callback works for more than one group. What concerns many groups is a step
-for each of them, either a deadline in ``Timers`` or a function in the ``IdleQueue``. Both stop after a slice of time, and then the loop
-reads packets and sends the adverts that are due. So an advert waits for a few slices, and not for the work that was there before it.
-Threads that compute keep the same rule with ``in_slices``.
+A master that sends its adverts late loses its addresses, and one daemon may run hundreds of CARP
+groups. One rule keeps adverts on time under any load: no callback works for more than one group.
+Work that concerns many groups is split into one step per group, which is either a deadline in
+``Timers`` or a function in the ``IdleQueue``. Both stop after a time slice, and the loop then reads
+packets and sends the adverts that are due. So an advert waits for a few slices at most, and not for
+all the work that was queued before it. CPU-bound threads follow the same rule through
+``in_slices``.
 
-A timer of asyncio costs a group 20 us with every advert (measured with 255 groups), because its heap compares objects in Python. A tuple
-in a heap of our own costs 2 us.
+``Timers`` has its own heap because asyncio's timers are slow: their heap compares objects in
+Python. With 255 groups, an asyncio timer was measured at 20 us per advert, and a tuple in our heap
+at 2 us.
 """
 
 __all__ = [
@@ -35,17 +39,30 @@ from typing import Protocol, TypeVar
 _T = TypeVar("_T")
 
 _SLICE_S = 0.001
-"""No further step begins after this time in one turn of the loop. A quarter of the shortest interval is 2.5 ms."""
+"""After this time, no further step begins in the current loop iteration.
+
+For comparison, a quarter of the shortest advertisement interval is 2.5 ms.
+"""
 URGENT_SLICE_S = 0.008
-"""For takeovers, which should not share the loop equally with their own logs."""
-_SLICES_S = (0.02, URGENT_SLICE_S, _SLICE_S)
-"""By urgency. Adverts get most of a busy loop, but not all, because a member that starts waits only 50 ms for its master's answer."""
-_TURN_LIMIT_S = 1.0
-"""A loop that makes no turn in this time hangs or has ended, so a thread does not wait for it again."""
+"""The slice for takeovers, which should get more of the loop than the logging that they cause."""
+_SLICE_BY_URGENCY_S = (0.02, URGENT_SLICE_S, _SLICE_S)
+"""The slice for each ``Urgency``.
+
+Adverts get most of a busy loop, but not all of it, because a member that starts waits only 50 ms
+for the master's reply.
+"""
+_ITERATION_TIMEOUT_S = 1.0
+"""A loop that completes no iteration in this time hangs or has ended, so ``in_slices`` stops
+waiting for it.
+"""
 
 
 class _Selector(selectors.DefaultSelector):
-    """If the process was frozen beyond the timeout, Python returns without a look at the sockets. Deadlines would then come first."""
+    """A selector that polls once more after a timeout.
+
+    If the process was frozen beyond the timeout, Python returns without polling the sockets. Timers
+    would then run before the packets that arrived in the meantime are read.
+    """
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         ready = super().select(timeout)
@@ -53,54 +70,62 @@ class _Selector(selectors.DefaultSelector):
 
 
 def new_loop() -> asyncio.AbstractEventLoop:
-    """A loop that reads the adverts that have arrived before it calls a master dead."""
+    """Return an event loop that reads pending adverts before it lets a master time out."""
     return asyncio.SelectorEventLoop(_Selector())
 
 
 class Urgency(IntEnum):
-    """Of the deadlines that have come, those with the lowest number are handled first."""
+    """The priority of a deadline. Among those that are due, the lowest value runs first."""
 
     ADVERT = 0
-    """Those of a master. If they are late, its addresses move."""
+    """The deadlines of a master. If they are late, its addresses move."""
     ELECTION = 1
+    """The deadlines of a backup."""
     REPETITION = 2
-    """Announcements that were sent before."""
+    """Repetitions of gratuitous ARP and neighbor advertisements."""
 
 
 class TimerOwner(Protocol):
-    """Has at most one deadline. A new one replaces the one before."""
+    """An object with at most one deadline in ``Timers``. A new deadline replaces the old one."""
 
     armed_for: float | None
-    """Kept by Timers; None: nothing is due."""
+    """The current deadline, or None. Only ``Timers`` writes it."""
 
     def on_timer(self, due: float) -> None:
-        """The deadline has come."""
+        """Called when the deadline ``due`` is reached."""
 
 
 class Timers:
-    """Calls its owners at their deadlines. A deadline that was replaced stays in the heap, and is skipped when it comes up."""
+    """Calls each ``TimerOwner`` at its deadline, using a single asyncio timer.
+
+    A deadline that was replaced stays in the heap, and is skipped when it reaches the top.
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, is_kernel_behind: Callable[[], bool] = lambda: False
     ) -> None:
-        """While the kernel is behind, only masters are called. Further takeovers would time out, and undoing them is still more work."""
-        self._loop, self._is_kernel_behind = loop, is_kernel_behind
+        """While ``is_kernel_behind()`` reports a netlink backlog, only masters are called.
+
+        Further takeovers would time out, and undoing them would add to the backlog.
+        """
+        self._loop = loop
+        self._is_kernel_behind = is_kernel_behind
         self._heaps: list[list[tuple[float, int, TimerOwner]]] = [[] for _ in Urgency]
         self._serial = count()
         self._timer: asyncio.TimerHandle | None = None
-        self._firing = False
-        """The timer is armed for whatever is first when all that is due has been called."""
+        self._is_firing = False
+        """While this is true, ``set`` does not arm the timer, because ``_fire`` does so last."""
 
     def set(
         self, owner: TimerOwner, due: float | None, urgency: Urgency = Urgency.ELECTION
     ) -> None:
-        """Call ``owner.on_timer`` at ``due``; None: not at all."""
+        """Call ``owner.on_timer`` at the loop time ``due``. None cancels the owner's deadline."""
         if due == owner.armed_for:
             return
         owner.armed_for = due
         if due is not None:
             heappush(self._heaps[urgency], (due, next(self._serial), owner))
-            if not self._firing and (self._timer is None or due < self._timer.when()):
+            if not self._is_firing and (self._timer is None or due < self._timer.when()):
                 self._arm(due)
 
     def _arm(self, due: float) -> None:
@@ -109,11 +134,12 @@ class Timers:
         self._timer = self._loop.call_at(due, self._fire, due)
 
     def _fire(self, armed_for: float) -> None:
-        self._timer, self._firing = None, True
+        self._timer = None
+        self._is_firing = True
         now = max(armed_for, self._loop.time())
         try:
-            for urgency, heap in enumerate(self._open_heaps()):
-                ends_at = now + _SLICES_S[urgency]
+            for urgency, heap in enumerate(self._active_heaps()):
+                ends_at = now + _SLICE_BY_URGENCY_S[urgency]
                 while heap and heap[0][0] <= now:
                     due, _, owner = heappop(heap)
                     if owner.armed_for == due:
@@ -122,23 +148,26 @@ class Timers:
                         if self._loop.time() >= ends_at:
                             return
         finally:
-            self._firing = False
-            self._arm_for_first()
+            self._is_firing = False
+            self._arm_for_earliest()
 
-    def _open_heaps(self) -> list[list[tuple[float, int, TimerOwner]]]:
+    def _active_heaps(self) -> list[list[tuple[float, int, TimerOwner]]]:
         return self._heaps[: Urgency.ELECTION] if self._is_kernel_behind() else self._heaps
 
-    def _arm_for_first(self) -> None:
+    def _arm_for_earliest(self) -> None:
         for heap in self._heaps:
             while heap and heap[0][2].armed_for != heap[0][0]:
                 heappop(heap)
-        if firsts := [heap[0][0] for heap in self._heaps if heap]:
+        if deadlines := [heap[0][0] for heap in self._heaps if heap]:
             earliest = self._loop.time() + _SLICE_S if self._is_kernel_behind() else 0.0
-            self._arm(max(min(firsts), earliest))
+            self._arm(max(min(deadlines), earliest))
 
 
 class IdleQueue:
-    """Calls functions in order, for a slice of each turn of the loop."""
+    """A queue of low-priority callbacks.
+
+    It runs them in order, for one slice per loop iteration.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -146,20 +175,23 @@ class IdleQueue:
         self._is_working = False
 
     def call(self, function: Callable[[], object]) -> None:
-        """Call ``function`` when its turn comes. One that waits already is called once, so a burst of causes makes no backlog."""
+        """Queue ``function``, unless it is already queued.
+
+        So a burst of calls causes no backlog.
+        """
         self._waiting[function] = None
         if not self._is_working:
             self._is_working = True
             self._loop.call_soon(self._work)
 
     async def turn(self) -> None:
-        """Wait for the functions that are in the queue now."""
+        """Wait until the functions that are now in the queue have run."""
         reached = asyncio.Event()
         self.call(reached.set)
         await reached.wait()
 
     async def in_steps(self, items: Iterable[_T]) -> AsyncIterator[_T]:
-        """The items, for a loop of a coroutine. After each slice it waits for its next turn."""
+        """Iterate over ``items``, and yield to the event loop whenever a slice is used up."""
         ends_at = self._loop.time() + _SLICE_S
         for item in items:
             if self._loop.time() >= ends_at:
@@ -168,7 +200,7 @@ class IdleQueue:
             yield item
 
     def flush(self) -> None:
-        """Call everything that waits now, because the process is about to end."""
+        """Run all queued functions now. Call this when the process is about to exit."""
         while self._waiting:
             self._call_next()
 
@@ -192,14 +224,16 @@ class IdleQueue:
 def in_slices(
     loop: asyncio.AbstractEventLoop, function: Callable[..., _T], *arguments: object
 ) -> _T:
-    """Call ``function`` in this thread, which is not that of the loop, and let it compute for one slice in each turn of the loop.
+    """Call ``function`` in a worker thread, and let it compute for one slice per loop iteration.
 
-    A thread alone does not protect the loop. The loop hands Python's interpreter over with each packet that it sends, and on a busy host
-    it takes milliseconds to get it back. Parsers of libraries cannot be divided into steps. So we use the hook for debuggers, which
-    Python calls before each function. That makes ``function`` a few times slower.
+    Call this from the worker thread. A thread alone does not protect the event loop: the loop
+    releases the GIL with each packet that it sends, and on a busy host it takes milliseconds to get
+    it back. Library code such as a parser cannot be divided into steps. So we pause the thread from
+    a trace function, which Python calls before each function call. That makes ``function`` a few
+    times slower.
     """
-    turned = threading.Lock()
-    turned.acquire()
+    loop_has_run = threading.Lock()
+    loop_has_run.acquire()
     ends_at = time.monotonic() + _SLICE_S
 
     def pause(_frame: object, _event: str, _argument: object) -> None:
@@ -208,8 +242,8 @@ def in_slices(
             return
         ends_at = float("inf")
         with contextlib.suppress(RuntimeError):  # The loop is closed.
-            loop.call_soon_threadsafe(turned.release)
-            if turned.acquire(timeout=_TURN_LIMIT_S):
+            loop.call_soon_threadsafe(loop_has_run.release)
+            if loop_has_run.acquire(timeout=_ITERATION_TIMEOUT_S):
                 ends_at = time.monotonic() + _SLICE_S
 
     debugger = sys.gettrace()
