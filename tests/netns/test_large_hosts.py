@@ -112,7 +112,7 @@ def test_adverts_cost_a_sync_group_nothing_and_answers_reach_only_groups_that_as
     count(
         "sync_groups.SyncGroups.update",
         "sync_groups.SyncGroups._update",
-        "group.wire.Wire.ask_host",
+        "group.sender.Sender.ask_host",
         "group.GroupRunner.receive_probe_answer",
     )
     master = start_master(lab, many(16, sync_group="gateway", **CALM))

@@ -212,7 +212,7 @@ async def test_a_group_that_waits_has_one_timer_however_often_links_change(monke
 
 @pytest.mark.parametrize("blocked", [False, True])
 async def test_a_group_with_closed_ports_waits_for_its_rules_until_a_deadline(monkeypatch, blocked) -> None:
-    monkeypatch.setattr("carp_sidecar.group.placement._RULES_LIMIT_S", 0.5 if blocked else 600)
+    monkeypatch.setattr("carp_sidecar.group.placement._RULES_TIMEOUT_S", 0.5 if blocked else 600)
     host = Host(replace(config(), host_ports=HostPorts.CLOSED))
     host.runner._services.fence.is_writing = lambda _: True
     host.runner.start()
@@ -350,7 +350,7 @@ async def test_a_master_whose_interface_has_another_mac_says_so_and_never_the_ol
     await settle()
     assert gratuitous_arp_reply(changed.mac, VIP) in host.announcements()
     host.frames.clear()
-    host.runner.wire._announcer.on_timer(0.0)
+    host.runner.sender._announcer.on_timer(0.0)
     assert {frame[6:12].hex(":") for frame in host.announcements()} == {changed.mac}
 
 
@@ -413,7 +413,7 @@ async def test_the_network_is_tested_when_the_interface_has_a_carrier_and_an_add
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """At boot, both come after the interface. A network without IPv4 cannot be tested, so the group does not wait forever."""
-    monkeypatch.setattr("carp_sidecar.group.mac_choice._ADDRESS_S", 0.05)
+    monkeypatch.setattr("carp_sidecar.group.mac_choice._ADDRESS_TIMEOUT_S", 0.05)
     for comes, chosen in ((True, MacAddress.VIRTUAL), (False, MacAddress.INTERFACE)):
         host = Host(config(mac_address=MacAddress.AUTO))
         host.snapshot.replace([replace(ETH0, running=False)], [])
@@ -569,9 +569,9 @@ async def test_no_announcement_has_the_virtual_mac_after_a_router_has_claimed_it
     host = Host(config(mac_address=MacAddress.AUTO, advertisement_interval_s=10.0))
     await host.become_master()
     host.errno = errno.ETIME
-    host.runner.wire.announce_all()
+    host.runner.sender.announce_all()
     host.frames.clear()
-    host.runner.wire.interface.vhid_users.user_of_mac = lambda *_: SimpleNamespace(
+    host.runner.sender.interface.vhid_users.user_of_mac = lambda *_: SimpleNamespace(
         source="10.77.0.254", protocol="VRRP"
     )
     host.runner.mac_taken()

@@ -237,8 +237,8 @@ def test_memory_for_rejected_packets_is_bounded() -> None:
     rejected = RejectedPackets(LOGGER, clock=Clock())
     for number in range(3 * logs._MAX_COUNTERS):
         rejected.record(group=f"group {number}", reason="replay", source="10.0.0.66")
-    assert len(rejected._seen) == logs._MAX_COUNTERS + 1
-    assert rejected._seen["", "other"].count == 2 * logs._MAX_COUNTERS - 1
+    assert len(rejected._counters) == logs._MAX_COUNTERS + 1
+    assert rejected._counters["", "other"].count == 2 * logs._MAX_COUNTERS - 1
 
 
 def test_time_is_utc_with_milliseconds() -> None:

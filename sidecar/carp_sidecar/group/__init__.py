@@ -1,26 +1,31 @@
-"""One group on this host: connects its election and its addresses to the network, the kernel and the guardian.
+"""Runs one CARP group on this host.
 
-runner        takes every input, and passes the effects of the election on to the other parts
-breaker       keeps an unexpected error inside the group
-carriers      what the links of the group mean for its election
-health        runs its checks, with health_http
-wanted        what the host should have for the group, or why it cannot serve; a pure function
-subnet        whether the interface has lost the subnet of the group; pure as well
-route_watch   looks for a route to the clients if the interface has no address
-mac_choice    which MAC the group answers from
-placement     compares what the host should have with what it has, and changes what differs
-device        the macvlan with the virtual MAC
-addresses     adds and removes the addresses, and keeps the guardian informed
-route_keeper  keeps the routes and rules of a master
-lease         lets the addresses answer only while the master advertises
-parking       lets them outlast the replacement of a pod
-wire          sends adverts, questions and announcements
-succession    finds the next master of a planned handover, and waits until it has prepared
-hooks         runs the user's programs
-objections    keeps members from taking the own address of one of them
-mismatches    explains why the adverts of another member are rejected
-reports       counts what happens in statistics, and makes events of it
-state         what these parts share
+A group is a set of virtual IPs with one VHID, for which several hosts (its members) elect a master.
+``carp_protocol`` makes the decisions. This package connects them to the network, the kernel and the
+guardian process.
 
-Nothing here blocks, because the netlink thread asks the kernel, and hooks and logs have processes and threads of their own.
+runner             receives every input, and dispatches the election's effects to the other parts
+breaker            keeps an unexpected exception from affecting other groups
+carriers           decides what the carrier of each interface means for the election
+health             runs the health checks; ``health_http`` has their HTTP code
+desired            computes the desired state of the host, or why the group cannot run (no IO)
+subnet             detects that the interface has lost the group's subnet (no IO)
+route_watch        polls for a route to the clients and for the default route
+mac_choice         chooses between the virtual MAC and the MAC of the interface
+placement          reconciles the actual state of the host with the desired state
+device             manages the macvlan device that has the virtual MAC
+addresses          adds and removes the virtual IPs, and keeps the guardian informed
+route_keeper       keeps the master's routes and policy rules in the kernel
+lease              makes sure that the virtual IPs answer only while the master sends adverts
+parking            keeps the virtual IPs in the kernel while the sidecar's pod is replaced
+sender             sends adverts, probes and gratuitous ARP
+succession         finds the successor for a planned handover, and waits until it is prepared
+hooks              runs the user's programs
+own_address_guard  keeps the group from taking over the regular address of one of its members
+mismatches         explains why the adverts of another member are rejected
+reports            turns what happens into events, and counts it in ``statistics``
+state              holds the state that these parts share
+
+Nothing here blocks the event loop. A separate thread talks to the kernel over netlink, hooks run in
+their own processes, and another thread writes the log.
 """

@@ -1,7 +1,11 @@
-"""Carries out what ``carp_protocol.ownership`` decides about the addresses of one group, and reports to it what the kernel did.
+"""Adds and removes the virtual IPs of one group, as ``carp_protocol.ownership`` decides.
 
-The order protects against a death at any moment. Guardian and fence learn of addresses before the kernel adds them, and forget them only
-after it has removed them.
+The results of the netlink requests are reported back to ``ownership``.
+
+Two other parts must know which addresses this host has: the guardian, which is the parent process
+that removes them if the daemon is killed, and the fence, which is a set of nftables rules that
+silences them if the daemon hangs. Both learn of an address before the kernel adds it, and forget it
+only after the kernel has removed it. So the daemon may die at any moment.
 """
 
 __all__ = ["Addresses"]
@@ -28,159 +32,181 @@ from carp_sidecar.kernel.macvlan import set_down
 from carp_sidecar.kernel.requests import LIFETIME_S, encode_address_add, encode_address_del
 
 _SETTLED_S = 1.0
-"""After a change of state, reports about our own requests have arrived within this time, and a first election is over."""
+"""Within this time after a state change, the kernel's notifications about our own requests have
+arrived, and a first election has ended.
+"""
 
 
 class Addresses:
-    """The addresses and routes of one group in the kernel, and whether its device is up."""
+    """Manages the addresses and routes of one group in the kernel, and sets its device up or down.
+
+    The "device" is the macvlan that has the virtual MAC or, without a virtual MAC, the interface
+    itself. A "plan" holds the netlink requests for the addresses, encoded in advance.
+    """
 
     def __init__(self, group: GroupState, wire: Sender, lease: Lease) -> None:
         self.routes = RouteKeeper(group.config.name, group.services, group.breaker)
         self.parking = Parking(group)
-        self._group, self._wire, self._lease = group, wire, lease
+        self._group = group
+        self._sender = wire
+        self._lease = lease
         self._services = group.services
-        self._held: AddressPlan | None = None
-        """The plan with the addresses that the kernel was last asked to add."""
-        self._request = 0
-        """The number of that request."""
-        self._refused: set[str] = set()
-        """The addresses that the kernel did not add. ``ownership`` asks for them again by itself."""
-        self._is_verifying = self._saw_removal = False
-        self._set_downs = TokenBucket(rate_per_s=0.1, burst=10)
-        self._waiting_set_downs = 0
+        self._applied_plan: AddressPlan | None = None
+        """The plan whose addresses the kernel was last asked to add."""
+        self._add_request = 0
+        """The sequence number that ``ownership`` gave to that request."""
+        self._rejected: set[str] = set()
+        """The addresses that the kernel did not add. ``ownership`` retries them by itself."""
+        self._is_verifying = False
+        self._saw_removal = False
+        """Whether the kernel has reported the removal of an address since the last ``add``."""
+        self._set_down_limit = TokenBucket(rate_per_s=0.1, burst=10)
+        self._pending_set_downs = 0
 
-    # ---- what ownership wants ---------------------------------------------------------------------------------
+    # ---- effects of ownership --------------------------------------------------------------------
 
     def add(self, order: AddAddresses) -> None:
-        group, plan = self._group, self._group.plan
-        if not plan:  # Another program has removed the device, and it is being made again.
+        """Ask the kernel to add the addresses and routes."""
+        group = self._group
+        plan = self._group.plan
+        if not plan:  # Another program has deleted the device, and we are creating it again.
             group.engine.addresses_failed(group.now())
             return
-        self._held, self._request = plan, order.request
+        self._applied_plan = plan
+        self._add_request = order.request
         self._saw_removal = False
-        self._instruct_guardian(self._wire.bow_outs())
-        take = self._lease.begin(plan)
-        done = group.breaker.around(self._added, order.request, plan)
-        self._services.netlink.submit(
-            (*take, *plan.routes.add), done, expires=group.now() + order.limit_s
-        )
+        self._update_guardian(self._sender.bow_outs())
+        address_requests = self._lease.begin(plan)
+        done = group.breaker.around(self._on_added, order.request, plan)
+        deadline = group.now() + order.limit_s
+        self._services.netlink.submit((*address_requests, *plan.routes.add), done, expires=deadline)
 
-    def _added(self, request: int, plan: AddressPlan, errnos: list[int]) -> None:
+    def _on_added(self, request: int, plan: AddressPlan, errnos: list[int]) -> None:
         if errno.ETIME in errnos:
-            return  # ``ownership`` has noticed itself that there was no answer in time.
+            return  # ``ownership`` has its own timeout, and has already noticed.
         ownership = self._group.ownership
-        taken, routed = errnos[: len(plan.take)], errnos[len(plan.take) :]
-        if ownership.is_using_addresses and not any(
-            taken
-        ):  # else it may step down, and the kernel refuses routes from an address
-            self.routes.answered(plan.routes, routed)
-        by_address = taken[-len(plan.addresses) :]
-        self._refused = {
+        address_errnos = errnos[: len(plan.take)]
+        route_errnos = errnos[len(plan.take) :]
+        # If an address failed, this member may step down. The routes' errors then mean nothing,
+        # because the kernel rejects a route whose source address is missing.
+        if ownership.is_using_addresses and not any(address_errnos):
+            self.routes.answered(plan.routes, route_errnos)
+        by_address = address_errnos[-len(plan.addresses) :]
+        self._rejected = {
             address for address, error in zip(plan.addresses, by_address, strict=True) if error
         }
         ownership.added(
-            request, self._group.now(), takeover_error(plan, taken), some_held=0 in by_address
+            request,
+            self._group.now(),
+            takeover_error(plan, address_errnos),
+            some_held=0 in by_address,
         )
         self._group.process()
 
     def change(self, former: AddressPlan, plan: AddressPlan) -> None:
-        """This master has another plan. Addresses that stay are not touched."""
-        group, netlink = self._group, self._services.netlink
-        self._held = plan
+        """Switch a master from one plan to another. Addresses that are in both are not touched."""
+        group = self._group
+        netlink = self._services.netlink
+        self._applied_plan = plan
         self.renew_bow_outs()
         if plan.device != former.device and group.engine.state is State.MASTER:
-            netlink.submit(
-                plan.take
-            )  # The new device gets the addresses before the former one loses them.
+            # The new device gets the addresses before the old one loses them.
+            netlink.submit(plan.take)
         kept = set(plan.drop)
-        netlink.submit(
-            [
-                request
-                for request in former.drop
-                if request not in kept and not self._services.is_used(request)
-            ]
-        )
+        obsolete = [
+            request
+            for request in former.drop
+            if request not in kept and not self._services.is_used(request)
+        ]
+        netlink.submit(obsolete)
         if plan.mac != former.mac:
-            self._wire.stop_announcing()  # The former MAC may belong to a router now.
-        group.ownership.changed(
-            group.now(), more=(plan.take, plan.mac) != (former.take, former.mac)
-        )
+            self._sender.stop_announcing()  # A foreign router may be using the old MAC now.
+        needs_adding = (plan.take, plan.mac) != (former.take, former.mac)
+        group.ownership.changed(group.now(), more=needs_adding)
         if plan.routes != former.routes and group.ownership.state is AddressState.HELD:
             self.routes.replace(plan.routes)
 
     def leave_to_successor(self) -> None:
-        self._wire.stop_announcing()
+        """Stop announcing the addresses and answering ARP, but keep serving during a handover."""
+        self._sender.stop_announcing()
         self._services.fence.hand_over(self._group.config.name)
 
     def remove(self, request: int) -> None:
-        self._wire.stop_announcing()
+        """Ask the kernel to remove the addresses and routes. ``request`` identifies the result."""
+        self._sender.stop_announcing()
         self.routes.stop()
-        plan, done = self._held, self._group.breaker.around(self._removed, request)
+        plan = self._applied_plan
+        done = self._group.breaker.around(self._on_removed, request)
         if not plan:
             done([])
             return
-        shared = {
-            route for route in plan.routes.drop if self._services.is_used(route)
-        }  # by another group, which is master
+        # Keep the routes that another group needs, of which this host is still master.
+        shared = {route for route in plan.routes.drop if self._services.is_used(route)}
         self._services.netlink.submit(
             [removal for removal in plan.drop if removal not in shared], done
         )
-        if plan.macvlan is not None and not self._group.engine.closed:  # else it is removed at once
+        # A group that is closing deletes its device in a moment, so it need not set it down.
+        if plan.macvlan is not None and not self._group.engine.closed:
             self._set_down(plan.macvlan)
-        self._instruct_guardian(())
+        self._update_guardian(())
 
-    def _removed(self, request: int, errnos: list[int]) -> None:
+    def _on_removed(self, request: int, errnos: list[int]) -> None:
         self._group.ownership.removed(request, self._group.now(), failed=any(errnos))
         self._group.process()
 
     def forget(self) -> None:
-        """The kernel has none of the addresses."""
+        """Tell the guardian and the fence that the kernel has removed all addresses."""
         self._services.guardian.clear(self._group.config.name)
         self._services.fence.release(self._group.config.name)
 
-    # ---- what the kernel has ----------------------------------------------------------------------------------
+    # ---- the actual state in the kernel ----------------------------------------------------------
 
     def includes(self, address: Address) -> bool:
+        """Return whether ``address`` is one of the group's virtual IPs on the group's device."""
         plan = self._group.plan
         return (
             plan is not None and address.index == plan.device and address.address in plan.addresses
         )
 
     def removal_reported(self) -> None:
+        """Handle the kernel's notification that one of the addresses was removed."""
         self._saw_removal = True
         self.verify()
 
     def verify(self) -> None:
-        """Make sure that a master has its addresses on a device that is up.
+        """Check that a master still has its addresses, on a device that is up.
 
-        The picture of the host lags behind. It may show that an address was removed, or the device set down, which this member did itself
-        before its takeover. So a difference counts only if it is still there when the kernel has done and reported all it was asked for.
+        Our snapshot of the kernel's state lags behind. It may show a removed address, or a device
+        that is down, because of a request that this member itself made before its takeover. So a
+        difference counts only if it is still there after the kernel has processed all our requests,
+        and we have read its notifications.
         """
-        if not self._is_verifying and self._missing():
+        if not self._is_verifying and self._missing_addresses():
             self._is_verifying = True
             self._services.netlink.after_tasks(
-                self._group.breaker.around(self._verified, self._request)
+                self._group.breaker.around(self._finish_verification, self._add_request)
             )
 
-    def _verified(self, request: int) -> None:
+    def _finish_verification(self, request: int) -> None:
         self._is_verifying = False
         device = self._device()
-        if request != self._request:
+        if request != self._add_request:  # The addresses were added again meanwhile, so start over.
             self.verify()
-        elif device and (missing := self._missing()):
+        elif device and (missing := self._missing_addresses()):
             if device.up and not self._saw_removal:
-                self._ask_for_reports(device, missing)
+                self._trigger_notifications(device, missing)
                 return
-            self._wire.count_as_new(missing)
-            what = f"{min(missing)} was removed" if device.up else f"{device.name} was set down"
-            self._group.ownership.lost(what, self._group.now())
+            self._sender.count_as_new(missing)
+            cause = f"{min(missing)} was removed" if device.up else f"{device.name} was set down"
+            self._group.ownership.lost(cause, self._group.now())
             self._group.process()
 
-    def _ask_for_reports(self, device: Link, addresses: set[str]) -> None:
-        """The picture has never shown these addresses, although the kernel has accepted them.
+    def _trigger_notifications(self, device: Link, addresses: set[str]) -> None:
+        """Make the kernel report addresses that it accepted but that our snapshot never showed.
 
-        It reports a new IPv6 address a moment later. If a renewal comes first, that report looks like one of a renewal, and our socket
-        filters it out. A renewal with an unusual lifetime passes the filter.
+        The kernel reports a new IPv6 address after a short delay. If we renew the address before
+        that, the notification looks like that of a renewal, and our socket filter drops it. A
+        renewal with an unusual lifetime passes the filter.
         """
         requests = [
             encode_address_add(device.index, ip_address(address), LIFETIME_S + 1)
@@ -190,36 +216,40 @@ class Addresses:
         self._lease.renew_soon()
 
     def stay_behind_the_node(self) -> None:
-        """Calico takes the first IPv4 address of a card. If that of the node was added after ours, ours are added again after it."""
-        group, plan = self._group, self._group.plan
+        """Keep the virtual IPv4 addresses behind the node's own address on the interface.
+
+        Calico takes the first IPv4 address of a NIC as the address of the node. If the node's
+        address was added after ours, we remove ours and add them again.
+        """
+        group = self._group
+        plan = self._group.plan
         is_master = (
             group.engine.state is State.MASTER and group.ownership.state is AddressState.HELD
         )
-        if not (
-            self._services.store.state.calico and is_master and plan and plan.device == plan.parent
-        ):
+        is_on_interface = plan and plan.device == plan.parent
+        if not (self._services.store.state.calico and is_master and plan and is_on_interface):
             return
-        misplaced = vips_before_node_address(
-            self._services.netlink.snapshot, plan.parent
-        ).intersection(plan.addresses)
-        if moves := [
-            encode(plan.parent, ip_address(one))
-            for one in misplaced
+        snapshot = self._services.netlink.snapshot
+        misplaced = vips_before_node_address(snapshot, plan.parent).intersection(plan.addresses)
+        requests = [
+            encode(plan.parent, ip_address(address))
+            for address in misplaced
             for encode in (encode_address_del, encode_address_add)
-        ]:
-            # The kernel gets all requests at once. It removes the routes from an address with that address.
-            self._services.netlink.submit(
-                (*moves, *plan.routes.add), expires=group.now() + _SETTLED_S
-            )
+        ]
+        if requests:
+            # Removing an address also removes the routes that have it as their source. So add the
+            # routes again in the same batch.
+            requests += plan.routes.add
+            self._services.netlink.submit(requests, expires=group.now() + _SETTLED_S)
             self._lease.renew_soon()
 
-    def _missing(self) -> set[str]:
+    def _missing_addresses(self) -> set[str]:
         plan = self._group.plan
         if not plan or self._group.ownership.state is not AddressState.HELD:
             return set()
         return (
             set(plan.addresses)
-            - self._refused
+            - self._rejected
             - held_addresses(self._services.netlink.snapshot, plan)
         )
 
@@ -230,32 +260,33 @@ class Addresses:
         return self._services.netlink.snapshot.get(plan.device)
 
     def keep_device_down(self, *, was_set_up: bool = False) -> None:
-        """The device of a backup would send from the virtual MAC, and switches would send the traffic of the master here.
+        """Set the macvlan of a backup down if it is up.
 
-        ``was_set_up``: the kernel has just reported that. Otherwise a former sidecar left it up, and the group may need it in a moment.
+        Otherwise it would send frames from the virtual MAC, and switches would deliver the master's
+        traffic to this host.
+
+        ``was_set_up`` means that the kernel has just reported the device as up. Without that, the
+        previous sidecar may have left it up and the group may need it in a moment, so we wait until
+        the election has settled.
         """
         group = self._group
         device = self._device()
         if not (device and device.up):
             return
-        is_our_macvlan = (
-            group.plan and group.plan.macvlan
-        )  # Otherwise the device is the interface of the host.
-        if not is_our_macvlan:
+        # Without a macvlan, the device is the host's own interface, which has to stay up.
+        if not (group.plan and group.plan.macvlan):
             return
         has_addresses = group.ownership.is_using_addresses or self.parking.is_waiting
-        if (
-            has_addresses or self._waiting_set_downs
-        ):  # One request in the queue of the netlink thread is enough.
+        # One pending request in the netlink thread's queue is enough.
+        if has_addresses or self._pending_set_downs:
             return
         is_settled = group.now() > group.engine.since + _SETTLED_S
         if not (was_set_up or is_settled):
             return
-        if not self._set_downs.take(
-            group.now()
-        ):  # Without a limit, we would race a program that sets the device up each time.
+        # Without a rate limit, we would fight a program that always sets the device up.
+        if not self._set_down_limit.take(group.now()):
             return
-        if was_set_up and is_settled:  # An earlier report may be about a request of our own.
+        if was_set_up and is_settled:  # An earlier notification may be about our own request.
             advice = (
                 "exclude carp* from programs that manage all interfaces, such as systemd-networkd"
             )
@@ -263,36 +294,43 @@ class Addresses:
         self._set_down(device.index)
 
     def _set_down(self, device: int) -> None:
-        """Hundreds of devices may wait for this, so a takeover may pass it. One that comes later sets the device up after it."""
+        """Queue a request to set the device down, unless the group uses it again by then.
+
+        Hundreds of devices may be waiting in this queue, so a takeover may overtake the request. A
+        takeover that comes after the request sets the device up again.
+        """
 
         def done(_error: int) -> None:
-            self._waiting_set_downs -= 1
+            self._pending_set_downs -= 1
 
-        self._waiting_set_downs += 1
+        self._pending_set_downs += 1
         self._services.netlink.run(
             partial(set_down, device, unless=lambda: self._group.ownership.is_using_addresses), done
         )
 
-    # ---- the guardian -----------------------------------------------------------------------------------------
+    # ---- the guardian ----------------------------------------------------------------------------
 
     def renew_bow_outs(self) -> None:
-        """Something has changed that the bow-out of this member contains."""
-        if self._group.engine.state.holds_addresses:
-            self._instruct_guardian(self._wire.bow_outs())
+        """Give the guardian new bow-outs, because something that they contain has changed.
 
-    def _instruct_guardian(self, bow_outs: Sequence[tuple[str, bytes]]) -> None:
-        """Hand the guardian what to send and to remove if this process is killed."""
-        plan, wanted, name = self._held, self._group.wanted, self._group.config.name
-        if plan and plan.fenced and wanted:
-            handover = self._services.fence.handover_packet(name)
-            drop, down = b"".join(plan.drop), b"".join(plan.down)
+        A bow-out is the last advert of a master, which makes a backup take over at once.
+        """
+        if self._group.engine.state.holds_addresses:
+            self._update_guardian(self._sender.bow_outs())
+
+    def _update_guardian(self, bow_outs: Sequence[tuple[str, bytes]]) -> None:
+        """Tell the guardian what to send and what to remove if this process is killed."""
+        plan = self._applied_plan
+        desired = self._group.wanted
+        name = self._group.config.name
+        if plan and plan.fenced and desired:
             cleanup = Cleanup(
-                plan.parent,
-                wanted.advert_link.index,
-                bow_outs,
-                handover,
-                list(plan.fenced.addresses),
-                drop,
-                down,
+                interface=plan.parent,
+                advert_interface=desired.advert_link.index,
+                bow_outs=bow_outs,
+                handover=self._services.fence.handover_packet(name),
+                addresses=list(plan.fenced.addresses),
+                drop=b"".join(plan.drop),
+                rest=b"".join(plan.down),
             )
             self._services.guardian.set(name, cleanup)

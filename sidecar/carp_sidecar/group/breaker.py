@@ -1,7 +1,9 @@
-"""Keeps an unexpected error inside the group in which it happens, like the circuit breaker of one room.
+"""A circuit breaker that keeps an unexpected exception in one CARP group from affecting the others.
 
-After an error, nobody knows how far the group got. So nothing is repaired. The group leaves its interface as if that had been removed,
-which hands it over, and after a pause it is placed again as at a start. Both ways are in daily use, unlike any code for repairs.
+After an exception, we cannot know what state the group is in, so we do not try to repair it.
+Instead the group leaves its interface as if that had been removed, which hands its addresses to
+another host. After a pause, it starts again from scratch. Both code paths are exercised every day,
+which special recovery code would not be.
 """
 
 __all__ = ["Breaker", "contained"]
@@ -17,51 +19,59 @@ from carp_common.backoff import Backoff
 _log = logging.getLogger("carp_sidecar.breaker")
 
 _Result = TypeVar("_Result")
-_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 2.0, 60.0
-"""The pause doubles with each error, until the group has run for the longest pause without one."""
+# The pause doubles with each error. It is reset when the group has run for as long as the maximum
+# pause without an error.
+_FIRST_PAUSE_S = 2.0
+_MAX_PAUSE_S = 60.0
 
 
 class Breaker:
-    """``changed`` is called after ``problem`` was set, and after it was cleared."""
+    """Catches the exceptions of one group, and pauses the group after each.
+
+    ``changed`` is called when a pause begins and when it ends. It reads ``problem`` to find out
+    which.
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, group: str, changed: Callable[[], None]
     ) -> None:
         self.problem = ""
-        """Why the group pauses, a sentence; empty if it runs."""
+        """A message that says why the group is paused. It is empty while the group runs."""
         self._loop = loop
         self._group = group
         self._changed = self.around(changed)
-        self._backoff = Backoff(_FIRST_PAUSE_S, _LONGEST_PAUSE_S, jitter=False)
+        self._backoff = Backoff(_FIRST_PAUSE_S, _MAX_PAUSE_S, jitter=False)
         self._resumed_at = 0.0
 
     def call(
-        self, function: Callable[..., _Result], /, *arguments: Any, **named: Any
+        self, function: Callable[..., _Result], /, *arguments: Any, **keywords: Any
     ) -> _Result | None:
-        """Call ``function``. If it raises an exception, trip and return None."""
+        """Call ``function``. If it raises an exception, trip the breaker and return None."""
         try:
-            return function(*arguments, **named)
+            return function(*arguments, **keywords)
         except Exception as error:  # noqa: BLE001 - ``trip`` logs it
             self.trip(error)
             return None
 
     def around(self, function: Callable[..., object], *arguments: Any) -> Callable[..., Any]:
-        """``function`` as a callback for the event loop or the kernel."""
+        """Wrap ``function`` and its first arguments as a callback that runs through ``call``."""
         return partial(self.call, function, *arguments)
 
     def trip(self, error: Exception) -> None:
-        """Stop the group for a while."""
+        """Log the exception and pause the group."""
         if self.problem:
             _log.debug("group %s: a further error during its pause", self._group, exc_info=error)
             return
-        if self._loop.time() - self._resumed_at > _LONGEST_PAUSE_S:
+        if self._loop.time() - self._resumed_at > _MAX_PAUSE_S:
             self._backoff.reset()
         pause_s = self._backoff.next_s()
-        self.problem = f"an internal error ({type(error).__name__}) stopped this group here for {pause_s:g} s; please report it"
+        self.problem = (
+            f"an internal error ({type(error).__name__}) stopped this group here for {pause_s:g} "
+            "s; please report it"
+        )
         _log.error("%s", self.problem, exc_info=error, extra={"fields": {"group": self._group}})
-        self._loop.call_soon(
-            self._changed
-        )  # Not at once, because our caller may be in the middle of a change.
+        # Defer the callback, because our caller may be in the middle of a state change.
+        self._loop.call_soon(self._changed)
         self._loop.call_later(pause_s, self._resume)
 
     def _resume(self) -> None:
@@ -78,10 +88,13 @@ _Method = TypeVar("_Method", bound=Callable[..., None])
 
 
 def contained(method: _Method) -> _Method:
-    """An error in this method trips the breaker of its object, and does not reach the caller, which serves other groups too."""
+    """Decorate a method so that its exceptions trip ``self.breaker`` instead of propagating.
+
+    The caller serves other groups too, and must be able to continue.
+    """
 
     @wraps(method)
-    def call(self: _HasBreaker, *arguments: Any, **named: Any) -> None:
-        self.breaker.call(method, self, *arguments, **named)
+    def call(self: _HasBreaker, *arguments: Any, **keywords: Any) -> None:
+        self.breaker.call(method, self, *arguments, **keywords)
 
     return cast(_Method, call)

@@ -1,4 +1,9 @@
-"""The macvlan of one group, which has its virtual MAC, and the ARP settings of the interface below it."""
+"""Manages the macvlan device that has a group's virtual MAC, and the sysctls that it needs.
+
+With a virtual MAC, the virtual IPs are on a macvlan on top of the group's interface (the "parent").
+Linux answers ARP for any local address on any interface, so the parent and other NICs on the same
+network also need ARP settings that keep them from answering with their own MAC.
+"""
 
 __all__ = ["Device", "apply_settings"]
 
@@ -26,92 +31,107 @@ from carp_sidecar.kernel.sysctls import read_sysctl
 _log = logging.getLogger("carp_sidecar.device")
 
 _REMOVE_LIMIT_S = 15.0
-"""The kernel needs 15 ms to make or remove a macvlan, and 255 groups may leave together that have just started."""
+"""The kernel needs 15 ms to create or delete a macvlan, and 255 groups that have just started may
+leave together.
+"""
 
 
 class Device:
-    """Making and removing take the kernel a while. Of several such steps that overlap, only the last one calls its ``done``."""
+    """The macvlan of one group.
+
+    Creating and deleting a device are slow, so they run in the netlink thread and end with a
+    ``done`` callback. If several such steps overlap, only the last one calls its ``done``.
+    """
 
     def __init__(self, group: str, services: HostServices, breaker: Breaker) -> None:
         self.refusal = ""
-        """Why the kernel will never make the device, a phrase; empty: it has made it, or may do so later."""
+        """Why the kernel will never create the device. Empty if it has, or may do so on a retry."""
         self._group = group
-        self._services, self._netlink = services, services.netlink
+        self._services = services
+        self._netlink = services.netlink
         self._breaker = breaker
         self._index: int | None = None
-        """That of the macvlan, which has to be removed in the end."""
-        self._silent: set[int] = set()
-        self._has_spare_claims = False
+        """The interface index of the macvlan that we have to delete in the end."""
+        self._silenced: set[int] = set()
+        """The indices of the interfaces that must not answer ARP for the group's addresses."""
+        self._has_unused_claims = False
+        """Whether this group still holds ARP settings on an interface that no longer needs them."""
         self._is_released = False
         self._parent: int | None = None
         self._has_copied_forwarding = False
-        self._steps = 0
+        self._pending_steps = 0
         self._idle = asyncio.Event()
 
     @property
     def is_busy(self) -> bool:
-        """Whether the kernel has not answered yet."""
-        return self._steps > 0
+        """Whether a step is still waiting for the kernel."""
+        return self._pending_steps > 0
 
-    def _step(self, then: Callable[[Any], None]) -> Callable[..., None]:
-        """The device is busy until the kernel's answer is passed to the function that this returns."""
+    def _begin_step(self, then: Callable[[Any], None]) -> Callable[..., None]:
+        """Mark the device as busy, and return a callback that ends the step and calls ``then``."""
 
-        def answered(answer: object = None) -> None:
-            self._steps -= 1
-            self._breaker.call(then, answer)
-            if not self._steps:
+        def on_result(result: object = None) -> None:
+            self._pending_steps -= 1
+            self._breaker.call(then, result)
+            if not self._pending_steps:
                 self._idle.set()
 
-        self._steps += 1
+        self._pending_steps += 1
         self._idle.clear()
-        return answered
+        return on_result
 
-    def _finish(self, done: Callable[[], None], _answer: object) -> None:
+    def _finish(self, done: Callable[[], None], _result: object) -> None:
         if not self.is_busy:
             done()
 
     def silence(self, links: Collection[Link]) -> None:
-        """Keep these interfaces from answering ARP for addresses of other devices. Former ones stay silent until ``use``."""
-        former, self._silent = self._silent, {link.index for link in links}
-        self._has_spare_claims |= not former <= self._silent
-        self._netlink.submit(
-            [
-                request
-                for link in links
-                for request in self._services.arp_sysctls.claim(link, self._group)
-            ]
-        )
+        """Keep these interfaces from answering ARP for the addresses of other devices.
 
-    def _put_back(self) -> tuple[bytes, ...]:
-        self._has_spare_claims = False
-        self._services.arp_sysctls.yield_back(self._group, keep=self._silent)
+        Interfaces from an earlier call stay silent until ``use`` is called.
+        """
+        previous = self._silenced
+        self._silenced = {link.index for link in links}
+        self._has_unused_claims |= not previous <= self._silenced
+        claim = self._services.arp_sysctls.claim
+        self._netlink.submit([request for link in links for request in claim(link, self._group)])
+
+    def _restore_requests(self) -> tuple[bytes, ...]:
+        """Release the ARP settings that we no longer need. Return the requests that undo them."""
+        self._has_unused_claims = False
+        self._services.arp_sysctls.yield_back(self._group, keep=self._silenced)
         return self._services.arp_sysctls.put_back()
 
     def restore_sysctls(self) -> None:
-        """Undo what another program wrote, as ``sysctl --system`` does for patterns such as net.ipv4.conf.*.arp_ignore."""
-        for link in filter(None, map(self._netlink.snapshot.get, self._silent)):
-            ignore, announce = _read(link, Sysctl.ARP_IGNORE), _read(link, Sysctl.ARP_ANNOUNCE)
+        """Write our sysctls again if another program has overwritten them.
+
+        ``sysctl --system`` does that for patterns such as net.ipv4.conf.*.arp_ignore.
+        """
+        for link in filter(None, map(self._netlink.snapshot.get, self._silenced)):
+            ignore = _read_setting(link, Sysctl.ARP_IGNORE)
+            announce = _read_setting(link, Sysctl.ARP_ANNOUNCE)
             if ignore is not None and announce is not None:
-                self._netlink.submit(
-                    self._services.arp_sysctls.changed(
-                        link.index, replace(link, arp_ignore=ignore, arp_announce=announce)
-                    )
-                )
+                actual = replace(link, arp_ignore=ignore, arp_announce=announce)
+                self._netlink.submit(self._services.arp_sysctls.changed(link.index, actual))
         device = self._macvlan()
         if device and any(
-            _read(device, setting) not in (None, value)
+            _read_setting(device, setting) not in (None, value)
             for setting, value in macvlan.SYSCTLS.items()
         ):
             apply_settings(self._netlink, device)
         self._copy_forwarding()
 
     def _copy_forwarding(self) -> None:
-        """A host may forward on single interfaces only. Clients that use the address as their gateway send to the device instead."""
-        device, parent = self._macvlan(), self._netlink.snapshot.get(self._parent or 0)
+        """Give the macvlan the ``forwarding`` setting of its parent.
+
+        A host may enable forwarding only on particular interfaces. But clients that use a virtual
+        IP as their gateway send their packets to the macvlan.
+        """
+        device = self._macvlan()
+        parent = self._netlink.snapshot.get(self._parent or 0)
         if not (device and parent):
             return
-        forwards = bool(_read(parent, Sysctl.FORWARDING))
-        is_missing = forwards and _read(device, Sysctl.FORWARDING) == 0
+        forwards = bool(_read_setting(parent, Sysctl.FORWARDING))
+        is_missing = forwards and _read_setting(device, Sysctl.FORWARDING) == 0
         if is_missing or (self._has_copied_forwarding and not forwards):
             self._has_copied_forwarding = forwards
             self._netlink.submit(
@@ -119,10 +139,11 @@ class Device:
             )
 
     def plan(self, config: GroupConfig, parent: Link) -> AddressPlan:
-        """The requests of the group as the kernel is now."""
-        return plan_addresses(config, parent, self._netlink.snapshot, self._mark(parent))
+        """Encode the group's netlink requests for the current state of the host."""
+        return plan_addresses(config, parent, self._netlink.snapshot, self._alias(parent))
 
-    def _mark(self, parent: Link) -> DeviceAlias:
+    def _alias(self, parent: Link) -> DeviceAlias:
+        """Return the interface alias that marks the macvlan as ours."""
         return DeviceAlias(
             macvlan.owner(self._services.state_dir),
             self._group,
@@ -130,91 +151,100 @@ class Device:
         )
 
     def _macvlan(self) -> Link | None:
-        found = self._netlink.snapshot.get(self._index) if self._index else None
-        return found if found and found.kind == "macvlan" else None
+        device = self._netlink.snapshot.get(self._index) if self._index else None
+        return device if device and device.kind == "macvlan" else None
 
     def use(self, device: Link, parent: Link, done: Callable[[], None]) -> None:
-        """The addresses belong on ``device`` now. If that is ``parent`` and there is a macvlan, it is removed, and ``done`` follows."""
+        """Record that the addresses belong on ``device`` from now on.
+
+        If ``device`` is the parent itself and a macvlan exists, the macvlan is deleted, and
+        ``done`` is called afterwards.
+        """
         if device.index != parent.index:
-            self._index, self._parent = device.index, parent.index
+            self._index = device.index
+            self._parent = parent.index
             self._copy_forwarding()
         elif self._macvlan():
             self._remove(partial(self._finish, done))
             return
-        if (
-            device.mtu != parent.mtu
-        ):  # The kernel lowers it with that of the parent, but never raises it.
+        # The kernel lowers a macvlan's MTU with that of its parent, but never raises it.
+        if device.mtu != parent.mtu:
             self._netlink.submit([encode_link_mtu(device.index, parent.mtu)])
-        if self._has_spare_claims:
-            self._netlink.submit(self._put_back())
+        if self._has_unused_claims:
+            self._netlink.submit(self._restore_requests())
 
     def make(self, config: GroupConfig, parent: Link, done: Callable[[str], None]) -> None:
-        """Create the device. ``done`` gets a sentence if that fails, and an empty text otherwise."""
-        plan, alias = self.plan(config, parent), self._mark(parent).alias
+        """Create the macvlan. ``done`` receives an error message, which is empty on success."""
+        plan = self.plan(config, parent)
+        alias = self._alias(parent).alias
 
         def make(routes: Any) -> None:
-            if (
-                self._is_released
-            ):  # Hundreds of devices may wait for their turn, and a stop has only seconds.
+            # Hundreds of devices may be in the queue, and a shutdown has only seconds.
+            if self._is_released:
                 raise OSError(errno.ENODEV, "the group has left")
             macvlan.make(routes, parent, plan.device_name, plan.mac, alias)
 
         def made(error: int) -> None:
-            later = (0, errno.ENODEV, errno.EEXIST)
-            self.refusal = (
-                ""
-                if error in later
-                else f"the kernel refuses the device of the virtual MAC ({os.strerror(error)})"
-            )
-            found = self._netlink.snapshot.named(plan.device_name)
-            if found and not error:
-                self._index = found.index
-                apply_settings(self._netlink, found)
-            trouble = ""
-            if error or not found or found.vrf != parent.vrf:
-                trouble = self._trouble(plan, found, error)
+            if error in (0, errno.ENODEV, errno.EEXIST):  # These errors may go away.
+                self.refusal = ""
+            else:
+                cause = os.strerror(error)
+                self.refusal = f"the kernel refuses the device of the virtual MAC ({cause})"
+            device = self._netlink.snapshot.named(plan.device_name)
+            if device and not error:
+                self._index = device.index
+                apply_settings(self._netlink, device)
+            message = ""
+            if error or not device or device.vrf != parent.vrf:
+                message = self._error_message(plan, device, error)
             if not self.is_busy:
-                done(trouble)
+                done(message)
 
-        self._remove(lambda _: None)  # Another program may have renamed the former one.
+        self._remove(lambda _: None)  # Another program may have renamed the previous macvlan.
         self._is_released = False
-        self._netlink.run(make, self._step(made))
+        self._netlink.run(make, self._begin_step(made))
 
     @staticmethod
-    def _trouble(plan: AddressPlan, found: Link | None, error: int) -> str:
-        mark = DeviceAlias.read(found.alias) if found else None
-        if error == errno.EEXIST and mark:
-            holder = f"group {mark.group} of the carp-sidecar with state_dir {mark.owner}"
-            return f"{plan.device_name}, the device of this VHID, belongs to {holder}; give each group on the interface its own vhid"
-        why = os.strerror(error or errno.ENODEV)
+    def _error_message(plan: AddressPlan, device: Link | None, error: int) -> str:
+        alias = DeviceAlias.read(device.alias) if device else None
+        if error == errno.EEXIST and alias:
+            owner = f"group {alias.group} of the carp-sidecar with state_dir {alias.owner}"
+            return (
+                f"{plan.device_name}, the device of this VHID, belongs to {owner}; "
+                "give each group on the interface its own vhid"
+            )
+        cause = os.strerror(error or errno.ENODEV)
         remedy = 'the sidecar tries again; to do without the device, set mac_address = "Interface"'
-        return f"the virtual MAC device cannot be made: {why}; {remedy}"
+        return f"the virtual MAC device cannot be made: {cause}; {remedy}"
 
     def _remove(self, then: Callable[[int], None]) -> None:
-        device, self._index = self._macvlan(), None
+        device = self._macvlan()
+        self._index = None
         if device:
-            self._netlink.run(partial(macvlan.remove, device.index), self._step(then))
+            self._netlink.run(partial(macvlan.remove, device.index), self._begin_step(then))
         else:
             then(0)
 
     def release(self, done: Callable[[], None]) -> None:
-        """Remove the device, if there is one, and restore the settings of interfaces that no other group needs."""
+        """Delete the macvlan, and restore the settings of interfaces that no other group needs."""
 
         def restore(_error: int) -> None:
-            self._netlink.submit(self._put_back(), self._step(partial(self._finish, done)))
+            self._netlink.submit(
+                self._restore_requests(), self._begin_step(partial(self._finish, done))
+            )
 
-        def remove_when_made(_answer: None) -> None:
+        def remove_when_made(_result: None) -> None:
             self._remove(restore)
 
-        self._silent = set()
+        self._silenced = set()
         self._is_released = True
-        if self.is_busy:  # A device that is being made would be left behind.
-            self._netlink.after_tasks(self._step(remove_when_made))
+        if self.is_busy:  # A device that is still being created would be left behind.
+            self._netlink.after_tasks(self._begin_step(remove_when_made))
         else:
             self._remove(restore)
 
     async def released(self) -> None:
-        """Wait for the end of ``release``."""
+        """Wait until ``release`` has finished, or log a warning after a timeout."""
         try:
             async with asyncio.timeout(_REMOVE_LIMIT_S):
                 await self._idle.wait()
@@ -227,7 +257,7 @@ class Device:
             )
 
 
-def _read(link: Link, setting: Sysctl) -> int | None:
+def _read_setting(link: Link, setting: Sysctl) -> int | None:
     return read_sysctl(f"ipv4/conf/{link.name}/{setting.name.lower()}")
 
 
@@ -238,7 +268,7 @@ def apply_settings(netlink: Netlink, device: Link) -> None:
 
 
 def _ignore_router_adverts(name: str) -> None:
-    """Keep the kernel from taking an address or a route from a router, if /proc/sys can be written."""
+    """Keep the device from getting addresses or routes by SLAAC, if /proc/sys is writable."""
     try:
         with open(f"/proc/sys/net/ipv6/conf/{name}/accept_ra", "wb") as file:
             file.write(b"0")

@@ -1,4 +1,8 @@
-"""Runs the programs of a group: its hook on each transition, and ``prepare`` before a planned handover. Slow hooks do not pile up."""
+"""Runs the user's programs: the ``hook`` after each state transition, and ``prepare``.
+
+``prepare`` runs on the successor before a planned handover. Each group has a short queue, so that
+slow programs do not pile up.
+"""
 
 __all__ = ["HOOK_TIMEOUT_S", "QUEUE_LIMIT_S", "HookRunner"]
 
@@ -13,13 +17,22 @@ from carp_common.logs import log_event
 from carp_sidecar.runtime.subprocesses import Outcome, run_program
 
 HOOK_TIMEOUT_S = 30.0
-"""Seconds after which a hook is killed: long enough to restart a service, short enough not to miss the next transition."""
-_PENDING_PER_GROUP = 4
-"""How many transitions wait for a running hook. Further ones are merged into the newest."""
-QUEUE_LIMIT_S = (1 + _PENDING_PER_GROUP) * HOOK_TIMEOUT_S
-"""The longest time that the running hook of a group and those behind it can take."""
-_AT_ONCE = 16
-"""How many hooks run at the same time. To start a process takes about a millisecond of the thread that elects."""
+"""A hook is killed after this time.
+
+It is long enough to restart a service, and short enough not to miss the next transition.
+"""
+_MAX_QUEUED = 4
+"""How many transitions of a group can wait for its running hook.
+
+Further ones are merged into the newest.
+"""
+QUEUE_LIMIT_S = (1 + _MAX_QUEUED) * HOOK_TIMEOUT_S
+"""The longest time that a group's running hook and all its queued ones can take together."""
+_MAX_CONCURRENT = 16
+"""How many hooks of all groups run at once.
+
+Starting a process blocks the event loop, and with it the elections, for about a millisecond.
+"""
 
 _log = logging.getLogger("carp_sidecar.hooks")
 
@@ -31,7 +44,11 @@ class _Job(NamedTuple):
 
 
 class HookRunner:
-    """The hooks of all groups. Those of one group run one after the other, and the last call is always for the newest transition."""
+    """Runs the hooks of all groups.
+
+    The hooks of one group run one after the other, and the last call is always for the newest
+    transition.
+    """
 
     def __init__(
         self,
@@ -39,12 +56,12 @@ class HookRunner:
         timeout_s: float = HOOK_TIMEOUT_S,
         on_process: Callable[[str, int], object] = lambda *_: None,
     ) -> None:
-        """``on_process`` gets a group, and the process id of its hook when it starts, or 0 when it has ended."""
+        """``on_process`` receives a group's name, and its hook's PID or 0 after the exit."""
         self._timeout_s = timeout_s
         self._on_process = on_process
         self._pending: dict[str, deque[_Job]] = {}
         self._workers: dict[str, asyncio.Task[None]] = {}
-        self._slots = asyncio.Semaphore(_AT_ONCE)
+        self._concurrency = asyncio.Semaphore(_MAX_CONCURRENT)
 
     def fire(
         self,
@@ -52,20 +69,21 @@ class HookRunner:
         change: Mapping[str, Any],
         done: Callable[[bool], object] | None = None,
     ) -> None:
-        """Queue ``hook`` for a transition (the document of the change stream); returns at once.
+        """Queue the command ``hook`` for the event ``change``, and return at once.
 
-        ``done``: another program waits for this one, which is not for a transition. Gets whether it ended with exit code 0.
+        Pass ``done`` if the call is not for a transition, and something waits for its result.
+        ``done`` receives whether the program exited with code 0.
         """
         if not hook:
             return
         group = str(change["group"])
         queue = self._pending.setdefault(group, deque())
         job = _Job(tuple(hook), dict(change), done)
-        if len(queue) >= _PENDING_PER_GROUP and done:
-            done(False)  # a transition must not be skipped for it
+        if len(queue) >= _MAX_QUEUED and done:
+            done(False)  # We would have to skip a transition to make room.
             return
-        if len(queue) >= _PENDING_PER_GROUP:
-            # A hook can rely on it that FROM is the TO of the call before.
+        if len(queue) >= _MAX_QUEUED:
+            # Hooks can rely on the "from" state being the "to" state of the previous call.
             skipped = queue.pop()
             job.change["from"] = skipped.change["from"]
             log_event(
@@ -82,7 +100,7 @@ class HookRunner:
             self._workers[group] = asyncio.create_task(self._work(group), name=f"hooks of {group}")
 
     async def wait(self, timeout_s: float) -> bool:
-        """Wait until the hooks that run or are queued have ended. Return whether they have."""
+        """Wait until all running and queued hooks have exited. Return False after a timeout."""
         if self._workers:
             await asyncio.wait(list(self._workers.values()), timeout=timeout_s)
         return not self._workers
@@ -90,15 +108,15 @@ class HookRunner:
     async def close(self, *, grace_s: float) -> None:
         """Let hooks finish for at most ``grace_s``, then kill them."""
         await self.wait(grace_s)
-        late = list(self._workers.values())
-        for worker in late:
+        unfinished = list(self._workers.values())
+        for worker in unfinished:
             worker.cancel()
-        await asyncio.gather(*late, return_exceptions=True)
+        await asyncio.gather(*unfinished, return_exceptions=True)
 
     async def _work(self, group: str) -> None:
         try:
             while queue := self._pending[group]:
-                async with self._slots:
+                async with self._concurrency:
                     hook, change, done = queue.popleft()
                     outcome = await run_program(
                         _arguments(hook, change),
@@ -107,7 +125,7 @@ class HookRunner:
                         on_start=partial(self._on_process, group),
                     )
                 self._on_process(group, 0)
-                _report(hook, change, outcome)
+                _log_outcome(hook, change, outcome)
                 if done:
                     done(not outcome.problem)
         finally:
@@ -119,13 +137,8 @@ def _text(value: object) -> str:
 
 
 def _arguments(hook: tuple[str, ...], change: Mapping[str, Any]) -> list[str]:
-    return [
-        *hook,
-        *(
-            _text(change.get(name))
-            for name in ("group", "vhid", "interface", "from", "to", "reason")
-        ),
-    ]
+    names = ("group", "vhid", "interface", "from", "to", "reason")
+    return [*hook, *(_text(change.get(name)) for name in names)]
 
 
 def _environment(change: Mapping[str, Any]) -> dict[str, str]:
@@ -133,7 +146,7 @@ def _environment(change: Mapping[str, Any]) -> dict[str, str]:
     return {f"KUBECARP_{name.upper()}": _text(change.get(name)) for name in names}
 
 
-def _report(hook: tuple[str, ...], change: Mapping[str, Any], outcome: Outcome) -> None:
+def _log_outcome(hook: tuple[str, ...], change: Mapping[str, Any], outcome: Outcome) -> None:
     name = "prepare" if change.get("event") == "prepare" else "hook"
     fields = {
         "group": change["group"],

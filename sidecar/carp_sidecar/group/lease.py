@@ -1,6 +1,12 @@
-"""Lets the addresses of a master answer only while it advertises.
+"""Makes sure that a master's virtual IPs answer only for as long as it sends adverts.
 
-Two things end by themselves if the sidecar hangs: the lease of the fence, which each advert renews, and the lifetime of the addresses.
+If the daemon hangs, its kernel would keep answering while a backup takes over. Two timeouts in the
+kernel prevent that, and this module renews both:
+
+- The lease of the fence. The fence is a set of nftables rules that drops the group's packets when
+  the lease has expired. Each advert renews the lease.
+- The lifetime of the addresses, after which the kernel removes them. It is long if there is a
+  fence, and short otherwise.
 """
 
 __all__ = ["Lease"]
@@ -10,54 +16,66 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.kernel.address_plan import AddressPlan
 from carp_sidecar.kernel.requests import FENCED_LIFETIME_S
 
-_KEEP_SHARE = 0.4
-"""With a fence, the lifetime of the addresses is extended after this share of it, so that one renewal may fail."""
+_RENEW_AFTER_FRACTION = 0.4
+"""With a fence, the addresses are renewed after this fraction of their lifetime, so that one
+renewal may fail.
+"""
 
 
 class Lease:
-    """Renews both for one group."""
+    """Renews the fence's lease and the address lifetimes of one group."""
 
     def __init__(self, group: GroupState) -> None:
         self._group = group
         self._fence = group.services.fence
         self._renewed_until: float | None = None
-        self._keep_at = 0.0
-        """When the next renewal of a long lifetime is due."""
+        self._next_renewal_at = 0.0
+        """When the long lifetime has to be renewed next."""
 
     def begin(self, plan: AddressPlan) -> tuple[bytes, ...]:
-        """The kernel is about to add the addresses. Returns ``plan.take`` with the right lifetime, because a renewal costs as much."""
+        """Start the lease, and return the netlink requests that add the addresses.
+
+        These are ``plan.take`` with the final lifetime, because a separate renewal would cost as
+        much as adding the addresses.
+        """
         if self._group.engine.state is not State.MASTER:
-            self._keep_at = 0.0
+            self._next_renewal_at = 0.0
             return plan.take
         self._fence.renew(self._group.config.name)
         return plan.take[: -len(plan.renew)] + self._due_renewals(plan, self._group.now())
 
     def renew_soon(self) -> None:
-        """The addresses need another lifetime than they have."""
-        self._keep_at = 0.0
+        """Renew the addresses at the next opportunity, because they need a different lifetime."""
+        self._next_renewal_at = 0.0
 
     def sent(self, error: str) -> None:
-        """The master has sent packets, or failed to. Only an advert renews the lease, and an answer to a question does not."""
-        group, now = self._group, self._group.now()
+        """Renew the lease after the master has sent packets. ``error`` is empty if they went out.
+
+        Only an advert renews the lease. A reply to another member's solicitation does not.
+        """
+        group = self._group
+        now = self._group.now()
         ends_at = group.engine.lease_ends_at(now)
         if ends_at in (None, self._renewed_until):
             return
         self._renewed_until = ends_at
         if group.config.ignore_carrier:
-            error = ""  # Some drivers refuse frames up to a second before the kernel reports that the carrier is gone.
-        if group.ownership.advertised(
-            now, error, group.statistics.received - group.statistics.rejected.total()
-        ):
+            # Some drivers reject frames up to a second before the kernel reports the lost carrier.
+            error = ""
+        accepted = group.statistics.received - group.statistics.rejected.total()
+        if group.ownership.advertised(now, error, accepted):
             self._fence.renew(group.config.name)
 
     def renewals(self, now: float) -> tuple[bytes, ...]:
-        """The requests that extend the lifetime of the addresses, if this group has them and its adverts are on time."""
+        """Return the netlink requests that extend the lifetime of the addresses.
+
+        There are none unless this host is master, its adverts are on time, and a renewal is due.
+        """
         group = self._group
-        if not group.engine.state.holds_addresses or now < self._keep_at:
+        if not group.engine.state.holds_addresses or now < self._next_renewal_at:
             return ()
-        if (
-            group.engine.lease_ends_at(now) is None
-        ):  # The master was late, and has just stepped down.
+        # The master's advert was late, so the engine has just stepped down.
+        if group.engine.lease_ends_at(now) is None:
             group.process()
             return ()
         if group.ownership.is_silent or group.engine.state is State.HANDOVER or not group.plan:
@@ -65,9 +83,9 @@ class Lease:
         return self._due_renewals(group.plan, now)
 
     def _due_renewals(self, plan: AddressPlan, now: float) -> tuple[bytes, ...]:
-        """Where the fence silences a host that hangs, the lifetime can be long, and renewals are rare."""
+        """Choose the lifetime. With a working fence it can be long, and renewals are rare."""
         if self._fence.problem or not (plan.fenced and plan.fenced.lease_ms):
-            self._keep_at = 0.0
+            self._next_renewal_at = 0.0
             return plan.renew
-        self._keep_at = now + FENCED_LIFETIME_S * _KEEP_SHARE
+        self._next_renewal_at = now + FENCED_LIFETIME_S * _RENEW_AFTER_FRACTION
         return plan.keep

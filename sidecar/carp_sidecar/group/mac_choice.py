@@ -1,111 +1,183 @@
-"""Which MAC a group answers from if its ``mac_address`` is Auto: the virtual one, if the network carries it and no stranger has it.
+"""Chooses the MAC address of a group whose ``mac_address`` setting is Auto.
 
-A group listens for strangers before it sends anything, because its adverts can silence them (see ``vhid_users``). But if its address is
-served already, as in a restart of one host after the other, it starts at once and does what the master does.
+The group uses the virtual MAC if the network carries it and no foreign router uses it. A foreign
+router is a VRRP router or an unrelated CARP group with the same VHID, and therefore with the same
+virtual MAC. Otherwise the group falls back to the MAC of its interface.
 
-Anybody can forge the advert of a stranger. That is why a group that has given way does not return when the adverts end, so its MAC cannot
-flap. This also keeps the MAC free for a router that reboots.
+A group listens for foreign routers before it sends anything, because its adverts can silence them
+(see ``host/vhid_users.py``). But if another host already serves its address, as in a rolling
+restart, it starts at once and uses the same kind of MAC as the master.
+
+Anybody can forge the advert of a foreign router. So a group that has fallen back does not return to
+the virtual MAC when those adverts end, and its MAC cannot be made to flap. This also keeps the MAC
+free for a router that is rebooting.
 """
 
-__all__ = ["UNVERIFIED", "MacChoice"]
+__all__ = ["UNVERIFIED", "MacChoice", "MacDecision", "MacResult"]
 
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
+from enum import Enum, auto
+from typing import NamedTuple, Self
 
 from carp_protocol.config import GroupConfig, MacAddress
 from carp_sidecar.host.interface import Interface
 from carp_sidecar.host.vhid_users import LISTEN_S, VhidUser, VhidUsers
 from carp_sidecar.kernel.address_plan import advert_source
 from carp_sidecar.kernel.links import Link, Links
-from carp_sidecar.packets.mac_test import NO_OTHER_MEMBER
 
-UNVERIFIED = "the group was running before this host could listen for routers with its number; if there is none, choose the MAC Virtual"
-_ADDRESS_S = 5.0
-"""While a host boots, its IPv4 address may come later than the carrier of the interface. A network without IPv4 has none."""
-_SHARE_A_CARD = ("macvlan", "macvtap", "ipvlan")
-"""These get only the frames to their own MAC, so they miss the answers of the test. And the card below may answer ARP with its MAC."""
-_MARGIN_S = 0.01
-"""A timer may run a little early."""
+UNVERIFIED = (
+    "the group was running before this host could listen for routers with its VHID; "
+    "if there is none, choose the MAC Virtual"
+)
+"""The fallback reason of a group that had to start before it could rule out a foreign router."""
+_ADDRESS_TIMEOUT_S = 5.0
+"""How long we wait for an IPv4 address to test with.
+
+During boot it may come later than the carrier, and a network without IPv4 never gets one.
+"""
+_KINDS_THAT_SHARE_A_NIC = ("macvlan", "macvtap", "ipvlan")
+"""These kinds of interface receive only frames for their own MAC, so they would miss the replies of
+the test.
+
+Also, the NIC below them may answer ARP with its own MAC.
+"""
+_TIMER_MARGIN_S = 0.01
+"""asyncio may run a timer slightly early."""
+
+
+class MacDecision(Enum):
+    """Which MAC address a group uses."""
+
+    PENDING = auto()
+    VIRTUAL = auto()
+    INTERFACE = auto()
+
+
+class MacResult(NamedTuple):
+    """A decision, with the reason for it if it is against the virtual MAC."""
+
+    decision: MacDecision
+    fallback_reason: str | None = None
+
+    @classmethod
+    def fallback(cls, reason: str) -> Self:
+        """Return the decision to use the MAC of the interface."""
+        return cls(MacDecision.INTERFACE, reason)
+
+
+_PENDING = MacResult(MacDecision.PENDING)
+_VIRTUAL = MacResult(MacDecision.VIRTUAL)
+_NO_MEMBER_TO_TEST_WITH = MacResult.fallback(NO_OTHER_MEMBER)
 
 
 class MacChoice:
-    """The choice of one group on one interface. It calls ``changed`` when ``judge`` may have another result."""
+    """Collects the evidence for the choice of one group on one interface.
+
+    It calls ``changed`` whenever ``evaluate`` may have a new result. The owner decides when to
+    switch, and then assigns ``current``.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, changed: Callable[[], None]) -> None:
-        self.obstacle: str | None = None
-        """Why the group does not use the virtual MAC, a phrase; empty: it does; None: not known yet."""
-        self._loop, self._changed = loop, changed
-        self._test_result: str | None = None
-        """The same, as far as the network and the kernel are concerned."""
+        self.current = _PENDING
+        """The choice that is in effect."""
+        self._loop = loop
+        self._changed = changed
+        self._test_result = _PENDING
+        """Whether the network and the kernel support virtual MACs."""
         self._tested_with: set[str] = set()
-        self._began = False
-        self._patience: asyncio.TimerHandle | None = None
-        self._stranger: VhidUser | None = None
+        """The members that were known at the last test."""
+        self._has_started_test = False
+        self._address_timeout: asyncio.TimerHandle | None = None
+        self._foreign_router: VhidUser | None = None
         self._has_returned = False
-        self._asked_for: float | None = None
-        """``listens_until`` at the last question. A new carrier needs a new one."""
+        """Whether a supposed foreign router has already turned out to be a member once."""
+        self._probed_for: float | None = None
+        """``VhidUsers.listens_until`` at our last probe. A new carrier needs a new probe."""
         self._waits_until = 0.0
-        self._is_served = False
-        self._is_free = False
-        """Whether this host has listened, or has seen the master use the virtual MAC."""
+        self._is_address_served = False
+        self._is_mac_free = False
+        """Whether this host has listened long enough, or seen the master use the virtual MAC."""
 
     def apply(self, config: GroupConfig) -> GroupConfig:
-        """``config`` with the chosen MAC, if it leaves the choice to the sidecar and the choice is made."""
-        if config.mac_address is not MacAddress.AUTO or self.obstacle is None:
+        """Return ``config`` with Auto replaced by the chosen MAC, once the choice is made."""
+        decision = self.current.decision
+        if config.mac_address is not MacAddress.AUTO or decision is MacDecision.PENDING:
             return config
-        return replace(
-            config, mac_address=MacAddress.INTERFACE if self.obstacle else MacAddress.VIRTUAL
-        )
+        chosen = MacAddress.VIRTUAL if decision is MacDecision.VIRTUAL else MacAddress.INTERFACE
+        return replace(config, mac_address=chosen)
 
-    def judge(self, config: GroupConfig, users: VhidUsers, now: float) -> str | None:
-        """What ``obstacle`` should be now: a phrase against the virtual MAC, empty if it may be used, or None to wait."""
+    def evaluate(self, config: GroupConfig, users: VhidUsers, now: float) -> MacResult:
+        """Return the choice that the evidence supports now."""
         vhid = config.vhid
-        if self._stranger and users.is_member(self._stranger) and not self._has_returned:
-            # It was a member with a wrong key. This counts only once, because a recorded packet makes any sender look like a member.
-            self._stranger = None
+        if (
+            self._foreign_router
+            and users.is_member(self._foreign_router)
+            and not self._has_returned
+        ):
+            # The router was a member with a wrong key. We accept this only once, because a replayed
+            # packet makes any sender look like a member.
+            self._foreign_router = None
             self._has_returned = True
-        self._stranger = self._stranger or users.user_of_mac(vhid, now)
-        if stranger := self._stranger:
+        self._foreign_router = self._foreign_router or users.user_of_mac(vhid, now)
+        if router := self._foreign_router:
             remedy = "give the group another vhid"
-            if stranger.protocol == "CARP":
+            if router.protocol == "CARP":
                 remedy = f"if that host is a member, give both the same key, and otherwise {remedy}"
-            return f"{stranger.source} has advertised the number {vhid} with {stranger.protocol}; {remedy}"
+            conflict = f"{router.source} has advertised the VHID {vhid} with {router.protocol}"
+            return MacResult.fallback(f"{conflict}; {remedy}")
 
-        # No stranger is known. That matters only if the test has passed, or may pass when another member appears.
-        self._is_free = self._is_free or users.has_listened(vhid, now)
-        test_may_allow_it = self._test_result in ("", NO_OTHER_MEMBER)
-        if self._is_free or not test_may_allow_it:
+        # No foreign router is known. That matters only if the network test has passed, or may pass
+        # when another member appears.
+        self._is_mac_free = self._is_mac_free or users.has_listened(vhid, now)
+        test_may_pass = self._test_result in (_VIRTUAL, _NO_MEMBER_TO_TEST_WITH)
+        if self._is_mac_free or not test_may_pass:
             return self._test_result
 
-        # A stranger may still appear. Only a group that has not started waits for that, and only if no host serves its address.
-        if users.listens_until is None:  # Listening begins with the carrier.
+        # A foreign router may still appear. The group waits for that only if it has not started yet
+        # and no host serves its address.
+        if users.listens_until is None:  # Listening begins when there is a carrier.
             may_wait = not config.ignore_carrier
         else:
             may_wait = now < max(users.listens_until, self._waits_until)
-        has_chosen = self.obstacle is not None
-        if may_wait and not has_chosen and not self._is_served:
-            return None
-        return self._test_result or UNVERIFIED
+        if (
+            may_wait
+            and self.current.decision is MacDecision.PENDING
+            and not self._is_address_served
+        ):
+            return _PENDING
+        if self._test_result == _VIRTUAL:
+            return MacResult.fallback(UNVERIFIED)
+        return self._test_result
 
-    # ---- whether the MAC is free ------------------------------------------------------------------------------
+    def judge(self, config: GroupConfig, users: VhidUsers, now: float) -> str | None:
+        """Return the result of ``evaluate`` in the text form of earlier releases."""
+        return _as_text(self.evaluate(config, users, now))
+
+    @property
+    def obstacle(self) -> str | None:
+        """``current`` in the text form of earlier releases."""
+        return _as_text(self.current)
+
+    # ---- whether a foreign router uses the MAC ---------------------------------------------------
 
     def listen(self, config: GroupConfig, interface: Interface) -> None:
-        """Wait until the interface has listened, or until the first address answers."""
+        """Probe for the first address, and call ``changed`` when we have listened long enough."""
         users = interface.vhid_users
-        if users.listens_until != self._asked_for:
-            self._asked_for = users.listens_until
+        if users.listens_until != self._probed_for:
+            self._probed_for = users.listens_until
             interface.prober.ask_address(str(config.addresses[0]))
             self._waits_until = min(users.listened_at(config.vhid), self._loop.time() + LISTEN_S)
-            self._loop.call_at(self._waits_until + _MARGIN_S, self._changed)
+            self._loop.call_at(self._waits_until + _TIMER_MARGIN_S, self._changed)
 
     def address_answered(self, *, from_virtual_mac: bool) -> None:
-        """Another host has an address of the group."""
-        self._is_served = True
-        self._is_free |= from_virtual_mac
+        """Record that another host has answered for an address of the group."""
+        self._is_address_served = True
+        self._is_mac_free |= from_virtual_mac
         self._changed()
 
-    # ---- whether the network carries virtual MACs -------------------------------------------------------------
+    # ---- whether the network carries virtual MACs ------------------------------------------------
 
     def test(
         self,
@@ -116,60 +188,74 @@ class MacChoice:
         *,
         has_worked: bool,
     ) -> None:
-        """Call this again whenever the interface has changed, because the test needs a carrier and an IPv4 address.
+        """Start to test whether the network carries virtual MACs, unless that is already known.
 
-        ``has_worked``: an earlier run has used the virtual MAC, and after a power cut no member is there to test with.
+        Call this again whenever the interface has changed, because the test needs a carrier and an
+        IPv4 address.
+
+        ``has_worked`` means that an earlier run has used the virtual MAC here. We trust that,
+        because after a power cut there may be no member to test with.
         """
-        if self._began or self._test_result is not None:
+        if self._has_started_test or self._test_result != _PENDING:
             return
-        own = advert_source(links, link.index, 4, {str(address) for address in config.addresses})
-        if (
-            link.is_tunnel
-        ):  # It carries IP packets without an Ethernet header, so it has no MAC at all.
+        source = advert_source(links, link.index, 4, {str(address) for address in config.addresses})
+        # A tunnel carries IP packets without an Ethernet header, so it has no MAC at all.
+        if link.is_tunnel:
             self.tested("it is a tunnel")
-        elif link.kind in _SHARE_A_CARD:
+        elif link.kind in _KINDS_THAT_SHARE_A_NIC:
             self.tested(
                 f"{link.name} is of the kind {link.kind}, which receives no frames for another MAC"
             )
         elif has_worked:
             self.tested("")
         elif not (link.running or config.ignore_carrier):
-            return  # The group cannot start without a carrier anyway, so this wait needs no limit.
+            return  # The group cannot start without a carrier anyway, so we need no timeout.
         elif config.advert_interface is not None:
-            # The test looks for members by broadcast on ``link``. But this setting is there to keep their traffic out of that network.
+            # The test finds members by a broadcast on ``link``. But the user has chosen an advert
+            # interface to keep the members' traffic out of that network.
             self.tested("virtual MACs are not tested if the adverts have an interface of their own")
-        elif own is None or not link.running:
-            # What the test lacks may never come. So after a while, the group starts with the MAC of the interface.
-            lacking = "IPv4 address" if link.running else "carrier"
-            why = (
-                f"{link.name} had no {lacking} for the test of virtual MACs when the group started"
+        elif source is None or not link.running:
+            # What the test needs may never come. So after a timeout, the group starts with the MAC
+            # of the interface.
+            missing = "IPv4 address" if link.running else "carrier"
+            reason = (
+                f"{link.name} had no {missing} for the test of virtual MACs when the group started"
             )
-            if not self._patience:
-                self._patience = self._loop.call_later(_ADDRESS_S, self.tested, why)
+            if not self._address_timeout:
+                self._address_timeout = self._loop.call_later(
+                    _ADDRESS_TIMEOUT_S, self.tested, reason
+                )
         else:
-            self._began = True
-            if self._patience:
-                self._patience.cancel()
-            interface.test_virtual_mac(own, self.tested)
+            self._has_started_test = True
+            if self._address_timeout:
+                self._address_timeout.cancel()
+            interface.test_virtual_mac(source, self.tested)
 
     def tested(self, obstacle: str) -> None:
-        """Virtual MACs work here, unless there is an ``obstacle``."""
-        self._test_result = obstacle
+        """Record the test's result: why virtual MACs do not work here, or "" if they do."""
+        self._test_result = MacResult.fallback(obstacle) if obstacle else _VIRTUAL
         self._changed()
 
     @property
     def is_provisional(self) -> bool:
-        """Whether the test has failed only because this member was alone."""
-        return self._test_result == NO_OTHER_MEMBER
+        """Whether the test has failed only because no other member was there to test with."""
+        return self._test_result == _NO_MEMBER_TO_TEST_WITH
 
     def test_again(
         self, config: GroupConfig, interface: Interface, links: Links, members: set[str]
     ) -> None:
-        """Test once for each new member. Other CARP programs never answer, and should not get broadcasts without end."""
+        """Repeat the test if ``members`` contains a new one.
+
+        Other CARP implementations never answer the test, and should not get endless broadcasts.
+        """
         if members <= self._tested_with:
             return
-        if own := advert_source(
-            links, interface.index, 4, {str(address) for address in config.addresses}
-        ):
+        virtual_ips = {str(address) for address in config.addresses}
+        if source := advert_source(links, interface.index, 4, virtual_ips):
             self._tested_with = members
-            interface.test_virtual_mac(own, self.tested)
+            interface.test_virtual_mac(source, self.tested)
+
+
+def _as_text(result: MacResult) -> str | None:
+    """Return the fallback reason, "" for the virtual MAC, or None for a pending decision."""
+    return "" if result.decision is MacDecision.VIRTUAL else result.fallback_reason

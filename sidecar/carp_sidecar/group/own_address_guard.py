@@ -1,8 +1,13 @@
-"""Keeps the members of a Strict group from taking an address that is the own address of one of them.
+"""Keeps a group from taking over an address that is the regular address of one of its members.
 
-That member cannot run the group, and if it were only silent, another one would take over and cut its host off. An answer to ARP does not
-help the others, because it is not signed, and a master that hangs answers too. So the member stays out of the election, but goes on sending
-questions and answers, and these name its address. The others leave that address out for as long as they get such packets.
+This happens if the user mistakenly configures a host's own address as a virtual IP. That host
+cannot run the group. If it simply stayed silent, another member would become master and cut the
+host off the network. The other members cannot rely on an ARP reply either, because ARP is not
+signed, and a master that hangs replies too.
+
+So the affected member stays out of the election, but keeps sending signed solicitations and replies
+that name its address. The protocol calls this an objection. The other members leave that address
+out for as long as they receive it. This works only in authentication mode Strict.
 """
 
 __all__ = ["OwnAddressGuard"]
@@ -17,62 +22,79 @@ from carp_protocol.sync_group import UNABLE_DEMOTION
 from carp_sidecar.group.desired import OwnAddress
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
+from carp_sidecar.packets.sockets import CannotListen
 
-_LASTS_S = 30.0
-"""An objection is repeated every 3 s. It outlasts a restart of the sidecar that makes it."""
+_OBJECTION_LIFETIME_S = 30.0
+"""An objection is repeated every 3 s.
+
+This lifetime outlasts a restart of the sidecar that sends it.
+"""
 
 
 class OwnAddressGuard:
-    """The objection of this member, which it sends on a ``wire`` of its own, and those of the others."""
+    """Sends this member's objection, and collects those of the other members.
+
+    ``wire`` is a separate ``Sender``, because the group's main one is closed while the group cannot
+    run.
+    """
 
     def __init__(self, group: GroupState, wire: Sender) -> None:
         self.taken: frozenset[IPv4Address | IPv6Address] = frozenset()
-        """The addresses that other members have as their own."""
-        self._group, self._wire = group, wire
+        """The virtual IPs that other members have as their own address."""
+        self._group = group
+        self._sender = wire
         self._strict = group.engine.strict
-        self._own: OwnAddress | None = None
+        self._own_address: OwnAddress | None = None
 
     def make(self, own: OwnAddress | None) -> None:
-        """Object from now on, or no longer (None)."""
-        if own == self._own or not self._strict:
+        """Start to object to ``own``, or withdraw the objection if it is None."""
+        if own == self._own_address or not self._strict:
             return
         self._strict.own_address = own.address if own else None
-        self.repeat()  # so that the others need not wait for the end of the former objection
-        self._wire.close()
-        self._own = own
-        if own and not self._wire.open(own.advert_link, own.advert_link):
-            self._wire.encode_questions(own.advert_link)
-            self.repeat()
+        self.repeat()  # Tell the others at once, so that they need not wait for it to expire.
+        self._sender.close()
+        self._own_address = own
+        if own:
+            with contextlib.suppress(CannotListen):
+                self._sender.join(own.advert_link, own.advert_link)
+                self._sender.encode_questions(own.advert_link)
+                self.repeat()
 
     def close(self) -> None:
-        """Fall silent without taking the objection back, because the host keeps its address."""
-        self._wire.close()
+        """Stop sending, but do not withdraw the objection, because the host keeps its address."""
+        self._sender.close()
 
     def repeat(self) -> None:
-        if self._own and self._strict:
-            self._wire.send([self._strict.question(self._rank(), self._group.now())])
+        """Send the objection again, if this member has one."""
+        if self._own_address and self._strict:
+            self._sender.send([self._strict.question(self._rank(), self._group.now())])
 
     def receive_packet(self, payload: bytes, origin: Origin) -> None:
-        """Prove to the others that the objection is no recording, and bring it to a member that starts before that takes over."""
-        if not (self._own and self._strict):
+        """Reply to another member's packet while this member objects.
+
+        The reply to a challenge proves that the objection is not a replay. A member that is
+        starting gets a challenge, and so learns of the objection before it takes over.
+        """
+        if not (self._own_address and self._strict):
             return
         now = self._group.now()
         with contextlib.suppress(BadPacket):
             message = self._strict.receive_untrusted(payload, origin, now)
             if message.challenge:
-                self._wire.send(self._strict.reply(self._rank(), message, None, now))
+                self._sender.send(self._strict.reply(self._rank(), message, None, now))
             if message.kind is Kind.SOLICIT and not message.peer_id:
-                self._wire.send(self._strict.challenge(self._rank(), message, now))
+                self._sender.send(self._strict.challenge(self._rank(), message, now))
 
     def review(self) -> bool:
-        """Bring ``taken`` up to date. Returns whether it has changed."""
+        """Update ``taken``, and return whether it has changed."""
         if not self._strict or not (self._strict.objections or self.taken):
             return False
-        former, oldest = self.taken, self._group.now() - _LASTS_S
+        previous = self.taken
+        oldest = self._group.now() - _OBJECTION_LIFETIME_S
         self.taken = frozenset(
             address for address, seen_at in self._strict.objections.values() if seen_at > oldest
         )
-        return self.taken != former
+        return self.taken != previous
 
     def _rank(self) -> Rank:
         return own_rank(self._group.config, UNABLE_DEMOTION, 0)

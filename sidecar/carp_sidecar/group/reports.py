@@ -1,4 +1,7 @@
-"""Counts what happens to one group, and makes events of it for the log, the hooks and ``carp-sidecar watch``."""
+"""Turns the effects of a group's election into events and statistics.
+
+The events go to the log, to the user's hooks and to ``carp-sidecar watch``.
+"""
 
 __all__ = ["EventReporter"]
 
@@ -22,16 +25,17 @@ from carp_sidecar.runtime.logs import iso_time
 
 
 class EventReporter:
-    """Changes nothing on the wire or in the kernel."""
+    """Reports what happens in one group. It sends no packets and changes nothing in the kernel."""
 
     def __init__(self, group: GroupState) -> None:
         self.followed = ""
-        """The last master that this member heard as a backup."""
+        """The address of the last master whose adverts this member received as a backup."""
         self._group = group
         self._measurements = group.services.measurements
-        self._follows = TokenBucket(rate_per_s=0.1, burst=10)
+        self._master_event_limit = TokenBucket(rate_per_s=0.1, burst=10)
 
     def note(self, effect: Effect) -> None:
+        """Count and report one effect of the engine."""
         group = self._group
         match effect:
             case StateChanged():
@@ -44,36 +48,40 @@ class EventReporter:
                     "source": effect.source,
                     "detail": effect.detail,
                 }
-                group.services.rejected.record(interface=self._interface(), **rejection)
+                group.services.rejected.record(interface=self._interface_name(), **rejection)
             case SplitBrain():
                 group.statistics.split_brains += not effect.race
-                self._report(
+                self._emit(
                     "race" if effect.race else "split-brain", source=effect.source, won=effect.won
                 )
             case AddressConflict():
                 group.statistics.conflict(effect.owner, group.now())
-                self._report("address-conflict", mac=effect.owner)
+                self._emit("address-conflict", mac=effect.owner)
             case ReportProblem():
                 group.log(logging.ERROR if effect.severe else logging.WARNING, effect.sentence)
             case DemotionChanged():
-                self._report("demotion", total=effect.total, excluded=effect.excluded)
+                self._emit("demotion", total=effect.total, excluded=effect.excluded)
             case Prepare() if group.engine.master:
-                self._report("prepare", source=group.engine.master.source)
+                self._emit("prepare", source=group.engine.master.source)
 
     def packet_received(self) -> None:
-        """Report if this backup has another master now. In a split brain, it hears several in turn."""
+        """Report if this backup now follows a different master.
+
+        In a split brain it hears several masters in turn, so this event has a rate limit.
+        """
         master = self._group.engine.master
         if master and master.source != self.followed:
             self.followed = master.source
-            if self._follows.take(self._group.now()):
-                self._report("master", source=master.source)
+            if self._master_event_limit.take(self._group.now()):
+                self._emit("master", source=master.source)
 
     def health(self, name: str, passing: bool, message: str) -> None:
-        self._report("health", check=name, passing=passing, message=message)
+        """Report that a health check has started to pass or to fail."""
+        self._emit("health", check=name, passing=passing, message=message)
 
     def serving(self, addresses_s: float, announcement_s: float) -> None:
-        """A takeover is complete, and its steps took this long."""
-        self._report("serving", took_s=round(addresses_s, 4))
+        """Report a completed takeover, with the durations of its last two steps."""
+        self._emit("serving", took_s=round(addresses_s, 4))
         self._measurements.observe_takeover(self._group.config.name, addresses_s)
         self._measurements.observe_step("addresses", addresses_s)
         self._measurements.observe_step("announcement", announcement_s)
@@ -92,12 +100,16 @@ class EventReporter:
             self.followed = ""
         if change.new is State.MASTER and change.old is State.BACKUP:
             self._measurements.observe_step("decision", self._group.now() - engine.noticed_at)
-            fields |= self._silence()
-        self._report("transition", **fields)
+            fields |= self._predecessor_fields()
+        self._emit("transition", **fields)
 
-    def _silence(self) -> dict[str, Any]:
-        """Who was master before this takeover, when its last advert arrived, and since when this member has asked its host."""
-        engine, now = self._group.engine, self._group.now()
+    def _predecessor_fields(self) -> dict[str, Any]:
+        """Return the event fields that describe the previous master after a takeover.
+
+        They give its address, the age of its last advert, and for how long we have probed its host.
+        """
+        engine = self._group.engine
+        now = self._group.now()
         if engine.predecessor is None:
             return {}
         fields = {
@@ -108,18 +120,19 @@ class EventReporter:
             fields["asked_s"] = round(now - engine.asked_since, 4)
         return fields
 
-    def _interface(self) -> str | None:
-        wanted = self._group.wanted
-        return wanted.link.name if wanted else self._group.config.interface
+    def _interface_name(self) -> str | None:
+        desired = self._group.wanted
+        return desired.link.name if desired else self._group.config.interface
 
-    def _report(self, event: str, **fields: Any) -> None:
-        group, config = self._group, self._group.config
+    def _emit(self, event: str, **fields: Any) -> None:
+        group = self._group
+        config = self._group.config
         change = {
             "event": event,
             "time": iso_time(),
             "group": config.name,
             "vhid": config.vhid,
-            "interface": self._interface(),
+            "interface": self._interface_name(),
             **fields,
         }
         group.services.idle_queue.call(group.breaker.around(group.services.report, config, change))

@@ -1,4 +1,7 @@
-"""Keeps the routes and rules of one master in the kernel. A route that the kernel refuses never moves the addresses."""
+"""Keeps the configured routes and policy rules of a group in the kernel while this host is master.
+
+A route that the kernel rejects causes a warning and retries, but never a failover.
+"""
 
 __all__ = ["RouteKeeper"]
 
@@ -13,55 +16,71 @@ from carp_sidecar.kernel.route_requests import RoutePlan
 
 _log = logging.getLogger("carp_sidecar.route_keeper")
 
-_AGAIN_S = 3.0
-"""Routes are added again this often. The kernel removes some without a report, for example when their interface goes down for a moment."""
+_REFRESH_S = 3.0
+"""The routes are added again at this interval.
+
+The kernel removes some routes without a notification, for example when their interface goes down
+for a moment.
+"""
 
 
 class RouteKeeper:
-    """``answered`` after a takeover, then ``restore`` now and then, and ``stop`` when the addresses are removed."""
+    """Restores the routes of one group.
+
+    Call ``answered`` after a takeover, then ``restore`` periodically, and ``stop`` when the
+    addresses are removed.
+    """
 
     def __init__(self, group: str, services: HostServices, breaker: Breaker) -> None:
         self.problem = ""
-        """Which route or rule of this master is missing, a sentence; empty if none is."""
+        """A message that says which route or rule is missing. It is empty if none is."""
         self._group = group
         self._services = services
         self._breaker = breaker
-        self._serves = False
-        self._due = 0.0
+        self._is_serving = False
+        self._refresh_at = 0.0
 
     def answered(self, plan: RoutePlan, errnos: Sequence[int]) -> None:
-        """The kernel has answered the requests of ``plan.add``."""
-        self._serves = True
-        self._due = self._services.loop.time() + _AGAIN_S
-        self._note(plan, errnos)
+        """Record the kernel's replies to ``plan.add``, and keep those routes from now on."""
+        self._is_serving = True
+        self._refresh_at = self._services.loop.time() + _REFRESH_S
+        self._record_result(plan, errnos)
 
     def restore(self, plan: RoutePlan, now: float) -> None:
-        """Add again what is missing. What exists stays as it is, and no program gets a report about it."""
-        if self._serves and now >= self._due:
+        """Add the routes again if that is due.
+
+        Routes that exist stay unchanged, and cause no netlink notification to other programs.
+        """
+        if self._is_serving and now >= self._refresh_at:
             self.replace(plan)
 
     def replace(self, plan: RoutePlan) -> None:
-        """The configuration has other routes now, and those that it had before are removed."""
+        """Add the routes of ``plan`` now. The caller has removed those that are obsolete."""
         now = self._services.loop.time()
-        self._due = now + _AGAIN_S
+        self._refresh_at = now + _REFRESH_S
         self._services.netlink.submit(
-            plan.add, self._breaker.around(self._note, plan), expires=now + _AGAIN_S
+            plan.add, self._breaker.around(self._record_result, plan), expires=now + _REFRESH_S
         )
 
     def stop(self) -> None:
-        """This member is not master any more, so it needs no routes."""
-        self._serves, self.problem = False, ""
+        """Stop restoring routes, because this member is no longer master."""
+        self._is_serving = False
+        self.problem = ""
 
-    def _note(self, plan: RoutePlan, errnos: Sequence[int]) -> None:
-        if not self._serves or {errno.ETIME, errno.ETIMEDOUT} & {
-            *errnos
-        }:  # without an answer, the next one counts
+    def _record_result(self, plan: RoutePlan, errnos: Sequence[int]) -> None:
+        # After a timeout we know nothing new, so we wait for the next refresh.
+        has_timed_out = errno.ETIME in errnos or errno.ETIMEDOUT in errnos
+        if not self._is_serving or has_timed_out:
             return
-        before, self.problem = self.problem, plan.problem(errnos)
-        if self.problem and self.problem != before:
-            sentence = f"{self.problem}. This master serves its addresses without it, and tries again every {_AGAIN_S:g} s"
-            log_event(_log, logging.WARNING, sentence, group=self._group)
-        elif before and not self.problem:
+        previous = self.problem
+        self.problem = plan.problem(errnos)
+        if self.problem and self.problem != previous:
+            message = (
+                f"{self.problem}. This master serves its addresses without it, "
+                f"and tries again every {_REFRESH_S:g} s"
+            )
+            log_event(_log, logging.WARNING, message, group=self._group)
+        elif previous and not self.problem:
             log_event(
                 _log, logging.INFO, "all routes and rules are in place now", group=self._group
             )

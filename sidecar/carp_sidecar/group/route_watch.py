@@ -1,4 +1,9 @@
-"""Looks for a route to the clients while the interface of a group has no address that would bring one, and at the default route."""
+"""Polls the routes that a master would need to answer its clients.
+
+It checks two things: that a route leads to the clients if the group's interface has no address in
+their subnet, and that the host has not lost its default route. ``desired.py`` demotes the member if
+a route is missing.
+"""
 
 __all__ = ["RouteWatch"]
 
@@ -10,59 +15,72 @@ from carp_sidecar.group.subnet import Subnet
 from carp_sidecar.kernel.main_routes import default_interfaces, destinations_over, lacks_ipv4_route
 
 _SETTLED_S = 60.0
-"""By then the hook of a former master has removed its routes."""
+"""After this time as a backup, the hook of a former master has removed the routes that it added."""
 
 
 class RouteWatch:
-    """Calls ``changed`` when ``lacks_route`` or ``has_lost_default_route`` has another value."""
+    """Watches the routes for one group, and calls ``changed`` when a result has changed."""
 
     def __init__(self, group: GroupState, changed: Callable[[], None]) -> None:
         self.lacks_route: bool | None = None
-        """None until the first look."""
-        self._group, self._changed = group, changed
-        self._is_looking = False
+        """Whether no route leads to the clients. It is None until the first poll."""
+        self._group = group
+        self._changed = changed
+        self._is_querying = False
         self.has_lost_default_route = False
         self._had_default_route = default_interfaces()
-        """The names of the interfaces."""
+        """The names of the interfaces that are known to have had a default route."""
 
     def look(self) -> None:
-        """The kernel reports routes only all together, and a router has a million. So call this every few seconds."""
-        self._look_at_default_route()
+        """Poll the routes. Call this every few seconds.
+
+        We do not subscribe to notifications, because the kernel sends them for all routes or none,
+        and a router may have a million.
+        """
+        self._check_default_route()
         group = self._group
-        wanted = group.wanted
-        if wanted is None or self._is_looking:
+        desired = group.wanted
+        if desired is None or self._is_querying:
             return
-        lost = wanted.lost_subnet
-        index = wanted.link.index
-        # A look at the main table is cheap. Only if that leaves a doubt, the netlink thread asks for the routes of all tables.
-        is_in_doubt = lost or (wanted.needs_route and lacks_ipv4_route(wanted.link.name))
+        lost = desired.lost_subnet
+        index = desired.link.index
+        # Reading the main table is cheap. Only if that leaves a doubt does the netlink thread dump
+        # the routes of all tables.
+        is_in_doubt = lost or (desired.needs_route and lacks_ipv4_route(desired.link.name))
         if not is_in_doubt:
-            self._conclude(lacks_route=False)
+            self._set_result(lacks_route=False)
             return
-        version = (
-            lost.version if lost else 4
-        )  # Without a lost subnet, ``needs_route`` is only about IPv4.
-        found: list[Subnet] = []
+        # Without a lost subnet, ``needs_route`` is only about IPv4.
+        version = lost.version if lost else 4
+        destinations: list[Subnet] = []
 
-        def ask(_routes: object) -> None:
-            found.extend(destinations_over(index, version))
+        def query(_routes: object) -> None:
+            destinations.extend(destinations_over(index, version))
 
-        def answered(error: int) -> None:
-            self._is_looking = False
+        def on_result(error: int) -> None:
+            self._is_querying = False
             is_on_same_interface = group.wanted and group.wanted.link.index == index
             if is_on_same_interface:
-                # A lost subnet needs a route that leads there. For an interface that never had one, any route counts.
-                has_route = any(lost is None or destination.overlaps(lost) for destination in found)
-                self._conclude(
-                    lacks_route=not (has_route or error)
-                )  # A request that failed proves nothing.
+                # After a subnet was lost, we need a route to that subnet. For an interface that
+                # never had a subnet, any route counts.
+                has_route = any(
+                    lost is None or destination.overlaps(lost) for destination in destinations
+                )
+                # A failed request does not prove that the route is missing.
+                self._set_result(lacks_route=not (has_route or error))
 
-        self._is_looking = True
-        group.services.netlink.run(ask, group.breaker.around(answered))
+        self._is_querying = True
+        group.services.netlink.run(query, group.breaker.around(on_result))
 
-    def _look_at_default_route(self) -> None:
-        """The kernel drops it when an interface goes down for a moment. A route that only a master has may belong to that role."""
-        group, engine = self._group, self._group.engine
+    def _check_default_route(self) -> None:
+        """Detect the loss of the default route.
+
+        The kernel drops it when an interface goes down for a moment. We learn where to expect one
+        only at the start and as a settled backup, because a master's default route may have been
+        added for that role.
+        """
+        group = self._group
+        engine = self._group.engine
         is_settled_backup = (
             engine.state is State.BACKUP and group.now() - engine.since >= _SETTLED_S
         )
@@ -77,13 +95,14 @@ class RouteWatch:
             self.has_lost_default_route = has_lost
             self._changed()
 
-    def _conclude(self, *, lacks_route: bool) -> None:
-        former, self.lacks_route = self.lacks_route, lacks_route
-        if lacks_route != former and self._group.wanted and self._group.wanted.needs_route:
+    def _set_result(self, *, lacks_route: bool) -> None:
+        previous = self.lacks_route
+        self.lacks_route = lacks_route
+        if lacks_route != previous and self._group.wanted and self._group.wanted.needs_route:
             self._changed()
 
 
 def _brings_default_route(group: GroupState) -> bool:
-    """The groups of a gateway may get theirs from another group of their sync group."""
+    """Return whether becoming master may add a default route, also through a synced group."""
     config = group.config
     return bool(config.routes or config.network or config.sync_group)

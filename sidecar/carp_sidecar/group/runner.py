@@ -1,6 +1,14 @@
-"""The door of one group. Every input comes in here, and every effect of the election is passed on from here.
+"""Runs one CARP group: feeds packets and timers to its election engine, and applies its decisions.
 
-After every input, ``_process`` does three things in this order: carry out the effects, send the packets, arm one timer.
+``GroupRunner`` is the only entry point of a group. It receives commands from the user, packets from
+the network, changes of the host, and timer callbacks. The engine and ``Ownership``, both in
+``carp_protocol``, do no IO and answer with effects such as "add the addresses". The runner
+dispatches each effect to the part of this package that implements it.
+
+After every input, ``_process`` does three things in this order: it carries out the effects, sends
+the queued packets, and arms the group's single timer.
+
+Each input method is wrapped in ``@contained``, so that an exception pauses only this group.
 """
 
 __all__ = ["FENCE", "SYNC_GROUP", "GroupRunner"]
@@ -40,20 +48,30 @@ from carp_sidecar.kernel.links import Address, Link
 from carp_sidecar.runtime.timers import Urgency
 
 FENCE = "fence"
-"""The demotion of a group that requires a fence where there is none."""
+"""The name of the demotion for a group that requires a fence on a host that has none.
+
+The fence is the set of nftables rules that silences a master that hangs.
+"""
 SYNC_GROUP = "sync-group"
-"""The demotion that a group shares with the others of its sync group."""
-_HEALTH = "health/"
-"""Before the name of a health check in the name of its demotion."""
-_CLOSE_LIMIT_S = 2.0
-_CHECK_TICKS = 5
-"""Every 3 s, a group looks for changes that the kernel does not report."""
-_ASK_OTHERS_TICKS = range(40, 51)
-"""Every 24 to 30 s, a master asks whether another host answers for its addresses too. Such a host announces nothing."""
+"""The name of the demotion that a group gets from its sync group, whose groups fail over together.
+"""
+_HEALTH_PREFIX = "health/"
+"""The demotion for a health check is named with this prefix and the name of the check."""
+_CLOSE_TIMEOUT_S = 2.0
+_POLL_TICKS = 5
+"""Every 3 s, a group polls for changes about which the kernel does not notify us."""
+_CONFLICT_PROBE_TICKS = range(40, 51)
+"""Every 24 to 30 s, a master probes whether another host answers for its addresses too.
+
+A host with a misconfigured static address would not announce itself.
+"""
 
 
 class GroupRunner:
-    """Runs one group from ``start`` to ``close``. It begins when its interface exists."""
+    """Runs one group from ``start`` to ``close``. The election begins when its interface exists.
+
+    ``demotions`` are the initial demotions by name, as ``demote`` takes them.
+    """
 
     def __init__(
         self,
@@ -62,7 +80,8 @@ class GroupRunner:
         services: HostServices,
         demotions: Mapping[str, int | None],
     ) -> None:
-        self._services, self._now = services, services.loop.time
+        self._services = services
+        self._now = services.loop.time
         self.engine = Engine(config, identity.for_group(config.name), secrets.randbits)
         self.engine.since = self._now()
         for name, amount in demotions.items():
@@ -78,68 +97,80 @@ class GroupRunner:
             config=config,
         )
         self.statistics = group.statistics
-        self._reports = EventReporter(group)
+        self._reporter = EventReporter(group)
         self._lease = Lease(group)
-        self.wire = Sender(group, self)
-        self.addresses = Addresses(group, self.wire, self._lease)
-        self._objections = OwnAddressGuard(group, Sender(group, self))
-        self.placement = Placement(group, self.wire, self.addresses, self._objections)
+        self.sender = Sender(group, self)
+        self.addresses = Addresses(group, self.sender, self._lease)
+        self._own_address_guard = OwnAddressGuard(group, Sender(group, self))
+        self.placement = Placement(group, self.sender, self.addresses, self._own_address_guard)
         self.succession = Succession(group)
         self.mismatches = MismatchAnalyzer(group)
         self.health = HealthChecker(
             services.netlink.snapshot,
-            self.breaker.around(self._reports.health),
+            self.breaker.around(self._reporter.health),
             self._health_changed,
         )
         self.lowest_address = _lowest_address(config)
-        self._synced: tuple[object, ...] = ()
+        """Orders the groups of a sync group in the same way on all hosts."""
+        self._last_sync_state: tuple[object, ...] = ()
         self.armed_for: float | None = None
-        self._ticks = secrets.randbelow(
-            _CHECK_TICKS
-        )  # Both are random, so that the groups of a host take turns.
-        self._ask_others_after = secrets.choice(_ASK_OTHERS_TICKS)
+        """The deadline of the group's timer. ``Timers`` maintains it."""
+        # Both values are random, so that the periodic work of many groups is spread over time.
+        self._ticks = secrets.randbelow(_POLL_TICKS)
+        self._conflict_probe_ticks = secrets.choice(_CONFLICT_PROBE_TICKS)
         self._ticks_as_master = 0
         self._closed = asyncio.Event()
         self._is_parked = False
 
     @property
     def config(self) -> GroupConfig:
+        """The configuration in effect, with the MAC that was chosen."""
         return self._group.config
 
     @property
     def wanted(self) -> DesiredState | None:
+        """The desired state of the host, or None while the group has no interface."""
         return self._group.wanted
 
     @property
     def plan(self) -> AddressPlan | None:
+        """The netlink requests for the addresses, or None until the MAC is chosen."""
         return self._group.plan
 
     @property
     def link(self) -> Link | None:
+        """The interface of the addresses."""
         return self.wanted.link if self.wanted else None
 
     @property
     def advert_link(self) -> Link | None:
+        """The interface of the adverts."""
         return self.wanted.advert_link if self.wanted else None
 
     @property
+    def wire(self) -> Sender:
+        """The name of ``sender`` in earlier releases."""
+        return self.sender
+
+    @property
     def fence_problem(self) -> str:
-        """Why there is no fence on this host. Empty if there is one."""
+        """A message that says why this host has no fence. It is empty if there is one."""
         return self._services.fence.problem
 
     def link_at(self, index: int) -> Link | None:
-        """The interface with this index, if the group uses it."""
-        return next(
-            (link for link in (self.link, self.advert_link) if link and link.index == index), None
-        )
+        """Return the interface with this index, if the group uses it."""
+        for link in (self.link, self.advert_link):
+            if link and link.index == index:
+                return link
+        return None
 
-    # ---- from the user ----------------------------------------------------------------------------------------
+    # ---- from the user ---------------------------------------------------------------------------
 
     @contained
     def start(self, unchecked: HealthStatus = HealthStatus.FAILING) -> None:
         """Start the health checks at once, and the election as soon as the interface exists.
 
-        ``unchecked``: what a health check counts as until it has a result.
+        A health check has the status ``unchecked`` until its first result.
         """
         self.health.update(self.config.health_checks, new=unchecked)
         self._apply_health()
@@ -147,7 +178,7 @@ class GroupRunner:
         self.placement.reconcile()
 
     def needs_restart(self, config: GroupConfig) -> bool:
-        """Whether the group has to leave and start again with this configuration."""
+        """Return whether ``config`` requires closing the group, instead of ``reconfigure``."""
         config = self.placement.mac_choice.apply(config)
         has_to_move = self.breaker.call(
             config_changes_interface,
@@ -156,20 +187,21 @@ class GroupRunner:
             self.config,
             config,
         )
-        return has_to_move or _identity(config) != _identity(self.config)
+        return has_to_move or _fixed_settings(config) != _fixed_settings(self.config)
 
     @contained
     def reconfigure(self, config: GroupConfig) -> None:
-        """Go on with other settings in the same state. Addresses that stay are not touched.
+        """Apply a new configuration without a state change. Addresses that stay are not touched.
 
-        A new or changed health check demotes the group only after it has failed, or if the former check of that name was failing.
+        A new or changed health check demotes the group only after it has failed, or if the previous
+        check of that name was failing.
         """
         self.placement.configure(config)
         self.mismatches.forget()
-        self.statistics.wrong_key = (
-            None  # If the new settings do not fit either, the next advert shows it.
-        )
-        self.lowest_address, self._synced = _lowest_address(config), ()
+        # If the new key is wrong too, the next advert will show that.
+        self.statistics.wrong_key = None
+        self.lowest_address = _lowest_address(config)
+        self._last_sync_state = ()
         if not config.sync_group:
             self.engine.set_demotion(SYNC_GROUP, 0, self._now())
             self.engine.restraint.waits_for_first = False
@@ -184,40 +216,42 @@ class GroupRunner:
         if self.breaker.problem or self.engine.closed:
             self.placement.reconcile()
         else:
-            self.reconfigure(
-                self.placement.given
-            )  # The error may have interrupted a start or a reload.
+            # The pause is over. The exception may have interrupted a start or a reload.
+            self.reconfigure(self.placement.given)
 
     def use_generation(self, generation: int) -> None:
-        """Put the generation of the configuration into adverts, so that peers can report a difference."""
+        """Put the configuration's generation into adverts, so that peers can compare it."""
         if self.engine.strict:
             self.engine.strict.generation = generation
 
     @contained
     def demote(self, name: str, amount: int | None, fitness: Fitness = Fitness.ABLE) -> None:
-        """Set one named demotion, 0 to lift it, None for out of the election."""
+        """Set the demotion ``name``. An amount of 0 lifts it, and None leaves the election."""
         self.engine.set_demotion(name, amount, self._now(), fitness)
         self._process()
 
     @contained
     def hand_over(self, successor_id: int, *, force: bool = False) -> None:
-        """Give the addresses to this member, or to the best backup (0), which has prepared."""
+        """Hand the addresses to a member that has prepared. The ID 0 means the best backup."""
         self.engine.handover(self._now(), successor_id, force=force)
         self._process()
 
     def leave_sync_group(self) -> None:
-        """The group was removed from the configuration, so it does not demote the others when it closes."""
+        """Leave the sync group, so that closing this removed group does not demote the others."""
         self.placement.configure(replace(self.placement.given, sync_group=""))
 
     async def park(self) -> bool:
-        """Instead of ``close``: leave the addresses to the next sidecar of this host. Returns False if the group has to close after all."""
+        """Stop the group, but leave its addresses in the kernel for the next sidecar on this host.
+
+        This is an alternative to ``close``. Return False if the group has to be closed after all.
+        """
         if not await self.addresses.parking.announce():
             return False
         self._group.log(
             logging.INFO,
             "no backup can serve, so the addresses stay for the next sidecar of this host",
         )
-        self.wire.close()
+        self.sender.close()
         self.breaker.call(self.addresses.parking.park)
         self._is_parked = True
         self._services.timers.set(self, None)
@@ -225,7 +259,10 @@ class GroupRunner:
         return True
 
     async def close(self, successor: effects.SuccessorReady | None = None) -> None:
-        """Hand over, remove everything, leave the segment. ``successor``: the result of ``prepare``, if it was called before."""
+        """Hand over, remove the addresses and the device, and close the sockets.
+
+        ``successor`` is the result of ``Succession.prepare``, if the caller has already run that.
+        """
         successor = successor or await self.succession.prepare()
         if successor.problem:
             self._group.log(logging.WARNING, f"hands over although {successor.problem}")
@@ -233,93 +270,104 @@ class GroupRunner:
         self.breaker.call(self.engine.close, self._now(), successor.successor_id)
         self.breaker.call(self._process)
         try:
-            async with asyncio.timeout(_CLOSE_LIMIT_S):
+            async with asyncio.timeout(_CLOSE_TIMEOUT_S):
                 await self._closed.wait()
         except TimeoutError:
             self._group.log(logging.WARNING, "the addresses were not removed in time; they expire")
         await self.placement.close()
         self._services.timers.set(self, None)
 
-    # ---- from the network -------------------------------------------------------------------------------------
+    # ---- from the network ------------------------------------------------------------------------
 
     @contained
     def receive_packet(self, payload: bytes, origin: Origin) -> None:
+        """Handle a CARP packet with this group's VHID."""
         self.statistics.received += 1
         had_addresses = self.engine.state.holds_addresses
         self.engine.receive_packet(payload, origin, self._now())
         if had_addresses and not self.engine.state.holds_addresses:
-            self.wire.announce_successor(origin.mac)
+            self.sender.announce_successor(origin.mac)
         self._process()
-        self._reports.packet_received()
+        self._reporter.packet_received()
         self.mismatches.packet_received(payload, origin)
-        self._objections.receive_packet(payload, origin)
-        if self._objections.review():
+        self._own_address_guard.receive_packet(payload, origin)
+        if self._own_address_guard.review():
             self.placement.reconcile()
 
     def is_signed(self, payload: bytes, source: str, destination: str) -> bool:
+        """Return whether a packet is signed with one of this group's keys."""
         return bool(
             self.breaker.call(self.engine.is_signed_untrusted, payload, source, destination)
         )
 
     @contained
     def mac_taken(self) -> None:
-        """A stranger has the virtual MAC of this group."""
+        """Handle the news that a foreign router uses this group's virtual MAC."""
         self.placement.review_mac()
 
     @contained
     def receive_probe_answer(self, answer: ProbeAnswer, source: str) -> None:
+        """Handle the result of a probe that asked whether the master's host is alive."""
         self.engine.receive_probe_answer(answer, source, self._now())
         self._process()
 
     @contained
     def learn_of_death(self, dead: effects.MasterDead) -> None:
+        """Handle the news from another group on the interface that a master is dead."""
         self.engine.learn_of_death(dead, self._now())
         self._process()
 
     @contained
     def questions_changed(self) -> None:
+        """Forget which probes other hosts answer, because our address or port has changed."""
         self.engine.questions_changed()
 
     @contained
     def address_claimed(self, mac: str) -> None:
-        """Another host answers for one of the addresses, or claims it. Some switches send our own claims back to us."""
+        """Handle an ARP or neighbor discovery packet that claims one of the addresses for ``mac``.
+
+        The packet may be our own, because some switches reflect frames back to their sender.
+        """
         may_be_ours = self.plan and self.link and mac in (self.plan.mac, self.link.mac)
         if not (may_be_ours and self.engine.state is State.MASTER):
             self.ownership.claimed(mac, self._now())
-        elif self.wire.interface and self.wire.interface.sockets.is_reflected:
-            return  # This host answers its own questions, which would look like a second master.
+        elif self.sender.interface and self.sender.interface.sockets.is_reflected:
+            return  # This host answers its own reflected probes, and would look like a rival.
         elif self.engine.would_yield:
             self.ownership.claimed(mac, self._now())  # A parked host has our virtual MAC too.
         self.placement.address_claimed(mac)
         self._process()
 
-    # ---- from the host ----------------------------------------------------------------------------------------
+    # ---- from the host ---------------------------------------------------------------------------
 
     @contained
     def host_changed(self) -> None:
-        """A link or an address of the host has changed that may concern the group."""
+        """Handle a change of a link or an address that may affect this group."""
         self.placement.reconcile()
         self.addresses.stay_behind_the_node()
 
     @contained
     def interface_gone(self, index: int | None = None) -> None:
-        """The sockets of an interface are dead, although there may be one with the same index again."""
-        self._objections.make(None)
+        """Leave an interface whose sockets are dead, even if its index is already in use again."""
+        self._own_address_guard.make(None)
         # A master whose adverts use another interface can still send its bow-out.
         can_send = (
             index is not None and self.advert_link is not None and self.advert_link.index != index
         )
-        self.placement.leave(
-            can_send=can_send
-        )  # This reconciles a little later, when all groups have left those sockets.
+        # This reconciles later, when all groups have left the dead sockets.
+        self.placement.leave(can_send=can_send)
 
     @contained
     def device_changed(self, index: int, device: Link | None) -> None:
-        """The device of a virtual MAC has changed, or is gone (None)."""
+        """Handle a change of a macvlan device. ``device`` is None if it was deleted."""
         if self.engine.closed or not (self.plan and self.wanted and index == self.plan.macvlan):
             return
-        known = self.wanted.device
-        if not (device and known) or replace(device, up=known.up, running=known.running) != known:
+        expected = self.wanted.device
+        # Each takeover sets the device up or down. Only other changes need a reconciliation.
+        if (
+            not (device and expected)
+            or replace(device, up=expected.up, running=expected.running) != expected
+        ):
             self.placement.reconcile()
         if device and device.up:
             self.addresses.keep_device_down(was_set_up=True)
@@ -328,22 +376,26 @@ class GroupRunner:
 
     @contained
     def address_removed(self, address: Address) -> None:
+        """Handle the kernel's notification that an address was removed."""
         if self.addresses.includes(address):
             self.addresses.removal_reported()
 
     @contained
     def address_answers(self, address: Address) -> None:
-        """The kernel answers for an address from now on."""
+        """Handle the kernel's notification that an IPv6 address has become usable."""
         if self.addresses.includes(address):
             self.ownership.answers(address.address, self._now())
             self._process()
 
     @contained
     def fence_changed(self) -> None:
-        """There is a fence now, or there is none any more. A group that requires one cannot become master without it."""
+        """Handle the arrival or loss of the fence.
+
+        A group that requires it is excluded without it.
+        """
         self._lease.renew_soon()
-        lacking = self.config.fence is Fence.REQUIRED and self.fence_problem
-        self.demote(FENCE, None if lacking else 0)
+        lacks_fence = self.config.fence is Fence.REQUIRED and self.fence_problem
+        self.demote(FENCE, None if lacks_fence else 0)
 
     @contained
     def _health_changed(self) -> None:
@@ -351,64 +403,71 @@ class GroupRunner:
         self._process()
 
     def _apply_health(self) -> None:
-        """Demote the member as its health checks say."""
-        former = [name for name, _ in self.engine.demotions.items() if name.startswith(_HEALTH)]
-        standings = self.health.standings()
-        amounts = health_demotions(standings, self.config.required_checks, demoted=bool(former))
-        fitness = health_fitness(standings, amounts)
-        new = {f"{_HEALTH}{name}": amount for name, amount in amounts.items()}
-        for name, amount in (dict.fromkeys(former, 0) | new).items():
+        """Set the demotions that the health checks call for, and lift the others."""
+        current = [
+            name for name, _ in self.engine.demotions.items() if name.startswith(_HEALTH_PREFIX)
+        ]
+        statuses = self.health.standings()
+        amounts = health_demotions(statuses, self.config.required_checks, demoted=bool(current))
+        fitness = health_fitness(statuses, amounts)
+        new = {f"{_HEALTH_PREFIX}{name}": amount for name, amount in amounts.items()}
+        for name, amount in (dict.fromkeys(current, 0) | new).items():
             self.engine.set_demotion(
                 name, amount, self._now(), Fitness.ABLE if amount == 0 else fitness
             )
 
-    # ---- from the clock ---------------------------------------------------------------------------------------
+    # ---- from the clock --------------------------------------------------------------------------
 
     @contained
     def on_timer(self, due: float) -> None:
-        """A deadline has come."""
+        """Handle the group's deadline ``due``."""
         now = max(due, self._now())
         self._services.measurements.observe_lateness(now - due)
         self.ownership.handle_timer(now)
         self._process()
 
     def renewals(self, now: float) -> tuple[bytes, ...]:
-        """The requests that extend the lifetime of the addresses. The daemon sends those of all groups together."""
-        return () if self._is_parked else self.breaker.call(self._lease.renewals, now) or ()
+        """Return the netlink requests that extend the lifetime of the addresses.
+
+        The daemon sends those of all groups in one batch.
+        """
+        if self._is_parked:
+            return ()
+        return self.breaker.call(self._lease.renewals, now) or ()
 
     @contained
     def tick(self) -> None:
-        """Do what needs no exact time. The daemon calls this every 0.6 s."""
+        """Do the periodic work that needs no exact timing. The daemon calls this every 0.6 s."""
         if self._is_parked:
             return
         if self.addresses.parking.is_waiting:
             self.addresses.parking.review()
         self._ticks += 1
-        if self._ticks % _CHECK_TICKS == 0:
-            self._check()
-        wanted, plan = self._group.wanted, self._group.plan
-        if self.engine.closed or not (wanted and plan):
+        if self._ticks % _POLL_TICKS == 0:
+            self._poll_host()
+        desired = self._group.wanted
+        plan = self._group.plan
+        if self.engine.closed or not (desired and plan):
             return
         if self.ownership.state is AddressState.HELD:
             self.addresses.routes.restore(plan.routes, self._now())
         else:
             self.addresses.keep_device_down()
-        self._ask_others(wanted.link)
+        self._probe_for_conflicts(desired.link)
         if self.placement.mac_choice.is_provisional:
-            self.placement.test_mac_again(
-                {*self.succession.peer_sources(), self._reports.followed} - {""}
-            )
+            members = {*self.succession.peer_sources(), self._reporter.followed} - {""}
+            self.placement.test_mac_again(members)
         self.placement.review_mac()
 
-    def _ask_others(self, link: Link) -> None:
+    def _probe_for_conflicts(self, link: Link) -> None:
         if self.engine.state is not State.MASTER or link.is_tunnel:
             self._ticks_as_master = 0
             return
         self._ticks_as_master += 1
-        if self._ticks_as_master % self._ask_others_after == 0:
-            self.wire.ask_addresses()
+        if self._ticks_as_master % self._conflict_probe_ticks == 0:
+            self.sender.ask_addresses()
         elif self._ticks_as_master % 2 == 0 and self._may_have_missed_parking():
-            self.wire.ask_first_address()
+            self.sender.ask_first_address()
 
     def _may_have_missed_parking(self) -> bool:
         """Whether this member is a new master that cannot serve, and has never heard another one.
@@ -419,18 +478,22 @@ class GroupRunner:
         is_new = self._now() - engine.since < PARKED_S
         return engine.would_yield and engine.predecessor is None and is_new
 
-    def _check(self) -> None:
+    def _poll_host(self) -> None:
         self.addresses.verify()
         self.addresses.stay_behind_the_node()
         self.placement.check_sysctls()
-        self._objections.repeat()
-        if self._objections.review():
+        self._own_address_guard.repeat()
+        if self._own_address_guard.review():
             self.placement.reconcile()
 
-    # ---- after every input ------------------------------------------------------------------------------------
+    # ---- after every input -----------------------------------------------------------------------
 
     def _process(self) -> None:
-        # Each step fails alone. Otherwise an error in a report could keep the addresses of a group that has to leave.
+        """Carry out the pending effects, send the pending packets, and arm the timer.
+
+        Each step runs through the breaker separately. Otherwise an exception while reporting an
+        event could prevent the removal of the addresses.
+        """
         if self._is_parked:
             return
         now = self._now()
@@ -440,9 +503,8 @@ class GroupRunner:
                 self.breaker.call(self._carry_out, effect)
             if not (packets := self.ownership.packets_to_send()):
                 break
-            self.breaker.call(
-                self._send, packets
-            )  # This may have effects, because a master that cannot send adverts steps down.
+            # Sending can cause new effects, because a master that cannot send steps down.
+            self.breaker.call(self._send, packets)
         if self.addresses.parking.is_waiting:
             self.breaker.call(self.addresses.parking.review)
         urgency = Urgency.ADVERT if self.engine.state.holds_addresses else Urgency.ELECTION
@@ -450,12 +512,15 @@ class GroupRunner:
         if self.engine.closed and self.ownership.state is AddressState.FREE:
             self._closed.set()
         if self.config.sync_group:
-            self._sync()
+            self._notify_sync_group()
 
-    def _sync(self) -> None:
-        """The sync group looks at all its groups, so it is not called for an advert that changes nothing."""
+    def _notify_sync_group(self) -> None:
+        """Notify the sync group if something that it depends on has changed.
+
+        Each notification evaluates all its groups, which would be too costly for every advert.
+        """
         engine = self.engine
-        situation = (
+        sync_state = (
             engine.state,
             engine.master is None,
             engine.restraint.refused_until,
@@ -463,12 +528,12 @@ class GroupRunner:
             engine.demotions.own_fitness,
             *engine.demotions.items(),
         )
-        if situation != self._synced:
-            self._synced = situation
+        if sync_state != self._last_sync_state:
+            self._last_sync_state = sync_state
             self._services.sync(self.config.sync_group)
 
     def _send(self, packets: list[bytes]) -> None:
-        error = self.wire.send(packets)
+        error = self.sender.send(packets)
         self.engine.packets_sent(self._now())
         if self.engine.state is State.MASTER:
             self._lease.sent(error)
@@ -479,9 +544,9 @@ class GroupRunner:
                 self.addresses.add(effect)
             case effects.AddressesHeld():
                 began = self._now()
-                self.wire.announce_new()
+                self.sender.announce_new()
                 if effect.took_s is not None:  # Only a takeover has a duration.
-                    self._reports.serving(effect.took_s, self._now() - began)
+                    self._reporter.serving(effect.took_s, self._now() - began)
             case effects.LeaveToSuccessor():
                 self.addresses.leave_to_successor()
             case effects.RemoveAddresses():
@@ -489,28 +554,29 @@ class GroupRunner:
             case effects.AddressesFree():
                 self.addresses.forget()
             case effects.Announce():
-                self.wire.announce_all()
+                self.sender.announce_all()
             case effects.ProbeMaster():
-                self.wire.ask_host(effect.source)
+                self.sender.ask_host(effect.source)
             case effects.MasterDead():
-                self.wire.spread_death(effect)
+                self.sender.spread_death(effect)
             case effects.ProbeAddress():
-                self.wire.ask_addresses()
+                self.sender.ask_addresses()
             case effects.SuccessorReady():
                 self.succession.ready(effect)
-            # The guardian keeps bow-outs that were signed in advance. They contain identity and demotion, so they follow both.
+            # The guardian, which cleans up if we are killed, holds pre-signed last adverts
+            # (bow-outs). They contain our identity and demotion, so they must follow both.
             case effects.IdentityChanged():
                 self._services.identity_changed(effect.epoch, twin=effect.twin)
                 self.addresses.renew_bow_outs()
             case effects.DemotionChanged():
-                self._reports.note(effect)
+                self._reporter.note(effect)
                 self.addresses.renew_bow_outs()
             case _:  # The other effects need no action. They only report what has happened.
-                self._reports.note(effect)
+                self._reporter.note(effect)
 
 
-def _identity(config: GroupConfig) -> tuple[object, ...]:
-    """What cannot change while a group runs."""
+def _fixed_settings(config: GroupConfig) -> tuple[object, ...]:
+    """Return the settings that cannot change while a group runs."""
     return config.vhid, config.mac_address, config.authentication.mode, config.advert_interface
 
 

@@ -1,4 +1,8 @@
-"""What one group sends: adverts, questions and announcements, from frames that were encoded before they are needed."""
+"""Sends the adverts, probes and address announcements of one CARP group.
+
+Announcements are gratuitous ARP for IPv4, and unsolicited neighbor advertisements for IPv6. All
+frames are encoded in advance, so that a takeover does not have to wait for that.
+"""
 
 __all__ = ["Sender"]
 
@@ -22,126 +26,144 @@ from carp_sidecar.packets.templates import (
 
 
 class Sender:
-    """Sends nothing before ``open`` and ``encode``, or after ``close``. ``member`` gets what arrives in between."""
+    """Sends the adverts, probes and gratuitous ARP of one group.
+
+    Call ``join()`` and ``encode()`` first. Received packets go to ``member`` until ``close()``.
+    """
 
     def __init__(self, group: GroupState, member: Member) -> None:
         self.interface: Interface | None = None
-        """That of the addresses."""
+        """The interface of the addresses."""
         self._advert_interface: Interface | None = None
-        self._group, self.member = group, member
+        self._group = group
+        self.member = member
         self._templates: FrameTemplates | None = None
         self._encoded_for: tuple[object, ...] = ()
         self._lost_family: tuple[AdvertHeader, float] | None = None
-        """The header for a family whose last address was removed, and until when it is still used."""
+        """The advert header of an address family that the group no longer has, and until when we
+        keep sending adverts with it.
+        """
         self._announcer = Announcer(
             group.services.loop,
             group.services.timers,
             group.breaker.around(self._send_announcement),
         )
         self._announced: set[str] = set()
-        """The addresses that were announced since the kernel added them."""
+        """The addresses that have been announced since the kernel added them."""
 
-    def open(self, link: Link, advert_link: Link) -> str:
-        """Join both interfaces. Returns what prevents that, a sentence."""
-        trouble = self._join(link, advert_link)
-        if trouble:
-            self.close()
-        return trouble
+    def join(self, link: Link, advert_link: Link) -> None:
+        """Register the group on the interfaces of its addresses and of its adverts.
 
-    def _join(self, link: Link, advert_link: Link) -> str:
+        Raises CannotListen if a socket cannot be opened, or another group there has the VHID.
+        """
         try:
             self.interface = self._group.services.open_interface(link)
             self._advert_interface = self._group.services.open_interface(advert_link)
+            vhid = self._group.config.vhid
+            for used, interface in ((link, self.interface), (advert_link, self._advert_interface)):
+                adverts = used.index == advert_link.index
+                addresses = used.index == link.index
+                if not interface.join(vhid, self.member, adverts=adverts, addresses=addresses):
+                    raise CannotListen(
+                        f"VHID {vhid} is taken by another group on {used.name}; "
+                        "give each group there its own"
+                    )
+        except CannotListen:
+            self.close()
+            raise
+
+    def open(self, link: Link, advert_link: Link) -> str:
+        """Like ``join``, but return the error message or "", as earlier releases did."""
+        try:
+            self.join(link, advert_link)
         except CannotListen as error:
             return str(error)
-        vhid = self._group.config.vhid
-        for used, interface in ((link, self.interface), (advert_link, self._advert_interface)):
-            if not interface.join(
-                vhid,
-                self.member,
-                adverts=used.index == advert_link.index,
-                addresses=used.index == link.index,
-            ):
-                return f"VHID {vhid} is taken by another group on {used.name}; give each group there its own"
         return ""
 
     def close(self) -> None:
+        """Stop sending, and leave both interfaces."""
         self.stop_announcing()
         interfaces = [self.interface]
         if self._advert_interface is not self.interface:
             interfaces.append(self._advert_interface)
-        self.interface = self._advert_interface = self._templates = self._lost_family = None
+        self.interface = None
+        self._advert_interface = None
+        self._templates = None
+        self._lost_family = None
         self._encoded_for = ()
         for interface in interfaces:
             if interface and interface.leave(self._group.config.vhid, self.member):
                 self._group.services.close_interface(interface)
 
     def encode(self) -> bool:
-        """Encode the frames again if something has changed that they contain. Returns whether it has."""
+        """Encode the frames again if their inputs have changed, and return whether they have."""
         group = self._group
-        wanted = group.wanted
+        desired = group.wanted
         plan = group.plan
-        if not (wanted and plan and self.interface and self._advert_interface):
+        if not (desired and plan and self.interface and self._advert_interface):
             return False
-        inputs = plan.addresses, plan.mac, wanted.advert_link.mac, wanted.sources, wanted.is_router
+        inputs = (
+            plan.addresses,
+            plan.mac,
+            desired.advert_link.mac,
+            desired.sources,
+            desired.is_router,
+        )
         if inputs == self._encoded_for:
             return False
         self._encoded_for = inputs
-        former = self._templates
+        previous = self._templates
         self._templates = make_templates(
-            group.config, plan, wanted.link, wanted.advert_link, group.services.netlink.snapshot
+            group.config, plan, desired.link, desired.advert_link, group.services.netlink.snapshot
         )
         group.engine.sources = self._templates.sources
-        if not former or former.announcements.keys() != self._templates.announcements.keys():
+        if not previous or previous.announcements.keys() != self._templates.announcements.keys():
             self.interface.watch(self.member, plan.addresses)
-        if former:
-            self._follow_change(former, self._templates, self._advert_interface)
+        if previous:
+            self._handle_changed_frames(previous, self._templates, self._advert_interface)
         return True
 
-    def _follow_change(
-        self, former: FrameTemplates, current: FrameTemplates, advert_interface: Interface
+    def _handle_changed_frames(
+        self, previous: FrameTemplates, current: FrameTemplates, advert_interface: Interface
     ) -> None:
-        """Other hosts still know this member by its ``former`` frames."""
-        if header := former.lost_header(
-            current
-        ):  # A BSD expects adverts in each family until its own list is changed too.
+        """Update other hosts, which know this member by its previous frames."""
+        # A BSD peer expects adverts in each family until its address list is changed too.
+        if header := previous.lost_header(current):
             self._lost_family = header, self._group.now() + ROLLOUT_S
-        if (
-            former.sources[0] != self.source
-        ):  # That a host answered the former source does not show that it answers the new one.
+        # A host that answered probes from the old source may not answer the new one.
+        if previous.sources[0] != self.source:
             advert_interface.questions_changed()
-        if (
-            former.is_router != current.is_router and self._announced
-        ):  # Neighbors have the router flag of the last announcement.
+        # Neighbors have cached the router flag of our last announcement.
+        if previous.is_router != current.is_router and self._announced:
             self.announce_all()
 
     def encode_questions(self, advert_link: Link) -> None:
-        """Instead of ``encode``, for a member that cannot become master."""
+        """Like ``encode``, for a member that only sends solicitations and cannot become master."""
         self._templates = backup_templates(
             self._group.config, advert_link, self._group.services.netlink.snapshot
         )
 
-    # ---- adverts ----------------------------------------------------------------------------------------------
+    # ---- adverts ---------------------------------------------------------------------------------
 
     @property
     def source(self) -> str:
-        """The address from which this member sends its adverts."""
+        """The source address of this member's adverts, or "" before ``encode``."""
         return self._templates.sources[0] if self._templates else ""
 
     def send(self, packets: list[bytes]) -> str:
-        """Send packets of the election. Returns why none has left, a phrase."""
+        """Send CARP packets. Return an error message if none was sent, and "" otherwise."""
         if not (self._advert_interface and self._templates):
             return "the interface is gone"
-        sockets, peers = self._advert_interface.sockets, self._group.config.peers
+        sockets = self._advert_interface.sockets
+        peers = self._group.config.peers
         accepted = False
         if peers.mode is PeerMode.UNICAST:
             for packet in packets:
                 for peer in peers.addresses:
                     accepted |= sockets.send_unicast(packet, peer)
         else:
-            for frame in self._frames(
-                self._templates, packets, master=self._group.engine.state is State.MASTER
-            ):
+            is_master = self._group.engine.state is State.MASTER
+            for frame in self._frames(self._templates, packets, master=is_master):
                 accepted |= sockets.send(frame)
         if not accepted:
             return sockets.last_error or "no frame could be sent"
@@ -157,73 +179,88 @@ class Sender:
             ]
         frames = templates.frames_of_compatible(packets, master=master)
         if self._lost_family:
-            # A BSD has a dead time for each family. So it would take over again and again until its own list is changed too.
+            # A BSD times out each address family separately. Without these adverts, it would take
+            # over again and again until its address list is changed too.
             header, until = self._lost_family
             frames += [header.frame(packet) for packet in packets if self._group.now() < until]
         return frames
 
     def bow_outs(self) -> list[tuple[str, bytes]]:
-        """The last advert, signed in advance, for every peer or as multicast frames. The guardian sends it if this process is killed."""
-        packets, peers = (
-            self._group.engine.presigned_bow_outs(self._group.now()),
-            self._group.config.peers,
-        )
+        """Return the bow-outs: pre-signed last adverts that make a backup take over at once.
+
+        The guardian process sends them if this process is killed. Each is either a unicast peer's
+        address with a CARP packet, or "" with a complete multicast frame.
+        """
+        packets = self._group.engine.presigned_bow_outs(self._group.now())
+        peers = self._group.config.peers
         if peers.mode is PeerMode.UNICAST:
             return [(peer, packet) for packet in packets for peer in peers.addresses]
         if not self._templates:
             return []
         return [("", frame) for frame in self._frames(self._templates, packets, master=True)]
 
-    # ---- questions --------------------------------------------------------------------------------------------
+    # ---- probes ----------------------------------------------------------------------------------
 
     def ask_host(self, source: str) -> None:
-        """Ask whether the host of a late master lives."""
+        """Probe whether the host at ``source``, a master whose advert is late, is alive."""
         if self._advert_interface and self._templates:
             self._advert_interface.ask_host(
                 self.member, source, self._templates.source_towards(source)
             )
 
     def spread_death(self, dead: MasterDead) -> None:
+        """Tell the other groups on the advert interface that a master is dead."""
         if self._advert_interface:
             self._advert_interface.spread_death(dead)
 
     def ask_addresses(self) -> None:
-        """Ask whether another host has one of the addresses."""
+        """Probe whether another host has any of the addresses."""
         if self.interface and self._group.plan:
             for address in self._group.plan.addresses:
                 self.interface.prober.ask_address(address)
 
     def ask_first_address(self) -> None:
-        """Ask whether there is another master, which would have all addresses."""
+        """Probe for another master. One address is enough, because a master has all of them."""
         if self.interface and self._group.plan:
             self.interface.prober.ask_address(self._group.plan.addresses[0])
 
-    # ---- announcements ----------------------------------------------------------------------------------------
+    # ---- announcements ---------------------------------------------------------------------------
 
     def announce_new(self) -> None:
-        """Announce the new addresses in a burst, and the others now and then."""
-        group, wanted, plan = self._group, self._group.wanted, self._group.plan
-        if not (wanted and plan and self._templates):
+        """Announce new addresses in a burst, and keep announcing the others periodically."""
+        group = self._group
+        desired = self._group.wanted
+        plan = self._group.plan
+        if not (desired and plan and self._templates):
             return
-        # Forwarding may have been turned on a moment ago. One announcement without the router flag ends the default route of clients.
-        if forwards_ipv6(plan, wanted.link) != self._templates.is_router:
+        # Forwarding may have been enabled a moment ago. A single announcement without the router
+        # flag would make clients drop their default route.
+        if forwards_ipv6(plan, desired.link) != self._templates.is_router:
             self._templates = make_templates(
-                group.config, plan, wanted.link, wanted.advert_link, group.services.netlink.snapshot
+                group.config,
+                plan,
+                desired.link,
+                desired.advert_link,
+                group.services.netlink.snapshot,
             )
         frames = self._templates.announcements
         self._announcer.start(frames, frames.keys() - self._announced)
         self._announced = set(frames)
 
     def announce_all(self) -> None:
+        """Announce all addresses in a burst."""
         self._announced.clear()
         self.announce_new()
 
     def announce_successor(self, successor_mac: str) -> None:
-        """FreeBSD does not announce its IPv6 addresses. If clients know them at another MAC than its virtual one, they have to learn it.
+        """Help IPv6 clients to find a successor that may be a FreeBSD host.
 
-        ``successor_mac``: the source of the advert for which this member has stepped down.
+        FreeBSD does not announce its IPv6 addresses. If we have served them from a MAC other than
+        the virtual one, clients would keep sending to us. ``successor_mac`` is the source of the
+        advert for which this member has stepped down.
         """
-        config, plan = self._group.config, self._group.plan
+        config = self._group.config
+        plan = self._group.plan
         virtual_mac = config.virtual_mac_address
         if (
             config.authentication.mode is Mode.STRICT
@@ -231,23 +268,25 @@ class Sender:
             or plan.mac == virtual_mac
         ):
             return
-        for address in (one for one in plan.addresses if ":" in one):
+        ipv6_addresses = [address for address in plan.addresses if ":" in address]
+        for address in ipv6_addresses:
             if successor_mac == virtual_mac:
                 router = self._templates.is_router
-                self._send_announcement(
-                    unsolicited_neighbor_advert(
-                        virtual_mac, address, router=router, sender_mac=plan.mac
-                    )
+                frame = unsolicited_neighbor_advert(
+                    virtual_mac, address, router=router, sender_mac=plan.mac
                 )
+                self._send_announcement(frame)
             else:
-                # Unicast adverts do not show from which MAC the successor serves. It sends its answer to a probe to all nodes.
+                # Unicast adverts do not show from which MAC the successor serves. But it sends its
+                # reply to our probe to all nodes, and so the clients learn the MAC.
                 self.interface.prober.ask_address(address)
 
     def count_as_new(self, addresses: Iterable[str]) -> None:
-        """These addresses were away, or have another MAC."""
+        """Include these addresses in the next burst, because they were missing or changed MAC."""
         self._announced.difference_update(addresses)
 
     def stop_announcing(self) -> None:
+        """Cancel the periodic announcements."""
         self._announcer.stop()
         self._announced.clear()
 

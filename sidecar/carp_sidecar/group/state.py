@@ -1,4 +1,7 @@
-"""What the parts of one group share."""
+"""The state that the parts of one running CARP group share.
+
+``GroupRunner`` creates one ``GroupState`` and passes it to the other classes of this package.
+"""
 
 __all__ = ["GroupState"]
 
@@ -21,24 +24,32 @@ _log = logging.getLogger(__package__)
 
 @dataclass(slots=True, kw_only=True)
 class GroupState:
-    """All parts read it. Only ``placement`` replaces ``config``, ``wanted`` and ``plan``."""
+    """The shared state of one group.
+
+    Only ``Placement`` assigns ``config``, ``wanted``, ``plan``.
+    """
 
     services: HostServices
     engine: Engine
     ownership: Ownership
     breaker: Breaker
     process: Callable[[], None]
-    """Carries out what ``engine`` and ``ownership`` have decided. Call it after each input for them, but not during an effect."""
+    """Carries out what ``engine`` and ``ownership`` have decided.
+
+    Call it after each input to them, but not while an effect is being carried out.
+    """
     config: GroupConfig
-    """With the MAC that the sidecar has chosen."""
+    """The configuration in effect, with the MAC that the sidecar has chosen."""
     wanted: DesiredState | None = None
-    """None while the group has no interface."""
+    """The desired state of the host. It is None while the group has no interface."""
     plan: AddressPlan | None = None
-    """The requests for the addresses; None until the MAC is chosen."""
+    """The encoded netlink requests for the addresses. It is None until the MAC is chosen."""
     statistics: Statistics = field(default_factory=Statistics)
 
     def now(self) -> float:
+        """Return the time of the event loop."""
         return self.services.loop.time()
 
     def log(self, level: int, sentence: str) -> None:
+        """Log a message with the name of the group."""
         log_event(_log, level, sentence, group=self.config.name)

@@ -1,4 +1,4 @@
-"""What one group has sent, received and noticed since its sidecar started. The status and the metrics show it."""
+"""The counters of one CARP group since the daemon started. The status and the metrics show them."""
 
 __all__ = ["Sighting", "Statistics"]
 
@@ -7,25 +7,32 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-_SIGHTING_S = 60.0
+_RECENT_S = 60.0
 
 
 class Sighting(NamedTuple):
-    """Another host that disturbs the group. The status names it for a minute after it was last seen."""
+    """A record of another host that interferes with the group.
+
+    The status shows it for a minute after the host was last seen.
+    """
 
     host: str
     since: float
-    """Seconds since the epoch."""
+    """When the host was first seen, as Unix time."""
     seen_at: float
-    """Time of the event loop."""
+    """When the host was last seen, as the time of the event loop."""
 
     def is_recent(self, now: float) -> bool:
-        return now - self.seen_at < _SIGHTING_S
+        """Return whether the status should still show this host."""
+        return now - self.seen_at < _RECENT_S
 
 
 @dataclass(slots=True)
 class Statistics:
-    """``sent`` and ``received`` count adverts, and ``rejected`` and ``transitions`` by reason."""
+    """The counters of one group.
+
+    ``sent`` and ``received`` count adverts. ``rejected`` and ``transitions`` count by reason code.
+    """
 
     sent: int = 0
     received: int = 0
@@ -34,22 +41,23 @@ class Statistics:
     split_brains: int = 0
     address_conflicts: int = 0
     wrong_key: Sighting | None = None
-    """The host that last sent an advert signed with another key."""
+    """The last host that sent an advert signed with a different key."""
     other_owner: Sighting | None = None
-    """The host without adverts that last answered for an address of the group, by its MAC."""
+    """The MAC of the last host that answered for a virtual IP without sending adverts."""
 
     def reject(self, reason: str, source: str, now: float) -> None:
-        """An advert from ``source`` was rejected."""
+        """Count a rejected advert from ``source``."""
         self.rejected[reason] += 1
         if reason == "bad-digest":
-            self.wrong_key = _sighting(self.wrong_key, source, now)
+            self.wrong_key = _update_sighting(self.wrong_key, source, now)
 
     def conflict(self, mac: str, now: float) -> None:
-        """Another host answered for an address."""
+        """Count that the host with this MAC has answered for a virtual IP."""
         self.address_conflicts += 1
-        self.other_owner = _sighting(self.other_owner, mac, now)
+        self.other_owner = _update_sighting(self.other_owner, mac, now)
 
 
-def _sighting(before: Sighting | None, host: str, now: float) -> Sighting:
-    stays = before and before.host == host and before.is_recent(now)
-    return Sighting(host, before.since if before and stays else time.time(), now)
+def _update_sighting(previous: Sighting | None, host: str, now: float) -> Sighting:
+    if previous and previous.host == host and previous.is_recent(now):
+        return Sighting(host, previous.since, now)
+    return Sighting(host, time.time(), now)

@@ -1,7 +1,8 @@
-"""Whether an interface has lost the subnet in which a group ran, as when a DHCP lease ends. No IO.
+"""Detects that an interface has lost the subnet in which a group ran, as when a DHCP lease ends.
 
-An interface without an address can be intended, because a hook or the prefix of a virtual address may bring the routes. The settings do
-not show which case it is, but the past does. So the sidecar remembers the subnet of each group, also across a restart.
+An interface without an address may be intended, because a hook or the prefix of a virtual IP can
+provide the routes. The configuration does not tell the two cases apart, but the history does. So
+the daemon remembers the subnet of each group, also across a restart. This module does no IO.
 """
 
 __all__ = ["Subnet", "lost_subnet", "own_networks", "usual_subnets"]
@@ -17,7 +18,10 @@ Subnet = IPv4Network | IPv6Network
 
 
 def own_networks(config: GroupConfig, links: Links, link: Link) -> list[Subnet]:
-    """The subnets of the host on ``link``. A link-local address and another program's copy of a virtual address do not count."""
+    """Return the host's subnets on ``link``.
+
+    Link-local addresses do not count, and neither does a virtual IP that another program has added.
+    """
     return [
         own.network
         for own in own_subnets(links, link)
@@ -28,16 +32,18 @@ def own_networks(config: GroupConfig, links: Links, link: Link) -> list[Subnet]:
 def usual_subnets(
     config: GroupConfig, own: list[Subnet], remembered: Sequence[Subnet], *, ran_without: bool
 ) -> tuple[Subnet, ...]:
-    """For each IP version of the group, the subnet through which this host reaches the clients, or reached them last.
+    """Return, for each address family, the subnet through which the host last reached the clients.
 
-    ``own``: those that the interface has now. A group that ``ran_without`` any subnet does not depend on one that a user adds later.
+    ``own`` are the subnets that the interface has now, and ``remembered`` is the previous result.
+    ``ran_without`` means that the group has been running without any subnet. It then does not come
+    to depend on an unrelated subnet that is added later.
     """
-    firsts = {address.version: address for address in reversed(config.addresses)}
-    found = (
-        _usual_subnet(firsts[version], own, remembered, ran_without=ran_without)
-        for version in sorted(firsts)
+    first_addresses = {address.version: address for address in reversed(config.addresses)}
+    subnets = (
+        _usual_subnet(first_addresses[version], own, remembered, ran_without=ran_without)
+        for version in sorted(first_addresses)
     )
-    return tuple(filter(None, found))
+    return tuple(filter(None, subnets))
 
 
 def _usual_subnet(
@@ -47,23 +53,27 @@ def _usual_subnet(
     *,
     ran_without: bool,
 ) -> Subnet | None:
-    """That is the subnet of the virtual address. If the host has never had it, it is another IPv4 subnet, which leads to a router."""
-    if around := [network for network in own if address in network]:
-        return max(
-            around, key=lambda network: network.prefixlen
-        )  # The kernel routes by the longest prefix.
-    if formerly_around := [network for network in remembered if address in network]:
-        return formerly_around[0]
-    if (
-        address.version != 4 or ran_without
-    ):  # A group that ran without a subnet does not depend on one that was added later.
+    """Return the subnet that contains ``address``, or else another IPv4 subnet.
+
+    If the host has never had the subnet of the virtual IP, it reaches the clients through a router
+    in that other subnet.
+    """
+    if containing := [network for network in own if address in network]:
+        # The kernel routes by the longest prefix.
+        return max(containing, key=lambda network: network.prefixlen)
+    if formerly_containing := [network for network in remembered if address in network]:
+        return formerly_containing[0]
+    if address.version != 4 or ran_without:
         return None
     others = [network for network in (*own, *remembered) if network.version == 4]
     return others[0] if others else None
 
 
 def lost_subnet(config: GroupConfig, own: list[Subnet], usual: Sequence[Subnet]) -> Subnet | None:
-    """The first of the ``usual`` subnets that the group misses. A group that brings a subnet and a default route of its own needs none."""
+    """Return the first of the ``usual`` subnets that is not among the current ones in ``own``.
+
+    A group that configures its own subnet and default route needs none, so it loses none.
+    """
     has_default_route = any(route.to.prefixlen == 0 for route in config.routes)
     if config.network or (config.subnets and has_default_route):
         return None

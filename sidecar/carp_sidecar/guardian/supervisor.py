@@ -173,7 +173,7 @@ class CleanupStore:
         return True
 
     def allow_stop(self, until: float) -> None:
-        """Extend a shutdown to ``until`` on the monotonic clock, to wait for a successor or hook."""
+        """Extend a shutdown to the monotonic time ``until``, to wait for a successor or hook."""
         self._memory[-_DEADLINE.size :] = _DEADLINE.pack(until)
 
     def stop_allowed_s(self) -> int:
