@@ -1,4 +1,8 @@
-"""Tells the package ``clients`` what the election and the kernel say about a group. It changes nothing."""
+"""Describes this host's role in a CARP group to the ``clients`` package.
+
+That package tracks the TCP clients of a virtual IP, so that they can be woken after a failover. It
+may not import the election, so the daemon gives it these read-only functions.
+"""
 
 __all__ = ["missing_addresses", "role_of"]
 
@@ -12,24 +16,29 @@ from carp_sidecar.clients.group import Role
 from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.kernel.links import Links
 
-_AFTER_HANDOVER = (Reason.SUCCESSOR_HEARD, Reason.BETTER_MASTER, Reason.EXCLUDED, Reason.CLOSED)
-"""After the other reasons, such as a lost carrier, the member may be back in a moment."""
+_HANDOVER_REASONS = (Reason.SUCCESSOR_HEARD, Reason.BETTER_MASTER, Reason.EXCLUDED, Reason.CLOSED)
+"""A master that steps down for one of these reasons has handed over.
+
+After any other reason, such as a lost carrier, it may be back in a moment.
+"""
 _RANK = struct.Struct("!BBBQ")
 _NEVER_MASTER = 255
 
 
 def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
-    """``runner`` is None if the group has been removed."""
+    """Return this host's role in a group. ``runner`` is None if the group has been removed."""
     if runner is None:
         return Role()
     engine = runner.engine
     is_master = engine.state.holds_addresses
+    if is_master:
+        has_addresses = runner.ownership.state is AddressState.HELD
+    else:
+        has_addresses = _still_has_addresses(runner, snapshot)
     return Role(
         is_master=is_master,
-        has_addresses=runner.ownership.state is AddressState.HELD
-        if is_master
-        else _still_has_addresses(runner, snapshot),
-        has_handed_over=engine.reason in _AFTER_HANDOVER,
+        has_addresses=has_addresses,
+        has_handed_over=engine.reason in _HANDOVER_REASONS,
         master=engine.master.source if engine.master else "",
         rank=_rank(runner),
         link=runner.link.index if runner.link else 0,
@@ -38,7 +47,11 @@ def role_of(runner: GroupRunner | None, snapshot: Links) -> Role:
 
 
 def _still_has_addresses(runner: GroupRunner, snapshot: Links) -> bool:
-    """The kernel's report about a removal comes a moment after its answer."""
+    """Return whether a former master may still have an address.
+
+    We check the snapshot too, because the kernel's notification of a removal arrives a moment after
+    its reply to our request.
+    """
     if runner.ownership.state is not AddressState.FREE:
         return True
     plan = runner.plan
@@ -51,7 +64,7 @@ def _still_has_addresses(runner: GroupRunner, snapshot: Links) -> bool:
 
 
 def _rank(runner: GroupRunner) -> bytes:
-    """The order in which backups take over."""
+    """Return a sort key for the order in which backups take over. The lowest comes first."""
     engine = runner.engine
     is_out = engine.demotions.excluded or runner.config.advskew == _NEVER_MASTER
     level = _NEVER_MASTER if is_out else engine.demotions.fitness.level
@@ -64,9 +77,13 @@ def _rank(runner: GroupRunner) -> bytes:
 
 
 def missing_addresses(snapshot: Links, addresses: Collection[bytes]) -> list[bytes]:
-    """Return those that no interface has. Another program may keep one, as kube-proxy does in IPVS mode, and then its sockets work."""
+    """Return those of ``addresses`` that no interface of this host has.
+
+    Another program may keep a virtual IP, as kube-proxy does in IPVS mode. The sockets on that
+    address then continue to work.
+    """
     missing = {str(ip_address(address)): address for address in addresses}
     for link in snapshot:
-        for own in snapshot.addresses(link.index):
-            missing.pop(own.address, None)
+        for host_address in snapshot.addresses(link.index):
+            missing.pop(host_address.address, None)
     return list(missing.values())

@@ -1,4 +1,8 @@
-"""Where a configuration comes from: a TOML or JSON file, and the key files it names. File access only; rules are elsewhere."""
+"""Loads the daemon's configuration from a TOML or JSON file, with the key files that it names.
+
+This module reads and parses the files, checks their permissions, and limits their size. The
+settings themselves are validated by ``carp_protocol``.
+"""
 
 __all__ = ["DEFAULT_PATH", "load", "load_from_agent"]
 
@@ -26,11 +30,14 @@ from carp_protocol.user_text import MAX_DEPTH, odd_characters, secret_bytes, sec
 DEFAULT_PATH = "/etc/kubecarp/sidecar.toml"
 
 _MAX_CONFIG_BYTES = 8 * MB
-"""255 groups of 32 addresses are below 1 MB."""
+"""For comparison, 255 groups of 32 addresses need less than 1 MB."""
 _MAX_KEY_BYTES = MB
 _MAX_STRINGS = 1_000_000
 _MAX_TABLES = 500_000
-"""Tables and lists. A group has about ten, and the parser needs up to 1 KB for each."""
+"""The limit for tables and lists.
+
+A group has about ten, and the parser needs up to 1 KB for each.
+"""
 _STRING_OR_COMMENT = (
     r'"""(?:[^"\\]++|\\[\s\S]|"(?!"")|(?!))*+"{0,5}'  # a string of several lines
     r"|'''(?:[^']++|'(?!'')|(?!))*+'{0,5}"  # the same without escapes
@@ -40,18 +47,20 @@ _STRING_OR_COMMENT = (
 )
 """Each alternative begins with a plain character, so that ``re`` can skip the text in between."""
 _DEPTH_STEPS = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")  # +1 and -1
-_CONVERTED = (
-    "has a byte order mark or is UTF-16, which kubecarp 0.1 and other programs refuse or read as another key; "
+_CONVERTED_KEY_WARNING = (
+    "has a byte order mark or is UTF-16, "
+    "which kubecarp 0.1 and other programs refuse or read as another key; "
     "if members still run with such a file, upgrade the master last; then save it as plain UTF-8"
 )
 
 
 def load(path: str, *, on_key_file: Callable[[str], None] = lambda _: None) -> SidecarConfig:
-    """The configuration that a person wrote; JSON by its suffix, else TOML. Raises ConfigError with every problem.
+    """Load a configuration that a user has written. Raises ConfigError with all its problems.
 
-    ``on_key_file`` is called with the path of each key file.
+    The file is JSON if its name ends in .json, and TOML otherwise. ``on_key_file`` is called with
+    the path of each key file.
     """
-    document, exposed, oddities = _open(path)
+    document, permission_errors, text_warnings = _read_document(path)
     converted: dict[str, bytes] = {}
     folder = Path(path).parent
 
@@ -62,27 +71,31 @@ def load(path: str, *, on_key_file: Callable[[str], None] = lambda _: None) -> S
     try:
         config = read_document(document, load_key=load_key)
     except ConfigError as error:
-        raise ConfigError([*exposed, *oddities, *error.problems]) from error
-    if exposed:
-        raise ConfigError(exposed)
+        raise ConfigError([*permission_errors, *text_warnings, *error.problems]) from error
+    if permission_errors:
+        raise ConfigError(permission_errors)
     notices = (
         *config.notices,
-        *oddities,
-        *(Problem(place, _CONVERTED) for place in converted),
-        *_odd_passwords(config),
+        *text_warnings,
+        *(Problem(key_path, _CONVERTED_KEY_WARNING) for key_path in converted),
+        *_password_warnings(config),
     )
-    notices += tuple(_doubtful_beside_a_bsd(config))
-    groups = tuple(_with_old_readings(group, converted.values()) for group in config.groups)
+    notices += tuple(_bsd_warnings(config))
+    groups = tuple(_accept_unconverted_keys(group, converted.values()) for group in config.groups)
     return replace(config, groups=groups, notices=notices)
 
 
 def load_from_agent(
     path: str, running: Iterable[GroupConfig] = (), *, allow_exec: bool = False
 ) -> AgentConfigResult:
-    """The configuration that an agent wrote; see ``config_agent``. Raises ConfigError only if the file is no document at all."""
-    document, exposed, _ = _open(path)
-    if exposed:
-        raise ConfigError(exposed)
+    """Load a configuration that the Kubernetes agent has written.
+
+    An invalid group does not keep the others from running (see ``carp_protocol.config_agent``). So
+    this raises ConfigError only if the file as a whole is unusable.
+    """
+    document, permission_errors, _ = _read_document(path)
+    if permission_errors:
+        raise ConfigError(permission_errors)
     return read_agent_document(
         document,
         load_key=partial(_load_key, Path(path).parent, {}),
@@ -91,37 +104,36 @@ def load_from_agent(
     )
 
 
-def _open(path: str) -> tuple[dict[str, Any], list[Problem], list[Problem]]:
-    """The document, a problem if others can read the keys in it, and the lines with characters that were probably not meant."""
+def _read_document(path: str) -> tuple[dict[str, Any], list[Problem], list[Problem]]:
+    """Read and parse the file, and return the document with a list of errors and one of warnings.
+
+    It is an error if the file contains keys and everybody can read it. The warnings are about lines
+    with characters that were probably not intended.
+    """
     data, mode = read_bytes(path, _MAX_CONFIG_BYTES, if_missing="give the right path, or create it")
-    oddities: list[Problem] = []
+    text_warnings: list[Problem] = []
     try:
         text = to_text(data)
         _check_nesting(text)
-        oddities = [
-            Problem(path, f"line {number} {sentence}") for number, sentence in odd_characters(text)
+        text_warnings = [
+            Problem(path, f"line {number} {message}") for number, message in odd_characters(text)
         ]
         document = _parse(text, "JSON" if path.endswith(".json") else "TOML")
     except ValueError as error:
-        raise ConfigError([*oddities, Problem(path, str(error))]) from error
-    exposed = []
-    if mode & 0o007 and _holds_keys(document):
-        exposed.append(
-            Problem(
-                path,
-                f"holds keys and can be read by everybody (mode {mode:04o}); run: chmod o= {shell_quote(path)}",
-            )
-        )
-    return document, exposed, oddities
+        raise ConfigError([*text_warnings, Problem(path, str(error))]) from error
+    permission_errors = []
+    if mode & 0o007 and _has_inline_keys(document):
+        remedy = f"run: chmod o= {shell_quote(path)}"
+        message = f"holds keys and can be read by everybody (mode {mode:04o}); {remedy}"
+        permission_errors.append(Problem(path, message))
+    return document, permission_errors, text_warnings
 
 
-def _holds_keys(document: dict[str, Any]) -> bool:
+def _has_inline_keys(document: dict[str, Any]) -> bool:
     groups = document.get("group")
-    tables = (
-        [group.get("authentication") for group in groups if isinstance(group, dict)]
-        if isinstance(groups, list)
-        else []
-    )
+    if not isinstance(groups, list):
+        return False
+    tables = [group.get("authentication") for group in groups if isinstance(group, dict)]
     return any(
         isinstance(table, dict) and not table.keys().isdisjoint(("key", "accept_keys"))
         for table in tables
@@ -129,27 +141,32 @@ def _holds_keys(document: dict[str, Any]) -> bool:
 
 
 def _check_nesting(text: str) -> None:
-    """Raises ValueError before the parser begins. For a key such as a.a.a with 30 000 parts, it would need gigabytes."""
+    """Raise ValueError if the text is too complex to give to the parser.
+
+    For a dotted key such as a.a.a with 30 000 parts, the parser would need gigabytes of memory.
+    """
     syntax, strings = re.subn(_STRING_OR_COMMENT, "", text, count=_MAX_STRINGS + 1)
     if strings > _MAX_STRINGS:
         raise ValueError(
             f"has more than {_MAX_STRINGS} strings and comments; check that it is the right file"
         )
-    if max(sum(map(syntax.count, marks)) for marks in ("[{.", "]}")) > _MAX_TABLES:
+    if max(sum(map(syntax.count, characters)) for characters in ("[{.", "]}")) > _MAX_TABLES:
         raise ValueError(
             f"has more than {_MAX_TABLES} tables and lists; check that it is the right file"
         )
-    steps = array("b", _only(b"[{]}", syntax).translate(_DEPTH_STEPS))
-    has_deep_key = b"." * (MAX_DEPTH + 1) in _only(b".=,\n", syntax)
+    steps = array("b", _keep_only(b"[{]}", syntax).translate(_DEPTH_STEPS))
+    has_deep_key = b"." * (MAX_DEPTH + 1) in _keep_only(b".=,\n", syntax)
     if has_deep_key or MAX_DEPTH + 1 in accumulate(steps):
         raise ValueError(
             f"is nested more than {MAX_DEPTH} levels deep; look for brackets that are not closed"
         )
 
 
-def _only(marks: bytes, text: str) -> bytes:
-    """The text without all other characters."""
-    return text.encode().translate(None, bytes(byte for byte in range(256) if byte not in marks))
+def _keep_only(characters: bytes, text: str) -> bytes:
+    """Return ``text`` with all but these characters removed."""
+    return text.encode().translate(
+        None, bytes(byte for byte in range(256) if byte not in characters)
+    )
 
 
 def _parse(text: str, language: str) -> dict[str, Any]:
@@ -163,49 +180,63 @@ def _parse(text: str, language: str) -> dict[str, Any]:
 
 
 def _load_key(folder: Path, converted: dict[str, bytes], path: str) -> bytes:
-    """The bytes of a key file, relative to the configuration; ValueError says what to do. ``converted`` collects the originals."""
-    place = str(folder / path)
+    """Return the key in the file at ``path``, which is relative to ``folder``. Raises ValueError.
+
+    If the file has a byte order mark or is UTF-16, its original bytes are added to ``converted``.
+    """
+    key_path = str(folder / path)
     try:
         data, mode = read_bytes(
-            place, _MAX_KEY_BYTES, if_missing=how_to_get_a_key(shell_quote(place))
+            key_path, _MAX_KEY_BYTES, if_missing=how_to_get_a_key(shell_quote(key_path))
         )
     except BadFile as error:
-        raise ValueError(f"{place} {error.sentence}") from error
+        raise ValueError(f"{key_path} {error.sentence}") from error
     if mode & 0o077:
         raise ValueError(
-            f"{place} can be read by others (mode {mode:04o}); run: chmod 600 {shell_quote(place)}"
+            f"{key_path} can be read by others (mode {mode:04o}); run: "
+            f"chmod 600 {shell_quote(key_path)}"
         )
     key = secret_bytes(data)
     if key != data:
-        converted[place] = data
+        converted[key_path] = data
     return key
 
 
-def _with_old_readings(group: GroupConfig, converted: Iterable[bytes]) -> GroupConfig:
-    """Also accept a password with its byte order mark. A master of version 0.1 with the same file signs with that."""
-    keys = group.authentication
+def _accept_unconverted_keys(group: GroupConfig, converted: Iterable[bytes]) -> GroupConfig:
+    """Let the group also accept its password with the byte order mark.
+
+    A master that runs version 0.1 with the same key file signs with those bytes.
+    """
+    authentication = group.authentication
     for data in converted:
-        with contextlib.suppress(
-            ValueError
-        ):  # Version 0.1 refused this file, or it is for another mode.
-            if read_key(secret_bytes(data), keys.mode) in (keys.key, *keys.accept):
-                keys = replace(keys, accept=(*keys.accept, read_key(data, keys.mode)))
-    return replace(group, authentication=keys)
+        # This fails if version 0.1 rejected the file, or the file is for another mode.
+        with contextlib.suppress(ValueError):
+            if read_key(secret_bytes(data), authentication.mode) in (
+                authentication.key,
+                *authentication.accept,
+            ):
+                authentication = replace(
+                    authentication,
+                    accept=(*authentication.accept, read_key(data, authentication.mode)),
+                )
+    return replace(group, authentication=authentication)
 
 
-def _doubtful_beside_a_bsd(config: SidecarConfig) -> Iterator[Problem]:
+def _bsd_warnings(config: SidecarConfig) -> Iterator[Problem]:
     for index, group in enumerate(config.groups):
-        for setting, sentence in interop_warnings(group):
-            yield Problem(f"group[{index}].{setting}", sentence)
+        for setting, message in interop_warnings(group):
+            yield Problem(f"group[{index}].{setting}", message)
 
 
-def _odd_passwords(config: SidecarConfig) -> Iterator[Problem]:
-    """Each byte of a password counts, and members with different passwords all become master."""
+def _password_warnings(config: SidecarConfig) -> Iterator[Problem]:
+    """Warn of stray characters in passwords. Members whose passwords differ all become master."""
     for index, group in enumerate(config.groups):
-        keys = group.authentication
-        if keys.mode is Mode.COMPATIBLE:
-            for oddity in filter(None, map(secret_warning, (keys.key, *keys.accept))):
+        authentication = group.authentication
+        if authentication.mode is Mode.COMPATIBLE:
+            for warning in filter(
+                None, map(secret_warning, (authentication.key, *authentication.accept))
+            ):
                 yield Problem(
                     f"group[{index}].authentication",
-                    f"a password has {oddity}; check that all members have the same bytes",
+                    f"a password has {warning}; check that all members have the same bytes",
                 )

@@ -1,4 +1,43 @@
-"""The groups of a sidecar and what they share. Starts and stops them, and applies what changed in the configuration."""
+"""The daemon: starts, reconfigures and stops the CARP groups of a host, and owns what they share.
+
+Theory of operation
+===================
+
+A *group* is a set of virtual IPs with one VHID. Each group has a ``GroupRunner``, which takes part
+in the group's election. All runners share one asyncio event loop and one set of ``HostServices``:
+the netlink connection with its snapshot of the host's links and addresses, the packet sockets of
+each interface, the timers, and the state file.
+
+The daemon is not on the path of an election. A packet goes from its interface directly to the
+runner, and so does a timer. Nothing on that path waits for a disk, a lock or another program. Slow
+work runs in threads, and work for many groups is queued as one step per group in the ``IdleQueue``,
+so that adverts stay on time (see ``runtime/timers.py``).
+
+The daemon has three mechanisms against leaving an address behind when it fails:
+
+- If it hangs, the *fence* silences the addresses. That is a set of nftables rules whose lease each
+  advert renews.
+- If it is killed, the *guardian* hands the addresses over and removes them. That is its parent
+  process.
+- If both of those fail, the addresses expire. They have a limited lifetime in the kernel, which
+  ``_renew`` extends.
+
+At the *start*, the daemon first removes what an earlier run has left in the kernel, and only then
+starts the groups.
+
+A *reload* compares the new configuration with the running one. Removed groups close first, because
+a new group may reuse a VHID. Groups whose fixed settings have changed restart, and all others keep
+their state. An invalid configuration changes nothing. One lock keeps the start, the reloads and the
+stop from overlapping.
+
+At the *stop*, each master hands over before anything else is shut down. The exception is a
+Kubernetes pod that is being replaced while no backup can serve. Its addresses are *parked*: they
+stay in the kernel for the next daemon (see ``group/parking.py``).
+
+On a plain host, a user writes the configuration. In Kubernetes, the *agent* in the same pod writes
+it, and controls the daemon through the control socket. ``Daemon`` implements the commands of that
+socket, and provides the data for the HTTP endpoints.
+"""
 
 __all__ = ["Daemon"]
 
@@ -62,25 +101,38 @@ from carp_sidecar.runtime.timers import IdleQueue, Timers, in_slices
 _log = logging.getLogger("carp_sidecar.daemon")
 
 _RENEW_S = 0.6
-"""Three renewals fit into a lifetime of 2 s, so one of them may be late."""
-_LOG_S = 60.0
-_PLACED_S = 2.0
-"""After a start, each group that can run has its device within this time."""
+"""How often the lifetime of the addresses is extended.
+
+Three renewals fit into the shortest lifetime of 2 s, so one of them may be late.
+"""
+_LOG_REJECTED_S = 60.0
+_DEVICES_ADOPTED_S = 2.0
+"""Within this time after the start, each group that can run has adopted its macvlan device."""
 _COLLECT_S = 5.0
-"""Closed connections and removed groups form reference cycles. They are collected every 5 s, so that the heap does not grow in between."""
-_YOUNG, _ALL = 1, 2
-"""Generations of Python's collector. Objects that outlived a collection are checked only after a group was removed, because that takes
-11 ms with 255 groups."""
+"""How often we collect garbage.
+
+Closed connections and removed groups form reference cycles, which would make the heap grow.
+"""
+# Arguments for gc.collect(). A full collection takes 11 ms with 255 groups, so we do one only after
+# a group was removed.
+_YOUNG_GENERATIONS = 1
+_ALL_GENERATIONS = 2
 _RELOAD_GRACE_S = 5.0
-"""A stop does not wait longer for a reload, which may hang with the disk that its files are on."""
+"""How long a stop waits for a reload, which may be stuck on a disk that hangs."""
 _SWEEP_S = 2.0
-"""The groups wait this long for the kernel's reports about the sweep, which would look like losses of their own addresses."""
-_MANUAL, _RESIGNED = "manual", "resigned"
-"""Names of the demotions that the control socket sets; only the first is kept across restarts."""
+"""How long the start waits for the kernel's notifications about the removed leftovers.
+
+A running group would mistake them for the loss of its own addresses.
+"""
+_MANUAL = "manual"
+"""The name of the demotion that the command ``demote`` sets. It survives a restart."""
+_RESIGNED = "resigned"
+"""The name of the demotion that the command ``resign`` sets. It ends with the process."""
+_MAX_DEMOTION = 254
 
 
 class Daemon:
-    """Everything of one process, between ``start`` and ``stop``. Implements what control socket and endpoints ask for."""
+    """Runs all groups of this process, from ``start`` to ``stop``."""
 
     def __init__(
         self,
@@ -93,25 +145,36 @@ class Daemon:
         agent_group: int | None = None,
         allow_exec: bool = False,
     ) -> None:
-        """``problems``: why ``config`` is not what ``path`` holds. ``allow_exec``: the agent's health checks may run programs."""
+        """``config`` was loaded from ``path``, and ``problems`` lists what could not be loaded.
+
+        ``agent_group`` is the Unix group ID of the Kubernetes agent, or None on a plain host.
+        ``allow_exec`` lets health checks from the agent run programs.
+        """
         self._loop = asyncio.get_running_loop()
-        self._path, self._config = path, config
+        self._path = path
+        self._config = config
         self._store = StateStore(self._loop, state_dir, config)
         self._parked: dict[str, tuple[bytes, ...]] = dict.fromkeys(self._store.state.parked, ())
-        """By group that the former sidecar has parked: the requests that would remove what it has left."""
+        """For each group that the previous daemon has parked, the netlink requests that would
+        remove its addresses and routes.
+        """
         self._runners: dict[str, GroupRunner] = {}
         self._open_interfaces: dict[int, Interface] = {}
-        self._watchers: list[Callback] = []
-        self._fed, self._allow_exec = agent_group is not None, allow_exec
+        self._subscribers: list[Callback] = []
+        self._has_agent = agent_group is not None
+        self._allow_exec = allow_exec
         self._problems = list(problems)
         self._refused: tuple[str, ...] = ()
+        """The names of the groups in the agent's configuration that could not be applied."""
         self._started = self._loaded = iso_time()
         self._generation = config.generation
-        """That of the last configuration that all groups have."""
+        """The generation of the last configuration that has been applied to all groups."""
         self._has_started = asyncio.Event()
-        self._lateness_s, self._renew_at, self._has_removed = 0.0, 0.0, False
+        self._lateness_s = 0.0
+        self._renew_at = 0.0
+        self._has_removed_group = False
         self._reloading = asyncio.Lock()
-        self._reader = ThreadPoolExecutor(1, "configuration")
+        self._config_thread = ThreadPoolExecutor(1, "configuration")
         self._reloads: set[asyncio.Task[Any]] = set()
         self._next_reload: asyncio.Task[list[str]] | None = None
         self._measurements = Measurements()
@@ -126,7 +189,7 @@ class Daemon:
             lambda name: role_of(self._runners.get(name), self._netlink.snapshot),
             partial(missing_addresses, self._netlink.snapshot),
         )
-        self._signpost = DecoyInterface(
+        self._decoy = DecoyInterface(
             self._netlink,
             self._store,
             owner(config.state_dir),
@@ -139,7 +202,7 @@ class Daemon:
         )
         self._endpoints = {
             address: Endpoints(address, self, self._measurements)
-            for address in self._page_addresses()
+            for address in self._http_addresses()
         }
         self._sync_groups = SyncGroups(self._loop, self._idle_queue, self._running)
         self._services = self._host_services(guardian)
@@ -149,7 +212,7 @@ class Daemon:
         )
 
     def _host_services(self, guardian: GuardianLink) -> HostServices:
-        """What all groups of this host share."""
+        """Bundle the services that all groups of this host share."""
         return HostServices(
             loop=self._loop,
             started=self._loop.time(),
@@ -172,13 +235,12 @@ class Daemon:
             servers=ServerInspector(self._responders.keys),
         )
 
-    # ---- life -------------------------------------------------------------------------------------------------
+    # ---- start, stop and periodic work -----------------------------------------------------------
 
     async def start(self) -> None:
-        """Sweep what a dead predecessor left, then run the groups. Raises CarpError when that cannot be."""
-        async with (
-            self._reloading
-        ):  # a client may ask for a reload as soon as the control socket is open
+        """Clean up after an earlier run, and start the groups. Raises CarpError on failure."""
+        # A client may request a reload as soon as the control socket is open.
+        async with self._reloading:
             await self._start()
         count = "1 group" if len(self._runners) == 1 else f"{len(self._runners)} groups"
         log_event(
@@ -198,12 +260,12 @@ class Daemon:
         self._store.save()
         await self._netlink.start()
         self._changes.configure(GroupIndex(self._config.groups))
-        self._changes.start(listens_everywhere=self._fed)
+        self._changes.start(listens_everywhere=self._has_agent)
         self._listened_at = self._loop.time() + LISTEN_S
         self._sweep()
         await self._netlink.catch_up(_SWEEP_S)
         self._fence.start()
-        if self._fed:
+        if self._has_agent:
             self._host_ports.start()
         self._services.guardian.set_tables(
             extend_transaction(self._fence.removal, self._clients.removal)
@@ -211,37 +273,42 @@ class Daemon:
         self._renew_at = self._loop.time() + _RENEW_S
         self._loop.call_at(self._renew_at, self._renew)
         for group in self._config.groups:
-            # A group that serves must not give way only because its checks have no result yet.
+            # A parked group is serving, and must not lose its addresses only because its health
+            # checks have no result yet.
             parked = self._parked.get(group.name)
             self._add(group, HealthStatus.UNKNOWN if parked else HealthStatus.FAILING)
             if parked:
                 self._runners[group.name].addresses.parking.pick_up(parked)
         self._clients.configure(self._config.groups, self._config.probe_port)
         self._has_started.set()
-        await self._serve_pages(self._page_addresses())
+        await self._serve_http(self._http_addresses())
         await self._idle_queue.turn()  # A reload or a stop must find all groups started.
-        self._loop.call_later(_LOG_S, self._log_rejected)
-        self._loop.call_later(_COLLECT_S, self._collect)
+        self._loop.call_later(_LOG_REJECTED_S, self._log_rejected)
+        self._loop.call_later(_COLLECT_S, self._collect_garbage)
 
     async def stop(self) -> None:
-        """Hand over all groups and remove everything. No reload begins any more, because it could start groups that would stay."""
+        """Hand over all groups, and undo all changes to the host.
+
+        The reload lock is never released, because a later reload could start groups that nothing
+        would stop.
+        """
         log_event(_log, logging.INFO, "stopping: handing over")
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_RELOAD_GRACE_S):
                 await self._reloading.acquire()
         for reload in self._reloads:
             reload.cancel()
-        self._reader.shutdown(wait=False)
+        self._config_thread.shutdown(wait=False)
         await self._close_groups()
         has_parked = bool(self._store.state.parked)
         self._idle_queue.flush()
         await asyncio.gather(self._hooks.wait_briefly(), self._clients.close())
-        await self._serve_pages(())
+        await self._serve_http(())
         await self._control.close()
         for responder in self._responders.values():
             responder.close()
-        if not has_parked:  # else Calico could take a parked address
-            self._signpost.close()
+        if not has_parked:  # Without the decoy, Calico could take a parked address for the node's.
+            self._decoy.close()
         self._host_ports.close()
         self._changes.stop_listening()
         self._netlink.close()
@@ -252,9 +319,11 @@ class Daemon:
         log_event(_log, logging.INFO, "stopped")
 
     async def _close_groups(self) -> None:
-        runners, departure = list(self._runners.values()), Departure(self._path)
+        """Close all groups, or park those whose addresses the next pod should take over."""
+        runners = list(self._runners.values())
+        departure = Departure(self._path)
         candidates = [
-            runner for runner in runners if self._fed and runner.addresses.parking.is_possible
+            runner for runner in runners if self._has_agent and runner.addresses.parking.is_possible
         ]
         if candidates and not await departure.may_be_replaced():
             candidates = []
@@ -273,18 +342,20 @@ class Daemon:
 
     @property
     def node(self) -> str:
+        """The name of this host in the status and the log."""
         return self._config.node or socket.gethostname()
 
     def _sweep(self) -> None:
-        """Remove what an earlier run has left, unless it was parked."""
+        """Remove the addresses, routes and devices that an earlier run has left, unless parked."""
         snapshot = self._netlink.snapshot
-        found = [(group, choose_interface(snapshot, group)) for group in self._config.groups]
-        placed = [(group, link) for group, link in found if isinstance(link, Link)]
+        choices = [(group, choose_interface(snapshot, group)) for group in self._config.groups]
+        placed = [(group, link) for group, link in choices if isinstance(link, Link)]
         state_dir = self._config.state_dir
         for group, link in placed:
             if group.name in self._parked:
                 self._parked[group.name] = parked_removals(snapshot, state_dir, group, link)
-        # An address or a route is known by the request that removes it. The parked ones stay until the election has decided.
+        # We identify an address or a route by the request that removes it. Parked ones stay until
+        # the election has decided.
         spared = {removal for removals in self._parked.values() for removal in removals}
         result = find_leftovers(snapshot, state_dir, placed, self._fence.knows, spared)
         for note in result.notes:
@@ -293,34 +364,34 @@ class Daemon:
         self._netlink.submit(
             [removal for removal in self._store.routes.take_left() if removal not in spared]
         )
-        for device in result.kept:  # An earlier release may have made it with other settings.
+        for device in result.kept:  # An earlier release may have created it with other sysctls.
             apply_settings(self._netlink, device)
-        self._arp_sysctls.remember(
-            result.parents
-        )  # The marks of the unused devices are the only record of the host's own settings.
+        # The aliases of the unused devices are the only record of the host's own ARP settings.
+        self._arp_sysctls.remember(result.parents)
         for index in result.unused:
             self._netlink.run(partial(remove, index))
-        self._netlink.after_tasks(
-            self._restore_arp_settings
-        )  # An interface keeps our settings as long as it has one of those devices.
-        for index in (
-            result.up
-        ):  # Not at once, because that would delay the takeover of a group that runs again.
+        # An interface needs our ARP settings until those devices are gone.
+        self._netlink.after_tasks(self._restore_arp_settings)
+        # Setting a device down at once would delay the takeover of a group that needs it again.
+        for index in result.up:
             set_down_if_unused = partial(
                 set_down, index, unless=partial(self._is_device_used, index)
             )
-            self._loop.call_later(_PLACED_S, self._netlink.run, set_down_if_unused)
+            self._loop.call_later(_DEVICES_ADOPTED_S, self._netlink.run, set_down_if_unused)
 
     def _restore_arp_settings(self) -> None:
         self._netlink.submit(self._arp_sysctls.put_back())
 
     def _is_device_used(self, index: int) -> bool:
-        """The netlink thread calls this, so it looks at copies."""
+        """Return whether a group uses this device.
+
+        The netlink thread calls this, hence the copy.
+        """
         plans = [runner.plan for runner in tuple(self._runners.values())]
         return any(plan and plan.macvlan == index for plan in plans)
 
     def _renew(self) -> None:
-        """Extend the lifetime of all addresses in one send."""
+        """Extend the lifetime of all addresses in one batch, and queue each group's ``tick``."""
         now = self._loop.time()
         self._lateness_s = now - self._renew_at
         self._measurements.observe_lateness(self._lateness_s)
@@ -335,25 +406,26 @@ class Daemon:
         self._loop.call_at(self._renew_at, self._renew)
 
     def _log_rejected(self) -> None:
-        """Log the rejected packets that were only counted."""
+        """Log the summary of rejected packets, whose individual messages are rate-limited."""
         self._rejected.flush()
-        self._loop.call_later(_LOG_S, self._log_rejected)
+        self._loop.call_later(_LOG_REJECTED_S, self._log_rejected)
 
-    def _collect(self) -> None:
-        """Free memory that Python's collector would leave for hours."""
-        gc.collect(_ALL if self._has_removed else _YOUNG)
-        self._has_removed = False
-        self._loop.call_later(_COLLECT_S, self._collect)
+    def _collect_garbage(self) -> None:
+        """Free reference cycles. An idle process would not trigger a collection for hours."""
+        gc.collect(_ALL_GENERATIONS if self._has_removed_group else _YOUNG_GENERATIONS)
+        self._has_removed_group = False
+        self._loop.call_later(_COLLECT_S, self._collect_garbage)
 
     def _fence_changed(self) -> None:
         for runner in self._runners.values():
             self._idle_queue.call(runner.fence_changed)
 
-    # ---- groups -----------------------------------------------------------------------------------------------
+    # ---- groups ----------------------------------------------------------------------------------
 
     def _add(self, group: GroupConfig, unchecked: HealthStatus = HealthStatus.FAILING) -> None:
-        kept = self._store.state.demotions
-        demotions = {_MANUAL: kept[group.name]} if group.name in kept else {}
+        """Create the runner of a group, and queue its start."""
+        saved = self._store.state.demotions
+        demotions = {_MANUAL: saved[group.name]} if group.name in saved else {}
         runner = self._runners[group.name] = GroupRunner(
             group, self._store.state.identity, self._services, demotions
         )
@@ -362,11 +434,11 @@ class Daemon:
 
     def _start_group(self, runner: GroupRunner, unchecked: HealthStatus) -> None:
         runner.start(unchecked)
-        self._signpost.check_after()
+        self._decoy.check_after()
         self._hooks.on_start(runner)
 
     async def _restart(self, groups: Sequence[GroupConfig]) -> None:
-        """Close them all before the first one starts again, because they may exchange their VHIDs."""
+        """Restart these groups. All close before any starts, because they may swap VHIDs."""
         resigned = {
             group.name
             for group in groups
@@ -374,7 +446,7 @@ class Daemon:
         }
         await self._sync_groups.close([self._runners[group.name] for group in groups])
         async for group in self._idle_queue.in_steps(groups):
-            self._has_removed = True
+            self._has_removed_group = True
             self._add(group)
             if group.name in resigned:
                 self._runners[group.name].demote(_RESIGNED, None)
@@ -383,27 +455,28 @@ class Daemon:
         await self._sync_groups.close([self._runners[name] for name in names], for_good=True)
         for name in names:
             del self._runners[name]
-            self._has_removed = True
+            self._has_removed_group = True
             self._store.state.demotions.pop(name, None)
             self._store.state.virtual_macs.pop(name, None)
             self._measurements.forget(name)
 
-    def _grows(self, group: GroupConfig) -> bool:
-        """Whether the group gets more addresses. Then it comes first, so that an address that changes its group stays."""
-        return group.name in self._runners and bool(
-            {*group.addresses} - {*self._runners[group.name].config.addresses}
-        )
+    def _gains_addresses(self, group: GroupConfig) -> bool:
+        """Return whether this configuration adds an address to a running group."""
+        runner = self._runners.get(group.name)
+        return runner is not None and not set(group.addresses) <= set(runner.config.addresses)
 
     def _running(self) -> Collection[GroupRunner]:
         return self._runners.values()
 
     def _is_used(self, removal: bytes) -> bool:
+        """Return whether any group needs the address or route that this request would remove."""
         return any(
             runner.plan and removal in runner.plan.drop and runner.ownership.is_using_addresses
             for runner in self._runners.values()
         )
 
     def _open_interface(self, link: Link) -> Interface:
+        """Return the shared sockets of an interface, and open them if necessary."""
         if link.index not in self._open_interfaces:
             check_file_limit(link.name, len(self._open_interfaces))
             self._open_interfaces[link.index] = Interface(
@@ -418,44 +491,46 @@ class Daemon:
     def _close_interface(self, interface: Interface) -> None:
         del self._open_interfaces[interface.index]
 
-    # ---- reports ----------------------------------------------------------------------------------------------
+    # ---- events ----------------------------------------------------------------------------------
 
     def _log_notices(self) -> None:
         for notice in self._config.notices:
             log_event(_log, logging.WARNING, str(notice), config=self._path)
 
     def _report(self, group: GroupConfig | None, change: Mapping[str, Any]) -> None:
-        dated = {"event": change["event"], "time": iso_time(), **change}
-        log_change(_log, dated)
+        """Pass an event to the log, the group's hook and the subscribers of the control socket."""
+        event = {"event": change["event"], "time": iso_time(), **change}
+        log_change(_log, event)
         if group:
-            self._hooks.on_event(group, dated)
-            self._clients.review(
-                group.name, change["source"] if change["event"] == "master" else ""
-            )
-        for watcher in list(self._watchers):
-            watcher(dated)
+            self._hooks.on_event(group, event)
+            new_master = change["source"] if change["event"] == "master" else ""
+            self._clients.review(group.name, new_master)
+        for subscriber in list(self._subscribers):
+            subscriber(event)
 
     def _identity_changed(self, epoch: int, *, twin: bool) -> None:
         if twin:
             log_event(
                 _log,
                 logging.WARNING,
-                "another member uses the identity of this one (a cloned machine?); a new one was made",
+                "another member uses the identity of this one (a cloned machine?); "
+                "a new one was made",
             )
         self._store.learn_identity(epoch, twin=twin)
 
-    # ---- what the control socket and the endpoints ask for ----------------------------------------------------
+    # ---- commands of the control socket and the HTTP endpoints -----------------------------------
 
     def group_names(self) -> list[str]:
+        """Return the names of all groups."""
         return list(self._runners)
 
     def status(self, names: Collection[str] | None = None) -> dict[str, Any]:
+        """Return the status document. If ``names`` lists groups, it has only their entries."""
         now = self._loop.time()
-        runners = (
-            self._runners.values()
-            if names is None
-            else [self._runners[name] for name in names if name in self._runners]
-        )
+        if names is None:
+            runners = list(self._runners.values())
+        else:
+            runners = [self._runners[name] for name in names if name in self._runners]
         groups = [
             group_status(runner, self._netlink.snapshot, now, self._problems)
             | {"client_list": self._clients.status(runner.config)}
@@ -495,18 +570,21 @@ class Daemon:
         return with_old_fields(status)
 
     async def catch_up(self, timeout_s: float) -> bool:
+        """Wait until pending kernel notifications are processed. Return False if netlink hangs."""
         has_answered = await self._netlink.catch_up(timeout_s)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
-                await self._idle_queue.turn()  # so that the groups have seen the changes
+                await self._idle_queue.turn()  # The groups handle the changes in this queue.
         return has_answered
 
     def reload(self) -> asyncio.Future[list[str]]:
-        """Read the configuration again and change what differs. A bad one changes nothing. Returns the problems.
+        """Read the configuration again, and apply what differs.
 
-        It goes on even if the client leaves. Otherwise half of the groups would keep the old configuration.
+        The future's result lists the errors for which the configuration was rejected, in which case
+        nothing has changed. The reload continues even if the caller is cancelled, because otherwise
+        half of the groups would keep the old configuration.
         """
-        if not self._next_reload:  # else the one that waits will read the same file
+        if not self._next_reload:  # A reload that has not begun yet will read the same file.
             self._next_reload = self._loop.create_task(self._reload())
             self._reloads.add(self._next_reload)
             self._next_reload.add_done_callback(self._reloads.discard)
@@ -516,50 +594,56 @@ class Daemon:
         async with self._reloading:
             self._next_reload = None
             try:
-                reading = await self._loop.run_in_executor(
-                    self._reader, in_slices, self._loop, self._read
+                loaded = await self._loop.run_in_executor(
+                    self._config_thread, in_slices, self._loop, self._read
                 )
             except ConfigError as error:
-                refusal = self._problems = [str(problem) for problem in error.problems]
+                errors = [str(problem) for problem in error.problems]
+                self._problems = errors
             else:
-                refusal = self._problems = self._cannot_change(reading.config)
-                if not refusal:
-                    await self._apply(reading.config)
+                errors = self._restart_errors(loaded.config)
+                self._problems = errors
+                if not errors:
+                    await self._apply(loaded.config)
                     self._log_notices()
-                    self._loaded, self._generation = iso_time(), reading.config.generation
-                    self._problems, self._refused = (
-                        [str(problem) for problem in reading.problems],
-                        reading.refused,
-                    )
+                    self._loaded = iso_time()
+                    self._generation = loaded.config.generation
+                    self._problems = [str(problem) for problem in loaded.problems]
+                    self._refused = loaded.refused
             change = {
                 "event": "config",
                 "generation": self._config.generation,
-                "runs": not refusal,
+                "runs": not errors,
                 "problems": self._problems,
             }
             self._report(None, change)
-            return refusal
+            return errors
 
     def _read(self) -> AgentConfigResult:
-        """Read the configuration in a thread, because a disk may hang."""
-        if self._fed:
+        """Read the configuration. This runs in a thread, because a disk may hang."""
+        if self._has_agent:
             return load_from_agent(self._path, self._config.groups, allow_exec=self._allow_exec)
         return AgentConfigResult(config=load(self._path))
 
-    def _cannot_change(self, config: SidecarConfig) -> list[str]:
+    def _restart_errors(self, config: SidecarConfig) -> list[str]:
+        """Return an error for each changed setting that needs a restart of the daemon."""
         fixed = ("state_dir", "control_socket")
         changed = [name for name in fixed if getattr(config, name) != getattr(self._config, name)]
         return [
-            f"{name}: cannot change while the sidecar runs; restart it for that, or put the old value back"
+            f"{name}: cannot change while the sidecar runs; restart it for that, "
+            "or put the old value back"
             for name in changed
         ]
 
     async def _apply(self, config: SidecarConfig) -> None:
-        """Change what differs from ``config``. There may be hundreds of groups, so this works in steps and lets adverts pass."""
-        concerns = await self._loop.run_in_executor(
-            self._reader, in_slices, self._loop, GroupIndex, config.groups
+        """Change what differs from ``config``.
+
+        There may be hundreds of groups, so this works in steps and lets adverts pass in between.
+        """
+        index = await self._loop.run_in_executor(
+            self._config_thread, in_slices, self._loop, GroupIndex, config.groups
         )
-        self._changes.configure(concerns)
+        self._changes.configure(index)
         old = self._config
         self._config = config
         if (config.log_format, config.log_level) != (old.log_format, old.log_level):
@@ -568,8 +652,8 @@ class Daemon:
             self._move_responder(old.probe_port, config.probe_port)
 
         # Groups leave before others start, because a new group may have the VHID of a removed one.
-        wanted = {group.name: group for group in config.groups}
-        await self._remove([name for name in self._runners if name not in wanted])
+        configured = {group.name: group for group in config.groups}
+        await self._remove([name for name in self._runners if name not in configured])
         in_steps = self._idle_queue.in_steps
         running = [group for group in config.groups if group.name in self._runners]
         restarts = [
@@ -577,8 +661,9 @@ class Daemon:
             async for group in in_steps(running)
             if self._runners[group.name].needs_restart(group)
         ]
-        if restarts or wanted.keys() - self._runners.keys():
-            # Groups that start again begin a new epoch. In the old one their packets would look like copies of earlier ones.
+        if restarts or configured.keys() - self._runners.keys():
+            # A group that starts counts its packets from zero. Without a new epoch, the other
+            # members would take them for replays.
             self._store.state.begin_epoch()
         self._store.forget_named_macs(config)
         self._store.forget_other_subnets(config)
@@ -587,17 +672,20 @@ class Daemon:
         await self._add_and_reconfigure(config, running)
         self._clients.configure(config.groups, config.probe_port)
 
-        await self._idle_queue.turn()  # until the new groups have started
-        for name in wanted:  # The status has the order of the configuration.
+        await self._idle_queue.turn()  # Wait until the new groups have started.
+        for name in configured:  # The status lists the groups in the order of the configuration.
             self._runners[name] = self._runners.pop(name)
-        await self._serve_pages(self._page_addresses())  # last, because closing may take a moment
+        # This comes last, because closing a server may take a moment.
+        await self._serve_http(self._http_addresses())
 
     def _move_responder(self, old_port: int, new_port: int) -> None:
-        """The old port answers a little longer, because other members may get the new configuration later."""
+        """Answer the liveness probes of other members on a new UDP port.
+
+        The old port stays open a little longer, because they may get the new configuration later.
+        """
         self._responders[old_port].retire()
-        if retired := self._responders.pop(
-            new_port, None
-        ):  # The port was ours before, and may still be open.
+        # We may have used the new port before, and then it may still be open.
+        if retired := self._responders.pop(new_port, None):
             retired.close()
         responder = Responder(self._loop, new_port)
         self._responders[new_port] = responder
@@ -607,39 +695,40 @@ class Daemon:
     async def _add_and_reconfigure(
         self, config: SidecarConfig, running: Sequence[GroupConfig]
     ) -> None:
-        """``running``: those groups of ``config`` that ran before it."""
+        """Start the new groups of ``config``, and reconfigure those that are ``running``."""
         in_steps = self._idle_queue.in_steps
         running_sync_groups = {runner.config.sync_group for runner in self._runners.values()} - {""}
-        # If an address moves to another group, that group takes it before the former one drops it. So the address stays in the kernel.
-        growing = {group.name async for group in in_steps(running) if self._grows(group)}
+        # If an address moves to another group, that group takes it before the old one drops it.
+        # That way the address never leaves the kernel.
+        growing = {group.name async for group in in_steps(running) if self._gains_addresses(group)}
         growing_first = sorted(config.groups, key=lambda group: group.name not in growing)
         async for group in in_steps(growing_first):
-            if group.name not in self._runners:
-                # Before its checks have a result, a new group must not take the others of its sync group away from here.
-                unchecked = (
-                    HealthStatus.UNKNOWN
-                    if group.sync_group in running_sync_groups
-                    else HealthStatus.FAILING
-                )
-                self._add(group, unchecked)
-            elif group != (before := self._runners[group.name].placement.given):
-                self._runners[group.name].reconfigure(group)
-                if group.hook != before.hook:  # The new program has not received the state yet.
+            runner = self._runners.get(group.name)
+            if runner is None:
+                # Groups of a sync group fail over together. A new one must not move the others to
+                # another host only because its health checks have no result yet.
+                is_joining = group.sync_group in running_sync_groups
+                self._add(group, HealthStatus.UNKNOWN if is_joining else HealthStatus.FAILING)
+            elif group != runner.placement.given:
+                has_new_hook = group.hook != runner.placement.given.hook
+                runner.reconfigure(group)
+                if has_new_hook:  # The new program has not been told the current state yet.
                     self._hooks.repeat(group.name, "reload")
             self._runners[group.name].use_generation(config.generation)
 
-    def _page_addresses(self) -> list[str]:
-        """A host that began with the old default port serves that too, until its configuration names an address."""
-        if (
-            self._store.state.old_metrics_port
-            and "metrics_address" not in self._config.written
-            and not self._fed
-        ):
+    def _http_addresses(self) -> list[str]:
+        """Return the addresses on which the HTTP endpoints should listen.
+
+        A host that was first installed with the old default port keeps serving that port too, until
+        its configuration sets ``metrics_address``.
+        """
+        uses_default = "metrics_address" not in self._config.written
+        if self._store.state.old_metrics_port and uses_default and not self._has_agent:
             return [self._config.metrics_address, FIRST_METRICS_ADDRESS]
         return [self._config.metrics_address]
 
-    async def _serve_pages(self, addresses: Collection[str]) -> None:
-        """Serve the metrics and the other pages at these addresses, and at no others."""
+    async def _serve_http(self, addresses: Collection[str]) -> None:
+        """Serve the metrics and the other HTTP endpoints at exactly these addresses."""
         for address in self._endpoints.keys() - addresses:
             await self._endpoints.pop(address).close()
         for address in addresses:
@@ -650,86 +739,100 @@ class Daemon:
     async def handover(
         self, group: str | None, to: str | None, *, force: bool = False
     ) -> str | None:
-        """Begin to hand over one group, or all (None). Returns why not, a sentence. ``to``: the address or id of the successor."""
-        if to:  # Backups are silent, so a master may not know that member until it has asked.
+        """Start the handover of one group, or of all if ``group`` is None.
+
+        ``to`` is the address or ID of the successor. Return an error message, or None on success.
+        """
+        if to:  # Backups are silent, so a master may not know that member until it solicits it.
             await asyncio.gather(
-                *(self._sync_groups.find_member(runner, to) for runner in self._chosen(group))
+                *(self._sync_groups.find_member(runner, to) for runner in self._select(group))
             )
-        runners = self._chosen(group)  # A reload may have changed the groups meanwhile.
+        runners = self._select(group)  # A reload may have changed the groups meanwhile.
         masters = [runner for runner in runners if runner.engine.state is State.MASTER]
         if not masters:
-            name = (
-                f"group {group} is {runners[0].engine.state.value}"
-                if group and runners
-                else "no group is MASTER"
-            )
-            return f"{name} on {self.node}: only the master can hand over; ask there"
+            if group and runners:
+                state = f"group {group} is {runners[0].engine.state.value}"
+            else:
+                state = "no group is MASTER"
+            return f"{state} on {self.node}: only the master can hand over; ask there"
 
-        # No group moves unless all of them know the named member. The id 0 stands for the best backup.
+        # No group moves unless all of them know the named member. The ID 0 means the best backup.
         moves: list[tuple[GroupRunner, int]] = []
         for runner in masters:
             successor_id = runner.succession.peer_id(to) if to else 0
             if successor_id is None and runner.engine.strict is None:
-                return f"group {runner.config.name} is in Compatible mode, where no member can be named; leave --to out"
+                return (
+                    f"group {runner.config.name} is in Compatible mode, "
+                    "where no member can be named; leave --to out"
+                )
             if successor_id is None:
-                known = ", ".join(runner.succession.peer_sources()) or "none yet"
-                return f"group {runner.config.name} knows no member {to}; it knows {known}"
+                members = ", ".join(runner.succession.peer_sources()) or "none yet"
+                return f"group {runner.config.name} knows no member {to}; it knows {members}"
             moves.append((runner, successor_id))
-        refusals = await asyncio.gather(
+        errors = await asyncio.gather(
             *(
                 self._sync_groups.hand_over(runner, successor_id, force=force)
                 for runner, successor_id in moves
             )
         )
-        return "; ".join(filter(None, refusals)) or None
+        return "; ".join(filter(None, errors)) or None
 
     async def demote(self, group: str | None, amount: int | None) -> str | None:
-        chosen, more = self._chosen(group), UNABLE_DEMOTION if amount is None else amount
-        wanted = [(runner, _demotion_with(runner, amount)) for runner in chosen]
-        wanted += [
-            (runner, min(254, runner.engine.demotions.total + more))
-            for runner in self._sync_groups.tied_to(chosen)
+        """Demote this host in one group or in all. An ``amount`` of None leaves the election.
+
+        The successors prepare first. Return an error message, or None on success.
+        """
+        selected = self._select(group)
+        totals = [(runner, _demotion_with(runner, amount)) for runner in selected]
+        # The other groups of their sync groups will be demoted too, so their successors prepare.
+        shared = UNABLE_DEMOTION if amount is None else amount
+        totals += [
+            (runner, min(_MAX_DEMOTION, runner.engine.demotions.total + shared))
+            for runner in self._sync_groups.tied_to(selected)
         ]
         results = await asyncio.gather(
-            *(runner.succession.prepare(demotion=demotion) for runner, demotion in wanted)
+            *(runner.succession.prepare(demotion=total) for runner, total in totals)
         )
         if problems := [successor.problem for successor in results if successor.problem]:
-            return f"not demoted, because {'; '.join(problems)}; `carp-sidecar resign` does not wait for another host"
-        for runner in self._chosen(group):
+            return (
+                f"not demoted, because {'; '.join(problems)}; "
+                "`carp-sidecar resign` does not wait for another host"
+            )
+        for runner in self._select(group):
             self._store.state.demotions[runner.config.name] = amount
             runner.demote(_MANUAL, amount)
         return await self._store.keep()
 
     async def undemote(self, group: str | None) -> str | None:
-        for runner in self._chosen(group):
+        """Undo ``demote`` and ``resign``. Return an error message if that could not be saved."""
+        for runner in self._select(group):
             self._store.state.demotions.pop(runner.config.name, None)
             runner.engine.restraint.lift()
             runner.demote(_MANUAL, 0)
             runner.demote(_RESIGNED, 0)
-            runner.breaker.call(
-                runner.placement.check_sysctls
-            )  # The user may have just repaired one, and the kernel reports none.
+            # The user may have just repaired a sysctl, and the kernel does not notify us.
+            runner.breaker.call(runner.placement.check_sysctls)
         return await self._store.keep()
 
     def resign(self, group: str | None) -> str | None:
-        for runner in self._chosen(group):
+        """Leave the election at once, until ``undemote`` or a restart. This cannot fail."""
+        for runner in self._select(group):
             runner.demote(_RESIGNED, None)
         return None
 
     def subscribe(self, callback: Callback) -> Callable[[], None]:
-        self._watchers.append(callback)
-        return lambda: self._watchers.remove(callback)
+        """Call ``callback`` with each event. Return a function that ends the subscription."""
+        self._subscribers.append(callback)
+        return lambda: self._subscribers.remove(callback)
 
-    def _chosen(self, group: str | None) -> list[GroupRunner]:
+    def _select(self, group: str | None) -> list[GroupRunner]:
+        """Return the runner of the named group, or all runners for None."""
         return [runner for name, runner in self._runners.items() if group in (None, name)]
 
 
 def _demotion_with(runner: GroupRunner, amount: int | None) -> int | None:
-    """The demotion of the group after ``demote`` with this amount. None: out of the election."""
+    """Return the group's total demotion after ``demote(amount)``. None leaves the election."""
     if amount is None:
         return None
-    return min(
-        254,
-        amount
-        + sum(other or 0 for name, other in runner.engine.demotions.items() if name != _MANUAL),
-    )
+    others = sum(other or 0 for name, other in runner.engine.demotions.items() if name != _MANUAL)
+    return min(_MAX_DEMOTION, amount + others)

@@ -1,4 +1,9 @@
-"""Whether another sidecar will follow this one on its host. Only the agent of a pod can find that out."""
+"""Finds out, during a shutdown, whether a new pod will replace this one on the same node.
+
+If one will, a master may leave its virtual IPs in the kernel for it (see ``group/parking.py``).
+Only the agent, the pod's other container, can ask Kubernetes. It writes the answer to a file beside
+the configuration, and this module reads that file.
+"""
 
 __all__ = ["REPORT_LIMIT_S", "Departure"]
 
@@ -8,37 +13,45 @@ from pathlib import Path
 from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
 
 REPORT_LIMIT_S = 6.0
-"""Both containers get SIGTERM at about the same time, and the agent reports within 5 s."""
-_LOOK_S = 0.05
-_DISK_LIMIT_S = 1.0
+"""How long we wait for the agent's report.
+
+Both containers get SIGTERM at about the same time, and the agent reports within 5 s.
+"""
+_POLL_S = 0.05
+_DISK_TIMEOUT_S = 1.0
 
 
 class Departure:
-    """Reads the report beside the configuration. Without one, no sidecar follows, so that nothing stays behind."""
+    """Reads the agent's report. Without one we assume no replacement, and leave nothing behind."""
 
     def __init__(self, config_path: str) -> None:
         self._file = Path(config_path).with_name(DEPARTURE_FILE)
-        self._verdict: asyncio.Task[bool] | None = None
+        self._result: asyncio.Task[bool] | None = None
 
     async def may_be_replaced(self) -> bool:
-        """This does not wait for the report."""
+        """Return whether a replacement is still possible, without waiting for the final report."""
         return await self._read() in (RUNNING, REPLACED)
 
     async def is_replaced(self) -> bool:
-        """All groups share one wait for the report."""
-        self._verdict = self._verdict or asyncio.create_task(self._wait())
-        return await self._verdict
+        """Wait for the final report, and return whether a pod follows.
+
+        All callers share the wait.
+        """
+        self._result = self._result or asyncio.create_task(self._wait())
+        return await self._result
 
     async def _wait(self) -> bool:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + REPORT_LIMIT_S
-        while (report := await self._read()) not in (REPLACED, REMOVED) and loop.time() < deadline:  # noqa: ASYNC110
-            await asyncio.sleep(_LOOK_S)
-        return report == REPLACED
+        while True:
+            report = await self._read()
+            if report in (REPLACED, REMOVED) or loop.time() >= deadline:
+                return report == REPLACED
+            await asyncio.sleep(_POLL_S)
 
     async def _read(self) -> bytes:
         try:
-            async with asyncio.timeout(_DISK_LIMIT_S):
+            async with asyncio.timeout(_DISK_TIMEOUT_S):
                 return await asyncio.to_thread(self._file.read_bytes)
-        except OSError:  # This includes the timeout.
+        except OSError:  # TimeoutError is a subclass of OSError.
             return b""

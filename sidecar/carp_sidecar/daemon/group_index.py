@@ -1,8 +1,9 @@
-"""Which groups a change of the host may concern, by their settings. No IO.
+"""An index that finds the CARP groups which a change of a link or an address may affect.
 
-A node gets several reports of the kernel for each pod that starts, and hardly any of them concerns a group. So the answer is looked up,
-and no group is asked. A group too many costs a little time, but one too few misses a change. If ``group.wanted`` learns to look at
-something new, add it here.
+A Kubernetes node gets several netlink notifications for each pod that starts, and hardly any of
+them affects a group. So we look the groups up by their configuration, instead of asking each one. A
+false positive only costs a little time, but a false negative makes a group miss a change. If you
+make ``group/desired.py`` depend on something new, add it here too.
 """
 
 __all__ = ["GroupIndex"]
@@ -15,12 +16,16 @@ from carp_protocol.config import GroupConfig, LinkUp
 from carp_sidecar.kernel.links import Address, Change, Link, Links
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX, DeviceAlias
 
-_KINDS_FOR_ALL = ("", "bridge", "bond", "team")
-"""A network card without an address may be on the segment of any group, and the others stand in for their ports. A host has few of them."""
+_KINDS_THAT_AFFECT_ALL = ("", "bridge", "bond", "team")
+"""A change of these kinds of link may affect any group.
+
+The empty kind is a physical NIC, which may be on any group's network even without an address. The
+others take the place of their ports. A host has few such links.
+"""
 
 
 class GroupIndex:
-    """An index of one configuration. It answers with names of groups."""
+    """Maps links and addresses to the names of groups, for one configuration."""
 
     def __init__(self, groups: Sequence[GroupConfig]) -> None:
         self._all = [group.name for group in groups]
@@ -28,7 +33,7 @@ class GroupIndex:
         self._by_mac: dict[str, list[str]] = {}
         self._by_pattern: dict[re.Pattern[str], list[str]] = {}
         self._by_address: dict[str, list[str]] = {}
-        self._in_order = sorted(
+        self._sorted_addresses = sorted(
             (address.version, int(address), group.name)
             for group in groups
             for address in group.addresses
@@ -38,28 +43,33 @@ class GroupIndex:
             for name in _interface_names(group):
                 self._by_name.setdefault(name, []).append(group.name)
             if group.interface_pattern is not None:
-                self._by_pattern.setdefault(re.compile(group.interface_pattern), []).append(
-                    group.name
-                )
+                pattern = re.compile(group.interface_pattern)
+                self._by_pattern.setdefault(pattern, []).append(group.name)
             for address in group.addresses:
                 self._by_address.setdefault(str(address), []).append(group.name)
 
     def with_address(self, address: str) -> Sequence[str]:
-        """The groups that have this virtual address."""
+        """Return the names of the groups that have this virtual IP."""
         return self._by_address.get(address, ())
 
     def of(self, change: Change, links: Links) -> Iterator[str]:
-        """A group may come several times. Those that run on the link are concerned too, whatever their settings say."""
+        """Yield the names of the groups that ``change`` may affect, possibly more than once.
+
+        The caller has to add the groups that currently run on the changed link.
+        """
         for link in filter(None, (change.link, change.former)):
             yield from self._of_link(link)
-            if link.kind in _KINDS_FOR_ALL and not (change.address and change.address.is_single):
+            if link.kind in _KINDS_THAT_AFFECT_ALL and not (
+                change.address and change.address.is_single
+            ):
                 yield from self._all
-        for address in [change.address] if change.address else links.host_addresses(change.index):
+        addresses = [change.address] if change.address else links.host_addresses(change.index)
+        for address in addresses:
             yield from self._in_subnet(address)
 
     def _of_link(self, link: Link) -> Iterator[str]:
-        if mark := DeviceAlias.read(link.alias):
-            yield mark.group
+        if alias := DeviceAlias.read(link.alias):
+            yield alias.group
         elif not link.name.startswith(DEVICE_PREFIX):
             yield from self._by_mac.get(link.mac, ())
         yield from self._by_name.get(link.name, ())
@@ -69,9 +79,9 @@ class GroupIndex:
 
     def _in_subnet(self, address: Address) -> Iterator[str]:
         subnet = address.subnet
-        first = bisect_left(self._in_order, (address.family, subnet.start))
-        end = bisect_left(self._in_order, (address.family, subnet.stop))
-        return (name for _, _, name in self._in_order[first:end])
+        first = bisect_left(self._sorted_addresses, (address.family, subnet.start))
+        end = bisect_left(self._sorted_addresses, (address.family, subnet.stop))
+        return (name for _, _, name in self._sorted_addresses[first:end])
 
 
 def _interface_names(group: GroupConfig) -> set[str]:

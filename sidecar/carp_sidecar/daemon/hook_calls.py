@@ -1,4 +1,9 @@
-"""Decides when the hook and the ``prepare`` program of a group are called. ``HookRunner`` runs them."""
+"""Decides when the user's ``hook`` and ``prepare`` programs of a CARP group are called.
+
+The hook is called after each state transition, and in a few cases without one, so that it always
+ends up with the current state. ``prepare`` is called on the successor before a planned handover.
+``group/hooks.py`` runs the programs.
+"""
 
 __all__ = ["HookCalls"]
 
@@ -20,17 +25,21 @@ from carp_sidecar.runtime.logs import iso_time
 
 _log = logging.getLogger("carp_sidecar.hooks")
 
-_QUICK_S = 2.0
-"""At a stop, the control socket stays open for this long, because a hook may ask for the status."""
+_BRIEF_WAIT_S = 2.0
+"""During a shutdown, the control socket stays open this long for hooks that ask for the status."""
 _REPEAT_S = 1.0
-"""After another master gave way, the hook of this one runs again. By then the other host's call has ended, which named the other host.
-A group whose interface is missing or down after this time calls its hook, too."""
+"""The delay of a hook call without a transition.
+
+After a second master has stepped down, our hook runs again. By this time the other host's hook has
+finished, which may have pointed something to that host. Also, a group that still has no usable
+interface this long after its start calls its hook.
+"""
 _CALLED_OFF_S = 2.0
-"""A successor that is still a backup this long after it has prepared will not take over."""
+"""If a successor is still a backup this long after it has prepared, the handover was cancelled."""
 
 
 class HookCalls:
-    """Turns the events of all groups of a sidecar into calls of their programs."""
+    """Turns the events of all groups into calls of their programs."""
 
     def __init__(
         self,
@@ -45,11 +54,11 @@ class HookCalls:
         self._programs = HookRunner(on_process=guardian.set_hook)
 
     def on_start(self, runner: GroupRunner) -> None:
-        """Watch a group that has just started, so that its hook learns if it has no interface."""
+        """Watch a group that has just started, and call its hook if it gets no interface."""
         self._loop.call_later(_REPEAT_S, self._report_missing_link, runner)
 
     def on_event(self, group: GroupConfig, event: Mapping[str, Any]) -> None:
-        """Call the program that an event of the group asks for, if any."""
+        """Call the program, if any, that this event of the group requires."""
         if event["event"] == "transition":
             self._programs.fire(group.hook, event)
         elif event["event"] == "prepare":
@@ -61,43 +70,39 @@ class HookCalls:
                 "master": event["source"],
             }
             self._programs.fire(group.prepare, call, partial(self._prepared, group.name))
-        elif event.get("won"):
+        elif event.get("won"):  # There were two masters, and this host stays master.
             self._repeat_after_rival(group.name, event["event"], self._loop.time() + _REPEAT_S)
 
     def repeat(self, name: str, reason: str, state: State = State.MASTER) -> None:
-        """Run the hook without a transition, if the group is in this state.
+        """Run the group's hook without a transition, if the group is in ``state``.
 
-        That of a master runs again, so that the last call on any host is that of the host that has the address.
+        A master repeats its hook so that the last call on any host comes from the host that has the
+        addresses.
         """
         runner = self._runners.get(name)
         if runner and runner.engine.state is state:
             master = runner.engine.master and runner.engine.master.source
-            place = {
+            event = {
                 "group": name,
                 "vhid": runner.config.vhid,
                 "interface": runner.link.name if runner.link else None,
                 "master": master,
+                "from": state.value,
+                "to": state.value,
+                "reason": reason,
+                "time": iso_time(),
             }
-            self._programs.fire(
-                runner.config.hook,
-                {
-                    **place,
-                    "from": state.value,
-                    "to": state.value,
-                    "reason": reason,
-                    "time": iso_time(),
-                },
-            )
+            self._programs.fire(runner.config.hook, event)
 
     async def wait_briefly(self) -> None:
-        """Give quick programs the time to end while the sidecar still answers requests."""
-        await self._programs.wait(_QUICK_S)
+        """Give quick programs time to finish while the daemon still answers requests."""
+        await self._programs.wait(_BRIEF_WAIT_S)
 
     async def close(self) -> None:
-        """Wait for the programs that run or are queued, each of which has its usual time.
+        """Wait for the running and queued programs, each of which gets its usual timeout.
 
-        Call this when the addresses have moved and the host is clean, because a container runtime
-        may kill the sidecar before the programs have ended.
+        Call this only after the addresses have moved and the host is clean, because a container
+        runtime may kill the daemon before the programs have finished.
         """
         if await self._programs.wait(0):
             return
@@ -106,7 +111,7 @@ class HookCalls:
         await self._programs.close(grace_s=QUEUE_LIMIT_S)
 
     def _repeat_after_rival(self, name: str, reason: str, at: float) -> None:
-        """Plan the call that follows another master. A later report replaces an earlier one."""
+        """Schedule the hook call that follows a second master. It replaces a pending one."""
         if timer := self._rival_timers.get(name):
             timer.cancel()
         self._rival_timers[name] = self._loop.call_at(
@@ -114,7 +119,11 @@ class HookCalls:
         )
 
     def _repeat_if_rival_left(self, name: str, reason: str, due: float) -> None:
-        """A rival that does not receive our adverts stays master. Its hook runs when it has left."""
+        """Run the hook if the second master has stopped advertising, and otherwise wait longer.
+
+        A second master that does not receive our adverts stays master, and its own hook runs only
+        when it finally steps down.
+        """
         del self._rival_timers[name]
         runner = self._runners.get(name)
         if not (runner and runner.engine.rival):
@@ -126,7 +135,10 @@ class HookCalls:
             self.repeat(name, reason)
 
     def _report_missing_link(self, runner: GroupRunner) -> None:
-        """Call the hook of a group that cannot start. One that only listens for routers or tests its MAC has no fault to report."""
+        """Call the hook of a group that cannot start because of its interface.
+
+        A group that is still listening for routers or testing its MAC has no fault to report.
+        """
         if runner.engine.state is not State.INIT or runner.engine.closed:
             return
         if runner.placement.lacks_link:
@@ -135,12 +147,14 @@ class HookCalls:
             self._loop.call_later(_REPEAT_S, self._report_missing_link, runner)
 
     def _prepared(self, name: str, ready: bool) -> None:
-        """``prepare`` has ended. If the handover is called off, the hook can undo what it did."""
+        """Report the result of ``prepare``, and schedule a hook call for a cancelled handover.
+
+        That call lets the hook undo what ``prepare`` did.
+        """
         if runner := self._runners.get(name):
             runner.engine.prepared(ready=ready)
-            others_s = (
-                PREPARE_LIMIT_S if runner.config.sync_group else 0.0
-            )  # The master waits for the other groups, too.
+            # In a sync group, the master also waits for the successors of the other groups.
+            others_s = PREPARE_LIMIT_S if runner.config.sync_group else 0.0
             self._loop.call_later(
                 _CALLED_OFF_S + others_s, self.repeat, name, "called-off", State.BACKUP
             )

@@ -1,4 +1,8 @@
-"""Passes each change of the host on to the groups that it concerns, as one step for each, and keeps what follows from the whole host."""
+"""Dispatches the kernel's notifications about links and addresses to the CARP groups they affect.
+
+It also maintains two things that depend on the host as a whole: the list of interfaces in the
+status, and the set of the host's own addresses.
+"""
 
 __all__ = ["HostChanges"]
 
@@ -17,8 +21,8 @@ from carp_sidecar.kernel.links import Address, Change, ChangeKind
 from carp_sidecar.kernel.macvlan import SYSCTLS, is_ours
 from carp_sidecar.kernel.requests import encode_device_sysctls
 
-_INTERFACES_S = 1.0
-"""The interfaces are reported at most this often, however often they change."""
+_REPORT_INTERVAL_S = 1.0
+"""The event ``interfaces`` is sent at most this often, however often the interfaces change."""
 _LINK_STATES = {
     ChangeKind.LINK_UP: "up",
     ChangeKind.LINK_DOWN: "down",
@@ -27,7 +31,11 @@ _LINK_STATES = {
 
 
 class HostChanges:
-    """``runners`` by name and ``open_interfaces`` by index are the daemon's, which keeps them current."""
+    """Receives all netlink notifications of the daemon.
+
+    ``runners`` (by name) and ``open_interfaces`` (by index) are live views that the daemon keeps up
+    to date. ``report`` publishes an event.
+    """
 
     def __init__(
         self,
@@ -36,19 +44,27 @@ class HostChanges:
         open_interfaces: Mapping[int, Interface],
         report: Callable[[dict[str, Any]], None],
     ) -> None:
-        self._services, self._links = services, services.netlink.snapshot
-        self._runners, self._open_interfaces, self._report = runners, open_interfaces, report
-        self._listeners, self._listens_everywhere = Listeners(services), False
-        self._concerns = GroupIndex(())
+        self._services = services
+        self._links = services.netlink.snapshot
+        self._runners = runners
+        self._open_interfaces = open_interfaces
+        self._report = report
+        self._listeners = Listeners(services)
+        self._listens_everywhere = False
+        self._index = GroupIndex(())
         self._own_addresses: frozenset[str] | None = None
-        self._shown: dict[int, dict[str, Any]] = {}
-        """The interfaces of the status, by index."""
+        self._interface_entries: dict[int, dict[str, Any]] = {}
+        """The entries of the status document's ``interfaces``, by index."""
         self._reported: list[dict[str, Any]] = []
-        self._report_due: asyncio.TimerHandle | None = None
+        self._report_timer: asyncio.TimerHandle | None = None
 
     def start(self, *, listens_everywhere: bool = False) -> None:
-        """The kernel has listed its links. ``listens_everywhere``: also on interfaces without groups."""
-        self._shown = {
+        """Begin to handle notifications. Call this when netlink has its first snapshot.
+
+        With ``listens_everywhere``, we also listen for foreign adverts on interfaces without
+        groups.
+        """
+        self._interface_entries = {
             link.index: entry
             for link in self._links
             if (entry := interface_status(self._links, link))
@@ -59,6 +75,7 @@ class HostChanges:
         self._listen()
 
     def stop_listening(self) -> None:
+        """Close the interfaces that are open without a group."""
         self._listens_everywhere = False
         self._listeners.keep(())
 
@@ -67,27 +84,32 @@ class HostChanges:
             self._listeners.keep([interface["name"] for interface in self._reported])
 
     def configure(self, concerns: GroupIndex) -> None:
-        self._concerns, self._own_addresses = concerns, None
+        """Use the index of a new configuration."""
+        self._index = concerns
+        self._own_addresses = None
 
     def interfaces(self) -> list[dict[str, Any]]:
-        """For the status."""
-        return sorted_interfaces(self._shown.values())
+        """Return ``interfaces`` of the status document."""
+        return sorted_interfaces(self._interface_entries.values())
 
     def own_addresses(self) -> frozenset[str]:
-        """Those of this host. Without the virtual ones, because another master may send from them."""
+        """Return this host's addresses. Virtual IPs are left out: another master may use them."""
         if self._own_addresses is None:
-            here = (
-                own.address
+            addresses = (
+                host_address.address
                 for link in self._links
-                for own in self._links.host_addresses(link.index)
+                for host_address in self._links.host_addresses(link.index)
             )
             self._own_addresses = frozenset(
-                address for address in here if not self._concerns.with_address(address)
+                address for address in addresses if not self._index.with_address(address)
             )
         return self._own_addresses
 
     def interface_gone(self, index: int) -> None:
-        """The sockets belong to an interface that was removed. All groups leave them at once, so that none of them joins them again."""
+        """Handle the removal of an interface.
+
+        All groups leave its dead sockets at once, so that none of them can join those again.
+        """
         self._listeners.link_changed(index, None)
         for runner in self._running_on(index):
             runner.interface_gone(index)
@@ -95,53 +117,53 @@ class HostChanges:
     def _on_change(self, change: Change) -> None:
         if change.kind is ChangeKind.SETTINGS_CHANGED:
             if change.link and is_ours(change.link):
-                # udev applies the sysctl.d files of the distribution to each new device. In Fedora they make rp_filter strict.
+                # udev applies the distribution's sysctl.d files to each new device. On Fedora they
+                # make rp_filter strict.
                 self._services.netlink.submit([encode_device_sysctls(change.index, SYSCTLS)])
             return
-        if (
-            change.address and change.address.is_single
-        ):  # It may be a virtual address, even if another program has added it.
+        # A /32 or /128 may be a virtual IP, even if another program has added it.
+        if change.address and change.address.is_single:
             self._virtual_address_changed(
                 change.address, gone=change.kind is ChangeKind.ADDRESS_REMOVED
             )
-        if (
-            change.address and change.address.ours
-        ):  # What sidecars add and remove is no change of the host.
+        # An address that a sidecar adds or removes does not change the desired state.
+        if change.address and change.address.ours:
             return
 
-        self._show(change.index)
-        concerned = self._named(self._concerns.of(change, self._links))
+        self._update_interface_entry(change.index)
+        affected = self._runners_named(self._index.of(change, self._links))
         if change.address:
-            self._own_addresses = None  # They are collected again at their next use.
-        elif change.link and is_ours(
-            change.link
-        ):  # Each takeover sets such a device up, so its group judges whether that needs more.
-            for runner in concerned:
+            self._own_addresses = None  # The set is rebuilt when it is next needed.
+        elif change.link and is_ours(change.link):
+            # This is one of our macvlans, which each takeover sets up. Its group decides what to
+            # do.
+            for runner in affected:
                 runner.device_changed(change.index, self._links.get(change.index))
             return
         else:
             self._link_changed(change)
-            for runner in concerned:
+            for runner in affected:
                 runner.health.links_changed()
-        # Hundreds of groups may share the interface. Each compares the host in a step of its own, so that adverts stay on time.
-        for runner in (*self._running_on(change.index), *concerned):
+        # Hundreds of groups may share the interface. Each reconciles in a separate step, so that
+        # adverts stay on time.
+        for runner in (*self._running_on(change.index), *affected):
             self._services.idle_queue.call(runner.host_changed)
 
     def _virtual_address_changed(self, address: Address, *, gone: bool) -> None:
         if gone:
-            for runner in self._named(self._concerns.with_address(address.address)):
+            for runner in self._runners_named(self._index.with_address(address.address)):
                 runner.address_removed(address)
         elif address.family == 6:
-            for runner in self._named(self._concerns.with_address(address.address)):
+            for runner in self._runners_named(self._index.with_address(address.address)):
                 runner.address_answers(address)
 
     def _link_changed(self, change: Change) -> None:
-        services, link = self._services, self._links.get(change.index)
+        services = self._services
+        link = self._links.get(change.index)
         services.netlink.submit(services.arp_sysctls.changed(change.index, link))
         self._listeners.link_changed(change.index, link)
-        if (
-            change.kind is ChangeKind.LINK_NEW
-        ):  # It may be back before its groups have had their turn to notice that it was away.
+        # The interface may have been removed and come back before its groups noticed.
+        if change.kind is ChangeKind.LINK_NEW:
             self.interface_gone(change.index)
         if link and change.index in self._open_interfaces:
             self._open_interfaces[change.index].use_mac(link.mac)
@@ -157,26 +179,31 @@ class HostChanges:
                 }
                 services.idle_queue.call(partial(services.report, config, event))
 
-    def _named(self, names: Iterable[str]) -> list[GroupRunner]:
+    def _runners_named(self, names: Iterable[str]) -> list[GroupRunner]:
         return [self._runners[name] for name in dict.fromkeys(names) if name in self._runners]
 
     def _running_on(self, index: int) -> list[GroupRunner]:
         interface = self._open_interfaces.get(index)
         return cast(list[GroupRunner], interface.members()) if interface else []
 
-    def _show(self, index: int) -> None:
-        """Most changes, such as those of pods, make no difference to the status."""
-        link, before = self._links.get(index), self._shown.pop(index, None)
+    def _update_interface_entry(self, index: int) -> None:
+        """Update one interface in the status, and schedule an event if that has changed it.
+
+        Most changes, such as those of a pod's interfaces, make no difference.
+        """
+        link = self._links.get(index)
+        previous = self._interface_entries.pop(index, None)
         if link and (entry := interface_status(self._links, link)):
-            self._shown[index] = entry
-        if self._shown.get(index) != before and not self._report_due:
-            self._report_due = self._services.loop.call_later(
-                _INTERFACES_S, self._report_interfaces
+            self._interface_entries[index] = entry
+        if self._interface_entries.get(index) != previous and not self._report_timer:
+            self._report_timer = self._services.loop.call_later(
+                _REPORT_INTERVAL_S, self._report_interfaces
             )
 
     def _report_interfaces(self) -> None:
-        self._report_due = None
-        before, self._reported = self._reported, self.interfaces()
+        self._report_timer = None
+        previous = self._reported
+        self._reported = self.interfaces()
         self._listen()
-        if self._reported != before:
+        if self._reported != previous:
             self._report({"event": "interfaces", "interfaces": self._reported})

@@ -1,4 +1,8 @@
-"""The sidecar as a process: its limits, its signals, what it does with a bug, and its exit code."""
+"""Runs the daemon as a process: sets up limits, logging and signals, and determines the exit code.
+
+It also decides what happens after an unexpected exception outside of any group: the process exits,
+and its parent, the guardian, cleans up and restarts it.
+"""
 
 __all__ = ["run"]
 
@@ -31,12 +35,19 @@ from carp_sidecar.runtime.timers import new_loop
 _log = logging.getLogger("carp_sidecar.process")
 
 _GIL_SWITCH_S = 0.0005
-"""How long another thread may compute while the event loop waits. With Python's default of 5 ms, a takeover took 30 ms beside a busy
-thread."""
+"""How long another thread may hold the GIL while the event loop waits.
+
+With Python's default of 5 ms, a takeover took 30 ms beside a busy thread.
+"""
 _DESCRIPTORS = 32768
-"""Enough for an interface in each of 4094 VLANs. systemd allows 1024 unless a program asks for more."""
+"""Enough file descriptors for an interface in each of 4094 VLANs. systemd allows only 1024 unless a
+program raises its limit.
+"""
 _CONFIG_FOLDER_MODE = 0o2770
-"""The agent replaces the configuration in this folder, and its files belong to the common group."""
+"""The agent replaces the configuration in this folder.
+
+The setgid bit gives its files to the group that both programs share.
+"""
 
 
 def run(
@@ -46,17 +57,20 @@ def run(
     *,
     allow_exec: bool = False,
 ) -> int:
-    """Run the sidecar until SIGTERM or SIGINT. Returns the exit code: 2 for a configuration that cannot run.
+    """Run the daemon until SIGTERM or SIGINT, and then exit the process.
 
-    With ``agent_group`` an agent of that group writes the configuration: until one can run, none does. With ``allow_exec`` its health
-    checks may run programs.
+    This returns only if the daemon cannot start with its configuration, with the exit code 2.
+
+    ``agent_group`` is the Unix group ID of the Kubernetes agent, which then writes the
+    configuration. Until it has written a usable one, the daemon runs without groups. ``allow_exec``
+    lets the agent's health checks run programs.
     """
     try:
-        config, problems = (
-            (load(path), [])
-            if agent_group is None
-            else _fed_config(path, agent_group, allow_exec=allow_exec)
-        )
+        problems: list[str] = []
+        if agent_group is None:
+            config = load(path)
+        else:
+            config, problems = _load_agent_config(path, agent_group, allow_exec=allow_exec)
         state_dir = StateDir(config.state_dir)
     except ConfigError as error:
         for problem in error.problems:
@@ -67,12 +81,13 @@ def run(
         return 2
     _take_descriptors()
     logs.configure(config.log_format, config.log_level)
-    threading.excepthook = _end_with_thread
+    threading.excepthook = _exit_after_thread_error
     if problems:
         log_event(
             _log,
             logging.WARNING,
-            f"the sidecar cannot use all of {path} until the agent writes it again: {'; '.join(problems)}",
+            f"the sidecar cannot use all of {path} until the agent writes it again: "
+            f"{'; '.join(problems)}",
         )
 
     def make_daemon(link: GuardianLink) -> Daemon:
@@ -86,31 +101,32 @@ def run(
             allow_exec=allow_exec,
         )
 
-    return _end(asyncio.Runner(loop_factory=new_loop).run(_main(make_daemon, guardian)))
+    return _exit_now(asyncio.Runner(loop_factory=new_loop).run(_main(make_daemon, guardian)))
 
 
-def _end(code: int) -> NoReturn:
-    """End at once. Python would wait for its threads, of which one may hang on a disk or a resolver."""
+def _exit_now(code: int) -> NoReturn:
+    """Exit at once. Python would wait for all threads, and one may hang on a disk or on DNS."""
     logging.shutdown()
     os._exit(code)
 
 
-def _end_with_thread(failed: threading.ExceptHookArgs) -> None:
-    """Without one of its threads the sidecar cannot do its work. It ends, and the guardian cleans up and starts it again."""
-    name, error = failed.thread.name if failed.thread else "unknown", failed.exc_value
+def _exit_after_thread_error(failed: threading.ExceptHookArgs) -> None:
+    """Exit, because the daemon needs all its threads. The guardian cleans up and restarts it."""
+    name = failed.thread.name if failed.thread else "unknown"
+    error = failed.exc_value
     exc_info = (failed.exc_type, error, failed.exc_traceback) if error else None
     _log.error(
         "the thread %s failed, so the sidecar ends and starts again; please report it",
         name,
         exc_info=exc_info,
     )
-    _end(os.EX_SOFTWARE)
+    _exit_now(os.EX_SOFTWARE)
 
 
-def _fed_config(
+def _load_agent_config(
     path: str, agent_group: int, *, allow_exec: bool
 ) -> tuple[SidecarConfig, list[str]]:
-    """The configuration that an agent has written, and its problems. Without a readable file, no group runs until the agent writes it."""
+    """Return the agent's configuration and its problems. An unusable file gives an empty one."""
     share_folder(Path(path).parent, agent_group, _CONFIG_FOLDER_MODE)
     try:
         reading = load_from_agent(path, allow_exec=allow_exec)
@@ -120,46 +136,50 @@ def _fed_config(
 
 
 def _take_descriptors() -> None:
-    """Ask for as many file descriptors as may be needed, up to the limit of the system."""
-    granted, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = _DESCRIPTORS if most == resource.RLIM_INFINITY else min(_DESCRIPTORS, most)
-    if granted != resource.RLIM_INFINITY and granted < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
+    """Raise the soft limit on open files to what we may need, as far as the hard limit allows."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    limit = _DESCRIPTORS if hard == resource.RLIM_INFINITY else min(_DESCRIPTORS, hard)
+    if soft != resource.RLIM_INFINITY and soft < limit:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
 
 
 async def _main(make_daemon: Callable[[GuardianLink], Daemon], guardian: Connection | None) -> int:
     loop = asyncio.get_running_loop()
-    ended = asyncio.Event()
+    should_stop = asyncio.Event()
     failed = False
 
     def fail(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """A callback that raises leaves a group without its timer. Hand over what still works and end; the guardian starts us again."""
+        """Log an unhandled exception, and shut down if it came from a callback.
+
+        Such an exception may leave a group without its timer. So we hand over what still works and
+        exit, and the guardian restarts us.
+        """
         nonlocal failed
         error = context.get("exception")
         _log.error("%s; please report it", context["message"], exc_info=error)
         if "handle" in context:
             failed = True
-            ended.set()
+            should_stop.set()
 
     loop.set_exception_handler(fail)
     link = GuardianLink(loop, guardian)
     daemon = make_daemon(link)
-    _keep_the_loop_prompt()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, ended.set)
+    _tune_for_latency()
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signal_number, should_stop.set)
     loop.add_signal_handler(signal.SIGHUP, daemon.reload)
-    signal.pthread_sigmask(
-        signal.SIG_UNBLOCK, {signal.SIGHUP}
-    )  # the guardian's fork blocked it until there was a handler
+    # The guardian has blocked SIGHUP since the fork, until we have this handler.
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})
 
     def orphaned() -> None:
         link.forget_guardian()
         log_event(
             _log,
             logging.ERROR,
-            "the guardian was killed: handing over and ending, because no process would clean up after this one",
+            "the guardian was killed: handing over and ending, "
+            "because no process would clean up after this one",
         )
-        ended.set()
+        should_stop.set()
 
     link.start(orphaned)
     try:
@@ -167,13 +187,16 @@ async def _main(make_daemon: Callable[[GuardianLink], Daemon], guardian: Connect
     except CarpError as error:
         log_event(_log, logging.ERROR, str(error))
         return 2 if isinstance(error, ControlSocketError) else 1
-    await ended.wait()
-    await daemon.stop()  # the guardian ends this process if it takes too long
+    await should_stop.wait()
+    await daemon.stop()  # The guardian kills this process if that takes too long.
     return os.EX_SOFTWARE if failed else 0
 
 
-def _keep_the_loop_prompt() -> None:
-    """Keep the garbage collector and other threads from delaying an election. Call it when everything is loaded."""
-    gc.freeze()  # a collection then skips everything that was loaded so far, which would take it 10 ms (measured)
-    gc.enable()  # see cli
+def _tune_for_latency() -> None:
+    """Keep the garbage collector and other threads from delaying an election.
+
+    Call this when everything is loaded.
+    """
+    gc.freeze()  # Collections now skip everything loaded so far, which was measured at 10 ms.
+    gc.enable()  # cli.py has disabled it during the imports.
     sys.setswitchinterval(_GIL_SWITCH_S)

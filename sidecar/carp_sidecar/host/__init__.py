@@ -1,1 +1,5 @@
-"""What all groups of a host share: interfaces, the fence, and the files that survive a restart."""
+"""The resources that all CARP groups of a host share.
+
+These are the open interfaces, the nftables fence, the state file, and what the daemon knows about
+other programs on the host and other routers on its networks.
+"""

@@ -1,4 +1,8 @@
-"""Keeps the list of the hostPorts on a node up to date, so that the operator can report those that answer at a virtual address."""
+"""Polls the hostPorts of the pods on this Kubernetes node, for the status document.
+
+A hostPort answers on every address of the node, including virtual IPs. The operator uses this list
+to report such conflicts.
+"""
 
 __all__ = ["HostPorts"]
 
@@ -8,34 +12,36 @@ from typing import Any
 
 from carp_sidecar.kernel.host_ports import HostPort, read_host_ports
 
-_LOOK_S = 5.0
+_POLL_S = 5.0
 
 
 class HostPorts:
-    """Empty until ``start``."""
+    """The current list of hostPorts. It is empty until ``start`` is called."""
 
     def __init__(self) -> None:
-        self._found: list[HostPort] = []
+        self._ports: list[HostPort] = []
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        self._task = asyncio.create_task(self._follow(), name="hostPorts")
+        """Begin to poll."""
+        self._task = asyncio.create_task(self._poll(), name="hostPorts")
 
     def close(self) -> None:
+        """Stop polling."""
         if self._task:
             self._task.cancel()
 
     def status(self) -> list[dict[str, Any]]:
-        """``host_ports`` of the status document."""
+        """Return ``host_ports`` of the status document."""
         return [
-            {"port": one.port, "protocol": one.protocol, "legacy": one.is_legacy}
-            for one in self._found
+            {"port": host_port.port, "protocol": host_port.protocol, "legacy": host_port.is_legacy}
+            for host_port in self._ports
         ]
 
-    async def _follow(self) -> None:
+    async def _poll(self) -> None:
         while True:
-            with contextlib.suppress(
-                OSError
-            ):  # Another program may just be replacing the rules. The fence reports a lack of nftables.
-                self._found = await asyncio.to_thread(read_host_ports)
-            await asyncio.sleep(_LOOK_S)
+            # Another program may be replacing the rules just now. If nftables is missing,
+            # ``fence.py`` reports that.
+            with contextlib.suppress(OSError):
+                self._ports = await asyncio.to_thread(read_host_ports)
+            await asyncio.sleep(_POLL_S)

@@ -1,4 +1,4 @@
-"""What the groups of one process share, handed to each of them."""
+"""The bundle of services that the daemon passes to each of its CARP groups."""
 
 __all__ = ["HostServices"]
 
@@ -23,27 +23,33 @@ from carp_sidecar.runtime.timers import IdleQueue, Timers
 
 @dataclass(frozen=True, slots=True)
 class HostServices:
-    """Made once by the daemon. ``report`` takes a change, ``identity_changed`` an epoch and whether another member has the same id."""
+    """What all groups of one daemon share. The callbacks let a group call up into the daemon."""
 
     loop: asyncio.AbstractEventLoop
     started: float
-    """When the process began (time of the loop)."""
+    """When the daemon started, as the time of the event loop."""
     timers: Timers
     idle_queue: IdleQueue
     netlink: Netlink
     guardian: GuardianLink
+    """The connection to the parent process, which cleans up if the daemon is killed."""
     fence: Fence
+    """The nftables rules that silence a master that hangs."""
     measurements: Measurements
     rejected: RejectedPackets
     arp_sysctls: ArpSysctls
     state_dir: str
     store: StateStore
     open_interface: Callable[[Link], Interface]
+    """Returns the shared sockets of an interface, and opens them if necessary."""
     close_interface: Callable[[Interface], None]
+    """Tells the daemon that the last user of an interface has closed it."""
     is_used: Callable[[bytes], bool]
-    """Whether a group has the address that this request would remove."""
+    """Returns whether any group needs the address or route that a netlink request would remove."""
     report: Callable[[GroupConfig, dict[str, Any]], None]
+    """Publishes an event of a group."""
     identity_changed: Callable[..., None]
+    """Saves a new epoch. The keyword ``twin`` says that another member has our sender ID."""
     sync: Callable[[str], None]
-    """A group of this sync group may have another state."""
+    """Reports a change in a group of the named sync group, whose groups fail over together."""
     servers: ServerInspector = field(default_factory=ServerInspector)

@@ -1,4 +1,9 @@
-"""One interface and the groups on it: gives each received frame to its group, and asks other hosts whether they are alive."""
+"""One network interface, whose packet sockets all CARP groups on it share.
+
+``Interface`` dispatches each received frame to the group that it concerns: an advert by its VHID,
+and an ARP or neighbor discovery packet by its address. It also sends the probes that check whether
+a master's host is alive, and runs the test of virtual MACs, once for all its groups.
+"""
 
 __all__ = ["Interface", "Member"]
 
@@ -31,19 +36,35 @@ _log = logging.getLogger("carp_sidecar.interface")
 
 
 class Member(Protocol):
-    """What a group has to accept from its interface."""
+    """The callbacks through which a group receives input from its interface."""
 
-    def receive_packet(self, payload: bytes, origin: Origin) -> None: ...
-    def receive_probe_answer(self, answer: ProbeAnswer, source: str) -> None: ...
-    def is_signed(self, payload: bytes, source: str, destination: str) -> bool: ...
-    def mac_taken(self) -> None: ...
-    def address_claimed(self, mac: str) -> None: ...
-    def learn_of_death(self, dead: MasterDead) -> None: ...
-    def questions_changed(self) -> None: ...
+    def receive_packet(self, payload: bytes, origin: Origin) -> None:
+        """Handle a CARP packet with the group's VHID."""
+
+    def receive_probe_answer(self, answer: ProbeAnswer, source: str) -> None:
+        """Handle the result of ``Interface.ask_host``."""
+
+    def is_signed(self, payload: bytes, source: str, destination: str) -> bool:
+        """Return whether a packet is signed with one of the group's keys."""
+
+    def mac_taken(self) -> None:
+        """Handle the news that a foreign router uses the group's virtual MAC."""
+
+    def address_claimed(self, mac: str) -> None:
+        """Handle a packet in which the host with this MAC claims a watched address."""
+
+    def learn_of_death(self, dead: MasterDead) -> None:
+        """Handle another group's finding that a master is dead."""
+
+    def questions_changed(self) -> None:
+        """Forget which probes other hosts answer, because our address or port has changed."""
 
 
 class Interface:
-    """Open while a group uses the interface. Raises CannotListen if its packets cannot be received."""
+    """The open sockets of one interface, and the groups that use them.
+
+    The constructor raises CannotListen if the sockets cannot be opened.
+    """
 
     def __init__(
         self,
@@ -53,58 +74,67 @@ class Interface:
         own_addresses: Callable[[], Collection[str]],
         on_gone: Callable[[int], None],
     ) -> None:
-        """``on_gone`` gets the index if the interface was removed."""
+        """``on_gone`` is called with the interface's index if the interface is removed."""
         self.index = link.index
         self.sockets = PacketSockets(link.name, link.index, link.mac)
         self.prober = Prober(loop, self.sockets, responder.port, self._on_probe_answer)
         self.vhid_users = VhidUsers()
         self.is_kept = False
-        """Whether it stays open without groups."""
-        self._members: dict[int, Member] = {}
-        """By VHID: the group that gets the adverts."""
-        self._owners: dict[int, Member] = {}
-        """By VHID: the group that has its addresses here, and perhaps a device with the virtual MAC."""
+        """Whether the sockets stay open when no group uses them."""
+        self._advert_members: dict[int, Member] = {}
+        """By VHID, the group that receives its adverts here."""
+        self._address_members: dict[int, Member] = {}
+        """By VHID, the group that has its addresses here, and perhaps a virtual MAC."""
         self._watchers: dict[str, Member] = {}
-        """By address: the group that wants to know whether another host has it."""
-        self._askers: dict[ProbeAnswer, dict[Member, str]] = {answer: {} for answer in ProbeAnswer}
-        """The groups that wait for an answer of this kind, each with the host that it has asked."""
+        """By address, the group that wants to know if another host claims it."""
+        self._probing: dict[ProbeAnswer, dict[Member, str]] = {answer: {} for answer in ProbeAnswer}
+        """For each kind of reply, the groups that wait for one, with the host that each probed."""
         self._watched: dict[Member, Collection[str]] = {}
-        self._memberships: dict[Member, socket.socket] = {}
+        self._multicast_sockets: dict[Member, socket.socket] = {}
         self._own_addresses = own_addresses
-        self._confirmations = KeyedTokenBucket(rate_per_s=1, burst=2)
-        self._loop, self._responder = loop, responder
+        self._confirmation_limit = KeyedTokenBucket(rate_per_s=1, burst=2)
+        self._loop = loop
+        self._responder = responder
         self._mac_test: asyncio.Task[str] | None = None
         self.sockets.start(loop, self._on_frame, self._on_rejected, partial(on_gone, link.index))
 
     def join(self, vhid: int, member: Member, *, adverts: bool, addresses: bool) -> bool:
-        """``member`` has its adverts here, or its addresses, or both. False if another group has that VHID for the same."""
+        """Register a group that has its ``adverts`` here, its ``addresses``, or both.
+
+        Return False if another group already uses the VHID here for the same purpose.
+        """
         self.vhid_users.recognize(vhid, member.is_signed, self._loop.time())
         tables = [
             table
-            for table, is_used in ((self._members, adverts), (self._owners, addresses))
+            for table, is_used in (
+                (self._advert_members, adverts),
+                (self._address_members, addresses),
+            )
             if is_used
         ]
         return all(table.setdefault(vhid, member) is member for table in tables)
 
     def members(self) -> list[Member]:
-        """The groups that have their adverts or their addresses here."""
-        return list(dict.fromkeys((*self._members.values(), *self._owners.values())))
+        """Return the groups that have their adverts or their addresses here."""
+        return list(
+            dict.fromkeys((*self._advert_members.values(), *self._address_members.values()))
+        )
 
     def leave(self, vhid: int, member: Member) -> bool:
-        """A group has left. After the last one, the sockets are closed and the result is True."""
+        """Unregister a group. Return True if it was the last one, and the sockets were closed."""
         self.watch(member, ())
-        if self._members.get(vhid) is member:
+        if self._advert_members.get(vhid) is member:
             self.vhid_users.set_sending(vhid, False, self._loop.time())
-        for askers in self._askers.values():
-            askers.pop(member, None)
-        for table in (self._members, self._owners):
+        for probing in self._probing.values():
+            probing.pop(member, None)
+        for table in (self._advert_members, self._address_members):
             if table.get(vhid) is member:
                 del table[vhid]
         return self.close_if_unused()
 
     def close_if_unused(self) -> bool:
-        """Returns whether the sockets were closed."""
-        if self._members or self._owners:
+        """Close the sockets if nothing needs them, and return whether they were closed."""
+        if self._advert_members or self._address_members:
             return False
         if self._mac_test:
             self._mac_test.cancel()
@@ -116,9 +146,10 @@ class Interface:
         return True
 
     def test_virtual_mac(self, own: str, done: Callable[[str], None]) -> None:
-        """Call ``done`` with the reason why virtual MACs do not work here; empty if they do. A test with another member is not repeated.
+        """Test whether the network carries virtual MACs. ``own`` is the interface's IPv4 address.
 
-        ``own``: the IPv4 address of the interface.
+        ``done`` receives the reason why it does not, or "" if it does. All groups share one test,
+        which is repeated only if it found no other member to test with.
         """
         if self._mac_test is None or (
             self._mac_test.done() and self._mac_test.result() == NO_OTHER_MEMBER
@@ -131,69 +162,76 @@ class Interface:
         )
 
     def watch(self, member: Member, addresses: Collection[str]) -> None:
-        """Report to ``member`` each other host that answers for one of ``addresses``, or claims it.
+        """Notify ``member`` whenever another host answers for one of ``addresses`` or claims it.
 
-        Switches that snoop forward neighbor solicitations for them to this host, so that it can answer as soon as it is master.
+        This also joins the solicited-node multicast groups of the IPv6 addresses. Switches with MLD
+        snooping then forward neighbor solicitations to this host, so that it can answer as soon as
+        it becomes master.
         """
         if addresses == self._watched.get(member, ()):
             return
         for address in self._watched.pop(member, ()):
             if self._watchers.get(address) is member:
                 del self._watchers[address]
-        if former := self._memberships.pop(member, None):
-            former.close()
-        if membership := join_solicited_nodes(self.sockets.name, self.index, addresses):
-            self._memberships[member] = membership
+        if previous := self._multicast_sockets.pop(member, None):
+            previous.close()
+        if multicast_socket := join_solicited_nodes(self.sockets.name, self.index, addresses):
+            self._multicast_sockets[member] = multicast_socket
         if addresses:
             self._watched[member] = addresses
         self._watchers |= dict.fromkeys(addresses, member)
         self.sockets.watch(self._watchers)
 
     def use_mac(self, mac: str) -> None:
-        """The interface may have another MAC now."""
+        """Update the sockets if the MAC of the interface has changed."""
         if mac != self.sockets.mac:
             self.sockets.use_mac(mac, self._watchers)
 
     def ask_host(self, member: Member, source: str, own: str) -> None:
-        """Ask whether the host at ``source`` lives. Only groups that have asked get the answers, because there may be hundreds."""
-        for askers in self._askers.values():
-            askers[member] = source
+        """Probe from our address ``own`` whether the host at ``source`` is alive.
+
+        Only the groups that have asked get the replies, because there may be hundreds of groups.
+        """
+        for probing in self._probing.values():
+            probing[member] = source
         self.prober.ask_host(source, own)
 
     def spread_death(self, dead: MasterDead) -> None:
-        """One group found out that a host is dead. The others that follow it need not wait until their own advert is late."""
-        for member in list(self._members.values()):
+        """Tell all groups that a master is dead, so that they need not wait for a late advert."""
+        for member in list(self._advert_members.values()):
             member.learn_of_death(dead)
 
     def use_responder(self, responder: Responder) -> None:
-        """Ask other sidecars at another port from now on."""
-        self._responder, self.prober.port = responder, responder.port
+        """Probe other sidecars at the port of this responder from now on."""
+        self._responder = responder
+        self.prober.port = responder.port
         self.questions_changed()
 
     def questions_changed(self) -> None:
-        """Questions to other hosts have another source or port now. What a host answered before says nothing about these."""
+        """Reset the probes, because their source address or port has changed.
+
+        A host that answered the old probes may not answer the new ones.
+        """
         self.prober.close()
-        for member in self._members.values():
+        for member in self._advert_members.values():
             member.questions_changed()
 
     def _on_frame(self, frame: Frame) -> None:
         if isinstance(frame, ReceivedAdvert):
-            # The second byte is the VHID, or the VRID of VRRP. Packets for other groups are only recorded.
+            # The second byte is the VHID, or the VRID of VRRP. Adverts that are not for one of our
+            # groups are only recorded in ``vhid_users``.
             vhid = frame.payload[1] if len(frame.payload) > 1 else 0
-            member = self._members.get(vhid)
+            member = self._advert_members.get(vhid)
             is_new = self.vhid_users.receive_untrusted(
                 frame, self._loop.time(), member.is_signed if member else None
             )
-            if is_new and vhid in self._owners:
-                self._owners[vhid].mac_taken()
+            if is_new and vhid in self._address_members:
+                self._address_members[vhid].mac_taken()
             if member:
-                own = frame.source in self._own_addresses()
-                member.receive_packet(
-                    frame.payload,
-                    Origin(
-                        frame.source, frame.destination, frame.ttl, own, mac_from_bytes(frame.mac)
-                    ),
-                )
+                is_own = frame.source in self._own_addresses()
+                mac = mac_from_bytes(frame.mac)
+                origin = Origin(frame.source, frame.destination, frame.ttl, is_own, mac)
+                member.receive_packet(frame.payload, origin)
             return
         if isinstance(frame, ArpDefense):
             self._confirm(frame.address)
@@ -204,15 +242,19 @@ class Interface:
             watcher.address_claimed(frame.mac)
 
     def _confirm(self, address: str) -> None:
-        """A FreeBSD backup objects to every announcement of its master. But only a host that uses the address answers a probe."""
-        if address in self._watchers and self._confirmations.take(address, self._loop.time()):
+        """Probe an address that another host has defended against our announcement.
+
+        A FreeBSD backup defends the address against every announcement of its master. But only a
+        host that really uses the address answers a probe.
+        """
+        if address in self._watchers and self._confirmation_limit.take(address, self._loop.time()):
             self.prober.ask_address(address)
 
     def _on_rejected(self, error: BadPacket) -> None:
         _log.debug("%s: frame rejected: %s", self.sockets.name, error)
 
     def _on_probe_answer(self, answer: ProbeAnswer, source: str) -> None:
-        askers = self._askers[answer]
-        for member in [member for member, asked in askers.items() if asked == source]:
-            askers.pop(member, None)
+        probing = self._probing[answer]
+        for member in [member for member, target in probing.items() if target == source]:
+            probing.pop(member, None)
             member.receive_probe_answer(answer, source)

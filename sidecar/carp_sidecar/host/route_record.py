@@ -1,6 +1,9 @@
-"""A file with the requests that remove the routes and rules of all groups. It is left over if sidecar and guardian are killed together.
+"""Records on disk which routes and policy rules the daemon may have added to the kernel.
 
-The kernel does not show who added a route. Other sidecars have the same protocol number, and so has keepalived 2.0.
+If the daemon and its guardian process are killed together, nothing removes those routes, and the
+next daemon has to. It cannot recognize them in the kernel, which does not show who added a route:
+other sidecars use the same protocol number, and so does keepalived 2.0. So we keep a file with the
+netlink requests that remove them.
 """
 
 __all__ = ["RouteRecord"]
@@ -17,28 +20,35 @@ from carp_sidecar.kernel import reports
 
 _log = logging.getLogger("carp_sidecar.route_record")
 
-_DELROUTE, _DELRULE = 25, 33  # linux/rtnetlink.h
+_RTM_DELROUTE = 25  # linux/rtnetlink.h
+_RTM_DELRULE = 33
 _CONSEQUENCE = "routes of a master that is killed together with its guardian may stay"
 
 
 class RouteRecord:
-    """Reads the file when made, and writes it in ``thread``. A power cut needs no care, because it ends the routes too."""
+    """The file of removal requests. The constructor reads it, and ``thread`` writes it.
+
+    Writes are not synced to disk, because a power cut removes the routes anyway.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, path: Path, thread: Executor) -> None:
-        self._loop, self._path, self._thread = loop, path, thread
-        self._left = self._read()
+        self._loop = loop
+        self._path = path
+        self._thread = thread
+        self._leftovers = self._read()
         self._removals: dict[str, tuple[bytes, ...]] = {}
-        self._is_due = False
+        self._is_write_scheduled = False
 
     def take_left(self) -> list[bytes]:
-        """The requests of the run before. The caller carries them out."""
-        left, self._left = self._left, []
-        if left:
+        """Return the requests that the previous run has left. The caller has to send them."""
+        leftovers = self._leftovers
+        self._leftovers = []
+        if leftovers:
             self._write_soon()
-        return left
+        return leftovers
 
     def keep(self, group: str, removals: tuple[bytes, ...]) -> None:
-        """These are the requests of a group from now on."""
+        """Replace the removal requests of a group."""
         if removals == self._removals.get(group, ()):
             return
         if removals:
@@ -51,7 +61,9 @@ class RouteRecord:
         try:
             requests = split(self._path.read_bytes())
             return [
-                request for request in requests if reports.kind_of(request) in (_DELROUTE, _DELRULE)
+                request
+                for request in requests
+                if reports.kind_of(request) in (_RTM_DELROUTE, _RTM_DELRULE)
             ]
         except FileNotFoundError:
             return []
@@ -60,13 +72,13 @@ class RouteRecord:
             return []
 
     def _write_soon(self) -> None:
-        """All changes that come before the thread begins share one write."""
-        if not self._is_due:
-            self._is_due = True
+        """Schedule a write. All changes that happen before it begins share that write."""
+        if not self._is_write_scheduled:
+            self._is_write_scheduled = True
             _ = self._loop.run_in_executor(self._thread, self._write)
 
     def _write(self) -> None:
-        self._is_due = False
+        self._is_write_scheduled = False
         content = b"".join(map(b"".join, self._removals.copy().values()))
         try:
             if content:

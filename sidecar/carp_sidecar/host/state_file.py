@@ -1,11 +1,16 @@
-"""What has to survive a restart: the identity of this member, its epoch, demotions, MACs, subnets and metrics port.
+"""The state file, which holds what the daemon has to remember across a restart.
 
-It is one small file. A thread writes it, so that no election waits for a disk. If it cannot be read or written, the sidecar logs that
-and goes on.
+That is this member's identity, manual demotions, and what the daemon has learned about the host
+(see ``State``). It is one small JSON file. A thread writes it, so that no election waits for a
+disk. If the file cannot be read or written, the daemon logs that and continues.
 
-Format 1 (211f64c) has the field ``members``, which served a packet filter that is gone. Format 2 (09c477a) lacks it. Format 3 adds
-``virtual_macs``, ``old_metrics_port`` and ``calico``. Format 4 adds ``subnets`` and ``parked``. Each release ignores fields that it does
-not know, so a rollback can read the file.
+The file has had four formats. Each release ignores the fields that it does not know, so the file
+stays readable after a rollback.
+
+1. The first release wrote a field ``members``, for a packet filter that no longer exists.
+2. The second format lacks that field.
+3. The third adds ``virtual_macs``, ``old_metrics_port`` and ``calico``.
+4. The fourth adds ``subnets`` and ``parked``.
 """
 
 __all__ = ["State", "StateDir", "StateDirInUse", "StateStore"]
@@ -35,83 +40,100 @@ from carp_sidecar.host.route_record import RouteRecord
 _log = logging.getLogger("carp_sidecar.state_file")
 
 _MAX_BYTES = 1_048_576
-"""255 groups with demotions are below 64 KiB."""
+"""For comparison, 255 groups with demotions need less than 64 KiB."""
 _EPOCH_LIMIT = 2**32 - 1
 _MAX_DEMOTION = 254
-"""The most that ``demote`` takes."""
-_KEEP_S = 3.0
-"""How long ``demote`` waits for the disk. Its client waits 5 s for an answer."""
-_DISK_TROUBLE = (errno.EROFS, errno.ENOSPC, errno.EDQUOT)
+"""The largest amount that ``carp-sidecar demote`` accepts."""
+_SAVE_TIMEOUT_S = 3.0
+"""How long a command such as ``demote`` waits for the disk. Its client waits 5 s for the reply."""
+_DISK_ERRNOS = (errno.EROFS, errno.ENOSPC, errno.EDQUOT)
 _ANY_INTERFACE = ""
-"""Format 1 does not say on which interface a group ran."""
+"""Stands for the interface of a group in format 1, which does not record it."""
 
 
 class StateDirInUse(CarpError):
-    """The state directory cannot be used; the text says why and what to do."""
+    """The state directory cannot be used. The message says why, and what to do."""
 
 
 @dataclass(slots=True)
 class State:
-    """The content of the file."""
+    """The content of the state file."""
 
     sender_id: int
+    """A random number that identifies this host in signed packets."""
     epoch: int
+    """Grows whenever the packet counters restart, so that peers can recognize replayed packets."""
     demotions: dict[str, int | None] = field(default_factory=dict)
-    """By group: what ``carp-sidecar demote`` has set; None: out of the election."""
+    """By group, the amount that ``carp-sidecar demote`` has set. None is out of the election."""
     virtual_macs: dict[str, str] = field(default_factory=dict)
-    """By group whose ``mac_address`` is Auto: the interface on which it has used the virtual MAC."""
+    """By group with ``mac_address`` Auto, the interface on which it has used the virtual MAC."""
     old_metrics_port: bool = False
-    """Whether this host began with the default port of 211f64c."""
+    """Whether this host was installed with the default metrics port of the first release."""
     calico: bool = False
     """Whether Calico runs on this host."""
     subnets: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """By group: its interface, and the subnets that the host last had there."""
+    """By group, the name of its interface, followed by the subnets that the host last had there."""
     parked: tuple[str, ...] = ()
-    """The groups whose addresses the sidecar has left in the kernel when it ended."""
+    """The groups whose addresses the daemon left in the kernel on purpose when it exited."""
 
     @property
     def identity(self) -> Identity:
+        """The sender ID and the epoch, as the election engine takes them."""
         return Identity(self.sender_id, self.epoch)
 
     def begin_epoch(self) -> None:
-        """Counters that start again need a new epoch. Otherwise an old packet of this member looks like one of a cloned machine."""
+        """Start a new epoch. Call this whenever packet counters restart from zero.
+
+        Otherwise an old packet of this member would look like one from a cloned machine.
+        """
         self.epoch = min(self.epoch + 1, _EPOCH_LIMIT)
 
 
 class StateDir:
-    """The directory of one sidecar, locked for as long as the process lives. Raises StateDirInUse."""
+    """The state directory, locked against other daemons for as long as this process lives.
+
+    The constructor raises StateDirInUse if the directory is locked or unusable.
+    """
 
     def __init__(self, path: str) -> None:
         self.path = Path(path)
-        self._file, self._draft = self.path / "state.json", self.path / "state.json.new"
+        self._file = self.path / "state.json"
+        self._temporary_file = self.path / "state.json.new"
         try:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._lock = self._open_lock()
         except OSError as error:
             raise StateDirInUse(
-                f"state_dir {path} cannot be used: {error.strerror}; make it writable, or name another"
+                f"state_dir {path} cannot be used: {error.strerror}; make it writable, "
+                "or name another"
             ) from error
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
             os.close(self._lock)
-            sentence = f"state_dir {path} is used by another carp-sidecar that runs now; stop it, or give this one its own state_dir"
-            raise StateDirInUse(sentence) from error
+            message = (
+                f"state_dir {path} is used by another carp-sidecar that runs now; stop it, "
+                "or give this one its own state_dir"
+            )
+            raise StateDirInUse(message) from error
 
     def _open_lock(self) -> int:
-        """A disk that is full or has become read-only must not keep a host from serving. A lock needs no right to write."""
+        """Open the file to lock, if necessary read-only, which is enough for ``flock``.
+
+        A disk that is full or has become read-only must not keep a host from serving.
+        """
         lock = self.path / "lock"
         try:
             return os.open(lock, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
         except OSError as error:
-            if error.errno not in _DISK_TROUBLE:
+            if error.errno not in _DISK_ERRNOS:
                 raise
         return os.open(lock if lock.exists() else self.path, os.O_RDONLY | os.O_CLOEXEC)
 
     def load(self, config: SidecarConfig | None = None) -> State:
-        """The state of the run before, one epoch further; a new one if there is none that can be read.
+        """Return the previous run's state with a new epoch, or a new state if none can be read.
 
-        ``config`` shows which defaults a sidecar has used that wrote format 1.
+        ``config`` is needed to migrate format 1, because it shows which defaults were in use.
         """
         state = self._read(config or SidecarConfig())
         if state is None:
@@ -120,26 +142,32 @@ class StateDir:
         return state
 
     def save(self, state: State) -> str | None:
-        """Replace the file in one step, so that a power cut leaves the old or the new one; None, or a sentence why it was not.
+        """Replace the file atomically. Return an error message, or None on success.
 
-        Blocks; call it in a worker thread.
+        A power cut leaves either the old or the new file. This blocks, so call it in a thread.
         """
         try:
-            replace_file(self._file, json.dumps(asdict(state)).encode(), own_draft=self._draft)
+            replace_file(
+                self._file, json.dumps(asdict(state)).encode(), own_draft=self._temporary_file
+            )
             sync_folder(self.path)
         except OSError as error:
-            sentence = f"{self._file} was not written: {error.strerror}; make room or correct the permissions; elections go on"
-            log_event(_log, logging.ERROR, sentence)
-            return sentence
+            message = (
+                f"{self._file} was not written: {error.strerror}; "
+                "make room or correct the permissions; elections go on"
+            )
+            log_event(_log, logging.ERROR, message)
+            return message
         return None
 
     def close(self) -> None:
+        """Release the lock."""
         os.close(self._lock)
 
     def _read(self, config: SidecarConfig) -> State | None:
-        place = self._file
+        path = self._file
         try:
-            with open(place, "rb") as file:
+            with open(path, "rb") as file:
                 return _decode(_migrate(json.loads(file.read(_MAX_BYTES)), config))
         except FileNotFoundError:
             return None
@@ -147,25 +175,29 @@ class StateDir:
             log_event(
                 _log,
                 logging.ERROR,
-                f"{place} cannot be read: {error.strerror}; this member starts with a new identity",
+                f"{path} cannot be read: {error.strerror}; this member starts with a new identity",
             )
             return None
         except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
-            kept = place.with_suffix(".corrupt")
+            backup = path.with_suffix(".corrupt")
             log_event(
                 _log,
                 logging.ERROR,
-                f"{place} is corrupt and kept as {kept}; this member starts with a new identity",
+                f"{path} is corrupt and kept as {backup}; this member starts with a new identity",
             )
             try:
-                place.replace(kept)
+                path.replace(backup)
             except OSError as error:
-                log_event(_log, logging.WARNING, f"{place} cannot be renamed: {error.strerror}")
+                log_event(_log, logging.WARNING, f"{path} cannot be renamed: {error.strerror}")
             return None
 
 
 def _migrate(document: dict[str, Any], config: SidecarConfig) -> dict[str, Any]:
-    """A document of any format in format 4. The defaults of 211f64c were the virtual MAC and another metrics port."""
+    """Convert a document of any format to format 4.
+
+    The first release used the virtual MAC and a different metrics port by default. A host that
+    relied on those defaults keeps them.
+    """
     document = {"subnets": {}, "parked": ()} | document
     if "members" not in document:
         return {"virtual_macs": {}, "old_metrics_port": False} | document
@@ -179,17 +211,16 @@ def _migrate(document: dict[str, Any], config: SidecarConfig) -> dict[str, Any]:
 
 
 def _decode(document: dict[str, Any]) -> State:
-    """Raises ValueError, TypeError, KeyError or AttributeError for anything that ``save`` has not written."""
+    """Validate a document. Raises ValueError, TypeError, KeyError or AttributeError if corrupt."""
     sender_id = document["sender_id"]
     epoch = document["epoch"]
-    if not (_is_number(sender_id, 1, 2**64 - 1) and _is_number(epoch, 0, _EPOCH_LIMIT)):
+    if not (_is_int_between(sender_id, 1, 2**64 - 1) and _is_int_between(epoch, 0, _EPOCH_LIMIT)):
         raise ValueError("identity")
 
-    demotions: dict[str, int | None] = dict(
-        document["demotions"].items()
-    )  # ``items`` fails for a list, which ``dict`` might accept.
+    # Calling ``items`` rejects a list of pairs, which ``dict`` alone would accept.
+    demotions: dict[str, int | None] = dict(document["demotions"].items())
     if not all(
-        amount is None or _is_number(amount, 1, _MAX_DEMOTION) for amount in demotions.values()
+        amount is None or _is_int_between(amount, 1, _MAX_DEMOTION) for amount in demotions.values()
     ):
         raise ValueError("demotions")
 
@@ -202,13 +233,11 @@ def _decode(document: dict[str, Any]) -> State:
 
     subnets: dict[str, tuple[str, ...]] = {}
     for group, (interface, *kept) in document["subnets"].items():
-        networks = [
-            str(ip_network(network)) for network in kept
-        ]  # A bad one fails here, and not when its group starts.
+        # An invalid subnet should fail here, and not when its group starts.
+        networks = [str(ip_network(network)) for network in kept]
         subnets[group] = str(interface), *networks
-    calico = (
-        document.get("calico") is True
-    )  # Older formats lack it, and ``_migrate`` does not add it.
+    # Older formats lack it, and ``_migrate`` does not add it.
+    calico = document.get("calico") is True
     parked = tuple(map(str, document["parked"]))
     return State(
         sender_id,
@@ -222,13 +251,16 @@ def _decode(document: dict[str, Any]) -> State:
     )
 
 
-def _is_number(value: object, least: int, most: int) -> bool:
-    """``isinstance`` would take true and false for numbers."""
-    return type(value) is int and least <= value <= most
+def _is_int_between(value: object, lowest: int, highest: int) -> bool:
+    """Check the exact type, because ``isinstance`` would accept True and False as integers."""
+    return type(value) is int and lowest <= value <= highest
 
 
 class StateStore:
-    """The state of the running sidecar. Loads it when made; ``close`` it last."""
+    """Holds the running daemon's ``State``, and writes it in a thread.
+
+    The constructor loads the state. Call ``close`` after everything else has shut down.
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, state_dir: StateDir, config: SidecarConfig
@@ -242,7 +274,7 @@ class StateStore:
         self.routes = RouteRecord(loop, state_dir.path / "routes", self._thread)
 
     def save(self) -> None:
-        """Save the state as it is now. Calls are carried out in order, so the last one wins."""
+        """Queue a write of the current state. Writes happen in order, so the last one wins."""
         self._has_unsaved_changes = False
         state = self.state
         state = replace(
@@ -254,58 +286,70 @@ class StateStore:
         self._saved = self._loop.run_in_executor(self._thread, self._state_dir.save, state)
 
     async def keep(self) -> str | None:
-        """Save it, and wait for the disk, but at most for some seconds. Gives a sentence if a restart may forget the state."""
+        """Save the state and wait for the disk. Return a message if that fails or times out."""
         self.save()
         try:
-            async with asyncio.timeout(_KEEP_S):
+            async with asyncio.timeout(_SAVE_TIMEOUT_S):
                 problem = await asyncio.shield(self._saved)
         except TimeoutError:
-            problem = f"{self._state_dir.path} was not written within {_KEEP_S:g} s; check whether its disk hangs"
+            problem = (
+                f"{self._state_dir.path} was not written within {_SAVE_TIMEOUT_S:g} s; "
+                "check whether its disk hangs"
+            )
         return f"this is in force, but a restart may forget it: {problem}" if problem else None
 
     def learn_identity(self, epoch: int, *, twin: bool) -> None:
-        """Other members remember a later ``epoch`` of this one, or a ``twin`` has its id, so it takes another."""
+        """Save a later ``epoch`` that other members remember for this host.
+
+        If ``twin`` is true, another member has our sender ID, so we pick a new one.
+        """
         if twin:
             self.state.sender_id = int.from_bytes(os.urandom(8), "big") or 1
         self.state.epoch = max(self.state.epoch, epoch)
         self.save()
 
     def has_used_virtual_mac(self, group: str, interface: str) -> bool:
+        """Return whether the group has used the virtual MAC on this interface before."""
         return self.state.virtual_macs.get(group) in (interface, _ANY_INTERFACE)
 
     def keep_virtual_mac(self, group: str, interface: str) -> None:
+        """Remember that the group uses the virtual MAC on this interface."""
         if self.state.virtual_macs.get(group) != interface:
             self.state.virtual_macs[group] = interface
             self._save_soon()
 
     def last_subnets(self, group: str) -> tuple[str, tuple[IPv4Network | IPv6Network, ...]]:
-        """The interface and the subnets of the last ``keep_subnets``."""
+        """Return the interface and the subnets that were last passed to ``keep_subnets``."""
         interface, *subnets = self.state.subnets.get(group, ("",))
         return interface, tuple(map(ip_network, subnets))
 
     def keep_subnets(
         self, group: str, interface: str, subnets: Iterable[IPv4Network | IPv6Network]
     ) -> None:
+        """Remember the subnets through which the group reaches its clients."""
         kept = interface, *map(str, subnets)
         if self.state.subnets.get(group) != kept:
             self.state.subnets[group] = kept
             self._save_soon()
 
     def forget_other_subnets(self, config: SidecarConfig) -> None:
-        """Forget the subnets of groups that ``config`` does not have. ``save`` follows."""
+        """Forget the subnets of groups that are not in ``config``. The caller has to ``save``."""
         names = {group.name for group in config.groups}
         self.state.subnets = {
             name: kept for name, kept in self.state.subnets.items() if name in names
         }
 
     def forget_named_macs(self, config: SidecarConfig) -> None:
-        """A group that names its MAC tests the network again if it returns to Auto. ``save`` follows."""
+        """Forget the virtual MACs of groups that no longer use Auto. The caller has to ``save``.
+
+        Such a group then tests the network again if it returns to Auto.
+        """
         for group in config.groups:
             if group.mac_address is not MacAddress.AUTO:
                 self.state.virtual_macs.pop(group.name, None)
 
     def _save_soon(self) -> None:
-        """255 groups may start together. Those that come while the disk is busy share the next write."""
+        """Save after the current write. 255 groups may start together, and then share one write."""
         self._has_unsaved_changes = True
         self._saved.add_done_callback(self._save_changes)
 

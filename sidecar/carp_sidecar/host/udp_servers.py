@@ -1,4 +1,4 @@
-"""Finds the servers among the UDP sockets of a host. No IO.
+"""Finds the servers among the UDP sockets in /proc/net/udp. This module does no IO.
 
 UDP has no listen(), and the kernel does not show whether a program chose its port. A client that
 sends without connect(), as HAProxy does for its log, looks exactly like a server. So the port has
@@ -17,20 +17,21 @@ from typing import NamedTuple, Self
 _WELL_KNOWN_PORTS = frozenset({1194, 1701, 1812, 1813, 3478, 4500, 5060, 8443})
 """OpenVPN, L2TP, RADIUS, STUN, IPsec, SIP and QUIC.
 
-Many hosts widen the range of the clients down to 1024 without reserving the ports of their servers.
+We count these as servers even within the ephemeral range, because many hosts widen that range down
+to 1024 without reserving the ports of their servers.
 """
 
 
 @dataclass(frozen=True)
 class ClientPorts:
-    """The ports that the kernel gives to clients. The default is that of Linux."""
+    """The ephemeral ports, which the kernel assigns to clients. The default is that of Linux."""
 
     ports: range = range(32768, 61000)
     reserved: tuple[range, ...] = ()
 
     @classmethod
     def parse(cls, port_range: str, reserved_ports: str) -> Self:
-        """Read the sysctls ``ip_local_port_range`` and ``ip_local_reserved_ports``."""
+        """Parse the sysctls ``ip_local_port_range`` and ``ip_local_reserved_ports``."""
         if not port_range:
             return cls()
         first, last = map(int, port_range.split())
