@@ -543,7 +543,7 @@ async def test_of_two_members_with_one_rank_the_one_that_was_seen_last_is_meant(
 
 
 @pytest.mark.parametrize(
-    "part, method", [("wire", "send"), ("wire", "bow_outs"), ("_reports", "note"), ("placement", "_furnish")]
+    "part, method", [("sender", "send"), ("sender", "bow_outs"), ("_reporter", "note"), ("placement", "_provision")]
 )
 async def test_a_master_gives_up_its_addresses_although_a_part_keeps_failing_and_returns_later(
     monkeypatch, part, method

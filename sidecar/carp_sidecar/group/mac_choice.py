@@ -26,6 +26,7 @@ from carp_sidecar.host.interface import Interface
 from carp_sidecar.host.vhid_users import LISTEN_S, VhidUser, VhidUsers
 from carp_sidecar.kernel.address_plan import advert_source
 from carp_sidecar.kernel.links import Link, Links
+from carp_sidecar.packets.mac_test import NO_OTHER_MEMBER
 
 UNVERIFIED = (
     "the group was running before this host could listen for routers with its VHID; "
