@@ -1,4 +1,8 @@
-"""Digests. Compatible: HMAC-SHA1 as carp(4) computes it (CARP.md 2). Strict: HMAC-SHA-256 over everything sent."""
+"""Computes the digests that authenticate CARP packets.
+
+Compatible mode uses HMAC-SHA1 as carp(4) of the BSDs does (CARP.md 2). Strict mode uses
+HMAC-SHA-256 over the whole packet.
+"""
 
 __all__ = ["PASSWORD_LENGTH", "STRICT_KEY_LENGTH", "CompatibleDigest", "StrictDigest"]
 
@@ -9,7 +13,10 @@ from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv6Address
 
 PASSWORD_LENGTH = 19
-"""Bytes of a Compatible password that count; the BSDs cut what is longer, ucarp refuses it (CARP.md 2.1)."""
+"""The maximum length of a carp(4) password in bytes.
+
+The BSDs truncate a longer password, and ucarp refuses it (CARP.md 2.1).
+"""
 STRICT_KEY_LENGTH = 32
 
 _DIGEST_LENGTH = 20
@@ -19,10 +26,10 @@ _NEVER_HASHED = (IPv4Address(0), IPv4Address(0xFFFFFFFF), IPv6Address(0), IPv6Ad
 
 
 class CompatibleDigest:
-    """The digest of one password, VHID and set of addresses.
+    """Computes the carp(4) digest for one password, VHID and set of addresses.
 
-    Two forms exist (CARP.md 2.1): with link-local addresses, sent by FreeBSD and NetBSD, and without,
-    sent by OpenBSD. Either is accepted.
+    There are two forms (CARP.md 2.1). FreeBSD and NetBSD include link-local addresses, and OpenBSD
+    leaves them out. ``verify`` accepts both.
     """
 
     def __init__(
@@ -37,7 +44,7 @@ class CompatibleDigest:
         without_scope = {
             IPv6Address(int(a)) if isinstance(a, IPv6Address) else a for a in addresses
         }
-        # They search for the next address between all zeros and all ones, so they never find these two.
+        # Their sort looks only between all zeros and all ones, so it skips these two addresses.
         hashed = without_scope - set(_NEVER_HASHED)
         ipv4 = sorted(address for address in hashed if isinstance(address, IPv4Address))
         ipv6 = sorted(address for address in hashed if isinstance(address, IPv6Address))
@@ -46,21 +53,20 @@ class CompatibleDigest:
         without_link_local = start + b"".join(
             address.packed for address in ipv6 if not address.is_link_local
         )
-        # ``sign`` uses the first form. Most groups have no link-local address, so both are equal and only one is kept.
-        forms = (
-            [with_link_local, without_link_local]
-            if signs_link_local
-            else [without_link_local, with_link_local]
-        )
+        # ``sign`` uses the first form. Most groups have no link-local address, so both are equal
+        # and only one is kept.
+        forms = [with_link_local, without_link_local]
+        if not signs_link_local:
+            forms.reverse()
         key = password[:PASSWORD_LENGTH]
         self._contexts = [hmac.new(key, form, hashlib.sha1) for form in dict.fromkeys(forms)]
 
     def sign(self, counter: int) -> bytes:
-        """The 20 bytes for an advert with this counter."""
+        """Return the 20-byte digest of an advert with this counter."""
         return self._digest(self._contexts[0], counter)
 
     def verify(self, counter: int, digest: bytes) -> bool:
-        """Whether either form gives this digest."""
+        """Return whether the digest is correct in either form."""
         return any(
             hmac.compare_digest(self._digest(context, counter), digest)
             for context in self._contexts
@@ -74,9 +80,10 @@ class CompatibleDigest:
 
 
 class StrictDigest:
-    """HMAC-SHA-256 of one 32-byte key (RFC 2104), cut to the 160 bits the header has room for.
+    """Computes HMAC-SHA-256 (RFC 2104), truncated to the 160 bits that fit into the header.
 
-    The key is hashed only once. ``hmac.digest`` takes 2.3 times as long, which was a seventh of the processor time of a backup.
+    The class builds the HMAC itself, so that the key is hashed only once. ``hmac.digest`` takes 2.3
+    times as long, which was a seventh of the processor time of a backup.
     """
 
     def __init__(self, key: bytes) -> None:
@@ -85,10 +92,13 @@ class StrictDigest:
         self._outer = hashlib.sha256(bytes(byte ^ 0x5C for byte in block))
 
     def sign(self, message: bytes) -> bytes:
-        inner, outer = self._inner.copy(), self._outer.copy()
+        """Return the 20-byte digest of the message."""
+        inner = self._inner.copy()
+        outer = self._outer.copy()
         inner.update(message)
         outer.update(inner.digest())
         return outer.digest()[:_DIGEST_LENGTH]
 
     def verify(self, message: bytes, digest: bytes) -> bool:
+        """Return whether the digest is correct, comparing in constant time."""
         return hmac.compare_digest(self.sign(message), digest)

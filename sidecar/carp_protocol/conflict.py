@@ -1,8 +1,10 @@
-"""Finds hosts that claim an address of a master by ARP or neighbor discovery without taking part in the election (RFC 5227, 2.4).
+"""Detects hosts outside the group that claim one of its virtual addresses (RFC 5227, 2.4).
 
-A member that takes over claims the addresses too, a moment before its advert arrives, and of two masters the election leaves one. So a
-claim is judged only after the claimant has had time to advertise. If this member is still master then and has met no other one, the
-claimant is not a member.
+A host *claims* an address when it announces it, or answers for it, by ARP or neighbor discovery. A
+member that takes over does that too, a moment before its advert arrives, and the election then
+settles which master stays. A claim is therefore evaluated only after its sender has had time to
+advertise. If this member is still master by then and has seen no other master, the sender is not a
+member of the group.
 """
 
 __all__ = ["DEFEND_INTERVAL_S", "ConflictDetector"]
@@ -13,19 +15,22 @@ from .effects import State
 from .engine import Engine
 
 DEFEND_INTERVAL_S = 10.0
-"""RFC 5227: a host defends its address at most this often, or two hosts would defend it against each other in a loop."""
-_PATIENCE_S, _INTERVALS = 0.5, 2
-"""Another master has advertised within two intervals, even if one advert was lost."""
+"""A host defends its address at most this often (RFC 5227), so that two hosts cannot get into a
+loop.
+"""
+_MIN_WAIT_S = 0.5
+_WAIT_INTERVALS = 2
+"""Another master advertises within two intervals, even if one advert is lost."""
 
 
 class _Claim(NamedTuple):
     mac: str
     at: float
-    patience_s: float
+    wait_s: float
 
 
 class ConflictDetector:
-    """Judges one claim at a time. ``now`` is monotonic and in seconds."""
+    """Evaluates one claim at a time. ``now`` is a reading of a monotonic clock in seconds."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -33,27 +38,31 @@ class ConflictDetector:
         self._quiet_until = 0.0
 
     def claimed(self, mac: str, now: float) -> None:
-        """Another host with this ``mac`` claims an address while this member is master."""
+        """Note that the host with this MAC claims an address while this member is master."""
         if self._claim is None and now >= self._quiet_until:
-            self._claim = _Claim(
-                mac,
-                now,
-                max(_PATIENCE_S, _INTERVALS * self._engine.config.advertisement_interval_s),
-            )
+            interval_s = self._engine.config.advertisement_interval_s
+            self._claim = _Claim(mac, now, max(_MIN_WAIT_S, _WAIT_INTERVALS * interval_s))
 
     def next_timer(self) -> float | None:
-        """When ``judge`` is due; None: no address is claimed."""
-        return self._claim.at + self._claim.patience_s if self._claim else None
+        """Return when ``evaluate`` is due, or None if there is no claim."""
+        return self._claim.at + self._claim.wait_s if self._claim else None
 
-    def judge(self, now: float) -> str:
-        """The MAC of a host that is not a member but claims an address; empty if there is none. Call when ``next_timer`` has come."""
-        claim, due = self._claim, self.next_timer()
-        if claim is None or due is None or now < due:
-            return ""
+    def evaluate(self, now: float) -> str | None:
+        """Return the MAC of a host that claims an address but is no member, if there is one."""
+        claim = self._claim
+        if claim is None or now < claim.at + claim.wait_s:
+            return None
         self._claim = None
         rival = self._engine.rival
-        met = rival is not None and rival.seen_at >= claim.at - claim.patience_s
-        if self._engine.state is not State.MASTER or self._engine.since > claim.at or met:
-            return ""
+        has_seen_rival = rival is not None and rival.seen_at >= claim.at - claim.wait_s
+        was_master_throughout = (
+            self._engine.state is State.MASTER and self._engine.since <= claim.at
+        )
+        if has_seen_rival or not was_master_throughout:
+            return None
         self._quiet_until = claim.at + DEFEND_INTERVAL_S
         return claim.mac
+
+    def judge(self, now: float) -> str:
+        """Like ``evaluate``, but with an empty string for None, as earlier releases had it."""
+        return self.evaluate(now) or ""

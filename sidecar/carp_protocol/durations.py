@@ -1,4 +1,4 @@
-"""Durations as people write them, such as ``500ms`` and ``1m30s``, to and from seconds."""
+"""Converts between seconds and durations as people write them, such as ``500ms`` and ``1m30s``."""
 
 __all__ = ["format_duration_s", "parse_duration_s"]
 
@@ -8,41 +8,42 @@ import re
 
 _DURATION = re.compile(r"((?:\d+(?:\.\d+)?|\.\d+)(?:ms|s|m|h))+")
 _DURATION_PART = re.compile(r"(\d+(?:\.\d+)?|\.\d+)(ms|s|m|h)")
-_SECONDS = {"ms": (1, 1000), "s": (1, 1), "m": (60, 1), "h": (3600, 1)}
-"""Multiply, divide: 9 * 0.001 is not 0.009, but 9 / 1000 is."""
+_SECONDS_PER_UNIT = {"ms": (1, 1000), "s": (1, 1), "m": (60, 1), "h": (3600, 1)}
+"""Each unit as a fraction, because in floating point 9 / 1000 is 0.009, but 9 * 0.001 is not."""
 
 
 def parse_duration_s(text: str) -> float:
-    """Seconds in ``500ms``, ``1s``, ``1m30s``. ValueError for anything else."""
+    """Return the seconds in a duration such as ``500ms`` or ``1m30s``, or raise ValueError."""
     if not _DURATION.fullmatch(text):
         raise ValueError(text)
-    parts = ((float(number), *_SECONDS[unit]) for number, unit in _DURATION_PART.findall(text))
-    return math.fsum(number * many / few for number, many, few in parts)
+    parts = (
+        (float(number), *_SECONDS_PER_UNIT[unit]) for number, unit in _DURATION_PART.findall(text)
+    )
+    return math.fsum(number * numerator / denominator for number, numerator, denominator in parts)
 
 
 def format_duration_s(seconds: float) -> str:
-    """``500ms``, ``1.5s`` or ``1m30s``: the text that ``parse_duration_s`` reads as exactly ``seconds``."""
+    """Return a text such as ``500ms`` that ``parse_duration_s`` reads as exactly ``seconds``."""
+    text = _with_units(seconds)
+    if text and _DURATION.fullmatch(text) and parse_duration_s(text) == seconds:
+        return text
+    return f"{_decimal(seconds)}s"
+
+
+def _with_units(seconds: float) -> str | None:
+    """Return milliseconds for less than a second, and hours to seconds for a whole number."""
     if seconds < 1:
-        text = f"{seconds * 1000:g}ms" if seconds else "0s"
-    elif seconds == int(seconds):
-        minutes, rest = divmod(int(seconds), 60)
-        hours, minutes = divmod(minutes, 60)
-        text = "".join(
-            f"{number}{unit}"
-            for number, unit in ((hours, "h"), (minutes, "m"), (rest, "s"))
-            if number
-        )
-    else:
-        text = ""
-    return (
-        text
-        if _DURATION.fullmatch(text) and parse_duration_s(text) == seconds
-        else f"{_decimal(seconds)}s"
-    )
+        return f"{seconds * 1000:g}ms" if seconds else "0s"
+    if seconds != int(seconds):
+        return None
+    minutes, rest = divmod(int(seconds), 60)
+    hours, minutes = divmod(minutes, 60)
+    parts = ((hours, "h"), (minutes, "m"), (rest, "s"))
+    return "".join(f"{number}{unit}" for number, unit in parts if number)
 
 
 def _decimal(number: float) -> str:
-    """The shortest decimal fraction, without an exponent, that is exactly this number."""
+    """Return the shortest decimal notation, without an exponent, that is exactly this number."""
     return next(
         text for digits in itertools.count() if float(text := f"{number:.{digits}f}") == number
     )

@@ -1,7 +1,10 @@
-"""What a member asks of the world around it. Frozen, comparable, without behaviour.
+"""The effects: actions and notifications that the protocol logic hands to its caller.
 
-``carp_sidecar`` carries them out in the order given. Packets are not effects: they come from ``packets_to_send``. ``TakeAddresses`` and
-``ReleaseAddresses`` are what the election wants; ``ownership`` turns them into requests to the kernel.
+The logic does no input or output itself. It returns these immutable objects, and the caller carries
+them out in order. Packets are not effects, but come from ``Engine.packets_to_send()``.
+
+``TakeAddresses`` and ``ReleaseAddresses`` are decisions of the election. ``ownership.py`` turns
+them into requests to the kernel, such as ``AddAddresses``.
 """
 
 __all__ = [
@@ -37,21 +40,29 @@ from .reason import Reason
 
 
 class State(Enum):
-    """The states of carp(4), and the one kubecarp adds for leaving without a gap."""
+    """The state of a member in the election.
+
+    HANDOVER is kubecarp's addition to the states of carp(4).
+    """
 
     INIT = "INIT"
     BACKUP = "BACKUP"
     MASTER = "MASTER"
     HANDOVER = "HANDOVER"
-    """It has bowed out, but answers packets until its successor advertises or a short time has passed."""
+    """The member has announced that it is leaving, but keeps serving until its successor advertises
+    or a short timeout ends.
+    """
 
     @property
     def holds_addresses(self) -> bool:
+        """Whether a member in this state has the virtual addresses."""
         return self in (State.MASTER, State.HANDOVER)
 
 
 @dataclass(frozen=True, slots=True)
 class StateChanged:
+    """The member has changed its state in the election."""
+
     old: State
     new: State
     reason: Reason
@@ -69,28 +80,34 @@ class ReleaseAddresses:
 
 @dataclass(frozen=True, slots=True)
 class AddAddresses:
-    """Ask the kernel to add the addresses, and set the device of the virtual MAC up. ``Ownership.added`` gets the answer."""
+    """Ask the kernel to add the addresses, and bring up the device with the virtual MAC.
+
+    Report the result to ``Ownership.added``, together with the number ``request``.
+    """
 
     request: int
     limit_s: float
-    """After this time, the answer does not count any more."""
+    """The timeout of the request. A later result is ignored."""
 
 
 @dataclass(frozen=True, slots=True)
 class AddressesHeld:
-    """The kernel answers for the addresses: announce those that are new. ``took_s``: how long a takeover lasted; None: it was none."""
+    """The kernel now answers for the addresses. Announce those that are new."""
 
     took_s: float | None = None
+    """How long the takeover took, or None if the addresses were not added for a takeover."""
 
 
 @dataclass(frozen=True, slots=True)
 class LeaveToSuccessor:
-    """Go on answering packets, but neither ARP requests nor neighbor solicitations, and announce nothing: the successor does."""
+    """Keep serving clients, but leave ARP, neighbor discovery and announcements to the
+    successor.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class RemoveAddresses:
-    """Ask the kernel to remove the addresses. ``Ownership.removed`` gets the answer."""
+    """Ask the kernel to remove the addresses, and report the result to ``Ownership.removed``."""
 
     request: int
 
@@ -102,15 +119,17 @@ class AddressesFree:
 
 @dataclass(frozen=True, slots=True)
 class ReportProblem:
-    """Something that a person should know: a sentence. ``severe``: this member stops serving."""
+    """Log a problem for the administrator."""
 
     sentence: str
+    """The message."""
     severe: bool = False
+    """Whether the member stops serving because of the problem."""
 
 
 @dataclass(frozen=True, slots=True)
 class DemotionChanged:
-    """The member is demoted by ``total`` from now on, or ``excluded`` from the election."""
+    """The member is now demoted by ``total``, or ``excluded`` from the election."""
 
     total: int
     excluded: bool
@@ -123,19 +142,24 @@ class Announce:
 
 @dataclass(frozen=True, slots=True)
 class ProbeAddress:
-    """Ask by ARP or neighbor solicitation whether another host has the addresses of the group."""
+    """Check by ARP or neighbor solicitation whether another host has the addresses of the group."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeMaster:
-    """Ask the host at ``source`` whether it lives (ARP or NS) and whether its sidecar does (UDP)."""
+    """Probe the host at ``source`` (by ARP or neighbor solicitation) and its CARP process (by
+    UDP).
+    """
 
     source: str
 
 
 @dataclass(frozen=True, slots=True)
 class MasterDead:
-    """The host at ``source``, or its sidecar, has not answered since ``silent_since``: news for other groups that follow it."""
+    """The host at ``source``, or its CARP process, has not answered since ``silent_since``.
+
+    Pass this to ``Engine.learn_of_death`` of the other groups, whose master may be the same host.
+    """
 
     source: str
     reason: Reason
@@ -144,7 +168,7 @@ class MasterDead:
 
 @dataclass(frozen=True, slots=True)
 class PacketRejected:
-    """A packet that changed nothing, and why. ``source`` is what the packet claims."""
+    """A received packet was ignored. ``source`` is its source address, which may be forged."""
 
     reason: str
     source: str
@@ -153,40 +177,50 @@ class PacketRejected:
 
 @dataclass(frozen=True, slots=True)
 class SplitBrain:
-    """Another master advertised while this member was master, too. ``won``: this member stays master."""
+    """Another member was master at the same time as this one."""
 
     source: str
     won: bool
+    """Whether this member stays master."""
     race: bool = False
-    """The other member was master only for a moment, after this one. Its hook may have run last."""
+    """Whether the other member became master just after this one, and only for a moment.
+
+    Its hook (the user's program for state changes) may then have run after ours.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class AddressConflict:
-    """A host that sends no adverts answers for an address of the group. ``owner``: its MAC."""
+    """A host that sends no adverts answers for an address of the group. ``owner`` is its MAC."""
 
     owner: str
 
 
 @dataclass(frozen=True, slots=True)
 class Prepare:
-    """The master is about to leave, and this member is the successor: run ``prepare``. ``Engine.prepared`` gets the result."""
+    """Run the group's ``prepare`` program, because this member is the successor in a handover.
+
+    Report the result to ``Engine.prepared``.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class SuccessorReady:
-    """A planned handover may go on, to this member; 0: the best backup. ``problem``: why the successor is not ready, a phrase."""
+    """The preparation of a planned handover has ended."""
 
     successor_id: int
+    """The sender ID of the member to hand over to, or 0 for the best backup."""
     problem: str = ""
+    """Why the successor is not ready. It is empty if the preparation has succeeded."""
 
 
 @dataclass(frozen=True, slots=True)
 class IdentityChanged:
-    """This member has a new epoch, or (``twin``) a new sender id because a cloned machine uses the old one. ``carp_sidecar`` stores it."""
+    """The identity of this member (``counter.Identity``) has changed, and has to be stored."""
 
     epoch: int
     twin: bool
+    """Whether the sender ID changed, because a cloned machine uses the old one."""
 
 
 Effect = (

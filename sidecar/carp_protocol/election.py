@@ -1,28 +1,33 @@
-"""The states of a member, the transitions between them, and which of two masters steps down.
+"""The rules of the election: the states of a member, their transitions, and which member wins.
 
-Rule 1: everything that decides about a state transition is here; the engine feeds it and keeps the timers.
-Rule 2: nothing here knows bytes, keys, clocks or addresses.
+This module only compares ranks and looks up transitions. It knows nothing about bytes, keys, clocks
+or addresses. ``engine.py`` calls it and runs the timers.
 
 Theory of operation
 ===================
 
-A member is BACKUP as long as a master advertises. A MASTER has the addresses and sends adverts. Two members never
-negotiate. Each compares the rank in an advert with its own by the same rule, so both come to the same conclusion: the worse
-master steps down, and the better one goes on. In Strict mode, the comparison is a total order (``fitness``, then demotion, then
-advskew, then sender id). carp(4) has no tie-break (CARP.md 3.4).
-There, ``should_step_down`` holds for both of two equal masters, and ``tie`` decides.
+A member is BACKUP as long as a master advertises. A MASTER has the virtual addresses and sends
+adverts. Members never negotiate. Each one compares the rank in an advert with its own rank by the
+same rule, so two masters come to the same conclusion: the worse one steps down.
 
-A Strict master is provisional for five minutes if no other master was there when it started, or if that one
-fell silent soon after. It may have booted behind a switch port that did not forward yet, or before the hosts that should
-have the addresses. So an established master beats a provisional one of the same demotion, whatever their advskews are.
-That would not be a total order if a member of an earlier version took part, because it compares ranks only: two masters
-then compare ranks only.
+In Strict mode, which is kubecarp's own, ranks have a total order: first fitness (whether the member
+can serve), then demotion, then advskew (CARP's inverted priority), and then the sender ID.
+Compatible mode follows carp(4) of the BSDs, which has no tie-break (CARP.md 3.4). There
+``should_step_down`` is true for both of two equal masters, and ``tie.py`` decides.
 
-HANDOVER is a master that has bowed out (advbase and advskew 255) and still answers, so that clients lose nothing
-while the successor takes over. It ends with the successor's first advert, or with a short limit.
+A Strict master is *provisional* for five minutes if it found no other master when it started, or if
+that master fell silent soon afterwards. Such a member may have booted behind a switch port that did
+not forward yet, or before the hosts that should have the addresses. An established master therefore
+beats a provisional one with the same demotion, whatever their advskews are. Earlier versions do not
+know this rule, so it applies only if both masters send the field.
 
-A transition happens for a reason, and a reason leads from a state to exactly one other; TRANSITIONS is the whole of it.
-A pair that is not in the table cannot happen: the engine asks ``may`` first where an input can come in any state.
+HANDOVER is the state of a master that has sent a *bow-out*, an advert with advbase and advskew 255
+that means "I am leaving". The member keeps serving, so that clients lose nothing while the
+successor takes over. The state ends with the successor's first advert, or after a short timeout.
+
+Every transition has a reason, and ``TRANSITIONS`` maps each state and reason to exactly one next
+state. A pair that is not in the table must not occur. Where an input can arrive in any state, the
+engine calls ``is_valid_transition`` first.
 """
 
 __all__ = [
@@ -49,9 +54,9 @@ from .packet import BOW_OUT
 from .sync_group import MAX_ORDINARY_DEMOTION, SHARED_DEMOTION_NAME
 
 DEMOTED_ADVSKEW = 240
-"""What FreeBSD, NetBSD and ucarp send when demoted, and never more (CARP.md 3.6)."""
+"""The advskew that FreeBSD, NetBSD and ucarp send at most when demoted (CARP.md 3.6)."""
 _MAX_DEMOTION = 254
-"""It has one byte in the header, and other programs use 255 for "out of the election"."""
+"""The demotion has one byte in the header, and other programs use 255 for "out of the election"."""
 
 TRANSITIONS: dict[State, dict[Reason, State]] = {
     State.INIT: {
@@ -92,47 +97,61 @@ TRANSITIONS: dict[State, dict[Reason, State]] = {
 
 
 def is_valid_transition(state: State, reason: Reason) -> bool:
+    """Return whether a member can leave ``state`` for this reason."""
     return reason in TRANSITIONS[state]
 
 
 def next_state(state: State, reason: Reason) -> State:
-    """The state that ``reason`` leads to; KeyError for a transition that must not happen."""
+    """Return the state that follows. Raises KeyError for a transition that must not happen."""
     return TRANSITIONS[state][reason]
 
 
 class Rank(NamedTuple):
-    """How good a candidate a member is, as its adverts say."""
+    """The fields of an advert that say how good a candidate its sender is. Lower values win."""
 
     advbase: int
+    """The advertisement interval in whole seconds."""
     advskew: int
+    """255 minus the priority."""
     demotion: int = 0
     sender_id: int = 0
     provisional_s: int | None = None
-    """For how many more seconds a Strict master is provisional; 0: it is established. None: the sender does not say."""
+    """For how many more seconds a Strict master is provisional.
+
+    It is 0 for an established master, and None if the sender does not report it.
+    """
     fitness: Fitness | None = None
-    """Whether it can serve. None: the sender does not say."""
+    """Whether the sender can serve, or None if it does not report that."""
 
     @property
     def is_bow_out(self) -> bool:
+        """Whether the sender announces that it is leaving."""
         return self.advbase == BOW_OUT and self.advskew == BOW_OUT
 
 
 class Demotions:
-    """Named reasons why a member should not be master. An amount of None takes it out of the election."""
+    """The named penalties that make a member less likely to be master.
+
+    Each demotion has an amount, and the amounts are added up. An amount of None takes the member
+    out of the election.
+    """
 
     def __init__(self) -> None:
         self._amounts: dict[str, int | None] = {}
         self._fitness: dict[str, Fitness] = {}
         self.is_in_sync_group = False
         self.total = 0
-        """The sum, 0 to 254."""
+        """The sum of the amounts, from 0 to 254."""
         self.excluded = False
         """Whether the member is out of the election."""
         self.ranked_fitness = Fitness.ABLE
-        """The worst that one of the reasons implies. The election compares this."""
+        """The worst fitness that any demotion implies. The election compares this value."""
 
     def set(self, name: str, amount: int | None, fitness: Fitness = Fitness.ABLE) -> bool:
-        """Set or change one, or lift it with 0. Returns whether ``total``, ``excluded`` or ``fitness`` changed by it."""
+        """Set or change a demotion, or remove it with an amount of 0.
+
+        Returns whether ``total``, ``excluded`` or ``ranked_fitness`` has changed.
+        """
         before = (self.total, self.excluded, self.ranked_fitness)
         if fitness is Fitness.ABLE:
             self._fitness.pop(name, None)
@@ -154,56 +173,65 @@ class Demotions:
 
     @property
     def fitness(self) -> Fitness:
-        """The fitness for the status, whose readers do not know LIMITED."""
+        """The fitness to show in the status, which reports LIMITED as UNREACHABLE."""
         return Fitness.UNREACHABLE if self.ranked_fitness.is_about_host else self.ranked_fitness
 
     @property
     def own_fitness(self) -> Fitness:
-        """The fitness without what the other groups of a sync group share."""
+        """The fitness without the demotion that comes from the other groups of a sync group."""
         return worst(
             fitness for cause, fitness in self._fitness.items() if cause != SHARED_DEMOTION_NAME
         )
 
     def fitness_of(self, name: str) -> Fitness:
-        """What the reason of this name implies."""
+        """Return the fitness that the demotion with this name implies."""
         return self._fitness.get(name, Fitness.ABLE)
 
     def items(self) -> list[tuple[str, int | None]]:
-        """Every name and amount, in the order they were set."""
+        """Return the name and amount of each demotion, in the order in which they were set."""
         return list(self._amounts.items())
 
 
 @dataclass(slots=True)
 class Takeover:
-    """A takeover that waits for better ranks. ``held``: it has also waited for a sender to prove that it is alive."""
+    """A scheduled takeover, which waits so that better backups can go first."""
 
     at: float
     reason: Reason
     noticed_at: float
     held: bool = False
+    """Whether it has been postponed once already, for a sender to prove that it is alive."""
 
 
 def own_rank(
     config: GroupConfig, demotion: int, sender_id: int, fitness: Fitness | None = None
 ) -> Rank:
-    """The rank of a member with this configuration. ``advbase`` of a Strict advert is for tcpdump; the interval is in the extension."""
+    """Return the rank that a member with this configuration sends.
+
+    In Strict mode, ``advbase`` is only for tools such as tcpdump. The exact interval is in the
+    extension of the packet.
+    """
     advbase = min(BOW_OUT - 1, max(1, round(config.advertisement_interval_s)))
     authentication = config.authentication
     if authentication.mode is Mode.STRICT:
         return Rank(advbase, config.advskew, demotion, sender_id, fitness=fitness)
-    # A member that some clients reach stays one step ahead of one that serves no client.
-    ahead = int(fitness is Fitness.LIMITED)
+    # A member that some clients can reach stays one step ahead of a member that serves no client.
+    head_start = int(fitness is Fitness.LIMITED)
     if fitness and fitness.is_unable:
-        # carp(4) has no field for fitness. With a smaller demotion, this member could still beat a healthy one of low priority.
-        demotion = _MAX_DEMOTION - ahead
+        # carp(4) has no field for the fitness. With a smaller demotion, this member could still
+        # beat a healthy member of low priority.
+        demotion = _MAX_DEMOTION - head_start
     if authentication.dialect is Dialect.OPENBSD:
         return Rank(advbase, config.advskew, demotion, sender_id)
-    demoted = min(DEMOTED_ADVSKEW - ahead, config.advskew + demotion) if demotion else 0
+    demoted = min(DEMOTED_ADVSKEW - head_start, config.advskew + demotion) if demotion else 0
     return Rank(advbase, max(config.advskew, demoted))
 
 
 def should_step_down(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> bool:
-    """Whether a master of rank ``mine`` becomes BACKUP when it receives an advert of rank ``theirs`` (CARP.md 3.3, row MASTER)."""
+    """Return whether a master of rank ``mine`` steps down for an advert of rank ``theirs``.
+
+    See the row MASTER in CARP.md 3.3.
+    """
     if theirs.is_bow_out:  # The sender is leaving, so no master would remain.
         return False
     if is_fitter(mine.fitness, theirs.fitness):
@@ -211,56 +239,54 @@ def should_step_down(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> 
     if is_fitter(theirs.fitness, mine.fitness):
         return True
     if mode is Mode.STRICT:
-        # An earlier version compares ranks only. Then this member has to do the same, so that exactly one of the two steps down.
-        both_know = mine.provisional_s is not None and theirs.provisional_s is not None
-        only_one_is_provisional = both_know and bool(theirs.provisional_s) != bool(
-            mine.provisional_s
-        )
-        if only_one_is_provisional and theirs.demotion == mine.demotion:
+        # Earlier versions ignore whether a master is provisional. Against such a member, this one
+        # has to ignore it too, so that exactly one of the two steps down.
+        both_report_it = mine.provisional_s is not None and theirs.provisional_s is not None
+        only_one_is_provisional = bool(theirs.provisional_s) != bool(mine.provisional_s)
+        if both_report_it and only_one_is_provisional and theirs.demotion == mine.demotion:
             return bool(mine.provisional_s)
-        return (theirs.demotion, theirs.advskew, theirs.sender_id) < (
-            mine.demotion,
-            mine.advskew,
-            mine.sender_id,
-        )
-    # carp(4) has no tie-break, so this also holds for an equal master.
+        return _strict_order(theirs) < _strict_order(mine)
+    # carp(4) has no tie-break, so a master also steps down for an equal one.
     not_faster = (mine.advbase, mine.advskew) >= (theirs.advbase, theirs.advskew)
     if not_faster and theirs.demotion <= mine.demotion:
         return True
-    # Only OpenBSD lets the demotion count before the speed.
+    # Only OpenBSD compares the demotion before advbase and advskew.
     return dialect is Dialect.OPENBSD and theirs.demotion < mine.demotion
 
 
+def _strict_order(rank: Rank) -> tuple[int, int, int]:
+    return rank.demotion, rank.advskew, rank.sender_id
+
+
 def step_down_reason(mine: Rank, theirs: Rank, mode: Mode, dialect: Dialect) -> Reason | None:
-    """What a MASTER does about another master's advert: step down for a reason, or stay (None)."""
+    """Return why a master steps down for another master's advert, or None if it stays."""
     return Reason.BETTER_MASTER if should_step_down(mine, theirs, mode, dialect) else None
 
 
 def takeover_reason(
     mine: Rank, theirs: Rank, mode: Mode, preempt: bool, tolerated: int = 0
 ) -> Reason | None:
-    """Why a BACKUP takes over from a master of rank ``theirs``; None: it stays BACKUP (CARP.md 3.3, rows BACKUP).
+    """Return why a backup takes over from a master of rank ``theirs``, or None if it does not.
 
-    ``tolerated``: the master was demoted by this much already when this member handed the addresses to it. That counts
-    only between members that are equally fit.
+    See the rows BACKUP in CARP.md 3.3. A master whose demotion is at most ``tolerated`` keeps the
+    addresses, for example because it already had that demotion when this member handed over to it.
+    This applies only between members that are equally fit.
     """
     if theirs.is_bow_out:
         return Reason.MASTER_BOWED_OUT
     if is_fitter(theirs.fitness, mine.fitness):
         return None
-    # A master that is less fit or more demoted loses the addresses also without preemption, which is only about priorities.
+    # A master that is less fit or more demoted loses the addresses even without preemption, because
+    # that setting only concerns priorities.
     if is_fitter(mine.fitness, theirs.fitness) or theirs.demotion > max(mine.demotion, tolerated):
         return Reason.MASTER_DEMOTED
     if mode is Mode.STRICT:
-        better = (mine.demotion, mine.advskew, mine.sender_id) < (
-            theirs.demotion,
-            theirs.advskew,
-            theirs.sender_id,
-        )
-        return Reason.PREEMPTED_WORSE if preempt and better else None
+        preempts = preempt and _strict_order(mine) < _strict_order(theirs)
+        return Reason.PREEMPTED_WORSE if preempts else None
     is_faster = (mine.advbase, mine.advskew) < (theirs.advbase, theirs.advskew)
     if preempt and is_faster and theirs.demotion >= mine.demotion:
         return Reason.PREEMPTED_WORSE
     if (3 * mine.advbase, mine.advskew) < (theirs.advbase, theirs.advskew):
-        return Reason.MASTER_TIMED_OUT  # it announces an interval that is longer than our dead time
+        # The master announces an interval that is longer than this member's dead time.
+        return Reason.MASTER_TIMED_OUT
     return None

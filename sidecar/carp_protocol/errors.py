@@ -1,4 +1,4 @@
-"""The exceptions of carp_protocol: one root, one class for each side that can be at fault."""
+"""The exceptions of ``carp_protocol``, for bad packets and for bad configurations."""
 
 __all__ = ["BadPacket", "CarpError", "ConfigError", "Problem"]
 
@@ -6,13 +6,14 @@ from dataclasses import dataclass
 
 
 class CarpError(Exception):
-    """Root of every exception this package raises on purpose."""
+    """The base class of all exceptions that this package raises on purpose."""
 
 
 class BadPacket(CarpError):
-    """Bytes from the network that are not a packet for us.
+    """A received packet is invalid or not meant for this group.
 
-    ``reason`` is one word of a closed set (it becomes a metric label), ``detail`` a phrase for a debug log.
+    ``reason`` is a code from a fixed set, and becomes a metric label. ``detail`` is free text for
+    the debug log.
     """
 
     def __init__(self, reason: str, detail: str = "") -> None:
@@ -23,7 +24,9 @@ class BadPacket(CarpError):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing wrong with a configuration: where (``group[0].vhid``) and a sentence that says what to do."""
+    """One error in a configuration: its place, such as ``group[0].vhid``, and a message for the
+    user.
+    """
 
     place: str
     message: str
@@ -33,7 +36,7 @@ class Problem:
 
 
 class ConfigError(CarpError):
-    """A configuration that cannot run; ``problems`` holds every problem, not only the first."""
+    """The configuration is invalid. ``problems`` lists all errors, not only the first."""
 
     def __init__(self, problems: list[Problem]) -> None:
         super().__init__("; ".join(map(str, problems)))

@@ -1,4 +1,8 @@
-"""Settings of a Compatible group that kubecarp accepts, but that work badly with a BSD. Each gets a sentence with its remedy."""
+"""Warns about settings that are valid, but work badly if another member of the group is a BSD.
+
+This concerns only Compatible mode, in which kubecarp speaks the CARP of the BSDs. Each warning
+names the cause and the remedy.
+"""
 
 __all__ = ["interop_warnings", "rank_warnings"]
 
@@ -10,72 +14,116 @@ from .messages import MasterSeen
 
 
 def interop_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
-    """The name of each such setting, and what is wrong with it. They are no errors, because the other members may all run kubecarp."""
+    """Yield the key of each questionable setting, and a warning about it.
+
+    These are not errors, because all other members may run kubecarp.
+    """
     if config.authentication.mode is not Mode.COMPATIBLE:
         return
     if config.authentication.dialect is Dialect.OPENBSD:
-        yield from _beside_openbsd(config)
+        yield from _openbsd_warnings(config)
     else:
-        yield from _network_beside_freebsd(config)
-        yield from _election_beside_freebsd(config)
+        yield from _freebsd_network_warnings(config)
+        yield from _freebsd_election_warnings(config)
     has_named_interface = config.interface is not None or config.interface_pattern is not None
     if config.addresses[0].is_link_local and not has_named_interface:
         yield (
             "interface",
-            f"every interface is in the subnet of {config.addresses[0]}, so the group may run on the wrong one; name it",
+            (
+                f"every interface is in the subnet of {config.addresses[0]}, so the group may run "
+                "on the wrong one; name it"
+            ),
         )
 
 
-def _network_beside_freebsd(config: GroupConfig) -> Iterator[tuple[str, str]]:
-    """Unicast needs the MAC of the interface, and IPv6 over multicast needs the virtual one. So the two cases get opposite advice."""
+def _freebsd_network_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
+    """Yield warnings about the MAC and the peers.
+
+    With FreeBSD, unicast needs the MAC of the interface, but IPv6 over multicast needs the virtual
+    MAC. The two cases therefore get opposite advice.
+    """
     versions = {address.version for address in config.addresses}
     if config.peers.mode is not PeerMode.UNICAST:
         if 6 in versions and config.mac_address is not MacAddress.VIRTUAL:
-            cause = "FreeBSD announces no IPv6 address, so clients would keep the MAC of this host for half a minute after it has died"
+            cause = (
+                "FreeBSD announces no IPv6 address, so clients would keep the MAC of this host "
+                "for half a minute after it has died"
+            )
             yield "mac_address", f'{cause}; beside FreeBSD, OPNsense or pfSense, write "Virtual"'
         return
     if config.has_virtual_mac:
-        cause = "FreeBSD with a unicast peer never sends from the virtual MAC, so switches would keep sending its clients here"
+        cause = (
+            "FreeBSD with a unicast peer never sends from the virtual MAC, so switches would "
+            "keep sending its clients here"
+        )
         yield "mac_address", f'{cause}; beside FreeBSD or OPNsense, write "Interface"'
     peer_versions = {6 if ":" in peer else 4 for peer in config.peers.addresses}
     if versions - peer_versions:
-        cause = "FreeBSD waits for adverts in each IP version of the addresses, so it would take over again and again"
+        cause = (
+            "FreeBSD waits for adverts in each IP version of the addresses, so it would take "
+            "over again and again"
+        )
         yield "peers", f"{cause}; list its address in each version"
 
 
-def _election_beside_freebsd(config: GroupConfig) -> Iterator[tuple[str, str]]:
-    """FreeBSD shows a demotion only as a higher advskew. So a backup acts on it only if it preempts and has a lower one."""
+def _freebsd_election_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
+    """Yield warnings about the priority and preemption.
+
+    FreeBSD expresses a demotion only as a higher advskew. A backup therefore reacts to a demotion
+    only if it preempts and has a lower advskew.
+    """
     may_be_master = config.priority > 0
     if may_be_master and config.advskew >= DEMOTED_ADVSKEW:
-        cause = f"a demoted FreeBSD sends the advskew {DEMOTED_ADVSKEW}, so it would keep the addresses from this host"
+        cause = (
+            f"a demoted FreeBSD sends the advskew {DEMOTED_ADVSKEW}, so it would keep the "
+            "addresses from this host"
+        )
         yield "advskew", f"{cause}; choose an advskew below {DEMOTED_ADVSKEW}"
     if config.health_checks and not config.preemption.enabled:
         cause = "a failing health check moves the addresses only to a member that preempts"
         yield (
             "preemption",
-            f"{cause}; write preemption = {{ enabled = true }}, and on a BSD set net.inet.carp.preempt=1",
+            (
+                f"{cause}; write preemption = {{ enabled = true }}, and on a BSD set "
+                "net.inet.carp.preempt=1"
+            ),
         )
 
 
-def _beside_openbsd(config: GroupConfig) -> Iterator[tuple[str, str]]:
+def _openbsd_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
     has_ipv6 = any(address.version == 6 for address in config.addresses)
     if config.peers.mode is PeerMode.UNICAST and (has_ipv6 or len(config.peers.addresses) > 1):
         yield (
             "peers",
-            "OpenBSD sends unicast adverts to a single IPv4 peer; use multicast for IPv6 or for more than two members",
+            (
+                "OpenBSD sends unicast adverts to a single IPv4 peer; use multicast for IPv6 or "
+                "for more than two members"
+            ),
         )
 
 
 def rank_warnings(config: GroupConfig, master: MasterSeen) -> Iterator[str]:
-    """What a Compatible backup can see in the adverts of its master. A master sees nothing, because backups are silent."""
+    """Yield warnings about settings of the master that do not fit those of this backup.
+
+    Only a backup can see such a mismatch, because only the master sends adverts.
+    """
     advbase = round(config.advertisement_interval_s)
-    theirs = master.rank
-    if theirs.advbase != advbase:
-        yield f"{master.source} has the advbase {theirs.advbase} and this host {advbase}: give all members the same advertisement interval"
-    elif theirs.advskew == DEMOTED_ADVSKEW > config.advskew and not config.preemption.enabled:
-        yield f"{master.source} sends the advskew {DEMOTED_ADVSKEW}, so it is probably demoted: turn preemption on to take over from it"
-    elif theirs.advskew == config.advskew:
+    master_rank = master.rank
+    if master_rank.advbase != advbase:
+        yield (
+            f"{master.source} has the advbase {master_rank.advbase} and this host {advbase}: give "
+            "all members the same advertisement interval"
+        )
+    elif master_rank.advskew == DEMOTED_ADVSKEW > config.advskew and not config.preemption.enabled:
+        yield (
+            f"{master.source} sends the advskew {DEMOTED_ADVSKEW}, so it is probably demoted: "
+            "turn preemption on to take over from it"
+        )
+    elif master_rank.advskew == config.advskew:
         consequence = (
             "so the source address or chance decides which of the two is master after a split"
         )
-        yield f"{master.source} sends the advskew {theirs.advskew} of this host, {consequence}: give each member its own"
+        yield (
+            f"{master.source} sends the advskew {master_rank.advskew} of this host, "
+            f"{consequence}: give each member its own"
+        )

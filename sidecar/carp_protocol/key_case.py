@@ -1,6 +1,8 @@
-"""Two spellings of one document: that of a configuration file, and that of Kubernetes.
+"""Converts the keys of a document between snake_case (configuration files) and camelCase
+(Kubernetes).
 
-Imports next to nothing, because the agent does the same (see ``carp_agent``).
+The node agent (``carp_agent``) imports this module and has to stay small, so the module avoids
+importing ``typing`` at run time.
 """
 
 from __future__ import annotations
@@ -14,16 +16,18 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
-_HUMP = re.compile(r"(?<=[a-z0-9])[A-Z]+")
+_WORD_START = re.compile(r"(?<=[a-z0-9])[A-Z]+")
 
 
 def camel(document: Any) -> Any:
-    """The same document with the keys of Kubernetes: ``mac_address`` as ``macAddress``, ``http_get`` as ``httpGet``."""
+    """Return a copy of the document with camelCase keys, such as ``macAddress`` for
+    ``mac_address``.
+    """
     return _renamed(document, camel_key)
 
 
 def snake(document: Any) -> Any:
-    """The same document with the keys of a configuration file; the inverse of ``camel``."""
+    """Return a copy of the document with snake_case keys. This is the inverse of ``camel``."""
     return _renamed(document, _snake_key)
 
 
@@ -36,9 +40,10 @@ def _renamed(document: Any, rename: Callable[[str], str]) -> Any:
 
 
 def camel_key(key: str) -> str:
+    """Convert one key from snake_case to camelCase."""
     first, *others = key.split("_")
     return first + "".join(word.capitalize() for word in others)
 
 
 def _snake_key(key: str) -> str:
-    return _HUMP.sub(lambda hump: f"_{hump[0]}", key).lower()
+    return _WORD_START.sub(lambda capitals: f"_{capitals[0]}", key).lower()

@@ -1,4 +1,8 @@
-"""A received packet after its digest was verified, in the form that both modes share."""
+"""The types that describe a received packet after its digest has been verified.
+
+Both codecs (``strict.py`` and ``compatible.py``) produce these types, so the election engine need
+not know the wire formats.
+"""
 
 __all__ = ["Kind", "MasterSeen", "Message", "Origin", "Trust"]
 
@@ -9,58 +13,84 @@ from .election import Rank
 
 
 class Kind(Enum):
-    """What a packet is for. Compatible knows adverts only; the numbers are those of the Strict extension."""
+    """The type of a packet.
+
+    The values are those in a Strict packet. Compatible mode has only adverts.
+    """
 
     ADVERT = 1
-    """From a master, or a bow-out."""
+    """The periodic packet of a master, or its bow-out, with which it announces that it is
+    leaving.
+    """
     SOLICIT = 2
-    """A question: is there a master? Or, with a peer named: is that packet really yours?"""
+    """Asks whether there is a master.
+
+    If it names a peer, it asks that peer to prove that it is alive.
+    """
     NOTICE = 3
-    """The answer of a member that is not master. Or, with no peer named, its bid (``turns``)."""
+    """The answer of a member that is not master.
+
+    If it names no peer, it is a bid (``turns.py``).
+    """
     PREPARE = 4
-    """A master is about to leave: who would take over? Or, with a peer named: are you ready?"""
+    """Asks which members would take over in a handover.
+
+    If it names a peer, it asks whether that peer is ready.
+    """
     PREPARING = 5
     """The answer of a member that would take over, but is not ready yet."""
     PREPARED = 6
+    """The answer of a successor that is ready."""
     UNPREPARED = 7
-    """The program ``prepare`` has failed."""
+    """The answer of a successor whose ``prepare`` program has failed."""
 
 
 class Trust(Enum):
-    """Whether a packet with a right digest is new, or may be a recording. The values are reasons of rejection."""
+    """Whether a correctly signed packet is new or may be a replay.
+
+    The values of UNKNOWN and STALE are the reasons with which such a packet is rejected.
+    """
 
     FRESH = "fresh"
     UNKNOWN = "unverified"
+    """The sender has not answered a challenge yet."""
     STALE = "replay"
+    """The counter is lower than one that the sender has used before."""
 
 
 class Origin(NamedTuple):
-    """The IP side of a packet, as ``carp_sidecar`` read it."""
+    """The fields of the IP and Ethernet headers of a received packet."""
 
     source: str
     destination: str
     ttl: int
     own_address: bool = False
-    """The source is an address of this host: our own packet came back, or another host uses our address."""
+    """Whether the source is an address of this host.
+
+    Then our own packet came back, or another host uses our address.
+    """
     mac: str = ""
-    """The source of the frame; empty if it is not known."""
+    """The source MAC, or an empty string if it is not known."""
 
 
 class Message(NamedTuple):
-    """A packet signed with one of our keys."""
+    """A decoded packet that was signed with one of the group's keys."""
 
     kind: Kind
     trust: Trust
     rank: Rank
     interval_s: float
-    """The interval its sender uses, before skew."""
+    """The sender's advertisement interval, without the advskew."""
     master_for_s: float | None = None
-    """How long the sender has been MASTER; None: the packet does not say."""
+    """For how long the sender has been master, or None if the packet does not say."""
     challenge: int = 0
+    """Random bits that the sender wants to have sent back, or 0."""
     peer_id: int = 0
+    """The sender ID of the member for which the packet is meant, or 0 for all members."""
     generation: int = 0
+    """The version number of the sender's configuration."""
     is_delayed: bool = False
-    """This advert was signed long before it was read, so its sender may not be master any more."""
+    """Whether the advert was signed so long ago that its sender may no longer be master."""
 
     @property
     def is_bid(self) -> bool:
@@ -69,19 +99,27 @@ class Message(NamedTuple):
 
 
 class MasterSeen(NamedTuple):
-    """The last advert of another master."""
+    """Another master, as its last advert describes it."""
 
     source: str
     rank: Rank
     seen_at: float
     other_source: str = ""
-    """A carp(4) master with addresses of both families sends each advert twice. This is its address in the second family."""
+    """The master's address in the other address family, or an empty string.
+
+    A carp(4) master with IPv4 and IPv6 addresses sends each advert over both.
+    """
 
     def sends_from(self, source: str) -> bool:
+        """Return whether ``source`` is an address of this master."""
         return source in (self.source, self.other_source)
 
     def followed_by(self, advert: "MasterSeen") -> "MasterSeen":
-        """The master after the next advert. It keeps its ``source`` if that advert is its own, in whichever family."""
+        """Return the master after the next advert.
+
+        If the advert comes from the same master, in either address family, ``source`` stays the
+        same.
+        """
         is_other_family = (":" in advert.source) != (":" in self.source)
         is_first_copy = is_other_family and not self.other_source and advert.rank == self.rank
         if is_first_copy:

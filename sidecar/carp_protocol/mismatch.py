@@ -1,7 +1,8 @@
-"""Why another host and this member reject each other's adverts, as far as one advert shows it.
+"""Diagnoses why another host and this member reject each other's adverts.
 
-A digest cannot be reversed, but it can be tried with other settings. If our password gives it for another list of addresses, then the
-password is right, and the list shows which side has to change.
+A digest cannot be reversed, but it can be recomputed with guessed settings. If our password yields
+the received digest for a different list of addresses, then the password is right, and that list
+shows what has to be changed.
 """
 
 __all__ = ["has_two_digests", "search_untrusted"]
@@ -18,90 +19,124 @@ from .packet import HEADER_LENGTH, Header, decode_untrusted
 
 _Address = IPv4Address | IPv6Address
 
-_NEAR_BITS = 8
-"""A forgotten alias usually differs from one of our addresses only in the last byte."""
-_MOST_SUBNETS = 8
+_NEARBY_BITS = 8
+"""A forgotten address usually differs from one of ours only in the last byte."""
+_MAX_SUBNETS = 8
 _USUAL_LINK_LOCAL = IPv6Address("fe80::1")
+_NO_RESULT = ""
+"""What the search yields for a guess that explains nothing."""
 
 
 def has_two_digests(config: GroupConfig) -> bool:
-    """Whether the dialects sign the addresses of this group differently. Then a host may reject us although we accept it."""
+    """Return whether the BSDs differ in how they sign the addresses of this group.
+
+    That is the case with link-local addresses. A host may then reject our adverts although we
+    accept its adverts.
+    """
     return config.authentication.mode is Mode.COMPATIBLE and bool(_link_local(config))
 
 
 def search_untrusted(
     config: GroupConfig, data: bytes, origin: Origin, *, is_accepted: bool = False
 ) -> Iterator[str]:
-    """Yields an empty string for each guess that fails, so that the caller can pause. The last item may be a sentence with the cause.
+    """Search for the difference between our settings and those of an advert's sender.
 
-    There is no sentence if the advert is signed as we sign, or if nothing can be learned from it. ``is_accepted``: the advert fits
-    a former list of addresses at least, so its password is right.
+    The search can take many digests, so it yields an empty string after each wrong guess, at which
+    the caller can pause. The first item that is not empty is a message with the cause. There is no
+    message if the advert is signed as we would sign it, or if it reveals nothing.
+
+    Pass ``is_accepted`` if the advert matches our current or a former address list, so that its
+    password is known to be right.
     """
     try:
         header = decode_untrusted(data, source=origin.source, destination=origin.destination)
     except BadPacket:
         return
-    host, is_plain = origin.source, len(data) == HEADER_LENGTH
-    if config.authentication.mode is Mode.COMPATIBLE and is_plain:
+    host = origin.source
+    has_extension = len(data) != HEADER_LENGTH
+    if config.authentication.mode is Mode.STRICT:
+        if not has_extension:
+            yield (
+                f"{host} sends the CARP of the BSDs: to share the addresses with it, use "
+                "Compatible mode, and otherwise another VHID"
+            )
+    elif not has_extension:
         yield from _search_settings(config, header, host, is_accepted=is_accepted)
-    elif config.authentication.mode is Mode.COMPATIBLE and not _fits(
-        config, header, config.addresses
-    ):
-        yield f"{host} seems to use Strict mode: give all members the same mode, or the two groups different VHIDs"
-    elif config.authentication.mode is Mode.STRICT and is_plain:
-        yield f"{host} sends the CARP of the BSDs: to share the addresses with it, use Compatible mode, and otherwise another VHID"
+    elif not _digest_matches(config, header, config.addresses):
+        yield (
+            f"{host} seems to use Strict mode: give all members the same mode, or the two groups "
+            "different VHIDs"
+        )
 
 
 def _search_settings(
     config: GroupConfig, header: Header, host: str, *, is_accepted: bool
 ) -> Iterator[str]:
-    """The cheap guesses come first. The password is blamed last, because only the failure of all other guesses points to it."""
+    """Try the cheap guesses first, and blame the password only if all other guesses fail."""
     ours = config.addresses
-    if _fits(config, header, ours):
+    if _digest_matches(config, header, ours):
         # Password and addresses are right, so only the form of the digest can differ.
-        yield _other_dialect(config, header, host)
+        yield _dialect_mismatch(config, header, host) or _NO_RESULT
         return
     if CompatibleDigest(b"", config.vhid, ours).verify(header.counter, header.digest):
         yield f"{host} has the same addresses, but no password: give it the password of this group"
         return
-    # Every guess costs digests, so one that fails yields an empty string, at which the caller can pause.
-    for lacking in ours:
-        the_others = [address for address in ours if address != lacking]
-        fits = _fits(config, header, the_others)
-        yield (
-            f"{host} has the same password, but lacks {lacking}: add that address there, or remove it here"
-            if fits
-            else ""
-        )
-    for extra in _nearby(ours, host):
-        if _fits(config, header, [*ours, extra]):
-            yield f"{host} has the same password, but also has {extra}: add that address here, or remove it there"
-        elif len(ours) == 1 and _fits(config, header, [extra]):
-            yield f"{host} has the same password, but the address {extra} instead of {ours[0]}: correct one, or use another VHID"
+    for missing in ours:
+        remaining = [address for address in ours if address != missing]
+        if _digest_matches(config, header, remaining):
+            yield (
+                f"{host} has the same password, but lacks {missing}: add that address there, or "
+                "remove it here"
+            )
         else:
-            yield ""
+            yield _NO_RESULT
+    for extra in _nearby(ours, host):
+        if _digest_matches(config, header, [*ours, extra]):
+            yield (
+                f"{host} has the same password, but also has {extra}: add that address here, or "
+                "remove it there"
+            )
+        elif len(ours) == 1 and _digest_matches(config, header, [extra]):
+            yield (
+                f"{host} has the same password, but the address {extra} instead of {ours[0]}: "
+                "correct one, or use another VHID"
+            )
+        else:
+            yield _NO_RESULT
     if is_accepted:  # The advert fits a former list of addresses, so its password is right.
         yield f"{host} still has a former list of addresses: change it there within ten minutes"
         return
-    yield f"{host} probably has another password, because ours does not fit with one nearby address more or less either"
+    yield (
+        f"{host} probably has another password, because ours does not fit with one nearby address "
+        "more or less either"
+    )
 
 
-def _other_dialect(config: GroupConfig, header: Header, host: str) -> str:
-    """We accept both forms of the digest, but a BSD that sends the other form rejects ours."""
+def _dialect_mismatch(config: GroupConfig, header: Header, host: str) -> str | None:
+    """Return a message if the sender uses the other form of the digest.
+
+    We accept both forms, but a BSD that sends the other form rejects ours.
+    """
     is_openbsd = config.authentication.dialect is Dialect.OPENBSD
     for key in _keys(config):
         own_form = CompatibleDigest(
             key, config.vhid, config.addresses, signs_link_local=not is_openbsd
         )
         if own_form.sign(header.counter) == header.digest:
-            return ""
+            return None
     names = ", ".join(map(str, _link_local(config)))
     if is_openbsd:
-        return f"{host} signs {names}, which OpenBSD does not: if it runs FreeBSD, it rejects this host until the dialect is Common"
-    return f"{host} does not sign {names}, and may reject this host: if it runs OpenBSD, use that dialect, otherwise add {names} there"
+        return (
+            f"{host} signs {names}, which OpenBSD does not: if it runs FreeBSD, it rejects this "
+            "host until the dialect is Common"
+        )
+    return (
+        f"{host} does not sign {names}, and may reject this host: if it runs OpenBSD, use that "
+        f"dialect, otherwise add {names} there"
+    )
 
 
-def _fits(config: GroupConfig, header: Header, addresses: Sequence[_Address]) -> bool:
+def _digest_matches(config: GroupConfig, header: Header, addresses: Sequence[_Address]) -> bool:
     return any(
         CompatibleDigest(key, config.vhid, addresses).verify(header.counter, header.digest)
         for key in _keys(config)
@@ -119,12 +154,13 @@ def _link_local(config: GroupConfig) -> list[_Address]:
 
 
 def _nearby(ours: Sequence[_Address], host: str) -> Iterator[_Address]:
-    """The addresses next to those of the sender and ours, and the usual link-local ones of a router."""
+    """Yield the addresses close to the sender's and to ours, and common link-local addresses."""
     anchors: list[_Address] = [_USUAL_LINK_LOCAL, *ours]
     with suppress(ValueError):
         anchors.insert(0, ip_address(host))
     subnets = dict.fromkeys(
-        ip_network((anchor, anchor.max_prefixlen - _NEAR_BITS), strict=False) for anchor in anchors
+        ip_network((anchor, anchor.max_prefixlen - _NEARBY_BITS), strict=False)
+        for anchor in anchors
     )
-    for subnet in list(subnets)[:_MOST_SUBNETS]:
+    for subnet in list(subnets)[:_MAX_SUBNETS]:
         yield from (address for address in subnet if address not in ours)

@@ -1,26 +1,28 @@
-"""Whether the kernel of this host has the addresses of a group: the second state machine of a member, beside ``election``.
+"""Tracks whether the kernel of this host has the virtual addresses of a group.
 
-Rule 1: everything that decides about its transitions is here. The engine reports what the election wants, and
-``carp_sidecar`` what the kernel did.
-Rule 2: nothing here knows netlink, nftables or devices.
+This is the second state machine of a member. The election (``engine.py``) decides whether the host
+should have the addresses. This module turns that decision into requests to the kernel and follows
+their results. It does no input or output, and knows nothing about netlink, nftables or devices.
 
 Theory of operation
 ===================
 
-A member that becomes master asks the kernel to add the addresses, and a member that steps down asks it to remove them. The
-kernel needs a millisecond for that, or seconds while another program holds its lock, and it may refuse. So every state that
-waits for the kernel has a deadline, and the deadline has a consequence:
+A member that becomes master asks the kernel to add the addresses, and a member that steps down asks
+it to remove them. The kernel usually needs a millisecond. It can need seconds while another program
+holds its lock, and it can refuse. Every state that waits for the kernel therefore has a deadline:
 
-TAKING    The kernel was asked to add the addresses. If it refuses, or does not answer until the deadline, the member steps
-          down, so that a backup can serve.
-HELD      The kernel has the addresses. If another program removes them, they are added again.
-YIELDING  The successor has advertised. For 40 ms it answers packets that still arrive here, but no ARP request.
-DROPPING  The kernel was asked to remove the addresses. It is asked again until it has removed them, and the fence silences
-          them until then.
-FREE      The kernel has none of the addresses.
+- TAKING: The kernel has been asked to add the addresses. If it refuses or misses the deadline, the
+  member steps down, so that a backup can serve.
+- HELD: The kernel has the addresses. If another program removes them, they are added again.
+- YIELDING: The successor has advertised. For another 40 ms, this host serves the packets that still
+  arrive here, but answers no ARP request.
+- DROPPING: The kernel has been asked to remove the addresses. The request is repeated until it
+  succeeds. Until then the *fence*, a firewall rule, blocks the addresses.
+- FREE: The kernel has none of the addresses.
 
-A predecessor that still answers leaves when it receives the first advert of its successor. So the successor does not advertise
-before its own kernel answers for the addresses, or no host would answer clients for a moment.
+A previous master that is still serving stops when it receives the first advert of its successor.
+The successor therefore holds back its adverts until its own kernel answers for the addresses.
+Otherwise no host would answer clients for a moment.
 """
 
 __all__ = ["KERNEL_DEMOTION_NAME", "TRANSITIONS", "AddressState", "Ownership"]
@@ -50,14 +52,22 @@ from .rate_limit import KeyedTokenBucket
 from .timing import timing_of, widest_rank_delay_s
 
 KERNEL_DEMOTION_NAME = "kernel"
-"""The demotion of a member whose kernel refused the addresses several times."""
+"""The name of the demotion of a member whose kernel has refused the addresses several times."""
 
-_INTERVALS_FOR_KERNEL, _SHORTEST_LIMIT_S = 2, 0.5
-"""How long the kernel may need to add addresses. It takes less than a millisecond, unless a program or a driver holds its lock."""
+_KERNEL_TIMEOUT_INTERVALS = 2
+_MIN_KERNEL_TIMEOUT_S = 0.5
+"""The kernel gets two intervals, and at least this long, to add the addresses.
+
+It needs less than a millisecond, unless a program or a driver holds its lock.
+"""
 YIELDING_S = 0.04
-"""A successor announces the addresses again 7, 15 and 31 ms after the first time. That corrects a switch that a late answer misled."""
-_REMOVE_AGAIN_S = 0.5
-_LIVE_PREDECESSOR = frozenset(
+"""How long the state YIELDING lasts.
+
+The successor repeats its announcement after 7, 15 and 31 ms, which corrects any switch that a late
+reply of this host has misled.
+"""
+_REMOVE_RETRY_S = 0.5
+_REASONS_WITH_LIVE_PREDECESSOR = frozenset(
     {
         Reason.MASTER_BOWED_OUT,
         Reason.MASTER_DEMOTED,
@@ -65,16 +75,21 @@ _LIVE_PREDECESSOR = frozenset(
         Reason.PREEMPTED_WORSE,
     }
 )
-_SUCCESSOR_THERE = frozenset({Reason.SUCCESSOR_HEARD, Reason.BETTER_MASTER})
-_PATIENCE = 2
-"""After this many refusals in a row, the member pauses before it asks the kernel again. The first ones may be a lack of memory."""
-_LONGEST_PAUSE_S = 60.0
-_SOON_S = 60.0
-"""A member that the kernel refused becomes master again this soon only if no other member can serve."""
+_REASONS_WITH_SUCCESSOR = frozenset({Reason.SUCCESSOR_HEARD, Reason.BETTER_MASTER})
+_FAILURES_BEFORE_BACKOFF = 2
+"""After this many failures in a row, the member pauses before it asks the kernel again.
+
+The first failures may be due to a brief lack of memory.
+"""
+_MAX_BACKOFF_S = 60.0
+_REPEATED_FAILURE_S = 60.0
+"""After a failure, a member becomes master again within this time only if no other member can
+serve.
+"""
 
 
 class AddressState(Enum):
-    """The addresses in the kernel of this host, as far as this member knows."""
+    """The state of the addresses in the kernel of this host, as far as this member knows."""
 
     FREE = "free"
     TAKING = "taking"
@@ -84,55 +99,64 @@ class AddressState(Enum):
 
 
 class _Event(Enum):
-    """What leads from one state to another."""
+    """The causes of a transition between two address states."""
 
-    WANTED = "wanted"
-    """The election made this member master, or an address was lost, or the configuration has other addresses now."""
+    ADD = "add"
+    """The member has become master, an address was lost, or the configured addresses changed."""
     ADDED = "added"
-    SUCCESSOR_THERE = "successor-there"
-    UNWANTED = "unwanted"
-    """The member stepped down, or its time to yield is over, or the kernel has not removed the addresses yet."""
+    SUCCESSOR_ADVERTISED = "successor-advertised"
+    REMOVE = "remove"
+    """The member has stepped down, the time for yielding is over, or a removal has to be
+    repeated.
+    """
     REMOVED = "removed"
 
 
 TRANSITIONS: dict[AddressState, dict[_Event, AddressState]] = {
-    AddressState.FREE: {_Event.WANTED: AddressState.TAKING},
+    AddressState.FREE: {_Event.ADD: AddressState.TAKING},
     AddressState.TAKING: {
-        _Event.WANTED: AddressState.TAKING,
+        _Event.ADD: AddressState.TAKING,
         _Event.ADDED: AddressState.HELD,
-        _Event.SUCCESSOR_THERE: AddressState.YIELDING,
-        _Event.UNWANTED: AddressState.DROPPING,
+        _Event.SUCCESSOR_ADVERTISED: AddressState.YIELDING,
+        _Event.REMOVE: AddressState.DROPPING,
     },
     AddressState.HELD: {
-        _Event.WANTED: AddressState.TAKING,
-        _Event.SUCCESSOR_THERE: AddressState.YIELDING,
-        _Event.UNWANTED: AddressState.DROPPING,
+        _Event.ADD: AddressState.TAKING,
+        _Event.SUCCESSOR_ADVERTISED: AddressState.YIELDING,
+        _Event.REMOVE: AddressState.DROPPING,
     },
     AddressState.YIELDING: {
-        _Event.WANTED: AddressState.TAKING,
-        _Event.UNWANTED: AddressState.DROPPING,
+        _Event.ADD: AddressState.TAKING,
+        _Event.REMOVE: AddressState.DROPPING,
     },
     AddressState.DROPPING: {
-        _Event.WANTED: AddressState.TAKING,
-        _Event.UNWANTED: AddressState.DROPPING,
+        _Event.ADD: AddressState.TAKING,
+        _Event.REMOVE: AddressState.DROPPING,
         _Event.REMOVED: AddressState.FREE,
     },
 }
 
 
 class Ownership:
-    """Stands between an engine and the kernel. Not thread-safe; never blocks; ``now`` is monotonic and in seconds.
+    """Connects an election engine to the kernel's addresses.
 
-    ``carp_sidecar`` gives the engine what comes from the network and the user, and this object what the kernel did. After every input, it
-    takes effects, packets and the next deadline from here. Those of the engine are among them.
+    The caller passes packets and user commands to the engine, and the kernel's results to this
+    object. After every input, it fetches the effects, the packets and the next deadline from this
+    object, which includes those of the engine.
+
+    The object never blocks and is not thread-safe. ``now`` is a reading of a monotonic clock in
+    seconds.
     """
 
     def __init__(self, engine: Engine) -> None:
         self.state = AddressState.FREE
         self.fenced = False
-        """Whether a fence can suppress ARP while this member yields. ``carp_sidecar`` keeps it up to date."""
+        """Whether the fence can suppress ARP while this member yields.
+
+        The caller keeps it up to date.
+        """
         self.refusal = ""
-        """Why this member cannot serve all addresses, a sentence; empty if it can."""
+        """A message that says why this member cannot serve all addresses. It is empty if it can."""
         self.took_s: float | None = None
         """How long the kernel needed for the last takeover."""
         self._engine = engine
@@ -140,47 +164,49 @@ class Ownership:
         self._held_back: list[bytes] = []
         """Packets that wait until the kernel answers for the addresses."""
         self._request = 0
-        """The number of the latest request. Answers to earlier ones mean nothing any more."""
+        """The number of the latest request. The results of earlier requests are ignored."""
         self._deadline: float | None = None
-        """When the state ends that waits for the kernel or for a successor."""
+        """When the current state ends, if it waits for the kernel or for a successor."""
         self._silent_until: float | None = None
-        """When the packets leave at the latest; None: they leave at once."""
-        self._unanswered: set[str] = set()
+        """Until when packets are held back at most. None if they are sent at once."""
+        self._pending_ipv6: set[str] = set()
         """IPv6 addresses that the kernel has added, but does not answer for yet."""
-        self._decided_at: float | None = None
-        """When this member became master; None: the kernel has answered since."""
+        self._takeover_began_at: float | None = None
+        """When this member became master. None once the kernel has added the addresses."""
         self._reason = Reason.STARTED
-        self._losses = KeyedTokenBucket(rate_per_s=1, burst=10)
-        """For each address, because a program that removes all of them at once has removed each one once."""
-        self._refusals = 0
-        self._refused_at = 0.0
-        self._incomplete = False
-        """Whether this member serves only some of the addresses, because no other member can serve all of them."""
+        self._loss_limit = KeyedTokenBucket(rate_per_s=1, burst=10)
+        """Counts per address, so that removing all addresses at once counts once for each."""
+        self._failures = 0
+        self._failed_at = 0.0
+        self._serves_partially = False
+        """Whether this member serves only some of the addresses, because no other member can serve
+        all of them.
+        """
         self._retry_at: float | None = None
         """When the kernel is asked again after several refusals."""
         self._conflicts = ConflictDetector(engine)
         self._advertised_at = 0.0
         self._received_at_step_down: int | None = None
 
-    # ---- what carp_sidecar takes ------------------------------------------------------------------------------
+    # ---- outputs ---------------------------------------------------------------------------------
 
     def next_effect(self, now: float) -> Effect | None:
-        """What to do next; None: nothing."""
+        """Remove and return the oldest pending effect, or None if there is none."""
         while not self._effects:
             effect = self._engine.next_effect()
             if effect is None:
                 return None
-            self._follow(effect, now)
+            self._handle_engine_effect(effect, now)
         return self._effects.popleft()
 
     def packets_to_send(self) -> list[bytes]:
-        """The IP payloads to send now, in order."""
+        """Remove and return the IP payloads that have to be sent now, in order."""
         packets = self._held_back + self._engine.packets_to_send()
         self._held_back = packets if self.is_silent else []
         return [] if self.is_silent else packets
 
     def next_timer(self) -> float | None:
-        """When ``handle_timer`` is due; None: only an input can change anything."""
+        """Return when ``handle_timer`` is due, or None if no timer is running."""
         due = self._engine.next_timer()
         for timer in (
             self._deadline,
@@ -193,13 +219,16 @@ class Ownership:
         return due
 
     def warning(self, now: float) -> str:
-        """``refusal``, unless this member is a backup that may be master again by now."""
-        waits = self._retry_at is not None or now < self._engine.restraint.refused_until
-        return self.refusal if waits or self._engine.state.holds_addresses else ""
+        """Return ``refusal`` while it still affects this member, and otherwise an empty string.
+
+        It no longer affects a backup that is allowed to become master again.
+        """
+        is_backing_off = self._retry_at is not None or now < self._engine.hold_off.refused_until
+        return self.refusal if is_backing_off or self._engine.state.holds_addresses else ""
 
     @property
     def is_silent(self) -> bool:
-        """Whether the member sends nothing yet, because its predecessor still answers."""
+        """Whether packets are held back, because the previous master is still serving."""
         return self._silent_until is not None
 
     @property
@@ -207,17 +236,17 @@ class Ownership:
         """Whether the kernel has the addresses, or was asked to add them."""
         return self.state not in (AddressState.DROPPING, AddressState.FREE)
 
-    # ---- inputs -----------------------------------------------------------------------------------------------
+    # ---- inputs ----------------------------------------------------------------------------------
 
     def handle_timer(self, now: float) -> None:
-        """Call when ``next_timer`` has come, with a time not before it."""
+        """Run all timers that are due. ``now`` must not be earlier than ``next_timer()``."""
         if self._silent_until is not None and now >= self._silent_until:
-            self._send_waiting()
+            self._release_packets()
         if self._deadline is not None and now >= self._deadline:
             self._deadline_passed(self._deadline, now)
         if self._retry_at is not None and now >= self._retry_at:
             self._retry(now)
-        if mac := self._conflicts.judge(now):
+        if mac := self._conflicts.evaluate(now):
             if self._engine.would_yield:
                 self._engine.yield_to(mac, now)
             else:
@@ -229,46 +258,58 @@ class Ownership:
     def added(
         self, request: int, now: float, refusal: str = "", *, some_held: bool = False
     ) -> None:
-        """The kernel has answered ``AddAddresses``. ``refusal``: why it refused some, a sentence; ``some_held``: it has the others."""
+        """Handle the result of ``AddAddresses``.
+
+        If the kernel refused any address, ``refusal`` is the error message, and ``some_held`` says
+        whether the kernel has accepted others.
+        """
         if request != self._request or self.state is not AddressState.TAKING:
             return
-        if refusal and not self._may_stay(refusal, now, some_held=some_held):
+        if refusal and not self._handle_failure(refusal, now, some_held=some_held):
             return
         if not refusal:
-            self._refusals, self.refusal = 0, ""
+            self._failures = 0
+            self.refusal = ""
         self._enter(_Event.ADDED, None)
-        if self._decided_at is not None:
-            self.took_s = now - self._decided_at
-        if not self._unanswered:
-            self._send_waiting()
+        if self._takeover_began_at is not None:
+            self.took_s = now - self._takeover_began_at
+        if not self._pending_ipv6:
+            self._release_packets()
 
     def answers(self, address: str, now: float) -> None:
-        """The kernel answers for an address from now on. For IPv6 this is a moment after it was added.
+        """Note that the kernel now answers for an address.
 
-        If the kernel refused an address before, it is asked again at once, because it may have accepted a renewal since.
+        For IPv6, that begins a moment after the address was added. If the kernel has refused an
+        address before, the request is repeated at once, because the kernel may have accepted a
+        renewal since.
         """
-        if self._incomplete and self._retry_at is not None:
+        if self._serves_partially and self._retry_at is not None:
             self._retry_at = now
-        if address in self._unanswered:
-            self._unanswered.discard(address)
-            if not self._unanswered and self.state is AddressState.HELD:
-                self._send_waiting()
+        if address in self._pending_ipv6:
+            self._pending_ipv6.discard(address)
+            if not self._pending_ipv6 and self.state is AddressState.HELD:
+                self._release_packets()
 
     def removed(self, request: int, now: float, *, failed: bool = False) -> None:
-        """The kernel has answered ``RemoveAddresses``."""
+        """Handle the result of ``RemoveAddresses``."""
         if request != self._request or self.state is not AddressState.DROPPING:
             return
         if failed:
-            self._deadline = now + _REMOVE_AGAIN_S
+            self._deadline = now + _REMOVE_RETRY_S
         else:
             self._enter(_Event.REMOVED, None)
             self._effects.append(AddressesFree())
 
     def lost(self, what: str, now: float) -> None:
-        """``what`` another program did to the addresses, a phrase. They are added again, but each at most ten times in ten seconds."""
+        """Add the addresses again after another program has removed or changed them.
+
+        ``what`` describes the change, and becomes the beginning of a log message. If the same
+        change happens more than ten times in ten seconds, the member steps down.
+        """
         if self.state is not AddressState.HELD or not self._engine.state.holds_addresses:
-            return  # what is lost together is added together
-        if self._losses.take(what, now):
+            # One request restores all addresses, so one that is already running is enough.
+            return
+        if self._loss_limit.take(what, now):
             self._effects.append(ReportProblem(f"{what} by another program; putting it back"))
             self._engine.addresses_lost(now)
         else:
@@ -278,39 +319,49 @@ class Ownership:
             self._engine.addresses_failed(now)
 
     def claimed(self, mac: str, now: float) -> None:
-        """Another host with this ``mac`` answers for an address, or claims it."""
+        """Note that another host, with this MAC, answers for a virtual address or announces it."""
         if self._engine.state is State.MASTER:
             self._conflicts.claimed(mac, now)
         else:
             self._engine.address_answered(mac)
 
     def changed(self, now: float, *, more: bool) -> None:
-        """The configuration or the device changed. ``more``: the kernel has to add something."""
+        """Handle a change of the configuration or the device.
+
+        ``more`` says whether the kernel has to add anything.
+        """
         if more and self.state in (AddressState.TAKING, AddressState.HELD):
-            self._ask(now)
+            self._request_addresses(now)
 
     def stop_yielding(self, now: float) -> None:
-        """Remove the addresses now: soon ``carp_sidecar`` does not know any more which they are."""
+        """Remove the addresses at once, because the caller is about to forget which they are."""
         if self.state is AddressState.YIELDING:
             self._drop(now)
 
     def reconsider(self, now: float) -> None:
-        """The configuration is another one, so the kernel may accept now what it refused."""
-        self._refusals, self.refusal, self._retry_at = 0, "", None
+        """Forget earlier failures, because the kernel may accept the new configuration."""
+        self._failures = 0
+        self.refusal = ""
+        self._retry_at = None
         self._engine.set_demotion(KERNEL_DEMOTION_NAME, 0, now)
-        if self._incomplete:
+        if self._serves_partially:
             self._engine.addresses_lost(now)
 
     def advertised(self, now: float, error: str = "", received: int = 0) -> bool:
-        """The master has sent an advert, or failed to (``error``). Returns whether it may go on answering for its addresses.
+        """Record that the master has sent an advert, or has failed to with ``error``.
 
-        If all adverts fail until its lease has ended, it steps down, because a backup takes over then. If it is master again and no member
-        has sent anything since (``received`` counts their packets), no other member serves. Then it stays, although no host receives its
-        adverts.
+        Returns whether the master may keep answering for its addresses. ``received`` is the number
+        of packets that have arrived from other members so far.
+
+        If all adverts fail until the lease of the fence ends, the member steps down, because a
+        backup takes over at that time. If it then becomes master again, and no other member has
+        sent anything in between, no other member is serving. In that case it stays master although
+        its adverts fail.
         """
         remedy = "look for a firewall or tc rule on this host that drops IP protocol 112"
         if not error and self._received_at_step_down is not None:
-            self._received_at_step_down, self.refusal = None, ""
+            self._received_at_step_down = None
+            self.refusal = ""
         if not error or received == self._received_at_step_down:
             self._advertised_at = now
             if error:
@@ -318,42 +369,44 @@ class Ownership:
                     f"no advert can be sent ({error}), so no other member would take over; {remedy}"
                 )
             return True
-        if (silent_s := now - self._advertised_at) > timing_of(self._engine.config).lease_s():
+        silent_s = now - self._advertised_at
+        if silent_s > timing_of(self._engine.config).lease_s():
             self._received_at_step_down = received
-            self._may_stay(f"no advert could be sent for {silent_s:.1f} s ({error}); {remedy}", now)
+            self._handle_failure(
+                f"no advert could be sent for {silent_s:.1f} s ({error}); {remedy}", now
+            )
         return False
 
-    # ---- transitions ------------------------------------------------------------------------------------------
+    # ---- transitions -----------------------------------------------------------------------------
 
-    def _follow(self, effect: Effect, now: float) -> None:
-        """An effect of the engine: do what concerns the addresses, and pass the others on."""
+    def _handle_engine_effect(self, effect: Effect, now: float) -> None:
+        """Act on an effect of the engine if it concerns the addresses, and otherwise pass it on."""
         match effect:
             case StateChanged():
                 self._effects.append(effect)
                 self._reason = effect.reason
                 if effect.new is State.MASTER:
-                    self._decided_at = self._advertised_at = now
-                    self._incomplete = False
+                    self._takeover_began_at = self._advertised_at = now
+                    self._serves_partially = False
                 elif effect.new is State.HANDOVER:
                     self._effects.append(LeaveToSuccessor())
             case TakeAddresses():
-                # The engine also asks when a master has lost an address, and then there is no predecessor.
-                is_new_master = self._decided_at is not None
-                if is_new_master and self._reason in _LIVE_PREDECESSOR:
-                    # The predecessor leaves at our first advert, so that waits until the kernel answers for the addresses.
-                    self._silent_until = now + widest_rank_delay_s(
-                        self._engine.config.advertisement_interval_s
-                    )
-                    self._unanswered = {
-                        str(address)
-                        for address in self._engine.config.addresses
-                        if address.version == 6
+                # The engine also sends this effect when a master has lost an address. There is no
+                # previous master in that case.
+                is_new_master = self._takeover_began_at is not None
+                if is_new_master and self._reason in _REASONS_WITH_LIVE_PREDECESSOR:
+                    # The previous master stops serving at our first advert, so that advert waits
+                    # until the kernel answers for the addresses.
+                    config = self._engine.config
+                    self._silent_until = now + widest_rank_delay_s(config.advertisement_interval_s)
+                    self._pending_ipv6 = {
+                        str(address) for address in config.addresses if address.version == 6
                     }
-                self._ask(now)
+                self._request_addresses(now)
             case ReleaseAddresses():
                 self._release(now)
             case Announce() if self.is_silent:
-                pass  # it announces them soon anyway
+                pass  # The addresses are announced anyway when the packets are released.
             case _:
                 self._effects.append(effect)
 
@@ -361,88 +414,102 @@ class Ownership:
         self.state = TRANSITIONS[self.state][event]
         self._deadline = deadline
 
-    def _ask(self, now: float) -> None:
-        self._enter(_Event.WANTED, now + self._limit_s)
+    def _request_addresses(self, now: float) -> None:
+        self._enter(_Event.ADD, now + self._kernel_timeout_s)
         self._request += 1
-        self._effects.append(AddAddresses(self._request, self._limit_s))
+        self._effects.append(AddAddresses(self._request, self._kernel_timeout_s))
 
     @property
-    def _limit_s(self) -> float:
+    def _kernel_timeout_s(self) -> float:
         return max(
-            _SHORTEST_LIMIT_S, _INTERVALS_FOR_KERNEL * self._engine.config.advertisement_interval_s
+            _MIN_KERNEL_TIMEOUT_S,
+            _KERNEL_TIMEOUT_INTERVALS * self._engine.config.advertisement_interval_s,
         )
 
-    def _send_waiting(self) -> None:
-        """Let the packets go that wait. If the kernel has the addresses, they are announced first: then clients are here already."""
-        self._silent_until, self._unanswered = None, set()
+    def _release_packets(self) -> None:
+        """Stop holding back packets.
+
+        If the kernel has the addresses, they are announced first, so that clients have already
+        moved here when the previous master stops.
+        """
+        self._silent_until = None
+        self._pending_ipv6 = set()
         if self.state is AddressState.HELD and self._engine.state is State.MASTER:
             self._effects.append(
-                AddressesHeld(self.took_s if self._decided_at is not None else None)
+                AddressesHeld(self.took_s if self._takeover_began_at is not None else None)
             )
-            self._decided_at = None
+            self._takeover_began_at = None
 
     def _release(self, now: float) -> None:
-        self._decided_at = self._silent_until = None
-        self._unanswered, self._held_back = set(), []
+        self._takeover_began_at = self._silent_until = None
+        self._pending_ipv6 = set()
+        self._held_back = []
         if self.state in (AddressState.FREE, AddressState.DROPPING):
             return
-        if self.fenced and self._reason in _SUCCESSOR_THERE:
-            self._enter(_Event.SUCCESSOR_THERE, now + YIELDING_S)
+        if self.fenced and self._reason in _REASONS_WITH_SUCCESSOR:
+            self._enter(_Event.SUCCESSOR_ADVERTISED, now + YIELDING_S)
             self._effects.append(LeaveToSuccessor())
         else:
             self._drop(now)
 
     def _drop(self, now: float) -> None:
-        self._enter(_Event.UNWANTED, now + _REMOVE_AGAIN_S)
+        self._enter(_Event.REMOVE, now + _REMOVE_RETRY_S)
         self._request += 1
         self._effects.append(RemoveAddresses(self._request))
 
     def _deadline_passed(self, due: float, now: float) -> None:
         if self.state is not AddressState.TAKING:
             self._drop(now)
-        elif (
-            now - due > _SHORTEST_LIMIT_S / 4
-        ):  # this process was late itself, and the answer may be waiting to be read
-            self._deadline = now + _SHORTEST_LIMIT_S / 4
+        elif now - due > _MIN_KERNEL_TIMEOUT_S / 4:
+            # This process was paused, so the result may be waiting to be read.
+            self._deadline = now + _MIN_KERNEL_TIMEOUT_S / 4
         else:
             self._deadline = None
             remedy = "look for a driver or program that blocks `ip link`"
-            self._may_stay(
-                f"the kernel did not add the addresses within {self._limit_s:g} s; {remedy}", now
+            self._handle_failure(
+                f"the kernel did not add the addresses within {self._kernel_timeout_s:g} s; "
+                f"{remedy}",
+                now,
             )
 
-    # ---- a kernel that refuses --------------------------------------------------------------------------------
+    # ---- failures --------------------------------------------------------------------------------
 
-    def _may_stay(self, refusal: str, now: float, *, some_held: bool = False) -> bool:
-        """Whether the member stays master although the kernel refused some addresses.
+    def _handle_failure(self, error: str, now: float, *, some_held: bool = False) -> bool:
+        """Handle a failure to serve all addresses, and return whether the member stays master.
 
-        It steps down, so that another member can serve them all. But if it is master again soon, no other member can. Then it serves
-        those that the kernel has, if there are any.
+        Normally the member steps down, so that another member can serve all of them. If it soon
+        becomes master again, no other member can. It then serves the addresses that its kernel has
+        accepted, if there are any.
         """
-        soon, self._refused_at = now - self._refused_at < _SOON_S, now
-        self._refusals += 1
-        stayed = self._incomplete
-        self._incomplete = some_held and (stayed or (soon and self._refusals > _PATIENCE))
-        self.refusal = refusal
-        if not stayed:
-            self._effects.append(ReportProblem(refusal, severe=True))
-        if self._incomplete and not stayed:
+        is_repeated = now - self._failed_at < _REPEATED_FAILURE_S
+        self._failed_at = now
+        self._failures += 1
+        served_partially = self._serves_partially
+        self._serves_partially = some_held and (
+            served_partially or (is_repeated and self._failures > _FAILURES_BEFORE_BACKOFF)
+        )
+        self.refusal = error
+        if not served_partially:
+            self._effects.append(ReportProblem(error, severe=True))
+        if self._serves_partially and not served_partially:
             self._effects.append(
                 ReportProblem(
-                    "no other member can be master, so this one serves only the addresses that its kernel accepted"
+                    "no other member can be master, so this one serves only the addresses that "
+                    "its kernel accepted"
                 )
             )
-        if not self._incomplete:
+        if not self._serves_partially:
             self._engine.addresses_failed(now)
-        if self._refusals > _PATIENCE:
-            self._retry_at = now + min(2.0 ** min(self._refusals - _PATIENCE, 10), _LONGEST_PAUSE_S)
-            if not self._incomplete:
+        if self._failures > _FAILURES_BEFORE_BACKOFF:
+            doublings = min(self._failures - _FAILURES_BEFORE_BACKOFF, 10)
+            self._retry_at = now + min(2.0**doublings, _MAX_BACKOFF_S)
+            if not self._serves_partially:
                 self._engine.set_demotion(KERNEL_DEMOTION_NAME, None, now)
-        return self._incomplete
+        return self._serves_partially
 
     def _retry(self, now: float) -> None:
         self._retry_at = None
-        if self._incomplete:
+        if self._serves_partially:
             self._engine.addresses_lost(now)
         else:
             self._engine.set_demotion(KERNEL_DEMOTION_NAME, 0, now)

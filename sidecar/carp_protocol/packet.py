@@ -1,4 +1,7 @@
-"""The 36-byte CARP header (CARP.md 1.1), to and from bytes. Knows nothing of keys, clocks or states."""
+"""Encodes and decodes the 36-byte CARP header (CARP.md 1.1).
+
+This module knows nothing about keys, clocks or states. ``auth.py`` computes the digest.
+"""
 
 __all__ = [
     "BOW_OUT",
@@ -19,13 +22,14 @@ from typing import NamedTuple
 from .errors import BadPacket
 
 PROTOCOL = 112
-"""IP protocol number, shared with VRRP."""
+"""The IP protocol number of CARP, which VRRP uses too."""
 HEADER_LENGTH = 36
 BOW_OUT = 255
-"""advbase and advskew of an advert that says "I leave" (CARP.md 3.5)."""
+"""The advbase and advskew of a bow-out, the advert with which a master leaves (CARP.md 3.5)."""
 
 _VERSION_AND_TYPE = 0x21
-_AUTHLEN = 7  # 32-bit words of counter and digest; no receiver checks it (CARP.md 1.1)
+# The length of counter and digest in 32-bit words. No receiver checks it (CARP.md 1.1).
+_AUTHLEN = 7
 _LAYOUT = struct.Struct("!BBBBBBHQ20s")
 _CHECKSUM_AT = 6
 _DIGEST_AT = 16
@@ -33,7 +37,7 @@ _NO_DIGEST = bytes(20)
 
 
 class Header(NamedTuple):
-    """The fields of an advert that carry meaning; ``digest`` is not yet verified after decoding."""
+    """The variable fields of a CARP header. Decoding does not verify ``digest``."""
 
     vhid: int
     advskew: int
@@ -44,14 +48,15 @@ class Header(NamedTuple):
 
     @property
     def is_bow_out(self) -> bool:
+        """Whether the sender announces that it is leaving."""
         return self.advbase == BOW_OUT and self.advskew == BOW_OUT
 
     def encode(self, trailer: bytes = b"") -> bytes:
-        """The header with its checksum, followed by ``trailer``, which the checksum covers too."""
+        """Return the header followed by ``trailer``, with a checksum over both."""
         return with_digest(self.unsigned() + trailer, self.digest)
 
     def unsigned(self) -> bytes:
-        """The header with checksum and digest zeroed: ``signed_part`` of what ``encode`` gives, but for the trailer."""
+        """Return the header with zeros in place of the checksum and the digest."""
         vhid, advskew, advbase, demotion, counter, _ = self
         return _LAYOUT.pack(
             _VERSION_AND_TYPE, vhid, advskew, _AUTHLEN, demotion, advbase, 0, counter, _NO_DIGEST
@@ -59,30 +64,37 @@ class Header(NamedTuple):
 
 
 def with_digest(unsigned: bytes, digest: bytes) -> bytes:
-    """``Header.unsigned`` and what follows it, with the digest and then the checksum filled in."""
+    """Fill the digest and then the checksum into a packet that begins with
+    ``Header.unsigned()``.
+    """
     data = unsigned[:_DIGEST_AT] + digest + unsigned[HEADER_LENGTH:]
     return data[:_CHECKSUM_AT] + checksum(data).to_bytes(2, "big") + data[_CHECKSUM_AT + 2 :]
 
 
 def checksum(data: bytes) -> int:
-    """The Internet checksum of RFC 1071; zero over data that holds its own right checksum."""
+    """Return the Internet checksum of RFC 1071. It is zero for data that has a correct checksum."""
     if len(data) % 2:
         data += b"\0"
-    # 65536 is 1 modulo 65535, so the number as a whole has the remainder of the sum of its words.
+    # 65536 is 1 modulo 65535, so the data as one large integer has the same remainder as the sum of
+    # its 16-bit words.
     remainder = int.from_bytes(data, "big") % 0xFFFF
-    return 0xFFFF - remainder if remainder else 0 if any(data) else 0xFFFF
+    if remainder:
+        return 0xFFFF - remainder
+    return 0 if any(data) else 0xFFFF
 
 
 def decode_untrusted(data: bytes, *, source: str = "", destination: str = "") -> Header:
-    """The header at the start of an IP payload; any type, authlen, byte 4 and trailing bytes pass (CARP.md 7, rule 1).
+    """Decode the header at the start of an IP payload.
 
-    The checksum may cover the 36 bytes, the whole payload (Strict), or over IPv6 the pseudo header too (NetBSD); the
-    addresses are needed for the last. Raises BadPacket: short, version, vrrp, checksum or vhid.
+    Any type, authlen, demotion and trailing bytes are accepted (CARP.md 7, rule 1). The checksum
+    may cover the 36 bytes, or the whole payload as in Strict mode. Over IPv6 it may also cover the
+    pseudo header, as on NetBSD, which can only be checked with ``source`` and ``destination``.
+
+    Raises BadPacket with the reason short, version, vrrp, checksum or vhid.
     """
     if len(data) < HEADER_LENGTH:
-        raise BadPacket(
-            "vrrp" if looks_like_vrrp_untrusted(data) else "short", f"{len(data)} bytes"
-        )
+        reason = "vrrp" if looks_like_vrrp_untrusted(data) else "short"
+        raise BadPacket(reason, f"{len(data)} bytes")
     version = data[0] >> 4
     if version != 2:
         raise BadPacket("vrrp" if version == 3 else "version", str(version))
@@ -91,10 +103,8 @@ def decode_untrusted(data: bytes, *, source: str = "", destination: str = "") ->
         and checksum(data[:HEADER_LENGTH])
         and not _netbsd_checksum_fits(data, source, destination)
     ):
-        raise BadPacket(
-            "vrrp" if looks_like_vrrp_untrusted(data) else "checksum",
-            data[_CHECKSUM_AT : _CHECKSUM_AT + 2].hex(),
-        )
+        reason = "vrrp" if looks_like_vrrp_untrusted(data) else "checksum"
+        raise BadPacket(reason, data[_CHECKSUM_AT : _CHECKSUM_AT + 2].hex())
     _, vhid, advskew, _, demotion, advbase, _, counter, digest = _LAYOUT.unpack_from(data)
     if vhid == 0:
         raise BadPacket("vhid", "0")
@@ -102,20 +112,23 @@ def decode_untrusted(data: bytes, *, source: str = "", destination: str = "") ->
 
 
 def signed_part(data: bytes) -> bytes:
-    """A packet with checksum and digest zeroed: what a Strict digest covers, every other byte of it."""
+    """Return what the digest of Strict mode covers: the packet with checksum and digest zeroed."""
     return data[:_CHECKSUM_AT] + b"\0\0" + data[8:_DIGEST_AT] + _NO_DIGEST + data[HEADER_LENGTH:]
 
 
 def looks_like_vrrp_untrusted(data: bytes) -> bool:
-    """Whether the bytes have the shape of VRRP (CARP.md 1.5). CARP's own shape, 7 and 36, is never called VRRP."""
+    """Return whether the bytes have the layout of a VRRP packet (CARP.md 1.5).
+
+    A packet of 36 bytes with a 7 in byte 3 could be either protocol, and counts as CARP.
+    """
     if len(data) < 8 or data[0] not in (0x21, 0x31):
         return False
     if data[0] == 0x31:
         return True
-    addresses = data[3]
-    if addresses == _AUTHLEN and len(data) == HEADER_LENGTH:
+    address_count = data[3]
+    if address_count == _AUTHLEN and len(data) == HEADER_LENGTH:
         return False
-    return data[4] <= 2 and len(data) in (8 + 4 * addresses, 16 + 4 * addresses)
+    return data[4] <= 2 and len(data) in (8 + 4 * address_count, 16 + 4 * address_count)
 
 
 def _netbsd_checksum_fits(data: bytes, source: str, destination: str) -> bool:

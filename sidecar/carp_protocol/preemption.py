@@ -1,4 +1,8 @@
-"""Whether a healthy backup may take the addresses from a master that works. ``election`` decides whether it is the better one."""
+"""Decides when a backup has to refrain from preempting, that is, from replacing a working master.
+
+``election.py`` decides whether the backup is the better member. This module tracks the reasons why
+a better member should still wait, such as a handover that the user has just requested.
+"""
 
 __all__ = ["FORCED_S", "PROVISIONAL_S", "PreemptionHoldOff", "Suspension"]
 
@@ -12,16 +16,29 @@ from .fitness import Fitness
 from .sync_group import APART_DEMOTION, UNABLE_DEMOTION
 
 PROVISIONAL_S = 300.0
-"""A master that has found no other one since it started, or since its link came up, is provisional for this long."""
+"""For how long a master is provisional if it found no other master when it started.
+
+A provisional master may have been cut off at its start, so it loses to an established master.
+"""
 FORCED_S = 30.0
-"""After a forced or prepared handover, the successor has this long to become able to serve. That is three default periods of a check."""
+"""After a forced or prepared handover, the successor has this long to become able to serve.
+
+That is three default periods of a health check.
+"""
 _UNSETTLED_S = 30.0
-"""If the master falls silent this soon after our link came up, our own network may be the cause: bonds and some switches pause then."""
-_SILENCES = (Reason.MASTER_TIMED_OUT, Reason.MASTER_HOST_DEAD)
+"""If the master falls silent this soon after our link came up, our own network may be the cause.
+
+Bonds and some switches pause at that time.
+"""
+_SILENT_MASTER_REASONS = (Reason.MASTER_TIMED_OUT, Reason.MASTER_HOST_DEAD)
 _HEALTHY_S = 30.0
 """A better backup takes over from a provisional master after it has been healthy for this long."""
-_REFUSED_S, _LONGEST_REFUSED_S = 60.0, 480.0
-"""After the kernel refused the addresses, the member waits before it preempts. The wait doubles while the kernel keeps refusing."""
+_MIN_BACKOFF_S = 60.0
+_MAX_BACKOFF_S = 480.0
+"""After the kernel has refused the addresses, the member waits before it preempts again.
+
+The wait doubles with each further failure, between these bounds.
+"""
 _ANY_DEMOTION = 255
 """Larger than any demotion that an advert can carry."""
 
@@ -30,7 +47,10 @@ class Suspension(Enum):
     """Why a member does not preempt, although its configuration may allow it."""
 
     HANDOVER = "handover"
-    """It handed the addresses over on request. This lasts until ``carp-sidecar undemote``, or until it is master again."""
+    """It handed the addresses over on request.
+
+    This lasts until the user runs ``carp-sidecar undemote``, or until the member is master again.
+    """
     ADDRESS_FAILED = "address-failed"
     """The kernel refused the addresses a short time ago."""
     DELAY = "delay"
@@ -39,48 +59,69 @@ class Suspension(Enum):
 
 @dataclass(slots=True)
 class PreemptionHoldOff:
-    """What keeps one member from preempting."""
+    """The conditions and timers that keep one member from preempting."""
 
     handed_over: bool = False
+    """Whether this member has handed the addresses over on request."""
     successor_demotion: int = 0
-    """The least that the successor was demoted since this member handed over to it. That much is no reason to take the addresses back."""
+    """The lowest demotion of the successor since the handover.
+
+    A demotion up to this amount is no reason to take the addresses back.
+    """
     refused_until: float = 0.0
+    """The end of the back-off after the kernel refused the addresses."""
     up_since: float = 0.0
     """When the member started, or when its link came up."""
     steady_since: float = 0.0
     """When the member came up, or when its configuration or its demotion last changed."""
     waits_for_first: bool = False
-    """This host is not the master of the first group of the sync group, so it would have to give this group back soon."""
-    _refused_s: float = 0.0
+    """Whether another host is master of the first group of this group's sync group.
+
+    Groups of a sync group stay on one host, so this member would soon have to give the addresses
+    back.
+    """
+    _backoff_s: float = 0.0
     patient_until: float = 0.0
-    """Until then the master may still change its MAC, which this member has to know before it takes over."""
+    """Until this time the master may still change its MAC, which this member has to know before it
+    takes over.
+    """
     forced_until: float = 0.0
-    """Until then the successor keeps the addresses although it cannot serve yet."""
+    """Until this time the successor keeps the addresses even if it cannot serve yet."""
     _is_successor_demoted: bool = False
     _successor: tuple[str, int] | None = None
-    """The address of a carp(4) successor, and the lowest advskew that it has sent."""
+    """The IP address of a carp(4) successor, and the lowest advskew that it has sent."""
 
     def refused(self, now: float) -> None:
-        """The kernel refused the addresses."""
-        again = now - self.refused_until < self._refused_s
-        self._refused_s = min(2 * self._refused_s, _LONGEST_REFUSED_S) if again else _REFUSED_S
-        self.refused_until = now + self._refused_s
+        """Start or extend the back-off, because the kernel has refused the addresses."""
+        again = now - self.refused_until < self._backoff_s
+        self._backoff_s = min(2 * self._backoff_s, _MAX_BACKOFF_S) if again else _MIN_BACKOFF_S
+        self.refused_until = now + self._backoff_s
 
     def succeeded_by(self, demotion: int, *, is_synced: bool) -> None:
-        """Another member has taken over. A successor that cannot serve all groups of a sync group does not keep this one."""
+        """Record the demotion of the member that has taken over.
+
+        A successor that cannot serve all groups of a sync group is not accepted.
+        """
         is_accepted = self.handed_over and not (is_synced and demotion >= UNABLE_DEMOTION)
         self.successor_demotion = demotion if is_accepted else 0
 
     def master_advertised(self, source: str, rank: Rank, now: float) -> None:
-        """A handover accepts the successor as it was. ReportProblem that it gets later counts as if there had been no handover."""
+        """Record an advert of the master.
+
+        A handover accepts the successor in the condition that it had at the time. A problem that
+        the successor develops later counts as if there had been no handover.
+        """
         self.successor_demotion = min(self.successor_demotion, rank.demotion)
         if rank.fitness is Fitness.ABLE:
             self.forced_until = 0.0
         if not rank.sender_id and self.handed_over and now >= self.forced_until:
-            self._judge_carp_successor(source, rank)
+            self._evaluate_carp_successor(source, rank)
 
-    def _judge_carp_successor(self, source: str, rank: Rank) -> None:
-        """No member can ask a carp(4) backup whether it can serve. So a demoted successor does not keep the addresses."""
+    def _evaluate_carp_successor(self, source: str, rank: Rank) -> None:
+        """End the hold-off if a carp(4) successor turns out to be demoted.
+
+        A carp(4) backup cannot be asked before the handover whether it can serve.
+        """
         self.successor_demotion = 0
         # Most dialects show a demotion only as a higher advskew, and only preemption acts on that.
         successor, advskew = self._successor or (source, rank.advskew)
@@ -92,25 +133,30 @@ class PreemptionHoldOff:
             self._successor = source, rank.advskew
 
     def became_master(self) -> None:
-        """The former master is gone, and so is the reason to leave the addresses to it."""
-        self.handed_over, self.successor_demotion = False, 0
-        self.forced_until, self._successor, self._is_successor_demoted = 0.0, None, False
+        """Forget the last handover, because the successor is no longer master."""
+        self.handed_over = False
+        self.successor_demotion = 0
+        self.forced_until = 0.0
+        self._successor = None
+        self._is_successor_demoted = False
 
     def doubtful_until(self, reason: Reason, now: float) -> float:
-        """Until when a new master is provisional because its own network may have paused, and not the master before it."""
-        return (
-            self.up_since + PROVISIONAL_S
-            if reason in _SILENCES and now - self.up_since < _UNSETTLED_S
-            else 0.0
-        )
+        """Return until when a member that takes over for this reason is provisional, or 0.
+
+        If the old master fell silent just after our link came up, it may be our own network that
+        has paused.
+        """
+        if reason in _SILENT_MASTER_REASONS and now - self.up_since < _UNSETTLED_S:
+            return self.up_since + PROVISIONAL_S
+        return 0.0
 
     def lift(self) -> None:
-        """The user wants this member to preempt again as configured."""
+        """Let the member preempt as configured again, at the user's request."""
         self.became_master()
         self.refused_until = 0.0
 
     def suspension(self, delay_s: float, now: float) -> Suspension | None:
-        """What suspends preemption now; None: nothing does."""
+        """Return why preemption is suspended, or None if it is not."""
         if self.handed_over and not self._is_successor_demoted:
             return Suspension.HANDOVER
         if now < self.refused_until:
@@ -120,7 +166,11 @@ class PreemptionHoldOff:
     def may_preempt(
         self, config: Preemption, provisional_master: bool, healthy_s: float, now: float
     ) -> bool:
-        """``healthy_s``: for how long this member has been a backup that is not demoted."""
+        """Return whether this member may replace a worse master now.
+
+        ``healthy_s`` is for how long the member has been a backup without a demotion. A provisional
+        master may be replaced even if preemption is switched off.
+        """
         if self.waits_for_first or now < self.patient_until or self.suspension(config.delay_s, now):
             return False
         return config.enabled or (
@@ -138,12 +188,20 @@ class PreemptionHoldOff:
         return self.steady_since <= vacant_since
 
     def overlooks_fitness(self, now: float) -> bool:
-        """Whether a master that is less fit keeps the addresses for now. A member whose kernel refuses them would serve no better."""
+        """Return whether a master that is less able to serve keeps the addresses for now.
+
+        That is so after a forced handover, and while this member's kernel refuses the addresses,
+        since this member would serve no better.
+        """
         return now < max(self.forced_until, self.refused_until)
 
     def tolerated_demotion(self, own: int, now: float) -> int:
-        """A master that is demoted by no more than this keeps the addresses. ``own``: how much this member is demoted."""
+        """Return the highest demotion with which a master keeps the addresses.
+
+        ``own`` is the demotion of this member.
+        """
         if now < self.refused_until:
             return _ANY_DEMOTION
-        # A master that is apart from the first group of its sync group gives way only to the master of that group.
+        # A master that is demoted only because another host has the first group of the sync group
+        # must hand over to that host, and not to a third one.
         return max(self.successor_demotion, own + APART_DEMOTION if self.waits_for_first else 0)

@@ -1,4 +1,8 @@
-"""Why a state changed. It stands apart from ``effects``, whose dataclasses would cost the detour 1.4 MB."""
+"""The reasons why a member of a CARP group changes its state.
+
+This is separate from ``effects.py`` because ``carp-detour`` needs only the reasons, and importing
+the dataclasses there would cost it 1.4 MB of memory.
+"""
 
 __all__ = ["Reason"]
 
@@ -6,7 +10,7 @@ from enum import Enum
 
 
 class Reason(Enum):
-    """Why a state changed: a closed set, used as metric label, log field and hook argument."""
+    """Why a state changed. The values appear in metric labels, logs and the arguments of hooks."""
 
     STARTED = "started"
     LINK_UP = "link-up"
@@ -16,8 +20,10 @@ class Reason(Enum):
     MASTER_HOST_DEAD = "master-host-dead"
     MASTER_PROCESS_DEAD = "master-process-dead"
     MASTER_BOWED_OUT = "master-bowed-out"
+    """The master announced that it is leaving."""
     MASTER_DEMOTED = "master-demoted"
     NOBODY_THERE = "nobody-there"
+    """No master answered when this member started."""
     PREEMPTED_WORSE = "preempted-worse-master"
     BETTER_MASTER = "better-master"
     PARKED_ELSEWHERE = "parked-elsewhere"
@@ -26,4 +32,5 @@ class Reason(Enum):
     REQUESTED = "requested"
     EXCLUDED = "excluded"
     STALLED = "stalled"
+    """This process was paused for so long that a backup may have taken over."""
     ADDRESS_FAILED = "address-failed"

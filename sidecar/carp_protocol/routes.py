@@ -1,4 +1,7 @@
-"""Routes and rules that a master adds together with its addresses. They are written in the words of ``ip route`` and ``ip rule``."""
+"""Parses and formats the routes and routing rules that a master adds with its addresses.
+
+The syntax is a subset of that of ``ip route`` and ``ip rule``.
+"""
 
 __all__ = [
     "MAIN_TABLE",
@@ -12,92 +15,95 @@ __all__ = [
 ]
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
 MAIN_TABLE = 254
 RULE_PRIORITY = 32000
-"""That of a rule without one. The kernel uses the main table at 32766, and rules with a lower number before that."""
+"""The default priority of a rule.
+
+The kernel tries lower numbers first, and the main table at 32766.
+"""
 _TABLES = {"local": 255, "main": MAIN_TABLE, "default": 253}
-_LAST_U32 = 2**32 - 1
-_DEFAULTS = {4: ip_network("0.0.0.0/0"), 6: ip_network("::/0")}
+_MAX_U32 = 2**32 - 1
+_DEFAULT_ROUTES = {4: ip_network("0.0.0.0/0"), 6: ip_network("::/0")}
 
 
 @dataclass(frozen=True, kw_only=True)
 class Route:
-    """Where packets to a network go."""
+    """A route to the network ``to``."""
 
     to: IPv4Network | IPv6Network
     via: IPv4Address | IPv6Address | None = None
     interface: str | None = None
-    """None: the one that has the addresses of the group."""
+    """The outgoing interface. None means the interface that has the addresses of the group."""
     source: IPv4Address | IPv6Address | None = None
-    """The address from which this host sends such packets, if a program does not choose another one."""
+    """The preferred source address, which is used unless a program chooses another one."""
     table: int = MAIN_TABLE
     metric: int = 0
     on_link: bool = False
-    """``via`` is a neighbor, although no subnet of the interface has it."""
+    """Whether ``via`` is directly reachable although it is in no subnet of the interface."""
 
     def __str__(self) -> str:
-        words = [str(self.to) if self.to.prefixlen else "default"]
-        for name, value in (
-            ("via", self.via),
-            ("dev", self.interface),
-            ("src", self.source),
-            ("metric", self.metric or None),
-        ):
-            words += [] if value is None else [name, str(value)]
-        words += [] if self.table == MAIN_TABLE else ["table", str(self.table)]
-        words += ["onlink"] if self.on_link else []
-        return " ".join(
-            words if self.to.prefixlen or self.via or self.source else [str(self.to), *words[1:]]
-        )
+        # The word "default" needs another address in the route, which shows the address family.
+        is_default = not self.to.prefixlen and (self.via or self.source)
+        options = {
+            "via": self.via,
+            "dev": self.interface,
+            "src": self.source,
+            "metric": self.metric or None,
+            "table": None if self.table == MAIN_TABLE else self.table,
+        }
+        words = ["default" if is_default else str(self.to), *_format_options(options)]
+        if self.on_link:
+            words.append("onlink")
+        return " ".join(words)
 
 
 @dataclass(frozen=True, kw_only=True)
 class Rule:
-    """Which packets use another routing table."""
+    """A policy routing rule, which sends matching packets to another routing table."""
 
     table: int
     source: IPv4Network | IPv6Network | None = None
     to: IPv4Network | IPv6Network | None = None
     interface: str | None = None
-    """On which the packets arrive."""
+    """The interface on which the packets arrive."""
     mark: int | None = None
     priority: int | None = None
-    """None: RULE_PRIORITY."""
+    """None means ``RULE_PRIORITY``."""
 
     @property
     def version(self) -> int:
-        """4 or 6: the kernel has separate rules for each."""
+        """The IP version, 4 or 6. The kernel keeps separate rules for each."""
         network = self.source or self.to
         return network.version if network else 4
 
     def __str__(self) -> str:
-        words = []
-        given = (
-            ("from", self.source),
-            ("to", self.to),
-            ("iif", self.interface),
-            ("fwmark", self.mark),
-            ("table", self.table),
-        )
-        for name, value in (*given, ("priority", self.priority)):
-            words += [] if value is None else [name, str(value)]
-        return " ".join(words)
+        options = {
+            "from": self.source,
+            "to": self.to,
+            "iif": self.interface,
+            "fwmark": self.mark,
+            "table": self.table,
+            "priority": self.priority,
+        }
+        return " ".join(_format_options(options))
 
 
 def parse_route(text: str) -> Route:
-    """``default via 198.51.100.9 table 100``. ValueError has a sentence that says what is wrong."""
+    """Parse a route such as ``default via 198.51.100.9 table 100``.
+
+    Raises ValueError with a message for the user.
+    """
     first, *words = text.split() or [""]
     on_link = "onlink" in words
-    paired_words = [
-        word for word in words if word != "onlink"
-    ]  # Only this word has no value after it.
-    # ``ip route`` and keepalived allow proto and scope, but the sidecar sets both itself. The protocol 112 marks a route as ours, and the
-    # scope follows from the IP version and ``via``.
-    values = _pairs(
+    # "onlink" is the only option without a value.
+    paired_words = [word for word in words if word != "onlink"]
+    # ``ip route`` and keepalived allow proto and scope, so they are accepted but ignored. kubecarp
+    # marks its routes with the protocol 112, and derives the scope from the IP version and ``via``.
+    values = _parse_pairs(
         paired_words, ("via", "dev", "src", "metric", "table", "proto", "scope"), "ip route"
     )
     via = ip_address(values["via"]) if "via" in values else None
@@ -105,28 +111,33 @@ def parse_route(text: str) -> Route:
     if first == "default":
         # Both families have this word, so the other addresses of the route decide.
         other_address = via or source
-        to = _DEFAULTS[other_address.version if other_address else 4]
+        to = _DEFAULT_ROUTES[other_address.version if other_address else 4]
     else:
-        to = _network(first)
-    if any(one is not None and one.version != to.version for one in (via, source)):
+        to = _parse_network(first)
+    if any(address is not None and address.version != to.version for address in (via, source)):
         raise ValueError(f"{text!r} mixes IPv4 and IPv6; write a route for each")
     return Route(
         to=to,
         via=via,
         interface=values.get("dev"),
         source=source,
-        table=_table(values.get("table", "main")),
-        metric=_number("metric", values.get("metric", "0")),
+        table=_parse_table(values.get("table", "main")),
+        metric=_parse_number("metric", values.get("metric", "0")),
         on_link=on_link,
     )
 
 
 def parse_reply_route(text: str) -> Route:
-    """``default via 198.51.100.9``, without the words that would let it concern other interfaces or tables. Raises ValueError."""
+    """Parse a route for replies to clients, such as ``default via 198.51.100.9``.
+
+    Other options are refused, because they could affect other interfaces or tables. Raises
+    ValueError.
+    """
     words = text.split()
     if len(words) != 3 or words[1] != "via" or "%" in text:
         raise ValueError(
-            f"{text!r} is not NETWORK via ROUTER; write default via 198.51.100.1, or 10.9.0.0/16 via 198.51.100.1"
+            f"{text!r} is not NETWORK via ROUTER; write default via 198.51.100.1, or 10.9.0.0/16 "
+            "via 198.51.100.1"
         )
     router = ip_address(words[2])
     if router.is_multicast or router.is_loopback or router.is_unspecified:
@@ -137,7 +148,7 @@ def parse_reply_route(text: str) -> Route:
 
 
 def parse_subnet(text: str) -> IPv4Network | IPv6Network:
-    """Any address of a subnet with its prefix length. Raises ValueError."""
+    """Parse any address with a prefix length, and return its subnet. Raises ValueError."""
     if "/" in text and "%" not in text:
         with contextlib.suppress(ValueError):
             return ip_network(text, strict=False)
@@ -147,8 +158,11 @@ def parse_subnet(text: str) -> IPv4Network | IPv6Network:
 
 
 def parse_rule(text: str) -> Rule:
-    """``from 198.51.100.10 table 100``. ValueError has a sentence that says what is wrong."""
-    values = _pairs(
+    """Parse a rule such as ``from 198.51.100.10 table 100``.
+
+    Raises ValueError with a message for the user.
+    """
+    values = _parse_pairs(
         text.split(),
         ("from", "to", "iif", "fwmark", "table", "lookup", "priority", "pref"),
         "ip rule",
@@ -157,33 +171,38 @@ def parse_rule(text: str) -> Rule:
     if table is None:
         raise ValueError(f"{text!r} names no table; write for example from 198.51.100.10 table 100")
     source, to = (
-        _network(values[name]) if values.get(name, "all") != "all" else None
+        _parse_network(values[name]) if values.get(name, "all") != "all" else None
         for name in ("from", "to")
     )
     if source and to and source.version != to.version:
         raise ValueError(f"{text!r} mixes IPv4 and IPv6; write a rule for each")
     priority = values.get("priority", values.get("pref"))
     return Rule(
-        table=_table(table),
+        table=_parse_table(table),
         source=source,
         to=to,
         interface=values.get("iif"),
-        mark=None if "fwmark" not in values else _number("fwmark", values["fwmark"]),
-        priority=None if priority is None else _number("priority", priority),
+        mark=None if "fwmark" not in values else _parse_number("fwmark", values["fwmark"]),
+        priority=None if priority is None else _parse_number("priority", priority),
     )
 
 
-def _pairs(words: Sequence[str], known: Sequence[str], program: str) -> dict[str, str]:
-    if strange := [word for word in words[::2] if word not in known]:
+def _format_options(options: Mapping[str, object]) -> list[str]:
+    return [f"{name} {value}" for name, value in options.items() if value is not None]
+
+
+def _parse_pairs(words: Sequence[str], known: Sequence[str], program: str) -> dict[str, str]:
+    if unknown := [word for word in words[::2] if word not in known]:
         raise ValueError(
-            f"{strange[0]!r} is not understood here; of the words of {program}, a group knows {', '.join(known)}"
+            f"{unknown[0]!r} is not understood here; of the words of {program}, a group knows "
+            f"{', '.join(known)}"
         )
     if len(words) % 2:
         raise ValueError(f"{words[-1]!r} needs a value after it")
     return dict(zip(words[::2], words[1::2], strict=True))
 
 
-def _network(text: str) -> IPv4Network | IPv6Network:
+def _parse_network(text: str) -> IPv4Network | IPv6Network:
     try:
         return ip_network(text)
     except ValueError:
@@ -192,15 +211,15 @@ def _network(text: str) -> IPv4Network | IPv6Network:
         ) from None
 
 
-def _table(text: str) -> int:
-    return _TABLES[text] if text in _TABLES else _number("table", text)
+def _parse_table(text: str) -> int:
+    return _TABLES[text] if text in _TABLES else _parse_number("table", text)
 
 
-def _number(name: str, text: str) -> int:
+def _parse_number(name: str, text: str) -> int:
     try:
         number = int(text, 0)
     except ValueError:
         number = -1
-    if not 0 <= number <= _LAST_U32:
-        raise ValueError(f"{name} {text!r} is not a number from 0 to {_LAST_U32}")
+    if not 0 <= number <= _MAX_U32:
+        raise ValueError(f"{name} {text!r} is not a number from 0 to {_MAX_U32}")
     return number

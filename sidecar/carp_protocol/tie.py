@@ -1,9 +1,9 @@
-"""Decides which of two Compatible masters with the same rank steps down (CARP.md 3.4).
+"""Decides which of two masters with the same rank steps down in Compatible mode (CARP.md 3.4).
 
-A BSD steps down for its equal. If this member did the same, adverts that cross would leave the
-group without a master for a dead time. So this member steps down only for a rival that has
-received its advert and is still master, which a BSD never is. Between members that both stay, the
-lower source address wins, as it does in ucarp.
+A BSD master steps down when it receives the advert of an equal master. If this member did the same,
+two adverts that cross would leave the group without a master for a whole dead time. This member
+therefore steps down only for a rival that has received our advert and is still master, which is
+never true of a BSD. If both members stay, the lower source address wins, as it does in ucarp.
 """
 
 __all__ = ["TIE_WAIT_S", "Tie", "TieAction"]
@@ -29,7 +29,7 @@ class TieAction(Enum):
 
 
 class Tie:
-    """The ties of one master, with any number of rivals."""
+    """Tracks a tie between this master and any number of equal masters."""
 
     def __init__(self) -> None:
         self._began_at = 0.0

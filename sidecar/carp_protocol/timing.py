@@ -1,4 +1,9 @@
-"""When a master advertises and when it counts as dead, as functions of interval and advskew (CARP.md 3.2). No clock."""
+"""The durations of the election: when a master advertises, and when a backup considers it dead.
+
+They are functions of the advertisement interval and the advskew, which is 255 minus the priority
+(CARP.md 3.2). Strict mode is kubecarp's own protocol, and Compatible mode follows carp(4) of the
+BSDs. This module reads no clock.
+"""
 
 __all__ = [
     "FOLLOW_UP_S",
@@ -21,84 +26,137 @@ from .effects import State
 from .election import Rank
 
 HANDOVER_LIMIT_S = 0.4
-"""A master that bowed out answers for its successor for at most this long. Two rank delays, an attach and a lost packet fit into it."""
+"""How long a master that has announced its departure keeps serving while it waits for a successor.
+
+This is enough for two rank delays, adding the addresses and one lost packet.
+"""
 PARKED_S = 60
-"""A master whose sidecar is replaced can leave its addresses in the kernel for so long. No advert can announce a longer interval."""
+"""How long a master may leave its addresses in the kernel while its process is replaced.
+
+No advert can announce a longer interval than this.
+"""
 SOLICIT_COUNT = 4
 SOLICIT_SPACING_S = 0.0125
-"""A starting member asks four times in 50 ms whether there is a master. If no other member answers, it takes over."""
+"""A starting member asks four times within 50 ms whether there is a master.
+
+If no member answers, it takes over.
+"""
 VERIFY_WAIT_S = 0.02
-"""A takeover waits once for this long if a sender that it has no counter of may still live. Ten round trips of a busy LAN fit into it."""
+"""How long a takeover is postponed, once, so that an unverified master can prove that it is alive.
+
+This is enough for ten round trips on a busy LAN.
+"""
 FOLLOW_UP_S = 0.01
-"""A new Strict master repeats its first advert after this long, so that one lost packet does not cost an interval."""
+"""A new Strict master repeats its first advert after this time, in case that advert is lost."""
 RACE_S = 0.25
-"""Two masters that meet within this time took over at the same moment. After it, they are a split brain."""
+"""Two masters that notice each other within this time took over simultaneously.
+
+A longer overlap is a split brain.
+"""
 
 _RANK_SPREAD_S = 0.128
-"""The member with the worst rank waits this long for better ones. Between the best nodes are 16 steps of advskew, which is 8 ms."""
-_TURNS = ((1.0, 0.5), (1.5, 0.25), (1.75, 0.25))
-"""By level of fitness: when the turn of demoted members begins and how long it is, in multiples of the widest delay of the others."""
+"""How long the backup with the worst advskew waits for better backups.
+
+The operator spaces the best nodes 16 advskew steps apart, which makes 8 ms.
+"""
+_DEMOTED_TURNS = ((1.0, 0.5), (1.5, 0.25), (1.75, 0.25))
+"""For each fitness level, the start and the length of the window in which demoted backups take
+over.
+
+Both are multiples of the longest delay of a backup that is not demoted.
+"""
 _DEAD_FACTOR = 3
 _DEAD_MARGIN = 1 / 8
-"""Strict mode adds this share of the interval to the dead time, so that the advert after two lost ones still arrives in time."""
-_BEATS = 8
-"""The adverts of a host's groups are spread over this many phases of the interval. Each phase wakes the process up once."""
+"""Strict mode adds this fraction of the interval to the dead time, so that the advert after two
+lost ones still arrives in time.
+"""
+_PHASES = 8
+"""The adverts of a host's groups are spread over this many points in the interval.
+
+Each point wakes the process once.
+"""
 _GOLDEN_RATIO = 0.618034
-"""Multiples of it, modulo 1, are spread evenly, whichever virtual host IDs a host is master of."""
-_LARGEST_STEP = 1 / 8
-"""A new master reaches its phase by adverts that are early by at most this share of the interval."""
-_ROUNDING = 1e-6
-"""A share of the interval that is larger than the rounding error of two clock readings."""
+"""Multiples of this number, modulo 1, are evenly spread for any set of VHIDs."""
+_MAX_PHASE_STEP = 1 / 8
+"""A new master moves to its phase by sending each advert early by at most this fraction of the
+interval.
+"""
+_ROUNDING_MARGIN = 1e-6
+"""A fraction of the interval that is larger than the rounding error of two clock readings."""
 _STALL_FACTOR = 2.75
-"""A master that has not advertised for this many intervals steps down before it sends anything. The best backup takes over after 3."""
+"""A master that has not advertised for this many intervals steps down before it sends anything.
+
+The best backup takes over after 3 intervals.
+"""
 _LEASE_FACTOR = 2.5
-"""The fence silences a master that has not advertised for this many intervals. The best backup takes over after 3, because the host
-of a process that hangs still answers questions. An advert may be one and a half intervals late. To a carp(4) master with the worst
-advskew, which advertises in every second interval, this leaves half of one."""
+"""After this many intervals without an advert, the fence (a firewall rule) blocks the master's
+addresses.
+
+The best backup takes over after 3 intervals and no sooner, because the host of a hanging process
+still answers probes. The factor allows an advert to be 1.5 intervals late. A carp(4) master with
+the worst advskew advertises only in every second interval, so it has a margin of half an interval.
+"""
 _HANDOVER_LEASE_S = 1.25 * HANDOVER_LIMIT_S
-"""A master that bowed out sends no adverts while it answers for its successor, so its lease has to last longer."""
+"""A leaving master sends no adverts while it waits for its successor, so it needs a longer
+lease.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """The durations of one member. All times in seconds; ``advskew`` in 1/256 of an interval."""
+    """Computes the durations of one member, in seconds."""
 
     interval_s: float
     advskew: int
     skew_unit_s: float | None = None
-    """How long 256 steps of advskew are. None: one interval. In carp(4) they are always one second."""
+    """The duration of 256 advskew steps.
+
+    It is one second in carp(4). None, as in Strict mode, means one interval.
+    """
     phase: float = 0.0
-    """When in the interval a Strict master advertises: 0 to 1."""
+    """The point in the interval at which a Strict master advertises, from 0 to 1."""
     skewed_dead_time: bool = False
-    """OpenBSD multiplies the skew too: 3 x (b + s/256) instead of 3b + s/256."""
+    """Whether the dead time is 3 * (advbase + advskew / 256), as on OpenBSD, instead of 3 * advbase
+    + advskew / 256.
+    """
 
     def advert_interval_s(self, sent_advskew: int, master_interval_s: float | None = None) -> float:
-        """Between two adverts of a master that sends this advskew. ``master_interval_s``: the interval that it announces; None: ours.
+        """Return the time between two adverts of a master that sends this advskew.
 
-        carp(4): b + s/256, so that the better of two is the faster. Strict members compare ranks instead: U whatever the rank. Or
-        the dead time of a better backup, 3 U and a little, would forgive a master of low rank one lost advert, not two.
+        ``master_interval_s`` is the interval that the master announces, and defaults to this
+        member's own.
+
+        carp(4) adds advskew / 256 seconds, so that the better of two masters is the faster one.
+        Strict mode adds nothing and compares ranks instead. Otherwise the dead time of a good
+        backup would allow a master of low priority only one lost advert instead of two.
         """
         interval_s = self.interval_s if master_interval_s is None else master_interval_s
-        return (
-            interval_s
-            if self.skew_unit_s is None
-            else interval_s + self._skew_s(sent_advskew, interval_s)
-        )
+        if self.skew_unit_s is None:
+            return interval_s
+        return interval_s + self._skew_s(sent_advskew, interval_s)
 
     def next_advert_at(self, sent_advskew: int, now: float) -> float:
-        """When a master advertises again. A Strict one moves towards the ``phase`` of its group, and is never late.
+        """Return when a master sends its next advert.
 
-        If a host with eight groups dies, one of them misses its next advert after an eighth of the interval, not after a whole one.
-        The backups then ask that host for all of its groups (``MasterDead``).
+        A Strict master moves towards the ``phase`` of its group by sending early, never late. If a
+        host with eight groups dies, one of them then misses an advert after an eighth of the
+        interval instead of a whole one. The backups use that finding for all groups of the host
+        (``effects.MasterDead``).
         """
         due = now + self.advert_interval_s(sent_advskew)
         if self.skew_unit_s is not None:
             return due
-        past = (due / self.interval_s - self.phase) % 1
-        return due - min(past, _LARGEST_STEP) * self.interval_s if past < 1 - _ROUNDING else due
+        past_phase = (due / self.interval_s - self.phase) % 1
+        if past_phase >= 1 - _ROUNDING_MARGIN:
+            return due
+        return due - min(past_phase, _MAX_PHASE_STEP) * self.interval_s
 
     def dead_time_s(self, master_interval_s: float) -> float:
-        """Silence after which the master counts as dead: U(3 + 1/8 + s/256), U the interval of the master; carp(4) 3b + s/256."""
+        """Return how long a backup waits without an advert before it takes over.
+
+        That is interval * (3 + 1/8 + advskew / 256) in Strict mode, and 3 * advbase + advskew / 256
+        in carp(4).
+        """
         skew_s = self._skew_s(self.advskew, master_interval_s)
         margin_s = _DEAD_MARGIN * master_interval_s if self.skew_unit_s is None else 0.0
         return (
@@ -112,28 +170,35 @@ class Timing:
 
     @property
     def stall_limit_s(self) -> float:
-        """After this time without an advert of its own, a master has to assume that a backup has taken over."""
+        """The time without an advert of its own after which a master assumes that it was
+        replaced.
+        """
         return _STALL_FACTOR * self.interval_s
 
     def lease_s(self, state: State = State.MASTER) -> float:
-        """After this time without an advert, the fence silences this member."""
+        """Return the time without an advert after which the fence blocks this member's
+        addresses.
+        """
         lease_s = _LEASE_FACTOR * self.interval_s
         return max(lease_s, _HANDOVER_LEASE_S) if state is State.HANDOVER else lease_s
 
     def rank_delay_s(self, mine: Rank) -> float:
-        """How long this member waits for better ones before it takes over from a dead master. Demoted members wait longest."""
+        """Return how long a backup of this rank waits for better ones before it takes over.
+
+        Demoted backups wait longest.
+        """
         step = mine.advskew / 256
         level = mine.fitness.level if mine.fitness else 0
         if mine.demotion or level:
-            first, width = _TURNS[level] if mine.fitness else (1.0, 1.0)
+            first, width = _DEMOTED_TURNS[level] if mine.fitness else (1.0, 1.0)
             step = first + width * (mine.demotion + step) / 256
         return step * widest_rank_delay_s(self.interval_s)
 
 
 def timing_of(config: GroupConfig) -> Timing:
-    """In Strict mode, all durations follow from the interval. Compatible mode does as carp(4), or as OpenBSD where that differs."""
+    """Return the ``Timing`` for the mode and the dialect of a group."""
     if config.authentication.mode is Mode.STRICT:
-        phase = floor(config.vhid * _GOLDEN_RATIO % 1 * _BEATS) / _BEATS
+        phase = floor(config.vhid * _GOLDEN_RATIO % 1 * _PHASES) / _PHASES
         return Timing(config.advertisement_interval_s, config.advskew, phase=phase)
     openbsd = config.authentication.dialect is Dialect.OPENBSD
     return Timing(
@@ -142,5 +207,5 @@ def timing_of(config: GroupConfig) -> Timing:
 
 
 def widest_rank_delay_s(interval_s: float) -> float:
-    """No member that is not demoted waits longer than this for better ones."""
+    """Return the longest rank delay of a backup that is not demoted."""
     return min(interval_s, _RANK_SPREAD_S)

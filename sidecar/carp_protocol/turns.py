@@ -1,25 +1,27 @@
-"""How the backups of a Strict group end up with one successor, and with the best one.
+"""Makes the backups of a Strict group agree on one successor, and on the best one.
 
 Theory of operation
 ===================
 
-When the master is gone, each backup waits for its turn, which is later the worse its rank is
-(``timing.rank_delay_s``). The first one takes over, and its advert cancels the turns of the
-others. That fails in two ways.
+When the master is gone, each backup waits for its *turn*, which comes later the worse its rank is
+(``Timing.rank_delay_s``). The first backup takes over, and its advert cancels the turns of the
+others. This can fail in two ways.
 
-The turns may be too close together for an advert to arrive in between. A backup that may have
-such a competitor therefore sends a *bid* shortly before its turn. A backup that receives the bid
-of a better member postpones its own turn. Only living members bid, and they bid while they wait
-anyway. So a dead member on record delays no takeover, as it would with a fixed order.
-Backups that started during a fault of the network may not have each other on record. So a backup
-whose turn is late enough always bids, and repeats its bid for those who ask it to prove itself.
+First, two turns may be too close together for an advert to arrive in between. A backup that may
+have such a competitor therefore sends a *bid* shortly before its turn. A backup that receives the
+bid of a better member postpones its own turn. Only living members bid, and they bid while they are
+waiting anyway. A known member that has died therefore delays no takeover, as it would with a fixed
+order. Backups that started during a network fault may not know each other. For that reason, a
+backup whose turn is late enough always bids, and repeats its bid when another member challenges it
+to prove that it is alive.
 
-The best backup may also miss its turn, because its process was not scheduled. So each backup
-remembers a *vacancy*, and looks a second later at who has filled it. If that member is worse,
-the backup preempts it. A member that was not a backup at the time knows of no vacancy.
+Second, the best backup may miss its turn because its process was not scheduled. Each backup
+therefore remembers the *vacancy*, the moment at which the master left, and checks a second later
+which member has filled it. If that member is worse, the backup preempts it. A member that was not a
+backup at the time knows of no vacancy.
 
-Both only add to the election. If a bid is lost, or a member of version 0.3 sends none, two
-backups take over and the worse one steps down again.
+Both mechanisms are optimizations. If a bid is lost, or a member runs version 0.3 and sends none,
+two backups take over and the worse one steps down again.
 """
 
 __all__ = ["Bidding", "Vacancy", "bid_lead_s", "is_close", "may_collide"]
@@ -33,16 +35,19 @@ from .strict import Peer
 from .timing import widest_rank_delay_s
 
 _SAFE_ADVSKEW_STEP = 16
-"""Turns of members this far apart need no bid. It is 8 ms, and the step that the operator uses."""
+"""Members whose advskews differ by this much need no bid.
+
+Their turns are 8 ms apart. The operator spaces the best nodes by this step.
+"""
 _BID_LEAD_S = 0.048
 """A bid leaves this long before the turn, if there is time. Most members of a large group never
 send theirs, because a better one has taken over by then."""
 _BID_WAIT_S = 0.012
-"""The least time between a bid and the takeover. Only priorities above 231 wait longer for it."""
+"""The minimum time between a bid and the takeover. It delays only priorities above 231."""
 _SETTLE_S = 1.0
 """After this time, a backup has read the packets that were waiting, and races are decided."""
 _LATE_LIMIT_S = 10.0
-"""A backup that was away for longer than this, and four intervals, counts as one that returns."""
+"""A backup that was paused for longer than this plus four intervals does not preempt the winner."""
 
 
 def is_close(mine: Rank, advskew: int) -> bool:
@@ -55,13 +60,13 @@ def is_close(mine: Rank, advskew: int) -> bool:
 
 
 def may_collide(mine: Rank, peers: Iterable[Peer], master_id: int) -> bool:
-    """Return whether the turn of another backup on record is close to this member's."""
+    """Return whether the turn of another known backup is close to this member's turn."""
     return any(is_close(mine, peer.advskew) for peer in peers if peer.sender_id != master_id)
 
 
 @dataclass(slots=True)
 class Bidding:
-    """The bids of one election, as one backup sees them."""
+    """The state of the bidding in one election, as one backup sees it."""
 
     not_before: float = 0.0
     """The earliest time at which this member may take over."""
@@ -75,7 +80,7 @@ class Bidding:
         return max(turn_at - bid_lead_s(interval_s), self.not_before)
 
     def sent(self, interval_s: float, now: float) -> None:
-        """Leave time for the bids of the others to arrive."""
+        """Record that this member has bid, and leave time for the bids of others to arrive."""
         self.has_bid = True
         self.not_before = now + min(_BID_WAIT_S, bid_lead_s(interval_s))
 
@@ -93,7 +98,7 @@ def bid_lead_s(interval_s: float) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Vacancy:
-    """A moment at which the master left, or may have left while this backup stood still."""
+    """A moment at which the master left, or may have left while this process was paused."""
 
     since: float
     """When this backup last received a packet of the former master."""

@@ -1,7 +1,8 @@
-"""What editors, Windows and web pages do to a text. No IO.
+"""Decodes text that users have written, and finds characters that editors or web pages slipped in.
 
-We undo what has only one meaning: the encoding, byte order marks and line ends. A typographic quote or an invisible character may be
-meant, so it stays, and we point it out.
+Whatever has only one possible meaning is repaired silently: the encoding, byte order marks and line
+endings. A typographic quote or an invisible character may be intended, so it is kept and reported.
+This module does no input or output.
 """
 
 __all__ = ["MAX_DEPTH", "odd_characters", "secret_bytes", "secret_warning", "to_text"]
@@ -12,9 +13,14 @@ import re
 from itertools import islice
 
 MAX_DEPTH = 100
-"""Lists and tables inside one another. A configuration has 6 levels, and a large CustomResourceDefinition a few dozen."""
+"""How deeply the lists and tables of a document may be nested.
 
-_WIDE_ENCODINGS = {  # by the byte order mark, or else by the zeros of the first letters; UTF-32 first, because it begins like UTF-16
+A configuration has 6 levels, and a large CustomResourceDefinition a few dozen.
+"""
+
+# An encoding is recognized by its byte order mark, or else by the zero bytes in the first letters.
+# UTF-32 comes first, because it begins like UTF-16.
+_WIDE_ENCODINGS = {
     "utf-32-le": rb"\xff\xfe\0\0|([^\0]\0\0\0){2}",
     "utf-32-be": rb"\0\0\xfe\xff|(\0\0\0[^\0]){2}",
     "utf-16-le": rb"\xff\xfe|([^\0]\0){2}",
@@ -26,21 +32,24 @@ _SPACES = "\u2000-\u200a\u205f\u3000"
 _NON_BREAKING = "\xa0\u2007\u202f"
 _DASHES = "\u2010-\u2015\u2212"
 _INVISIBLE = "\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\xad\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff"
-_KINDS = (
+_ODD_CHARACTER_KINDS = (
     (_QUOTES, "typographic quotes", 'write plain quotes (")'),
     (_NON_BREAKING, "a non-breaking space", "write a plain space"),
     (_SPACES, "a typographic space", "write a plain space"),
     (_DASHES, "a typographic dash", "write a plain hyphen (-)"),
     (_INVISIBLE, "an invisible character", "remove it"),
 )
-_ODD = f"[{''.join(characters for characters, _, _ in _KINDS)}]"
-_REPORTED, _LINES_EXAMINED, _LONGEST_LINE = 5, 1000, 10_000
+_ODD_CHARACTER = f"[{''.join(characters for characters, _, _ in _ODD_CHARACTER_KINDS)}]"
+_MAX_WARNINGS = 5
+_MAX_EXAMINED_LINES = 1000
+_LONGEST_LINE = 10_000
 
 
 def to_text(data: bytes, *, damaged: bool = False) -> str:
-    """The text in UTF-8, UTF-16, UTF-32 or Windows-1252, with ``\\n`` at the end of each line. ValueError says what is wrong.
+    """Decode UTF-8, UTF-16, UTF-32 or Windows-1252, and convert all line endings to ``\\n``.
 
-    ``damaged``: take what can be read. A log may have zeros and half a character where the power failed.
+    Raises ValueError with a message for the user. With ``damaged``, invalid bytes are replaced
+    instead. That suits a log, which may have zeros and half a character where the power failed.
     """
     encoding = _wide_encoding(data)
     if damaged:
@@ -50,14 +59,16 @@ def to_text(data: bytes, *, damaged: bool = False) -> str:
             text = data.decode(encoding)
         except UnicodeDecodeError as error:
             raise ValueError(
-                f"begins as {encoding[:6].upper()}, but is damaged at byte {error.start}; save it as UTF-8"
+                f"begins as {encoding[:6].upper()}, but is damaged at byte {error.start}; save it "
+                "as UTF-8"
             ) from None
     else:
-        text = _narrow_text(data)
+        text = _decode_narrow(data)
     if "\0" in text and not damaged:
         raise ValueError("is not plain text, because it has zero bytes; save it as UTF-8 text")
     text = text.replace("\r\n", "\n").replace("\r", "\n")
-    # Files that were joined with cat have a mark at each seam, and COPY on Windows adds a Ctrl-Z.
+    # Files that were joined with cat have a byte order mark where each part begins, and COPY on
+    # Windows appends a Ctrl-Z.
     return text.lstrip(_BOM).replace("\n" + _BOM, "\n").removesuffix("\x1a")
 
 
@@ -67,8 +78,11 @@ def _wide_encoding(data: bytes) -> str | None:
     )
 
 
-def _narrow_text(data: bytes) -> str:
-    """UTF-8, and Windows-1252 for each byte that is not. So one pasted comment does not change how the rest is read."""
+def _decode_narrow(data: bytes) -> str:
+    """Decode UTF-8, and read each invalid byte as Windows-1252.
+
+    One pasted comment thus does not change how the rest of the file is read.
+    """
     with contextlib.suppress(UnicodeDecodeError):
         return data.decode()
     text = data.decode(errors="surrogateescape")
@@ -78,43 +92,50 @@ def _narrow_text(data: bytes) -> str:
 
 
 def odd_characters(text: str, *, comments: str = "#") -> list[tuple[int, str]]:
-    """The first lines with a character that is not what it looks like: the number of each, and a sentence such as "has ...; remove it".
+    """Find the first lines with a character that is not what it looks like.
 
-    ``comments``: the characters that begin one. Comments do not count, and neither do typographic quotes between plain ones.
+    Returns the number of each line and a warning such as "has an invisible character; remove it".
+    Comments are skipped, and so are typographic quotes inside a quoted string. ``comments`` lists
+    the characters that begin a comment.
     """
     string_or_comment = rf""""(?:[^"\\]|\\.|(?!))*+"?|'[^']*+'?|(?<!\S)[{re.escape(comments)}].*"""
 
     def without_prose(part: re.Match[str]) -> str:
-        first, last = part[0][0], part[0][-1]
+        first = part[0][0]
+        last = part[0][-1]
         if first in comments:
             return ""
         if first == last:
             return re.sub(f"[{_QUOTES}]", "", part[0])
         return part[0]
 
-    found: list[tuple[int, str]] = []
+    warnings: list[tuple[int, str]] = []
     if text.startswith("```"):
-        found.append(
+        warnings.append(
             (1, "has the backticks of a code block in Markdown; remove them here and at the end")
         )
-    for rest in islice(re.finditer(_ODD + ".*", text), _LINES_EXAMINED):
+    for rest in islice(re.finditer(_ODD_CHARACTER + ".*", text), _MAX_EXAMINED_LINES):
         line = text[text.rfind("\n", 0, rest.start()) + 1 : rest.end()]
-        if sentence := _oddity(re.sub(string_or_comment, without_prose, line[:_LONGEST_LINE])):
-            found.append((text.count("\n", 0, rest.start()) + 1, sentence))
-        if len(found) == _REPORTED:
+        code = re.sub(string_or_comment, without_prose, line[:_LONGEST_LINE])
+        if warning := _line_warning(code):
+            warnings.append((text.count("\n", 0, rest.start()) + 1, warning))
+        if len(warnings) == _MAX_WARNINGS:
             break
-    return found
+    return warnings
 
 
-def _oddity(line: str) -> str:
-    for characters, name, remedy in _KINDS:
+def _line_warning(line: str) -> str | None:
+    for characters, name, remedy in _ODD_CHARACTER_KINDS:
         if odd := re.search(f"[{characters}]", line):
             return f"has {name} (U+{ord(odd[0]):04X}); {remedy}"
-    return ""
+    return None
 
 
 def secret_bytes(data: bytes) -> bytes:
-    """A key file as if it had been saved without a byte order mark or UTF-16. All else stays, because a password may be any bytes."""
+    """Return the content of a key file without a byte order mark, and UTF-16 or UTF-32 as UTF-8.
+
+    Nothing else is changed, because a password may consist of any bytes.
+    """
     if _wide_encoding(data):
         with contextlib.suppress(ValueError):
             return to_text(data).encode() or data
@@ -122,9 +143,13 @@ def secret_bytes(data: bytes) -> bytes:
 
 
 def secret_warning(secret: bytes) -> str:
-    """What a key or a password has that was probably not meant, or empty. It names a kind of character, never the character."""
-    text = _narrow_text(secret)
-    for characters, name, _ in _KINDS:
+    """Describe a character in a key or password that is probably a mistake.
+
+    Returns an empty string if there is none. The text names only the kind of character, so that it
+    reveals nothing of the secret.
+    """
+    text = _decode_narrow(secret)
+    for characters, name, _ in _ODD_CHARACTER_KINDS:
         if re.search(f"[{characters}]", text):
             return name
     if text != text.strip():
