@@ -147,10 +147,11 @@ pages: $(VENV)/.all ## write the pages of docs/ that are made from code
 	@PYTHONPATH=operator:sidecar $(PY) -m tools.pages
 	@PYTHONPATH=operator:sidecar $(PY) -m tools.chart_files
 
-site: $(VENV)/.all ## build the documentation as a website in build/site, and check its links
+site: $(VENV)/.all ## build the documentation as a website in build/site, and check the links of pages, messages, alerts and chart
 	@rm -rf build/pages && mkdir -p build/pages
 	@cp -r --parents README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples charts/kubecarp/README.md charts/kubecarp/files build/pages
 	@$(VENV)/bin/mkdocs build --quiet --strict --config-file docs/mkdocs.yml
+	@$(PY) -m pytest -q tests/unit/test_links.py
 
 lock: ## write requirements.lock again after a change of dependencies (needs uv)
 	@uv pip compile --quiet --universal --generate-hashes --all-extras --python-version 3.11 \

@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from lab.documentation import code_blocks
 from lab.namespace import wait_until
 from lab.network import Lab
 from lab.prober import Prober
@@ -95,3 +96,25 @@ def test_check_knows_what_a_stricter_drop_in_forbids(lab: Lab) -> None:
         systemd.run("sh", "-ec", add_setting, "ReadWritePaths=/var/lib")
         systemd.run("sh", "-c", f"carp-sidecar check && systemctl start {NAME}")
         wait_until(lambda: lab["a"].held_addresses(VIP4), 30, "it is master")
+
+
+@pytest.mark.acceptance
+def test_the_hook_of_the_manual_starts_and_stops_a_service(lab):
+    """The unit leaves a hook few capabilities and system calls, and systemctl has to work with them."""
+    script = code_blocks("docs/how-to/hosts.md", "Run a script after a failover")[1]
+    one = Sidecar(lab, lab["a"], [group(hook=["/bin/sh", "/etc/kubecarp/address-moved"])])
+    text = one.config_path.read_text().replace(str(one.key_file), "/etc/kubecarp/key")
+    one.config_path.write_text(text[text.index("[[group]]") :])
+    (one.directory / "address-moved").write_text(script)
+    (one.directory / "report-generator.service").write_text("[Service]\nExecStart=/bin/sleep infinity\n")
+
+    with Systemd.with_sources(lab["a"], one.directory) as systemd:
+
+        def state():
+            return systemd.run("systemctl", "show", "--value", "--property=ActiveState", "report-generator")
+
+        systemd.run("systemctl", "link", "/etc/kubecarp/report-generator.service")
+        systemd.run("systemctl", "start", NAME)
+        wait_until(lambda: state() == "active", 30, "the master runs the service")
+        systemd.run("systemctl", "stop", NAME)
+        wait_until(lambda: state() == "inactive", 10, "the service has stopped")

@@ -132,6 +132,12 @@ def test_the_runbook_of_a_released_alert_exists(anchor: str) -> None:
     assert anchor in anchors(ROOT / "docs/how-to/troubleshooting.md")
 
 
+def test_the_runbook_of_each_alert_exists():
+    sections = set(re.findall(r"\$RUNBOOK#(\S+)", (ROOT / "charts/kubecarp/files/alerts.yaml").read_text()))
+    assert sections
+    assert sections <= anchors(ROOT / "docs/how-to/troubleshooting.md")
+
+
 @pytest.mark.parametrize("program", COMMANDS)
 def test_commands_that_pages_name_exist(program: str) -> None:
     named = {
