@@ -107,7 +107,7 @@ bench-clients: $(VENV)/.all programs ## measure how long psql, curl, mosquitto_s
 bench-goals: $(VENV)/.all programs ## judge the times that tests record, on a quiet machine (root; ARGS="tests/api tests/cluster" for those layers)
 	@PYTHONPATH=tests $(PY) -m bench.goals $(ARGS)
 
-bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--spread: all nodes serve; ARGS=--ingress: behind Traefik)
+bench-cluster: $(VENV)/.all programs cluster-programs ## measure what faults of a cluster cost (an hour; ARGS=--stacked: on three kubeadm nodes; ARGS=--beside: MetalLB and kube-vip as well, two hours; ARGS=--survival: lost connections; ARGS=--spread: all nodes serve; ARGS=--ingress: behind Traefik)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.cluster $(CNI_OPTIONS) $(ARGS)
 

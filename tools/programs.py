@@ -12,8 +12,8 @@ and run `go mod tidy` beside it.
 """
 
 __all__ = [
-    "CONTROL_PLANE", "FOR_CI", "FROM_SOURCE", "MODULES", "NO_TRAEFIK", "PROGRAMS", "ProgramError", "build", "cache_folder", "find",
-    "from_conda_forge", "locked", "provide_traefik", "say", "source", "version",
+    "CONTROL_PLANE", "FOR_CI", "FROM_SOURCE", "MODULES", "NO_TRAEFIK", "PROGRAMS", "ProgramError", "build", "build_from_source",
+    "cache_folder", "find", "from_conda_forge", "locked", "provide_traefik", "say", "source", "version",
 ]  # fmt: skip
 
 import argparse
@@ -281,14 +281,19 @@ def build(*programs: str) -> None:
     for program in programs:
         if not find(program):
             _try_conda_forge(program)
-        if find(program):
-            continue
-        module = MODULES[PROGRAMS[program][0]]
-        folder = _cache(module)
-        folder.mkdir(parents=True, exist_ok=True)
-        with locked(folder / ".lock"):
-            if not find(program):
-                _build(module, program, folder / program)
+        if not find(program):
+            build_from_source(program)
+
+
+def build_from_source(program: str) -> Path:
+    """Return the executable that is built from the Go module, and build it if it is missing."""
+    module = MODULES[PROGRAMS[program][0]]
+    executable = _cache(module) / program
+    executable.parent.mkdir(parents=True, exist_ok=True)
+    with locked(executable.with_name(".lock")):
+        if not executable.exists():
+            _build(module, program, executable)
+    return executable
 
 
 def _try_conda_forge(program: str) -> None:

@@ -1,155 +1,90 @@
-"""docs/tutorials/control-plane.md, followed with kubeadm: the address is there before the cluster, and moves when an API server or a node dies."""
+"""Three kubeadm nodes that each run etcd, the control plane and workloads, set up by the commands of the tutorial.
 
+The tests share one cluster, because it takes minutes to create. The first test finishes the tutorial.
+"""
+
+import contextlib
 import re
-import shlex
-import sys
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
-from pathlib import Path
 
 import pytest
-import yaml
 
+from lab import stacked_faults
 from lab.documentation import code_blocks
-from lab.image import ROOT, kubecarp_image
-from lab.kubeadm import PROGRAMS, KubeadmNode, write_ssh
+from lab.kubeadm import API_ADDRESS, adapt_to_lab
+from lab.manifests import condition
 from lab.namespace import wait_until
-from lab.network import Lab
-from lab.prober import Prober
-from tools.programs import find
-from tools.release import Release
+from lab.real_cluster import READY_S, VIP
+from lab.services import SERVICE, addresses_of, assignment, carp_pool
+from lab.stacked_cluster import StackedCluster, retry
+from lab.stacked_faults import SOON_S
+from lab.web_server import wait_web_servers, web_service
 
 pytestmark = [
-    pytest.mark.needs(
-        "machines", "kubernetes", "kube-scheduler", "kubelet", "kubeadm", "containerd", "buildah", "curl"
-    ),
-    pytest.mark.timeout(1200),
+    pytest.mark.needs("machines", "kubernetes", "kubelet", "kubeadm", "helm4", "containerd", "buildah", "curl"),
+    pytest.mark.needs("traefik", "conntrack", "iptables"),
+    pytest.mark.timeout(1800),
 ]
 
-EXAMPLE = "examples/kubeadm"
-PAGE = "docs/tutorials/control-plane.md"
-(COPY,) = code_blocks(PAGE, "1. Copy the image and a key to the nodes")
-STATIC_POD, INIT = code_blocks(PAGE, "2. Start the cluster")
-(STATUS,) = code_blocks(PAGE, "3. Add the other nodes")
-ADDRESS = "10.0.0.10"
-STEP_S = 600.0
-REGISTERED_S = 180.0
-"""An API server that has just started may refuse static pods, and the kubelet tries again after a minute or more."""
-MOVED_S = 60.0
-"""The address moves in seconds. The etcd members may have to elect a leader before the API server answers."""
+TUTORIAL = "docs/tutorials/control-plane.md"
+BEFORE_PING_S = 20
+"""Without help, a watch notices its dead server only when it sends a ping, after 30 s of silence."""
 
 
-class Office:
-    """The nodes of the example, and a computer beside them with a checkout of kubecarp."""
-
-    def __init__(self, lab: Lab) -> None:
-        self.lab = lab
-        tools, checkout = lab.directory / "tools", lab.directory / "kubecarp"
-        tools.mkdir()
-        for program in PROGRAMS:
-            (tools / program).symlink_to(str(find(program)))
-        (checkout / "dist").mkdir(parents=True)
-        Release(checkout / "dist").image.symlink_to(kubecarp_image())
-        lan = lab.segment("lan")
-        nodes = yaml.safe_load_all((ROOT / EXAMPLE / "nodes.yaml").read_text())
-        self.nodes = {
-            node["name"]: KubeadmNode(lab, lan, node["name"], node["addresses"][0].partition("@")[0], tools)
-            for node in nodes
-        }
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(KubeadmNode.import_images, self.nodes.values()))
-        write_ssh(tools, self.nodes.values())
-        self.computer = lab.host("computer")
-        lab.plug_in(self.computer, lan, "eth0", "10.0.0.200/24")
-        variables = {
-            "PATH": f"{tools}:{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin",
-            "PYTHONPATH": f"{ROOT}/operator:{ROOT}/sidecar",
-            "HOME": str(lab.directory),
-            "KUBECONFIG": f"{checkout}/admin.conf",
-        }
-        self._shell = [
-            "env",
-            "-i",
-            "-C",
-            str(checkout),
-            *(f"{name}={value}" for name, value in variables.items()),
-            "sh",
-            "-ec",
-        ]
-
-    def type(self, *commands: str, check: bool = True) -> str:
-        """Run commands on the computer, in the checkout, and return what they printed."""
-        return self.computer.namespace.run(*self._shell, "\n".join(commands), check=check, timeout_s=STEP_S)
-
-    def type_on(self, name: str, command: str) -> str:
-        """Run a command on a node, and return what it printed."""
-        return self.type(f"ssh root@{name} {shlex.quote(for_machines(command))}")
-
-    def shows(self, expected: str, command: str) -> bool:
-        """Whether a command prints this. It may fail."""
-        return re.search(expected, self.type(command, check=False)) is not None
-
-    def wait_moved(self, *names: str) -> str:
-        """Until one of these nodes alone has the address, and the API answers kubectl there. Returns that node."""
-        wait_until(
-            lambda: self.holders() in ([name] for name in names), MOVED_S, f"one of {names} has the address", 0.1
-        )
-        wait_until(
-            lambda: self.shows("node/cp-3", "kubectl --request-timeout=2s get nodes -o name"),
-            MOVED_S,
-            "the API answers",
-            0.1,
-        )
-        (holder,) = self.holders()
-        return holder
-
-    def holders(self) -> list[str]:
-        """The nodes that have the address, by their kernels."""
-        return [name for name, node in self.nodes.items() if node.host.held_addresses(ADDRESS)]
-
-    def power_off(self, name: str) -> None:
-        """A power cut."""
-        self.lab.kill(self.nodes.pop(name).host)
+@pytest.fixture(scope="module")
+def shared_cluster():
+    with contextlib.closing(StackedCluster(packages=False)) as cluster:
+        yield cluster
 
 
 @pytest.fixture
-def office() -> Iterator[Office]:
-    """Nodes with containerd and a kubelet that waits for kubeadm."""
-    with Lab() as lab:
-        yield Office(lab)
+def cluster(shared_cluster):
+    """The chart with markPods, which drops dead pods before kube-proxy may know, a Service and Traefik."""
+    cluster = shared_cluster
+    cluster.repair()
+    retry(lambda: cluster.install({"detour": {"markPods": True}}))
+    pool = carp_pool("web", f"{VIP}/32")
+    retry(lambda: cluster.apply(pool, stacked_faults.web_servers(), *stacked_faults.workloads()))
+    retry(lambda: wait_web_servers(cluster))
+    stacked_faults.wait_served(cluster)
+    return cluster
 
 
-def for_machines(command: str) -> str:
-    """A command that accepts the machines of a lab, which have no cgroup controllers. kube-proxy and CoreDNS are left out."""
-    command = re.sub("kubeadm (init|join)", r"\g<0> --ignore-preflight-errors=SystemVerification", command)
-    command = command.replace("run --rm", "run --rm --cpu-shares=0")
-    return command.replace("kubeadm init", "kubeadm init --skip-phases=addon")
+def test_the_tutorial_gives_an_address_that_leaves_a_stopped_api_server(shared_cluster):
+    cluster = shared_cluster
+    statuses = cluster.plane.paste(adapt_to_lab(code_blocks(TUTORIAL, "4. See which node has the address")))
+    assert re.findall(r"(MASTER|BACKUP) .* 2/2", statuses) == ["MASTER", "BACKUP", "BACKUP"]
+    (checks,) = code_blocks(TUTORIAL, "The health checks")
+    assert re.search(r'ok.*"health":"true"', cluster["cp-1"].run("sh", "-c", checks), re.DOTALL)
+
+    nodes = cluster.plane.paste(adapt_to_lab(code_blocks(TUTORIAL, "5. Stop an API server")))
+    assert re.findall(r"^cp-\d", nodes, re.MULTILINE) == ["cp-1", "cp-2", "cp-3"]
+    assert cluster.holders(API_ADDRESS) in (["cp-2"], ["cp-3"])
 
 
-def test_kubeadm_finds_its_address_which_leaves_a_stopped_api_server_and_a_dead_node(
-    office: Office, record_property: Callable[[str, object], None]
-) -> None:
-    office.type(COPY)
-    office.type_on("cp-1", STATIC_POD)
-    printed = office.type_on("cp-1", INIT)
-    join = re.search(r"kubeadm join [^&]*?--certificate-key \w+", printed)
-    assert join, printed
-    for name in ("cp-2", "cp-3"):
-        office.type_on(name, join[0])
-        office.type_on(name, STATIC_POD)
-    for name, state in {"cp-1": "MASTER", "cp-2": "BACKUP", "cp-3": "BACKUP"}.items():
-        healthy = partial(office.shows, f"{state} .* 2/2", STATUS.replace("kubecarp-cp-1", f"kubecarp-{name}"))
-        wait_until(healthy, REGISTERED_S, f"{name} is {state} and its API server healthy", 1)
-    assert re.search(
-        r'ok.*"health":"true"', office.type_on("cp-1", code_blocks(PAGE, "The health checks")[0]), re.DOTALL
-    )
+def test_no_service_gets_the_address_of_the_control_plane(cluster):
+    cluster.apply(carp_pool("low", f"{API_ADDRESS}/32"), web_service("shop", annotations={"kubecarp.io/pool": "low"}))
+    try:
+        shop = cluster.api.wait(SERVICE, "shop", assignment, "has a condition", namespace="default", timeout_s=READY_S)
+        assert condition(shop, "kubecarp.io/AddressAssigned")["status"] == "False"
+        assert not addresses_of(shop)
+        wait_until(lambda: len(cluster.holders(API_ADDRESS)) == 1, READY_S, "one node has the address", 0.5)
+        assert cluster.plane.run("kubectl", "get", "--raw", "/readyz") == "ok"
+    finally:
+        cluster.plane.run("kubectl", "delete", "service/shop", "carppool/low")
 
-    with Prober(office.computer, ADDRESS) as prober:
-        prober.wait_answering()
-        office.type("ssh root@cp-1 mv /etc/kubernetes/manifests/kube-apiserver.yaml /etc/kubernetes/")
-        second = office.wait_moved("cp-2", "cp-3")
-        office.power_off(second)
-        office.wait_moved(*({"cp-2", "cp-3"} - {second}))
-        prober.wait_answering()
-        record_property("longest_ms", prober.stop().longest_ms)
+
+def test_clients_recover_before_kubernetes_does_when_the_node_with_all_leaders_dies(cluster, goal):
+    counts = stacked_faults.leader_dies(cluster, stacked_faults.move_address_to_operator(cluster))
+    assert counts["Service"]["late"] == 0, counts
+    assert counts["API"]["until s"] < BEFORE_PING_S, counts
+    assert counts["API watches s"] < BEFORE_PING_S, counts
+    goal("the longest wait of an active client", 1000 * counts["active clients s"], limit_ms=1200)
+    api_s = max(counts["API"]["until s"], counts["API watches s"]) - counts["etcd leader s"]
+    goal("from the election of etcd until the API serves all pods", 1000 * api_s, limit_ms=1000 * SOON_S)
+
+
+def test_the_last_node_serves_from_its_own_pod_when_two_die_together(cluster):
+    counts = stacked_faults.two_nodes_die(cluster, stacked_faults.move_address_to_operator(cluster), seconds=30)
+    assert counts["Service"]["late"] == 0, counts
+    assert counts["active clients s"] < BEFORE_PING_S, counts
+    assert len(cluster.holders(API_ADDRESS)) == 1

@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
-"""What the faults of a real cluster cost a client that never stops asking. Both ways to run it write build/bench/cluster.md and .json.
+"""Measures what the faults of a real cluster cost its clients, and writes build/bench/cluster.md and .json.
 
-`make bench-cluster` measures kubecarp under every fault, with ARGS=--beside kubecarp, MetalLB and kube-vip under those of all, and with
-ARGS=--services a thousand Services of kubecarp. ARGS=--survival measures how long the clients of a Service wait with each, and what they
-lose. ARGS=--spread measures a Service that all nodes serve, and ARGS=--one-pod one with a single pod. ARGS=--ingress measures
-the clients of Traefik and of a NodePort.
+`make bench-cluster` measures kubecarp under every fault, on three nodes with kubelet, containerd and kube-proxy. Their
+control plane runs elsewhere, and the chart has its defaults. `ARGS=--stacked` measures on three kubeadm nodes that run
+the control plane too. `ARGS=--help` lists the other tables.
 
-Three nodes with kubelet, containerd and kube-proxy, the image and the chart at their defaults. Every fault is done in every round, so that
-a slow minute of the machine does not fall on one of them alone. What is measured is written after each round.
+Every fault occurs in every round, so that a slow minute of the machine does not fall on one of them alone. The results
+are written after each round.
 """
 
 __all__ = ["main"]
@@ -39,6 +38,7 @@ from bench.cluster_one_pod import ONE_POD
 from bench.cluster_report import add_run, keep
 from bench.cluster_services import measure_services
 from bench.cluster_spread import SPREAD
+from bench.cluster_stacked import STACKED
 from bench.cluster_survival import SURVIVAL
 from bench.cluster_table import Shape, Table
 from lab.cluster_faults import FAULTS, suffer
@@ -47,6 +47,7 @@ from lab.manifests import carp_group
 from lab.namespace import LabError
 from lab.pod_network import DualStack, PodNetwork, WithPolicies
 from lab.real_cluster import VIP, RealCluster
+from lab.stacked_cluster import StackedCluster
 from tools.programs import NO_TRAEFIK, build, provide_traefik
 
 RUNS = 5
@@ -139,10 +140,10 @@ def measure_rows(
     build(*contender.programs)
     column = f"{contender.title} with {cni}" if cni else contender.title
     network = DualStack() if shape.dual_stack else plugin
+    make_cluster = StackedCluster if shape.stacked else partial(RealCluster, network=network)
     runs: list[dict[str, Any]] = []
-    with contextlib.closing(
-        RealCluster(shape.nodes, images=contender.images(), packages=False, say=rounds.say, network=network)
-    ) as cluster:
+    cluster = make_cluster(shape.nodes, images=contender.images(), packages=False, say=rounds.say)
+    with contextlib.closing(cluster):
         table.prepare(cluster, contender)
         for name in names:
             rounds.do(f"{contender.name}: {name}", partial(table.measure, cluster, contender, name), runs)
@@ -183,6 +184,7 @@ def main() -> int:
         (SURVIVAL, "waiting clients and lost connections of a Service"),
         (SPREAD, "a Service that all nodes serve"),
         (ONE_POD, "a Service with one pod and the policy Local"),
+        (STACKED, "three kubeadm nodes that also run the control plane"),
         (INGRESS, "requests through Traefik and at a NodePort"),
     ):
         parser.add_argument(
@@ -193,7 +195,7 @@ def main() -> int:
     parser.add_argument(
         "--contender", action="append", choices=list(CONTENDERS), help="this program alone (repeatable)"
     )
-    known = sorted({*FAULTS, *beside.FAULTS, *SURVIVAL.rows, *SPREAD.rows, *ONE_POD.rows, *INGRESS.rows})
+    known = sorted({*FAULTS, *beside.FAULTS, *SURVIVAL.rows, *SPREAD.rows, *ONE_POD.rows, *INGRESS.rows, *STACKED.rows})
     parser.add_argument(
         "--only", action="append", choices=known, metavar="ROW", help=f"this row alone (repeatable): {'; '.join(known)}"
     )
@@ -201,11 +203,13 @@ def main() -> int:
     available = beside.FAULTS if arguments.beside else FAULTS
     if table := arguments.table:
         available = table.rows
+    if table is STACKED and arguments.cni:
+        parser.error("the nodes of --stacked always use the bridge plugin. Leave out --cni")
     arguments.runs = arguments.runs or (1 if table else RUNS)
     names = [name for name in available if name in (arguments.only or available)]
     if foreign := [name for name in arguments.only or () if name not in available]:
         parser.error(f"this table has no row '{foreign[0]}'. Choose from: {'; '.join(available)}")
-    if table is INGRESS and not provide_traefik():
+    if table in (INGRESS, STACKED) and not provide_traefik():
         parser.error(NO_TRAEFIK)
     usual = [name for name in CONTENDERS if table or name != WITHOUT_DETOUR]
     contenders = [CONTENDERS[name] for name in arguments.contender or usual]

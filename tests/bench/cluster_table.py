@@ -31,6 +31,8 @@ class Shape(NamedTuple):
 
     nodes: int = 3
     dual_stack: bool = False
+    stacked: bool = False
+    """Whether the nodes run the control plane too."""
 
 
 class Row(NamedTuple):

@@ -10,6 +10,7 @@ import json
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 from tools.image import KUBECARP, ROOT, ImageError, cached_archive, commit_layer, kubecarp_image
@@ -19,7 +20,7 @@ PAUSE = "kubecarp.test/pause:1"
 
 
 def pause_image() -> Path:
-    """The archive of PAUSE, in which a container runtime keeps the namespaces of a pod: catatonit, which Podman takes for the same."""
+    """The archive of PAUSE, whose process holds the namespaces of a pod. It is catatonit, as in Podman."""
     program = shutil.which("catatonit")
     if program is None:
         raise ImageError("catatonit is not installed. On Debian or Ubuntu: sudo apt-get install catatonit")
@@ -27,17 +28,29 @@ def pause_image() -> Path:
     return cached_archive("pause", content.hexdigest()[:12], PAUSE, lambda: _build_pause(program))
 
 
-def program_image(program: str) -> tuple[str, Path]:
-    """Name and archive of an image with nothing in it but one of the programs that are built from Go modules, which its PATH finds."""
-    path = find(program)
+def program_image(program: str, path: Path | None = None) -> tuple[str, Path]:
+    """The name and archive of an image that has one Go program in its PATH. ``path`` overrides the usual executable."""
+    tag = "custom" if path else version(program)
+    path = path or find(program)
     if path is None:
         raise ImageError(f"{program} is not built. Build it with: python -m tools.programs {program}")
-    image = f"kubecarp.test/{program}:{version(program)}"
+    image = f"kubecarp.test/{program}:{tag}"
     content = hashlib.sha256(path.read_bytes()).hexdigest()[:12]
-    entry = ["--entrypoint", json.dumps([f"/{program}"]), "--env", "PATH=/"]
     return image, cached_archive(
-        f"scratch-{program}", content, image, lambda: commit_layer(image, path, f"/{program}", *entry)
+        f"program-{program}", f"{content}-{tag}", image, lambda: _build_program(image, program, path)
     )
+
+
+def _build_program(image: str, program: str, path: Path) -> None:
+    """The programs of conda-forge need no library, but the kernel cannot start them without the dynamic loader."""
+    with tempfile.TemporaryDirectory() as folder:
+        root = Path(folder)
+        root.chmod(0o755)
+        shutil.copy(path, root / program)
+        for loader in [*Path("/lib64").glob("ld-linux*"), *Path("/lib").glob("ld-linux*")]:
+            (root / loader.parent.name).mkdir(exist_ok=True)
+            shutil.copy(loader, root / loader.parent.name)
+        commit_layer(image, root, "/", "--entrypoint", json.dumps([f"/{program}"]), "--env", "PATH=/")
 
 
 def _build_pause(program: str) -> None:

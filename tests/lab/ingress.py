@@ -78,18 +78,21 @@ def _ingress():
     return _named("networking.k8s.io/v1", "Ingress", spec={"rules": [{"http": {"paths": paths}}]})
 
 
+def traefik(port=80, annotations=None):
+    """The objects of a Traefik at the address VIP. It routes / to the Service web, and /native through a ClusterIP."""
+    front = web_service(
+        "traefik",
+        annotations=annotations,
+        loadBalancerIP=VIP,
+        selector={"app": "traefik"},
+        ports=[{"port": port, "targetPort": _PORT}],
+    )
+    return [*_account(), _daemon_set(), _ingress(), front, web_service("native", type="ClusterIP", annotations=_NATIVE)]
+
+
 def install(cluster):
     """Traefik gets the address VIP. The web servers get two Services without such an address."""
-    cluster.apply(
-        *_account(),
-        _daemon_set(),
-        _ingress(),
-        web_service(
-            "traefik", loadBalancerIP=VIP, selector={"app": "traefik"}, ports=[{"port": 80, "targetPort": _PORT}]
-        ),
-        web_service("web", type="NodePort"),
-        web_service("native", type="ClusterIP", annotations=_NATIVE),
-    )
+    cluster.apply(*traefik(), web_service("web", type="NodePort"))
 
 
 class Way(NamedTuple):
@@ -120,8 +123,11 @@ def serving_nodes(cluster, service="web"):
     }
 
 
-def wait_ways(cluster):
-    """Until no request fails, and all web servers answer on every way. After a boot, a Pod names its former address for a while."""
+def wait_ways(cluster, every_way=()):
+    """Wait until no request fails, and all web servers answer on ``every_way``, by default on all of ``ways``.
+
+    After a boot, a Pod names its former address for a while.
+    """
     nodes = set(cluster.nodes)
 
     def reaches_all(way):
@@ -134,7 +140,7 @@ def wait_ways(cluster):
         "all pods are ready",
         0.5,
     )
-    every_way = {way for node in nodes for way in ways(cluster, node).values()}
+    every_way = every_way or {way for node in nodes for way in ways(cluster, node).values()}
     wait_until(lambda: all(map(reaches_all, every_way)), READY_S, "all pods answer on every way", 0.5)
 
 
