@@ -1,9 +1,29 @@
-"""The loop between the API server and the sidecar. One thread has all state, and everything that may block runs in others.
+"""The main loop of ``carp-agent``, which connects one node's CARP daemon to Kubernetes.
 
-    watcher    CarpNode as it is now     ─┐               ┌─►  applier   keys, file, reload, handover
-    follower   what the sidecar does     ─┴─►  the loop  ─┴─►  reporter  CarpNode.status
+Theory of operation
+-------------------
 
-While the API server does not answer, the sidecar goes on, and what happens meanwhile is reported later.
+The operator writes one CarpNode object for each node. Its spec lists the CARP groups that the node
+should run. The sidecar (``carp-sidecar``, another container of the same pod) runs the elections,
+but knows nothing of Kubernetes. The agent carries the configuration down to the sidecar, and the
+sidecar's state up into the status of the CarpNode::
+
+    watcher thread    the current CarpNode ─┐             ┌─► applier thread   configuration
+                                            ├─► main loop ┤
+    follower thread   the sidecar's status ─┘             └─► reporter thread  CarpNode.status
+
+The main loop owns all state. Everything that waits for the API server or the sidecar runs in other
+threads, which put their results into an inbox. The inbox keeps only the latest message of each
+kind, so no backlog builds up. In each iteration, the loop handles the messages and then starts the
+work that is due. ``Rollout`` decides when to apply a configuration, and ``Reporter`` when to write
+the status.
+
+If the API server is down, the sidecar keeps its configuration, and the agent reports the current
+state when the server is back. Stopping the agent does not affect the sidecar either.
+
+A pod may also run ``carp-detour``, which steers Service traffic away from the pods on dead nodes.
+The agent then writes the view file, from which the detour learns of nodes, Services and endpoints,
+and includes the detour's status in its reports.
 """
 
 __all__ = ["Agent", "Options"]
@@ -21,7 +41,7 @@ from carp_agent.departure import Departure
 from carp_agent.detour_status import DetourStatus
 from carp_agent.document import Settings
 from carp_agent.endpoints import Endpoints, Stats
-from carp_agent.errors import ApiError, BadResponse, SidecarGone, SidecarRefused
+from carp_agent.errors import AgentError, ApiError, BadResponse, SidecarGone, SidecarRefused
 from carp_agent.handovers import HandoverRequest, Handovers
 from carp_agent.kubeapi import ApiHealth, Connection, Server
 from carp_agent.reporter import Report, Reporter
@@ -33,53 +53,60 @@ from carp_common.inbox import Inbox, Worker, start_thread
 from carp_common.logs import Log
 from carp_common.times import write_time
 
-_BEAT_S = 10.0
-"""The loop turns at least this often, so that /healthz can recognise a loop that hangs."""
+_HEARTBEAT_S = 10.0
+"""The loop wakes up at least this often, so that /healthz can detect when it hangs."""
 _REPORT_PAUSE = 5.0
-"""After a written report, the next one waits for this many times as long as the API server took. A busy one gets fewer reports."""
+"""The pause after a report, as a multiple of its latency. A busy API server gets fewer reports."""
 _LONGEST_RETRY_AFTER_S = 60.0
-"""An overloaded API server names the pause itself. A longer one would hide a new master for too long."""
+"""The upper limit for Retry-After. A longer wait would hide a new master for too long."""
 _STOP_S = 5.0
-"""After SIGTERM, the agent follows the sidecar for this many seconds, because it may be ending as well."""
+"""How long the agent keeps reporting after SIGTERM, because the sidecar may be stopping too."""
 _USER_AGENT = f"carp-agent/{__version__}"
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """What the command line says."""
+    """The settings of the agent, taken from its command line."""
 
     server: Server
     settings: Settings
     _: KW_ONLY
     config: str
+    """The path of the sidecar's configuration file."""
     control_socket: str
     gone_after_s: float
+    """How long the CarpNode must be missing before the sidecar stops all groups."""
     detour_folder: str = ""
-    """Empty: no detour runs on this node."""
+    """The directory shared with ``carp-detour``. Empty if this node runs no detour."""
     detour_cluster_ips: bool = False
     daemon_set: str = ""
+    """The DaemonSet of this pod as NAMESPACE/NAME, if known."""
     detour_always_probe: bool = False
 
 
 class Agent:
-    """``run`` it in one thread, ``stop`` it from another."""
+    """Keeps the sidecar's configuration and the status of the CarpNode up to date.
+
+    Call ``run()`` in one thread, and ``stop()`` from another.
+    """
 
     def __init__(self, options: Options, log: Log) -> None:
         self._options = options
         self._log = log
         self._inbox = Inbox()
-        self._contact = ApiHealth(log)
-        self.stats = Stats(self._contact)
+        self._api_health = ApiHealth(log)
+        self.stats = Stats(self._api_health)
         settings = options.settings
         self._configurator = Configurator(settings, options.config, options.control_socket)
-        self._report_connection = self._connection()
+        self._report_connection = self._new_connection()
         self._applier = Worker("applier", self._inbox, log)
         self._writer = Worker("reporter", self._inbox, log, self._report_connection.close)
-        self._watcher = Watcher(self._connection(), settings.node, self, log)
-        self._follower = StatusFollower(
+        self._node_watcher = Watcher(self._new_connection(), settings.node, self, log)
+        self._status_follower = StatusFollower(
             options.control_socket, partial(self._inbox.put, "sidecar"), log.warning
         )
-        # A refusal of these requests is no outage of the API server, so they have a contact of their own, which logs none.
+        # The requests for the view file and the DaemonSet may be denied while the API server is
+        # healthy. So they get their own ApiHealth, which logs no outages.
         connect = partial(Connection, options.server, ApiHealth(None), _USER_AGENT)
         self._view_file = ViewFile(
             options.detour_folder,
@@ -100,89 +127,96 @@ class Agent:
         self._rollout = Rollout(options.gone_after_s)
         self._reporter = Reporter()
         self._handovers = Handovers()
-        self._report_began = self._report_at = 0.0
-        """When the last report was sent, and when the next one may be."""
-        self._urgent_report_at = 0.0
-        """When a report that needs no pause may be sent. Only an overloaded API server puts that off."""
+        self._report_began = 0.0
+        self._next_report_at = 0.0
+        self._next_urgent_report_at = 0.0
+        """The earliest time for a report that skips the pause. Only Retry-After delays it."""
         self._stop_at: float | None = None
-        self._complaint = ""
+        self._last_warning = ""
         self._exit_code: int | None = None
 
-    def _connection(self) -> Connection:
-        """Each thread has its own."""
-        return Connection(self._options.server, self._contact, _USER_AGENT)
+    def _new_connection(self) -> Connection:
+        """Create a connection to the API server. Each thread needs its own."""
+        return Connection(self._options.server, self._api_health, _USER_AGENT)
 
-    # ---- called by other threads ------------------------------------------------------------------------------
+    # ---- called by other threads -----------------------------------------------------------------
 
     def found(self, node: CarpNode) -> None:
+        """Pass the current CarpNode from the watcher to the loop."""
         self._inbox.put("node", node)
 
     def missing(self) -> None:
+        """Tell the loop that the CarpNode does not exist."""
         self._inbox.put("node", None)
 
     def reached(self) -> None:
+        """Tell the loop that the API server has responded to the watcher."""
         self._inbox.put("reached")
 
     def stop(self) -> None:
-        """End after the last report, which says whether the sidecar ends as well."""
+        """Ask the loop to exit after a last report, which shows whether the sidecar stopped too."""
         self._departure.report()
         self._inbox.put("stop")
 
     def serve(self, endpoints: Endpoints) -> None:
-        """Serve the endpoints beside the loop."""
+        """Start the HTTP server for health checks and metrics in a background thread."""
         start_thread("endpoints", endpoints.run, self._inbox, self._log)
 
-    # ---- the loop ---------------------------------------------------------------------------------------------
+    # ---- the loop --------------------------------------------------------------------------------
 
     def run(self) -> int:
-        """Until ``stop``; the exit code."""
+        """Run the loop until ``stop()`` is called or a thread crashes. Returns the exit code."""
         self._log.info(
             f"carp-agent {__version__} follows CarpNode {self._options.settings.node}",
             config=self._options.config,
         )
         self._applier.start()
         self._writer.start()
-        start_thread("watcher", self._watcher.run, self._inbox, self._log)
-        start_thread("follower", self._follower.run, self._inbox, self._log)
+        start_thread("watcher", self._node_watcher.run, self._inbox, self._log)
+        start_thread("follower", self._status_follower.run, self._inbox, self._log)
         self._departure.withdraw()
         if self._options.detour_folder:
             self._view_file.start()
             start_thread("detour", self._detour_status.run, self._inbox, self._log)
         while self._exit_code is None:
-            news = self._inbox.take(self._wait_s(time.monotonic()))
+            messages = self._inbox.take(self._wait_s(time.monotonic()))
             now = self.stats.beat = time.monotonic()
-            for kind, value in news.items():
+            for kind, value in messages.items():
                 self._handle(kind, value, now)
-            self._decide(now)
-        for part in (
-            self._watcher,
-            self._follower,
+            self._start_due_work(now)
+        for component in (
+            self._node_watcher,
+            self._status_follower,
             self._applier,
             self._writer,
             self._view_file,
             self._detour_status,
         ):
-            part.end()
+            component.end()
         self._log.info("stopped; the sidecar is not touched by it")
         return self._exit_code
 
     def _wait_s(self, now: float) -> float:
-        times = [now + _BEAT_S, self._rollout.next_at(now)]
-        times += [
-            at for at in (self._reporter.due, self._report_at, self._urgent_report_at) if at > now
+        """Return how long the loop may sleep if no message arrives."""
+        deadlines = [now + _HEARTBEAT_S, self._rollout.next_at(now)]
+        deadlines += [
+            at
+            for at in (self._reporter.due, self._next_report_at, self._next_urgent_report_at)
+            if at > now
         ]
         if self._stop_at is not None:
-            times.append(self._stop_at)
-        return max(0.0, min(times) - now)
+            deadlines.append(self._stop_at)
+        return max(0.0, min(deadlines) - now)
 
     def _handle(self, kind: str, value: Any, now: float) -> None:
+        """Handle one message from the inbox."""
         match kind, value:
             case "node", CarpNode():
-                self._found(value)
+                self._on_node_found(value)
             case "node", None:
-                self._missing(now)
+                self._on_node_missing(now)
             case "reached", _:
-                # The API server answers, so what has failed need not wait for the end of its backoff.
+                # The API server is back, so failed operations need not wait out their backoff.
                 self._rollout.hurry()
                 self._reporter.hurry()
             case "sidecar", _:
@@ -195,29 +229,33 @@ class Agent:
                 self._reporter.view = value
                 self.stats.view_is_outdated = bool(value.outdated)
             case "applied", (outcome, node):
-                # The sidecar learns here that the agent will say, when the pod ends, whether another one follows.
-                # On a new node this fails until the sidecar has shared its folder, so it is tried after each configuration.
+                # Tell the sidecar that the agent will report why the pod stops. On a new node this
+                # fails until the sidecar has made its directory writable for the agent, so we try
+                # again after each configuration.
                 self._departure.announce()
-                self._applied(outcome, node, now)
-            case "handed-over", (request, refusal):
-                self._handed_over(request, refusal)
+                self._on_applied(outcome, node, now)
+            case "handed-over", (request, error):
+                self._on_handover_result(request, error)
             case "written", (report, error):
-                self._written(report, error, now)
+                self._on_report_written(report, error, now)
             case "stop", _:
                 if self._stop_at is None:  # A second signal does not prolong the wait.
                     self._stop_at = now + _STOP_S
             case "crashed", _:
-                # A thread has died. We end, so that the container starts again with all of them.
+                # A thread has died. Exit, so that Kubernetes restarts the container.
                 self._exit_code = 1
 
-    def _decide(self, now: float) -> None:
-        """Begin what is due now."""
+    def _start_due_work(self, now: float) -> None:
+        """Start the configuration change and the report that are due, and check for the exit."""
         is_stopping = self._stop_at is not None
         if not is_stopping and not self._applier.busy:
             self._apply_next(now)
-        # The operator marks the pods of a host that has been silent for a second, so a verdict does not wait for the pause.
-        report_at = self._urgent_report_at if self._reporter.has_new_verdict else self._report_at
-        # Neither does the last report, because the time to stop is short.
+        # When the detour finds a host unresponsive, the operator marks the pods on that host as not
+        # ready. Clients are waiting for that, so such a report skips the pause.
+        report_at = (
+            self._next_urgent_report_at if self._reporter.has_new_verdict else self._next_report_at
+        )
+        # The last report skips it too, because there is little time to stop.
         may_report = now >= report_at or is_stopping
         if may_report and not self._writer.busy:
             self._report(now)
@@ -225,49 +263,56 @@ class Agent:
             self._exit_code = 0
 
     def _may_end(self, now: float) -> bool:
-        """After ``stop``, we wait for the end of the sidecar and report it, or the status would show a master that is gone."""
+        """Return whether the loop may exit.
+
+        After ``stop()``, we wait for the sidecar to exit and report that. Otherwise the status
+        would keep showing a master that no longer exists.
+        """
         if self._stop_at is None:
             return False
         has_nothing_to_report = self._rollout.node is None or self._reporter.settled
         has_reported = has_nothing_to_report and not self._writer.busy
         return now >= self._stop_at or (self._reporter.absent and has_reported)
 
-    # ---- configuration down -----------------------------------------------------------------------------------
+    # ---- applying the configuration --------------------------------------------------------------
 
-    def _found(self, node: CarpNode) -> None:
+    def _on_node_found(self, node: CarpNode) -> None:
         if self._rollout.node is None:
             self._handovers.learn_untrusted(node)
         self._rollout.found(node)
         self._reporter.found(node)
 
-    def _missing(self, now: float) -> None:
+    def _on_node_missing(self, now: float) -> None:
         if self._rollout.node is not None:
             self._log.warning(
-                f"the CarpNode is gone; unless it comes back, no group runs here in {self._options.gone_after_s:g} s",
+                "the CarpNode is gone; "
+                f"unless it comes back, no group runs here in {self._options.gone_after_s:g} s",
                 node=self._options.settings.node,
             )
         self._rollout.missing(now)
 
     def _apply_next(self, now: float) -> None:
-        node, there = self._rollout.node, self._reporter.document is not None
+        """Give the applier its next job: a configuration if one is due, or else a handover."""
+        node = self._rollout.node
+        sidecar_runs = self._reporter.document is not None
         if self._rollout.begin(self._reporter.started, now):
-            config = self._reporter.config if there else None
+            config = self._reporter.config if sidecar_runs else None
             self._applier.do("applied", lambda: (self._configurator.apply(node, config), node))
-        elif node is not None and there:
+        elif node is not None and sidecar_runs:
             request = self._handovers.next_untrusted(node, self._reporter.groups, time.time())
             if request:
                 self._applier.do("handed-over", lambda: (request, self._hand_over(request)))
 
-    def _applied(self, outcome: Outcome, node: CarpNode | None, now: float) -> None:
+    def _on_applied(self, outcome: Outcome, node: CarpNode | None, now: float) -> None:
         self._applier.busy = False
-        said = self._rollout.problems
+        logged_problems = self._rollout.problems
         self._rollout.ended(outcome, node, now)
         if outcome.refused:
             self.stats.applies["refused"] += 1
         else:
             self.stats.applies["failed" if outcome.problems else "ok"] += 1
         generation = node.generation if node else None
-        if outcome.problems and outcome.problems != said:
+        if outcome.problems and outcome.problems != logged_problems:
             self._log.warning(
                 f"the newest configuration does not run: {'; '.join(outcome.problems)}",
                 generation=generation,
@@ -279,20 +324,25 @@ class Agent:
                 generation=generation,
             )
 
-    def _hand_over(self, request: HandoverRequest) -> str:
-        """In the applier's thread: the refusal, empty when it has begun."""
+    def _hand_over(self, request: HandoverRequest) -> AgentError | None:
+        """Ask the sidecar to start a handover, in the applier thread. Returns the error, if any."""
         try:
             sidecar.handover(
                 self._options.control_socket, request.group, request.to, force=request.force
             )
         except (SidecarRefused, SidecarGone, BadResponse) as error:
-            return str(error) or "the sidecar does not run"
-        return ""
+            return error
+        return None
 
-    def _handed_over(self, request: HandoverRequest, refusal: str) -> None:
+    def _on_handover_result(self, request: HandoverRequest, error: AgentError | None) -> None:
         self._applier.busy = False
-        self._handovers.done(request, refusal)
-        outcome = f"was refused: {refusal}" if refusal else "has begun"
+        if error is None:
+            self._handovers.done(request, refusal="")
+            outcome = "has begun"
+        else:
+            reason = str(error) or "the sidecar does not run"
+            self._handovers.done(request, refusal=reason)
+            outcome = f"was refused: {reason}"
         self._log.info(
             f"the handover that was asked for {outcome}",
             group=request.group,
@@ -300,31 +350,33 @@ class Agent:
             to=request.to or None,
         )
 
-    # ---- status up --------------------------------------------------------------------------------------------
+    # ---- reporting the status --------------------------------------------------------------------
 
     def _receive_status(self, document: dict[str, Any] | None) -> None:
-        was, known_problem = self.stats.connected, self._reporter.gateways.problem
+        was_connected = self.stats.connected
+        logged_problem = self._reporter.gateways.problem
         try:
             self._reporter.receive_untrusted(document)
         except BadResponse as error:
-            self._complain(str(error))
+            self._warn_once(str(error))
             return
-        if self._reporter.gateways.problem not in ("", known_problem):
+        if self._reporter.gateways.problem not in ("", logged_problem):
             self._log.warning(self._reporter.gateways.problem)
         self.stats.connected = not self._reporter.absent
-        if was != self.stats.connected:
+        if was_connected != self.stats.connected:
             self._log.info(
                 "the sidecar answers" if self.stats.connected else "the sidecar does not run"
             )
 
     def _report(self, now: float) -> None:
+        """Build the status, and pass it to the writer thread if it has changed."""
         try:
             public_key = self._configurator.key_chain.public_key
             report = self._reporter.next_untrusted(
                 self._rollout, self._handovers.results, public_key, write_time(time.time()), now
             )
         except BadResponse as error:
-            self._complain(str(error))
+            self._warn_once(str(error))
             return
         if report:
             self._report_began = now
@@ -332,23 +384,24 @@ class Agent:
                 "written", lambda: (report, reporter.write(self._report_connection, report))
             )
 
-    def _written(self, report: Report, error: ApiError | None, now: float) -> None:
+    def _on_report_written(self, report: Report, error: ApiError | None, now: float) -> None:
         self._writer.busy = False
-        asked_s = min(error.retry_after_s, _LONGEST_RETRY_AFTER_S) if error else 0.0
-        self._urgent_report_at = now + asked_s
-        # A failure has its own backoff. A server that is starting takes seconds to refuse a report, and is well a moment later.
-        pause_s = asked_s if error else _REPORT_PAUSE * (now - self._report_began)
-        self._report_at = now + pause_s
+        retry_after_s = min(error.retry_after_s, _LONGEST_RETRY_AFTER_S) if error else 0.0
+        self._next_urgent_report_at = now + retry_after_s
+        # A failed report has its own backoff, so its latency does not count. An API server that is
+        # starting takes seconds to reject a request, but is healthy a moment later.
+        pause_s = retry_after_s if error else _REPORT_PAUSE * (now - self._report_began)
+        self._next_report_at = now + pause_s
         self._reporter.ended(report, error, now)
         self.stats.reports["failed" if error else "ok"] += 1
         if error is None:
-            self._complaint = ""
-            self._watcher.hurry()
+            self._last_warning = ""
+            self._node_watcher.hurry()
         elif error.status:
-            self._complain(f"the status cannot be written: {error}")
+            self._warn_once(f"the status cannot be written: {error}")
 
-    def _complain(self, sentence: str) -> None:
-        """Log a sentence once, and not with every attempt."""
-        if sentence != self._complaint:
-            self._complaint = sentence
-            self._log.warning(sentence)
+    def _warn_once(self, message: str) -> None:
+        """Log a warning unless it repeats the previous one."""
+        if message != self._last_warning:
+            self._last_warning = message
+            self._log.warning(message)

@@ -1,4 +1,9 @@
-"""The CarpNode of this node, out of what the API server sends. Pure; knows the envelope, not what is in ``spec``."""
+"""Parses the API server's list and watch responses for this node's CarpNode.
+
+A CarpNode is the custom resource in which the operator tells one node which CARP groups to run.
+This module validates the metadata, and leaves the content of ``spec`` to its callers. It does no
+IO. Functions whose names end in ``_untrusted`` accept arbitrary bytes from the network.
+"""
 
 __all__ = ["PATH", "CarpNode", "WatchEvent", "parse_event_untrusted", "parse_list_untrusted"]
 
@@ -11,14 +16,14 @@ from carp_agent.errors import BadResponse
 
 PATH = "/apis/kubecarp.io/v1alpha1/carpnodes"
 
-_VERSION = re.compile(r"[A-Za-z0-9_.:-]{1,128}")
-"""A resourceVersion is opaque, but it goes into a URL."""
-_GONE = 410
+_RESOURCE_VERSION = re.compile(r"[A-Za-z0-9_.:-]{1,128}")
+"""A resourceVersion is opaque, but we restrict its characters because it goes into a URL."""
+_HTTP_GONE = 410
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class CarpNode:
-    """One version of the object."""
+    """A snapshot of the CarpNode object."""
 
     name: str
     uid: str
@@ -28,35 +33,39 @@ class CarpNode:
 
     @property
     def version(self) -> tuple[str, int]:
-        """Differs for every specification. A generation alone starts at 1 again if the object is created again."""
+        """The UID and generation. A generation alone restarts at 1 if the object is recreated."""
         return self.uid, self.generation
 
     @property
     def groups(self) -> list[dict[str, Any]]:
-        """``spec.groups``, without anything that is not an object."""
+        """The entries of ``spec.groups`` that are JSON objects."""
         groups = self.spec.get("groups")
-        return (
-            [group for group in groups if isinstance(group, dict)]
-            if isinstance(groups, list)
-            else []
-        )
+        if not isinstance(groups, list):
+            return []
+        return [group for group in groups if isinstance(group, dict)]
 
 
 @dataclass(frozen=True, slots=True)
 class WatchEvent:
-    """One line of a watch. ``node`` is the object as it is now, or None if it is gone or if the line is about nothing."""
+    """One event of a watch on the CarpNode."""
 
     version: str
+    """The resourceVersion at which to resume the watch."""
     node: CarpNode | None
+    """The current object. None if it was deleted, or if the event carries no object."""
     bookmark: bool = False
-    """Only the version counts."""
+    """The event only advances the resourceVersion."""
     expired: bool = False
-    """The version from which the watch began is too old: list again."""
+    """The resourceVersion of the watch is too old, so the caller must list again."""
 
 
 def parse_list_untrusted(data: bytes, name: str) -> tuple[CarpNode | None, str]:
-    """The object in a list, or None, and the version to watch from. Raises BadAnswer."""
-    document = _load_untrusted(data)
+    """Parse the response to a list request for the CarpNode ``name``.
+
+    Returns the object, or None if it does not exist, and the resourceVersion to watch from. Raises
+    BadResponse.
+    """
+    document = _load_json_untrusted(data)
     items = document.get("items")
     if not isinstance(items, list) or len(items) > 1:
         raise BadResponse(
@@ -66,25 +75,27 @@ def parse_list_untrusted(data: bytes, name: str) -> tuple[CarpNode | None, str]:
 
 
 def parse_event_untrusted(line: bytes, name: str) -> WatchEvent:
-    """A line of the watch. Raises BadAnswer."""
-    document = _load_untrusted(line)
-    kind, content = document.get("type"), document.get("object")
+    """Parse one line of a watch on the CarpNode ``name``. Raises BadResponse."""
+    document = _load_json_untrusted(line)
+    kind = document.get("type")
+    content = document.get("object")
     if not isinstance(content, dict):
         raise BadResponse("an event of the watch has no object")
     if kind == "ERROR":
-        if content.get("code") == _GONE:
+        if content.get("code") == _HTTP_GONE:
             return WatchEvent("", None, expired=True)
         raise BadResponse(f"the watch ended with code {content.get('code')!r:.20}")
     version = _version_untrusted(content)
     if kind == "BOOKMARK":
         return WatchEvent(version, None, bookmark=True)
     if kind not in {"ADDED", "MODIFIED", "DELETED"}:
-        return WatchEvent(version, None, bookmark=True)  # a kind of a later Kubernetes
+        # Skip event types that a later version of Kubernetes may add.
+        return WatchEvent(version, None, bookmark=True)
     node = _node_untrusted(content, name)
     return WatchEvent(version, None if kind == "DELETED" else node)
 
 
-def _load_untrusted(data: bytes) -> dict[str, Any]:
+def _load_json_untrusted(data: bytes) -> dict[str, Any]:
     try:
         document = json.loads(data)
     except (ValueError, RecursionError) as error:
@@ -97,7 +108,7 @@ def _load_untrusted(data: bytes) -> dict[str, Any]:
 def _version_untrusted(content: dict[str, Any]) -> str:
     metadata = content.get("metadata")
     version = metadata.get("resourceVersion") if isinstance(metadata, dict) else None
-    if not isinstance(version, str) or not _VERSION.fullmatch(version):
+    if not isinstance(version, str) or not _RESOURCE_VERSION.fullmatch(version):
         raise BadResponse("an object has no resourceVersion")
     return version
 
@@ -112,7 +123,8 @@ def _node_untrusted(content: object, name: str) -> CarpNode:
         raise BadResponse(f"the object is not the CarpNode {name}")
     uid = metadata.get("uid")
     generation = metadata.get("generation")
-    # isinstance would take True for a number, and the generation 0 means to the sidecar that there is no CarpNode.
+    # isinstance() would accept True as an int. Generation 0 is reserved: it tells the sidecar that
+    # there is no CarpNode.
     if not isinstance(uid, str) or type(generation) is not int or generation < 1:
         raise BadResponse("the CarpNode has no uid or no generation")
     spec = content.get("spec", {})

@@ -1,4 +1,8 @@
-"""The command line: what it accepts, what --help says, and exit codes."""
+"""The command line of ``carp-agent``: its options, help texts and exit codes.
+
+The agent passes configuration and status between the Kubernetes API server and the sidecar, the
+CARP daemon of its node. ``main()`` validates the options and runs ``Agent``.
+"""
 
 __all__ = ["build_parser", "main"]
 
@@ -23,13 +27,14 @@ from carp_common.output import printable
 from carp_protocol.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR
 
 _PROGRAM = "carp-agent"
-_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
+_SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 _DEFAULT_CONFIG = f"{DEFAULT_STATE_DIR}/agent/sidecar.json"
 _PRIVATE_KEY = f"{DEFAULT_STATE_DIR}/agent/private.key"
 _GONE_AFTER_S = 30.0
-"""An operator restores a deleted CarpNode within this time, even if another replica has to become leader first (15 s)."""
-_FAILED, _UNUSABLE = 1, 2
-_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
+"""Long enough for the operator to restore a deleted CarpNode, even after a change of leader."""
+_EXIT_FAILURE = 1
+_EXIT_USAGE = 2
+_KUBERNETES_NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 _HELP_WIDTH = 110
 
 _DESCRIPTION = """\
@@ -51,7 +56,7 @@ files:
   {_DEFAULT_CONFIG:<38} what the sidecar runs, with its keys (mode 0640)
   {_PRIVATE_KEY:<38} opens the keys that are meant for this node (mode 0600)
   {DEFAULT_CONTROL_SOCKET:<38} the sidecar's control socket
-  {_ACCOUNT + "/":<38}
+  {_SERVICE_ACCOUNT + "/":<38}
     token, ca.crt                        read again whenever they are needed
 
 environment:
@@ -71,7 +76,7 @@ examples:
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """The parser."""
+    """Build the parser for the agent's command line."""
     parser = argparse.ArgumentParser(
         _PROGRAM, description=_DESCRIPTION, epilog=_EPILOG, formatter_class=_Formatter
     )
@@ -82,8 +87,11 @@ def build_parser() -> argparse.ArgumentParser:
     run = commands.add_parser(
         "run",
         help="run the agent in the foreground",
-        description="Runs the agent until SIGTERM or SIGINT. Needs no capability: it is a member of the group that\n"
-        "`carp-sidecar run --agent-group` names.",
+        description=(
+            "Runs the agent until SIGTERM or SIGINT. "
+            "Needs no capability: it is a member of the group that\n"
+            "`carp-sidecar run --agent-group` names."
+        ),
         formatter_class=_Formatter,
     )
     _add_arguments(run)
@@ -103,9 +111,9 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
         default=os.environ.get("NODE_NAME", ""),
         help="the node (default: $NODE_NAME)",
     )
-    text = "what $(NODE_IP) in health checks stands for (default: $NODE_IP)"
+    help_text = "what $(NODE_IP) in health checks stands for (default: $NODE_IP)"
     node.add_argument(
-        "--node-ip", metavar="ADDRESS", default=os.environ.get("NODE_IP", ""), help=text
+        "--node-ip", metavar="ADDRESS", default=os.environ.get("NODE_IP", ""), help=help_text
     )
     node.add_argument(
         "-c",
@@ -114,26 +122,29 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
         default=_DEFAULT_CONFIG,
         help=f"the sidecar's configuration (default: {_DEFAULT_CONFIG})",
     )
-    text = f"the sidecar's control socket (default: {DEFAULT_CONTROL_SOCKET})"
+    help_text = f"the sidecar's control socket (default: {DEFAULT_CONTROL_SOCKET})"
     node.add_argument(
-        "-s", "--control-socket", metavar="PATH", default=DEFAULT_CONTROL_SOCKET, help=text
+        "-s", "--control-socket", metavar="PATH", default=DEFAULT_CONTROL_SOCKET, help=help_text
     )
-    text = "how long the CarpNode must be gone before the sidecar stops all groups (default: %(default)g)"
+    help_text = (
+        "how long the CarpNode must be gone before the sidecar stops all groups (default: "
+        "%(default)g)"
+    )
     node.add_argument(
-        "--gone-after", metavar="SECONDS", type=_seconds, default=_GONE_AFTER_S, help=text
+        "--gone-after", metavar="SECONDS", type=_seconds, default=_GONE_AFTER_S, help=help_text
     )
     api = run.add_argument_group("API server", "Inside a Pod nothing of this is needed.")
     api.add_argument("--server", metavar="URL", default="", help="https://HOST:PORT")
     api.add_argument(
         "--token-file",
         metavar="FILE",
-        default=f"{_ACCOUNT}/token",
+        default=f"{_SERVICE_ACCOUNT}/token",
         help="a bearer token, read for every request",
     )
     api.add_argument(
         "--ca-file",
         metavar="FILE",
-        default=f"{_ACCOUNT}/ca.crt",
+        default=f"{_SERVICE_ACCOUNT}/ca.crt",
         help="the certificates of the API server, read again when they change",
     )
     api.add_argument(
@@ -141,24 +152,32 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
         metavar="NAME",
         help="old, and without effect: the agent reads no Secrets any more",
     )
-    observed = run.add_argument_group("observability")
-    text = "HOST:PORT of the agent's endpoints; empty: none (default: %(default)s)"
-    observed.add_argument(
-        "--metrics-address", metavar="ADDRESS", default="127.0.0.1:10113", help=text
+    observability = run.add_argument_group("observability")
+    help_text = "HOST:PORT of the agent's endpoints; empty: none (default: %(default)s)"
+    observability.add_argument(
+        "--metrics-address", metavar="ADDRESS", default="127.0.0.1:10113", help=help_text
     )
-    observed.add_argument(
+    observability.add_argument(
         "--log-level", choices=tuple(LEVELS), default="info", help="(default: info)"
     )
-    passed = run.add_argument_group("passed on to the sidecar")
-    text = "HOST:PORT of the sidecar's endpoints; empty: none (default: %(default)s)"
-    passed.add_argument(
-        "--sidecar-metrics-address", metavar="ADDRESS", default="127.0.0.1:10112", help=text
+    sidecar = run.add_argument_group("passed on to the sidecar")
+    help_text = "HOST:PORT of the sidecar's endpoints; empty: none (default: %(default)s)"
+    sidecar.add_argument(
+        "--sidecar-metrics-address", metavar="ADDRESS", default="127.0.0.1:10112", help=help_text
     )
-    text = "UDP port at which sidecars ask each other whether they are alive; 0: none (default: %(default)s)"
-    passed.add_argument("--sidecar-probe-port", metavar="PORT", type=_port, default=9112, help=text)
+    help_text = (
+        "UDP port at which sidecars ask each other whether they are alive; "
+        "0: none (default: %(default)s)"
+    )
+    sidecar.add_argument(
+        "--sidecar-probe-port", metavar="PORT", type=_port, default=9112, help=help_text
+    )
     detour = run.add_argument_group("detour around dead hosts")
-    text = "watch Nodes, Services and EndpointSlices for the carp-detour that uses this folder (default: none)"
-    detour.add_argument("--detour-folder", metavar="FOLDER", default="", help=text)
+    help_text = (
+        "watch Nodes, "
+        "Services and EndpointSlices for the carp-detour that uses this folder (default: none)"
+    )
+    detour.add_argument("--detour-folder", metavar="FOLDER", default="", help=help_text)
     detour.add_argument(
         "--detour-cluster-ips", action="store_true", help="include the ClusterIPs of all Services"
     )
@@ -167,8 +186,11 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
         action="store_true",
         help="probe the nodes even if no Service has an address of kubecarp",
     )
-    text = "the DaemonSet of this pod; while it exists, rules and parked addresses stay for the next pod (default: none)"
-    detour.add_argument("--daemon-set", metavar="NAMESPACE/NAME", default="", help=text)
+    help_text = (
+        "the DaemonSet of this pod; "
+        "while it exists, rules and parked addresses stay for the next pod (default: none)"
+    )
+    detour.add_argument("--daemon-set", metavar="NAMESPACE/NAME", default="", help=help_text)
 
 
 def _seconds(text: str) -> float:
@@ -188,56 +210,62 @@ def _port(text: str) -> int:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run one command; the exit code."""
+    """Run the command in ``argv``, and return the exit code."""
     arguments = build_parser().parse_args(argv)
     try:
         return _run(arguments)
     except UsageError as error:
         sys.stderr.write(f"{_PROGRAM}: {printable(error)}\n")
-        return _UNUSABLE
+        return _EXIT_USAGE
 
 
 def _run(arguments: argparse.Namespace) -> int:
     log = Log(arguments.log_level)
     if arguments.namespace is not None:
         log.warning(
-            "--namespace is old and has no effect, because the agent reads no Secrets any more; you can leave it out"
+            "--namespace is old and has no effect, because the agent reads no Secrets any more; "
+            "you can leave it out"
         )
     agent = Agent(_options(arguments), log)
     if arguments.metrics_address:
         agent.serve(Endpoints(arguments.metrics_address, agent.stats, log))
-    for number in (signal.SIGTERM, signal.SIGINT):
-        # In a thread of its own, because a handler may interrupt the loop while it holds the lock that ``stop`` needs.
-        signal.signal(number, lambda *_: threading.Thread(target=agent.stop, daemon=True).start())
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        # The handler may interrupt the loop while the loop holds the lock that ``stop`` needs, so
+        # ``stop`` runs in its own thread.
+        signal.signal(
+            signal_number, lambda *_: threading.Thread(target=agent.stop, daemon=True).start()
+        )
     gc.collect()
     gc.freeze()
     try:
         return agent.run()
-    except Exception as error:  # noqa: BLE001  a defect is logged, and the container starts again
+    except Exception as error:  # noqa: BLE001 - log the bug, and let the container restart
         log.crash("the loop", error)
-        return _FAILED
+        return _EXIT_FAILURE
     finally:
         log.flush()
 
 
 def _options(arguments: argparse.Namespace) -> Options:
-    """Raises UsageError."""
-    if not _NAME.fullmatch(arguments.node):
+    """Validate the arguments and convert them to ``Options``. Raises UsageError."""
+    if not _KUBERNETES_NAME.fullmatch(arguments.node):
         raise UsageError(
-            f"{arguments.node!r} is not the name of a node; give --node, or NODE_NAME in the environment"
+            f"{arguments.node!r} is not the name of a node; "
+            "give --node, or NODE_NAME in the environment"
         )
     if arguments.detour_cluster_ips and not arguments.detour_folder:
         raise UsageError("--detour-cluster-ips has no effect alone; give --detour-folder too")
     if arguments.detour_always_probe and not arguments.detour_folder:
         raise UsageError("--detour-always-probe has no effect alone; give --detour-folder too")
-    if arguments.daemon_set and not all(
-        map(_NAME.fullmatch, arguments.daemon_set.partition("/")[::2])
-    ):
+    namespace, _, name = arguments.daemon_set.partition("/")
+    is_valid_daemon_set = _KUBERNETES_NAME.fullmatch(namespace) and _KUBERNETES_NAME.fullmatch(name)
+    if arguments.daemon_set and not is_valid_daemon_set:
         raise UsageError(
-            f"{arguments.daemon_set!r} does not name a DaemonSet; give --daemon-set as NAMESPACE/NAME"
+            f"{arguments.daemon_set!r} does not name a DaemonSet; "
+            "give --daemon-set as NAMESPACE/NAME"
         )
-    # The settings go into the configuration of the sidecar, which needs no entry for its default socket.
-    own_socket = (
+    # The sidecar's configuration names the control socket only if it is not the default one.
+    custom_socket = (
         arguments.control_socket if arguments.control_socket != DEFAULT_CONTROL_SOCKET else ""
     )
     settings = Settings(
@@ -245,11 +273,11 @@ def _options(arguments: argparse.Namespace) -> Options:
         metrics_address=arguments.sidecar_metrics_address,
         probe_port=arguments.sidecar_probe_port,
         node_ip=arguments.node_ip,
-        control_socket=str(Path(own_socket).absolute()) if own_socket else "",
+        control_socket=str(Path(custom_socket).absolute()) if custom_socket else "",
     )
     return Options(
         server=Server(
-            arguments.server or _server_of_the_pod(),
+            arguments.server or _in_cluster_server(),
             token_file=arguments.token_file,
             ca_file=arguments.ca_file,
         ),
@@ -264,13 +292,13 @@ def _options(arguments: argparse.Namespace) -> Options:
     )
 
 
-def _server_of_the_pod() -> str:
-    host, port = (
-        os.environ.get("KUBERNETES_SERVICE_HOST", ""),
-        os.environ.get("KUBERNETES_SERVICE_PORT", "443"),
-    )
+def _in_cluster_server() -> str:
+    """Return the URL of the API server from the environment of a pod. Raises UsageError."""
+    host = os.environ.get("KUBERNETES_SERVICE_HOST", "")
+    port = os.environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host:
         raise UsageError(
-            "this is no Pod (KUBERNETES_SERVICE_HOST is not set); give --server, --token-file and --ca-file"
+            "this is no Pod (KUBERNETES_SERVICE_HOST is not set); "
+            "give --server, --token-file and --ca-file"
         )
     return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"

@@ -1,7 +1,11 @@
-"""Makes the sidecar run what the CarpNode says: decrypts keys, writes the file, and asks the sidecar to read it.
+"""Applies a CarpNode to the sidecar, the CARP daemon of this node.
 
-The sidecar starts from this file, even if the API server is down. So the file always has what the sidecar accepted last. For a group whose
-newest entry was refused, that is the entry before.
+The CarpNode is the Kubernetes object that lists the node's CARP groups. To apply it, we decrypt the
+keys of the groups, write the sidecar's configuration file, and ask the sidecar to reload it.
+
+The sidecar also starts from this file, even while the API server is down. So the file must always
+hold what the sidecar last accepted. If the sidecar rejects the new entry of a group, we write the
+previous entry back.
 """
 
 __all__ = ["Configurator", "Outcome"]
@@ -21,16 +25,20 @@ from carp_common.times import read_time
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What came of one attempt. Without problems the sidecar runs the version, or will from its start on."""
+    """The result of one attempt to apply a configuration."""
 
     problems: tuple[str, ...] = ()
+    """Error messages. Without any, the sidecar runs the configuration, or will when it starts."""
     reloaded: bool = False
     refused: bool = False
-    """The sidecar refused everything or some groups. It would refuse them again, unless a key is corrected."""
+    """The sidecar rejected the file or some groups. A retry helps only after a key is corrected."""
 
 
 class Configurator:
-    """``path``: the configuration file of the sidecar. The private key of the node is beside it."""
+    """Maintains the sidecar's configuration file at ``path``.
+
+    The private key of the node is stored in the same directory.
+    """
 
     def __init__(self, settings: Settings, path: str, control_socket: str) -> None:
         self._settings = settings
@@ -39,40 +47,42 @@ class Configurator:
         self.key_chain = KeyChain(Path(path).with_name("private.key"))
 
     def apply(self, node: CarpNode | None, running: Mapping[str, Any] | None) -> Outcome:
-        """Try once. ``node`` None: no group should run. ``running``: ``config`` of the sidecar's status, None if there is no sidecar."""
+        """Make one attempt to have the sidecar run ``node``, or no groups if ``node`` is None.
+
+        ``running`` is the ``config`` section of the sidecar's status, or None if the sidecar is not
+        running.
+        """
         try:
             keys = self.key_chain.open_untrusted(node) if node else {}
         except OSError as error:
             return Outcome((f"the keys of this node cannot be used: {error}",))
-        before = files.read(self._path)
+        old_content = files.read(self._path)
         document, refused = render_untrusted(node, keys, self._settings)
         if refused:
-            keep_entries(document, refused, before)
-        problems = tuple(f"group[{name}]: {sentence}" for name, sentence in refused.items())
-        data = encode(document)
-        has_changed = data != before
+            keep_entries(document, refused, old_content)
+        problems = tuple(f"group[{name}]: {reason}" for name, reason in refused.items())
+        new_content = encode(document)
+        has_changed = new_content != old_content
         if has_changed:
             try:
-                files.replace(self._path, data)
+                files.replace(self._path, new_content)
             except OSError as error:
-                return Outcome(
-                    (
-                        f"{self._path} cannot be written: {error.strerror}; the sidecar makes its folder when it starts",
-                    )
+                message = (
+                    f"{self._path} cannot be written: {error.strerror}; "
+                    "the sidecar makes its folder when it starts"
                 )
-        elif running is None or not self._is_behind(node, running):
-            return Outcome(
-                problems
-            )  # The sidecar runs this file already, or will read it when it starts.
-        outcome = self._reload(document, before, problems)
+                return Outcome((message,))
+        elif running is None or not self._needs_reload(node, running):
+            # The sidecar runs this file already, or will read it when it starts.
+            return Outcome(problems)
+        outcome = self._reload(document, old_content, problems)
         if has_changed:
-            files.sync_folder(
-                self._path
-            )  # Only now, so that the reload does not wait for the disk once more.
+            # Sync the directory last, so that the reload does not wait for the disk a second time.
+            files.sync_folder(self._path)
         return outcome
 
-    def _is_behind(self, node: CarpNode | None, running: Mapping[str, Any]) -> bool:
-        """Whether the sidecar runs something else than the file: another generation, or what it read before the file was replaced."""
+    def _needs_reload(self, node: CarpNode | None, running: Mapping[str, Any]) -> bool:
+        """Return whether the sidecar runs another generation, or loaded an older file."""
         loaded = read_time(running.get("loaded"))
         return (
             running.get("generation") != (node.generation if node else 0)
@@ -81,30 +91,31 @@ class Configurator:
         )
 
     def _reload(
-        self, document: dict[str, Any], before: bytes | None, problems: tuple[str, ...]
+        self, document: dict[str, Any], old_content: bytes | None, problems: tuple[str, ...]
     ) -> Outcome:
-        """Have the sidecar read the file; what it refuses is put back."""
+        """Ask the sidecar to reload the file, and roll back whatever it rejects."""
         try:
-            refused, sentences = sidecar.reload(self._control_socket)
+            refused, sidecar_problems = sidecar.reload(self._control_socket)
         except SidecarRefused as error:
             self.key_chain.forget()
-            self._put_back(before)
+            self._restore(old_content)
             return Outcome((*problems, *error.problems), refused=True)
         except (SidecarGone, BadResponse) as error:
-            return Outcome((*problems, *filter(None, [str(error)])))
+            # The error has no message if the sidecar is simply not running, which is no problem.
+            return Outcome((*problems, str(error)) if str(error) else problems)
         if not refused:
             return Outcome(problems, reloaded=True)
         self.key_chain.forget()
-        keep_entries(document, refused, before)
-        self._put_back(encode(document))
-        return Outcome((*problems, *sentences), reloaded=True, refused=True)
+        keep_entries(document, refused, old_content)
+        self._restore(encode(document))
+        return Outcome((*problems, *sidecar_problems), reloaded=True, refused=True)
 
-    def _put_back(self, before: bytes | None) -> None:
-        """What was refused must not be what the sidecar starts from."""
+    def _restore(self, content: bytes | None) -> None:
+        """Write ``content`` back, so that the sidecar never starts from a rejected file."""
         try:
-            if before is None:
+            if content is None:
                 files.remove(self._path)
             else:
-                files.replace(self._path, before)
+                files.replace(self._path, content)
         except OSError:
-            return  # the sidecar that runs is not touched by it
+            return  # The running sidecar is not affected.

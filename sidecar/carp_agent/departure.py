@@ -1,4 +1,11 @@
-"""Finds out why the pod ends. The detour and the sidecar leave their work to the next pod, and clean up if none follows."""
+"""Tells the other containers of the pod whether a new pod will replace this one.
+
+During an upgrade, the sidecar (the CARP daemon) and the detour (which steers Service traffic around
+dead nodes) leave their addresses and firewall rules for the next pod, so that connections survive.
+When kubecarp is uninstalled, they must clean up instead. SIGTERM looks the same in both cases, and
+only the agent can ask the API server. So the agent checks whether its DaemonSet still exists, and
+writes the answer into a file in each container's directory.
+"""
 
 __all__ = ["Departure"]
 
@@ -13,13 +20,21 @@ from carp_agent.kubeapi import Connection
 from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
 from carp_common.logs import Log
 
-_GONE = (401, 403, 404)
-"""The right to read the DaemonSet goes with the release. So this also covers a rollback to a version without it."""
-_ANSWER_S = 5.0
+_REMOVED_STATUSES = (401, 403, 404)
+"""HTTP statuses that mean the DaemonSet is gone.
+
+Uninstalling the Helm release also removes the permission to read the DaemonSet. So does a rollback
+to a version that lacks this permission.
+"""
+_API_TIMEOUT_S = 5.0
 
 
 class Departure:
-    """``daemon_set``: NAMESPACE/NAME. Without it, nothing is reported. ``folder`` is that of the detour, if there is one."""
+    """Writes the departure files of the detour and the sidecar.
+
+    ``folder`` is the detour's directory, and is empty if there is no detour. ``daemon_set`` has the
+    form NAMESPACE/NAME. If it is empty, nothing is reported.
+    """
 
     def __init__(
         self,
@@ -30,33 +45,46 @@ class Departure:
         *,
         sidecar_folder: str = "",
     ) -> None:
-        self._folder, self._daemon_set, self._connect, self._log = folder, daemon_set, connect, log
+        self._detour_folder = folder
+        self._daemon_set = daemon_set
+        self._connect = connect
+        self._log = log
         self._sidecar_folder = sidecar_folder
         self._is_removed = self._loses_detour = self._has_announced = False
 
     def withdraw(self) -> None:
-        """The report of an earlier agent is wrong, because only its container has ended."""
-        for folder in filter(None, (self._folder, self._sidecar_folder)):
+        """Remove the files of a previous agent, whose container stopped while the pod lived on."""
+        for folder in filter(None, (self._detour_folder, self._sidecar_folder)):
             with contextlib.suppress(OSError):
                 files.remove(f"{folder}/{DEPARTURE_FILE}")
         self.announce()
 
     def announce(self) -> None:
-        """Let the sidecar know that a report will come. Repeat this, because on a new node the sidecar has to share its folder first."""
+        """Tell the sidecar to expect a report when the pod stops.
+
+        Call this repeatedly. On a new node, it fails until the sidecar has made its directory
+        writable for the agent.
+        """
         if self._daemon_set and self._sidecar_folder and not self._has_announced:
             with contextlib.suppress(OSError):
                 files.replace(f"{self._sidecar_folder}/{DEPARTURE_FILE}", RUNNING)
                 self._has_announced = True
 
     def report(self) -> None:
-        """If the API server does not answer in time, the rules stay until their lease ends."""
+        """Find out whether the pod will be replaced, and write the answer.
+
+        If the API server does not respond in time, we report a replacement. The firewall rules then
+        stay until they expire.
+        """
         if not self._daemon_set:
             return
         self._has_announced = True  # Nothing may overwrite the report.
-        asking = threading.Thread(target=self._ask, name="departure", daemon=True)
-        asking.start()
-        asking.join(_ANSWER_S)
-        self._write(self._folder, REMOVED if self._is_removed or self._loses_detour else REPLACED)
+        thread = threading.Thread(target=self._check_daemon_set, name="departure", daemon=True)
+        thread.start()
+        thread.join(_API_TIMEOUT_S)
+        self._write(
+            self._detour_folder, REMOVED if self._is_removed or self._loses_detour else REPLACED
+        )
         self._write(self._sidecar_folder, REMOVED if self._is_removed else REPLACED)
 
     def _write(self, folder: str, report: bytes) -> None:
@@ -66,34 +94,35 @@ class Departure:
             files.replace(f"{folder}/{DEPARTURE_FILE}", report)
         except OSError as error:
             self._log.warning(
-                f"connections may break when this pod is replaced, because {folder} cannot be written: {error.strerror}"
+                "connections may break when this pod is replaced, "
+                f"because {folder} cannot be written: {error.strerror}"
             )
 
-    def _ask(self) -> None:
+    def _check_daemon_set(self) -> None:
         namespace, _, name = self._daemon_set.partition("/")
         try:
             with contextlib.closing(self._connect()) as connection:
-                answer = connection.request(
+                response = connection.request(
                     "GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}"
                 )
         except ApiError as error:
-            self._is_removed = error.status in _GONE
+            self._is_removed = error.status in _REMOVED_STATUSES
         else:
-            self._is_removed = _is_deleted_untrusted(answer)
-            self._loses_detour = _lacks_detour_untrusted(answer)
+            self._is_removed = _is_deleted_untrusted(response)
+            self._loses_detour = _lacks_detour_untrusted(response)
 
 
-def _is_deleted_untrusted(answer: bytes) -> bool:
+def _is_deleted_untrusted(response: bytes) -> bool:
     try:
-        return "deletionTimestamp" in json.loads(answer)["metadata"]
+        return "deletionTimestamp" in json.loads(response)["metadata"]
     except (ValueError, LookupError, TypeError, RecursionError):
         return False
 
 
-def _lacks_detour_untrusted(answer: bytes) -> bool:
-    """Whether an upgrade has switched the detour off."""
+def _lacks_detour_untrusted(response: bytes) -> bool:
+    """Return whether the DaemonSet has no detour container, because an upgrade turned it off."""
     try:
-        containers = json.loads(answer)["spec"]["template"]["spec"]["containers"]
+        containers = json.loads(response)["spec"]["template"]["spec"]["containers"]
         return all(container["name"] != "detour" for container in containers)
     except (ValueError, LookupError, TypeError, RecursionError):
         return False

@@ -1,4 +1,8 @@
-"""Follows the status file of carp-detour, and notices when that process no longer writes it."""
+"""Polls the status file of ``carp-detour``, and detects when that process stops writing it.
+
+The detour is the container that steers Service traffic away from the pods on dead nodes. It has no
+access to the API server, so the agent copies its status into the node's CarpNode object.
+"""
 
 __all__ = ["DetourStatus"]
 
@@ -12,18 +16,21 @@ from typing import Any
 from carp_agent import files
 from carp_common.detour_view import STATUS_FILE
 
-_LOOK_S = 0.1
-"""Clients behind an ingress controller wait for the operator, and the operator waits for this report."""
-_SILENT_S = 15.0
-"""The detour writes its status every second, unless it waits for the kernel."""
-_GONE = {
+_POLL_S = 0.1
+"""Polling is frequent because the operator waits for this status to mark the pods of a dead node.
+
+Clients behind an ingress controller get errors until then.
+"""
+_STALE_AFTER_S = 15.0
+"""The detour writes its status every second, unless it is waiting for the kernel."""
+_NOT_RUNNING = {
     "active": False,
     "reason": "carp-detour hangs or does not run; look at the container detour of the node's pod",
 }
 
 
 class DetourStatus:
-    """``run`` it in a thread of its own."""
+    """Calls ``on_change`` with each new status of the detour. Run it in a dedicated thread."""
 
     def __init__(self, folder: str, on_change: Callable[[dict[str, Any]], None]) -> None:
         self._path = f"{folder}/{STATUS_FILE}"
@@ -34,20 +41,24 @@ class DetourStatus:
         self._read_at = time.monotonic()
 
     def run(self) -> None:
-        while not self._ended.wait(_LOOK_S):
+        """Poll until ``end()`` is called."""
+        while not self._ended.wait(_POLL_S):
             self.look(time.monotonic())
 
     def end(self) -> None:
         self._ended.set()
 
     def look(self, now: float) -> None:
+        """Poll the file once."""
         status = self._status
         if (written_at := files.written_at(self._path)) != self._written_at:
             self._written_at = written_at
-            with contextlib.suppress(ValueError, TypeError, RecursionError):  # the same as no file
-                status, self._read_at = dict(json.loads(files.read(self._path) or b"")), now
-        if now - self._read_at > _SILENT_S:
-            status = _GONE
+            # A malformed file is treated like a missing one.
+            with contextlib.suppress(ValueError, TypeError, RecursionError):
+                status = dict(json.loads(files.read(self._path) or b""))
+                self._read_at = now
+        if now - self._read_at > _STALE_AFTER_S:
+            status = _NOT_RUNNING
         if status != self._status:
             self._status = status
             self._on_change(status)

@@ -1,7 +1,9 @@
-"""Translates a CarpNode and its keys to the configuration of the sidecar. No IO.
+"""Converts a CarpNode to the JSON configuration of the sidecar, the node's CARP daemon.
 
-Only the spelling of the fields changes, so a field of a later version needs no code here, and the sidecar reports what is wrong with it. A
-group that cannot be translated stays in the file as it is, and the others change: see ``carp_protocol.config_agent``.
+The CarpNode is the Kubernetes object that lists the node's CARP groups. The conversion changes
+field names from camelCase to snake_case, and inserts the decrypted keys. So a new field needs no
+code here, and the sidecar does the validation. A group that cannot be converted keeps its previous
+entry, while the other groups change (see ``carp_protocol.config_agent``). This module does no IO.
 """
 
 __all__ = ["KeyName", "Settings", "encode", "keep_entries", "render_untrusted"]
@@ -16,32 +18,33 @@ from carp_agent.errors import BadNode
 from carp_protocol.key_case import snake
 
 KeyName = tuple[str, str]
-"""The UID of the CarpGroup that has the key, and its name there."""
+"""Identifies a key by the UID of the CarpGroup that owns it, and its name in that group."""
 
-_NAMES_OF_KEYS = frozenset({"secret_name", "owner", "sign", "accept"})
+_KEY_REFERENCE_FIELDS = frozenset({"secret_name", "owner", "sign", "accept"})
 _NODE_IP = "$(NODE_IP)"
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What the agent's own command line says about the sidecar."""
+    """The parts of the sidecar's configuration that come from the agent's command line."""
 
     node: str
     _: KW_ONLY
     metrics_address: str
     probe_port: int
     control_socket: str = ""
-    """Empty: where the sidecar has it by default."""
+    """Empty for the sidecar's default path."""
     node_ip: str = ""
-    """What ``$(NODE_IP)`` stands for in health checks."""
+    """The value of ``$(NODE_IP)`` in health checks."""
 
 
-def _keys_of_untrusted(group: dict[str, Any]) -> list[KeyName]:
-    """The keys of a group: first the one that signs. Raises BadNode."""
+def _key_names_untrusted(group: dict[str, Any]) -> list[KeyName]:
+    """Return the names of a group's keys, with the signing key first. Raises BadNode."""
     authentication = group.get("authentication")
     if not isinstance(authentication, dict):
         raise BadNode("the entry says nothing of its authentication")
-    owner, accepted = authentication.get("owner"), authentication.get("accept", [])
+    owner = authentication.get("owner")
+    accepted = authentication.get("accept", [])
     names = [authentication.get("sign"), *(accepted if isinstance(accepted, list) else [None])]
     if not isinstance(owner, str) or not all(isinstance(name, str) for name in names):
         raise BadNode("the entry does not name its keys")
@@ -51,7 +54,12 @@ def _keys_of_untrusted(group: dict[str, Any]) -> list[KeyName]:
 def render_untrusted(
     node: CarpNode | None, keys: Mapping[KeyName, str], settings: Settings
 ) -> tuple[dict[str, Any], dict[str, str]]:
-    """The document for the sidecar, without a CarpNode one that runs no group; and by name of a group why it is not in there."""
+    """Build the sidecar's configuration.
+
+    If ``node`` is None, it has no groups.
+
+    Returns the configuration, and the reason for each group that was left out, by group name.
+    """
     document: dict[str, Any] = {
         "node": settings.node,
         "generation": node.generation if node else 0,
@@ -72,7 +80,7 @@ def render_untrusted(
 
 
 def encode(document: dict[str, Any]) -> bytes:
-    """The file; the same groups give the same bytes."""
+    """Serialize the configuration. The same groups give the same bytes, in whatever order."""
     ordered = sorted(document["group"], key=lambda group: str(group.get("name")))
     return (
         json.dumps(document | {"group": ordered}, sort_keys=True, separators=(",", ":")).encode()
@@ -81,28 +89,31 @@ def encode(document: dict[str, Any]) -> bytes:
 
 
 def keep_entries(document: dict[str, Any], names: Iterable[str], before: bytes | None) -> None:
-    """Give these groups the entries that they have in the file ``before``, if they are there."""
+    """Put the previous entries of the groups ``names`` into ``document``.
+
+    ``before`` is the content of the previous file. A group that it lacks is not changed.
+    """
     try:
         groups = json.loads(before or b"{}").get("group", [])
-        last = {group["name"]: group for group in groups if group["name"] in names}
+        previous = {group["name"]: group for group in groups if group["name"] in names}
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
-        return  # a damaged file, which is about to be replaced
-    document["group"] = [
-        group for group in document["group"] if group.get("name") not in last
-    ] + list(last.values())
+        return  # The file is damaged, and is about to be replaced.
+    others = [group for group in document["group"] if group.get("name") not in previous]
+    document["group"] = [*others, *previous.values()]
 
 
 def _group_untrusted(
     group: dict[str, Any], keys: Mapping[KeyName, str], node_ip: str
 ) -> dict[str, Any]:
-    names = _keys_of_untrusted(group)
+    """Convert one entry of ``spec.groups``. Raises BadNode."""
+    names = _key_names_untrusted(group)
     if any(name not in keys for name in names):
         raise BadNode("the operator has not sent the key of the group to this node yet")
-    # A handover is an order that the agent gives through the control socket, and no setting.
+    # A handover is not a setting. The agent sends it as a command over the control socket.
     settings = {key: value for key, value in group.items() if key != "handover"}
     try:
         translated: dict[str, Any] = snake(settings)
-        translated |= _at_node_ip_untrusted(translated.get("health_checks"), node_ip)
+        translated |= _substitute_node_ip_untrusted(translated.get("health_checks"), node_ip)
     except RecursionError as error:
         raise BadNode("the entry is nested too deeply") from error
     # The CarpNode only names the keys, and the sidecar needs the keys themselves.
@@ -110,7 +121,7 @@ def _group_untrusted(
     authentication = {
         key: value
         for key, value in translated["authentication"].items()
-        if key not in _NAMES_OF_KEYS
+        if key not in _KEY_REFERENCE_FIELDS
     }
     authentication["key"] = signing
     if accepted:
@@ -118,11 +129,9 @@ def _group_untrusted(
     return translated | {"authentication": authentication}
 
 
-def _at_node_ip_untrusted(checks: object, node_ip: str) -> dict[str, Any]:
-    """The health checks, if one asks at the address of the node."""
+def _substitute_node_ip_untrusted(checks: object, node_ip: str) -> dict[str, Any]:
+    """Return the health checks with ``$(NODE_IP)`` replaced, or {} if nothing changes."""
     text = json.dumps(checks)
-    return (
-        {"health_checks": json.loads(text.replace(_NODE_IP, node_ip))}
-        if node_ip and _NODE_IP in text
-        else {}
-    )
+    if not node_ip or _NODE_IP not in text:
+        return {}
+    return {"health_checks": json.loads(text.replace(_NODE_IP, node_ip))}

@@ -1,6 +1,8 @@
-"""/healthz, /readyz and /metrics.
+"""The HTTP endpoints of ``carp-agent``: /healthz, /readyz and /metrics.
 
-None of them fails while the API server is down, because a restart of the agent would not help.
+None of them fails while the API server is down, because restarting the agent would not help. The
+metrics include those of the detour, the container that steers Service traffic around dead nodes,
+because the detour has no HTTP server of its own.
 """
 
 __all__ = ["Endpoints", "Stats", "handle_request"]
@@ -24,35 +26,35 @@ from carp_common.webserver import HttpResponse, listen_when_possible
 from carp_protocol.host_port import parse_host_port
 
 _HUNG_S = 60.0
-"""Seconds without a turn of the loop, which turns every 10 s, after which it counts as hung."""
+"""The main loop wakes up every 10 s. It counts as hung if it has not done so for this long."""
 _BIND_RETRY_S = 10.0
-_METRICS = "text/plain; version=0.0.4; charset=utf-8"
+_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class Stats:
-    """Numbers for the metrics; written by the agent's loop, read by every thread."""
+    """The values behind the endpoints. The main loop writes them, and any thread may read them."""
 
     def __init__(self, contact: ApiHealth) -> None:
         self.contact = contact
         self.beat = time.monotonic()
-        """When the loop turned last."""
+        """The monotonic time of the main loop's last iteration."""
         self.connected = False
-        """The sidecar answers."""
+        """Whether the sidecar, the CARP daemon of this node, responds on its control socket."""
         self.reports = {"ok": 0, "failed": 0}
         self.applies = {"ok": 0, "failed": 0, "refused": 0}
+        """The number of attempts to apply a configuration, by result."""
         self.detour: dict[str, Any] = {}
+        """The last status of the detour. Empty if this node runs none."""
         self.view_is_outdated = False
 
 
 def handle_request(path: str, stats: Stats, now: float) -> tuple[int, str]:
-    """Status and text of a page."""
+    """Return the HTTP status and the body of the response to a request for ``path``."""
     if path == "/healthz":
-        silent_s = now - stats.beat
-        return (
-            (200, "ok\n")
-            if silent_s < _HUNG_S
-            else (503, f"the loop has not turned for {silent_s:.0f} s\n")
-        )
+        idle_s = now - stats.beat
+        if idle_s < _HUNG_S:
+            return 200, "ok\n"
+        return 503, f"the loop has not turned for {idle_s:.0f} s\n"
     if path == "/readyz":
         return (200, "ok\n") if stats.connected else (503, "the sidecar does not answer\n")
     if path == "/metrics":
@@ -61,13 +63,13 @@ def handle_request(path: str, stats: Stats, now: float) -> tuple[int, str]:
 
 
 def _metrics(stats: Stats, now: float) -> str:
-    """Each scrape makes them again, so that a host or an address that is gone has no sample any more."""
+    """Render the metrics anew for each scrape, so that removed hosts and addresses disappear."""
     families = [*_agent_metrics(stats, now), *_detour_metrics(stats.detour)]
-    return generate_latest(_Collected(families)).decode()
+    return generate_latest(_Collector(families)).decode()
 
 
-class _Collected(NamedTuple):
-    """What prometheus_client calls a collector."""
+class _Collector(NamedTuple):
+    """A fixed list of metrics, in the form that prometheus_client expects."""
 
     families: list[Metric]
 
@@ -76,20 +78,22 @@ class _Collected(NamedTuple):
 
 
 def _agent_metrics(stats: Stats, now: float) -> Iterator[Metric]:
-    contact = stats.contact
+    api_health = stats.contact
     yield _family(GaugeMetricFamily, "build_info", "always 1", ["version"], {(__version__,): 1})
     yield _gauge("sidecar_up", "1 if the sidecar answers", stats.connected)
     yield _gauge(
         "view_outdated", "1 if the view of Services and their pods is old", stats.view_is_outdated
     )
     requests = {
-        (verb, str(code)): count for (verb, code), count in sorted(contact.counts().items())
+        (verb, str(code)): count for (verb, code), count in sorted(api_health.counts().items())
     }
-    meaning = "requests to the API server, by verb and HTTP status; 0: no answer"
-    yield _family(CounterMetricFamily, "api_requests_total", meaning, ["verb", "code"], requests)
-    if contact.last is not None:
-        meaning = "time since the API server answered last; a watch alone is no answer"
-        yield _gauge("api_last_answer_seconds", meaning, round(now - contact.last, 3))
+    description = "requests to the API server, by verb and HTTP status; 0: no answer"
+    yield _family(
+        CounterMetricFamily, "api_requests_total", description, ["verb", "code"], requests
+    )
+    if api_health.last is not None:
+        description = "time since the API server answered last; a watch alone is no answer"
+        yield _gauge("api_last_answer_seconds", description, round(now - api_health.last, 3))
     yield _by_result(
         "reports_total", "reports to the status of the CarpNode, by result", stats.reports
     )
@@ -115,36 +119,38 @@ def _detour_metrics(status: dict[str, Any]) -> Iterator[Metric]:
         "Services that are led around a host now",
         status.get("translatedServices", 0),
     )
-    meaning = "open connections at addresses that this node has handed over"
-    yield _gauge("detour_older_connections", meaning, status.get("olderConnections", 0))
+    description = "open connections at addresses that this node has handed over"
+    yield _gauge("detour_older_connections", description, status.get("olderConnections", 0))
     avoided = {
         (host["name"], host["state"]): read_time(host["since"]) or 0.0
         for host in status.get("avoidedHosts", ())
     }
-    meaning = "since when new connections avoid a host, as Unix time"
+    description = "since when new connections avoid a host, as Unix time"
     yield _family(
-        GaugeMetricFamily, "detour_avoided_since_seconds", meaning, ["host", "state"], avoided
+        GaugeMetricFamily, "detour_avoided_since_seconds", description, ["host", "state"], avoided
     )
+    # A spread address is served by several nodes. Its clients are hashed into SLOTS buckets, and
+    # each node serves some of the buckets.
     shares = {
         (address, node["name"]): node["slots"] / SLOTS
         for spread in status.get("spread", ())
         for address, node in product(spread["addresses"], spread["nodes"])
     }
-    meaning = (
+    description = (
         "the share of the clients of a spread address that a node serves, as its master reports it"
     )
-    yield _family(GaugeMetricFamily, "detour_share", meaning, ["address", "member"], shares)
+    yield _family(GaugeMetricFamily, "detour_share", description, ["address", "member"], shares)
 
 
-def _gauge(name: str, meaning: str, value: float) -> Metric:
-    return GaugeMetricFamily(f"carp_agent_{name}", meaning, value)
+def _gauge(name: str, description: str, value: float) -> Metric:
+    return GaugeMetricFamily(f"carp_agent_{name}", description, value)
 
 
-def _by_result(name: str, meaning: str, counts: Mapping[str, int]) -> Metric:
+def _by_result(name: str, description: str, counts: Mapping[str, int]) -> Metric:
     return _family(
         CounterMetricFamily,
         name,
-        meaning,
+        description,
         ["result"],
         {(result,): count for result, count in counts.items()},
     )
@@ -153,39 +159,40 @@ def _by_result(name: str, meaning: str, counts: Mapping[str, int]) -> Metric:
 def _family(
     kind: type[GaugeMetricFamily | CounterMetricFamily],
     name: str,
-    meaning: str,
+    description: str,
     labels: list[str],
     samples: Mapping[Any, float],
 ) -> Metric:
-    """``samples``: by the values of their labels."""
-    family = kind(f"carp_agent_{name}", meaning, labels=labels)
+    """Build a metric family. ``samples`` maps tuples of label values to numbers."""
+    family = kind(f"carp_agent_{name}", description, labels=labels)
     for values, number in samples.items():
         family.add_metric(values, number)
     return family
 
 
 class Endpoints:
-    """``run`` it in a thread of its own. Raises UsageError for an address that is none."""
+    """The HTTP server. Raises UsageError if ``address`` is not HOST:PORT."""
 
     def __init__(self, address: str, stats: Stats, log: Log) -> None:
         try:
             self._host, self._port = parse_host_port(address)
         except ValueError as error:
             raise UsageError(
-                f'{address!r} is not HOST:PORT; write for example "127.0.0.1:10113", or "" for no endpoints'
+                f"{address!r} is not HOST:PORT; "
+                'write for example "127.0.0.1:10113", or "" for no endpoints'
             ) from error
         self._stats = stats
         self._log = log
         self.bound: tuple[str, int] | None = None
-        """Where it listens, once it does."""
+        """The host and port on which the server listens, or None until it does."""
 
     def run(self) -> None:
-        """Serve without end. If the address is not available, try again."""
+        """Serve forever, in a dedicated thread. Retries while the address cannot be bound."""
         never = threading.Event()
         server = listen_when_possible(
             self._host,
             self._port,
-            self._page,
+            self._respond,
             retry_s=_BIND_RETRY_S,
             stop=never,
             complain=self._log.warning,
@@ -195,6 +202,6 @@ class Endpoints:
         self.bound = server.bound
         server.run(None)
 
-    def _page(self, path: str, _accept: str) -> HttpResponse:
+    def _respond(self, path: str, _accept: str) -> HttpResponse:
         status, text = handle_request(path, self._stats, time.monotonic())
-        return HttpResponse(status, text.encode(), _METRICS)
+        return HttpResponse(status, text.encode(), _CONTENT_TYPE)

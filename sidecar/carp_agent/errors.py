@@ -1,6 +1,7 @@
-"""The exceptions of carp_agent: one root, one class for each side that can be at fault.
+"""The exceptions of ``carp-agent``, which talks to the API server and to the local CARP daemon.
 
-No text of theirs holds a key or a token.
+That daemon is called the sidecar. Messages end up in logs and in Kubernetes objects, so they never
+contain a key or a token.
 """
 
 __all__ = [
@@ -16,25 +17,27 @@ __all__ = [
 
 
 class AgentError(Exception):
-    """Root of every exception this package raises on purpose."""
+    """The base class of all exceptions that this package raises on purpose."""
 
 
 class UsageError(AgentError):
-    """A command line or an environment in which the agent cannot work; the text says what to give."""
+    """The command line or the environment is invalid. The message says how to correct it."""
 
 
 class BadResponse(AgentError):
-    """Bytes of the API server, or of the sidecar, that are not an answer."""
+    """The API server or the sidecar sent a malformed response."""
 
 
 class BadNode(AgentError):
-    """A CarpNode or a Secret that cannot become a configuration; the text is a sentence for its status."""
+    """A group in the CarpNode cannot be converted. The message goes into the CarpNode's status."""
 
 
 class ApiError(AgentError):
-    """The API server did not do what it was asked to.
+    """A request to the API server failed.
 
-    ``status`` is its HTTP status, or 0 when there was no answer; ``unreachable`` says that not even a connection was made.
+    ``sentence`` is the message. ``status`` is the HTTP status, or 0 if there was no response.
+    ``unreachable`` means that no connection could be made. ``retry_after_s`` is the value of the
+    Retry-After header.
     """
 
     def __init__(
@@ -52,15 +55,18 @@ class ApiError(AgentError):
 
 
 class ResponseTooLarge(ApiError):
-    """An answer, or a line of a watch, has more bytes than the agent reads. Asking for the same again does not help."""
+    """A response or a watch event exceeds the size limit. Repeating the request does not help."""
 
 
 class SidecarGone(AgentError):
-    """The sidecar does not answer on its control socket; the text says why, and is empty when it just does not run."""
+    """The sidecar does not respond on its control socket.
+
+    The message gives the cause. It is empty if the sidecar is simply not running.
+    """
 
 
 class SidecarRefused(AgentError):
-    """The sidecar answered with a refusal; ``problems`` holds its sentences."""
+    """The sidecar rejected a command. ``problems`` holds its error messages."""
 
     def __init__(self, problems: list[str]) -> None:
         super().__init__("; ".join(problems))

@@ -1,4 +1,8 @@
-"""The configuration file of the sidecar: replaced in one step, readable by its group only. Knows no content."""
+"""Reads and atomically replaces the files that the agent shares with other containers.
+
+The main one is the configuration of the sidecar, the node's CARP daemon. It contains keys, so only
+the owner and the group of a file can read it.
+"""
 
 __all__ = ["read", "remove", "replace", "sync_folder", "written_at"]
 
@@ -9,11 +13,11 @@ from pathlib import Path
 from carp_common import atomic_files
 
 _MAX_BYTES = 8 * 1024 * 1024
-"""What the sidecar reads at most."""
+"""The sidecar has the same limit for its configuration."""
 
 
 def read(path: str) -> bytes | None:
-    """What is there now; None if nothing can be read."""
+    """Return the content of the file, or None if it cannot be read."""
     try:
         with open(path, "rb") as file:
             return file.read(_MAX_BYTES)
@@ -22,7 +26,7 @@ def read(path: str) -> bytes | None:
 
 
 def written_at(path: str) -> float:
-    """When it was replaced last, by the wall clock; 0 if there is none."""
+    """Return the modification time of the file as Unix time, or 0 if the file is missing."""
     try:
         return os.stat(path).st_mtime
     except OSError:
@@ -30,18 +34,20 @@ def written_at(path: str) -> float:
 
 
 def replace(path: str, data: bytes) -> None:
-    """The file is the old one or the new one, whatever happens, and the new one is on the disk. Raises OSError."""
-    atomic_files.replace_file(
-        Path(path), data, for_group=True
-    )  # The sidecar reads it as a member of the agent's group.
+    """Replace the file atomically, and flush its content to disk. Raises OSError."""
+    # The sidecar reads the file as a member of the agent's group.
+    atomic_files.replace_file(Path(path), data, for_group=True)
 
 
 def remove(path: str) -> None:
-    """Have no such file. Raises OSError."""
+    """Remove the file if it exists. Raises OSError."""
     Path(path).unlink(missing_ok=True)
 
 
 def sync_folder(path: str) -> None:
-    """Make the replacement last through a power cut. Until then the old file may come back, which is whole as well."""
+    """Flush the directory of ``path`` to disk, so that a replacement survives a power failure.
+
+    Until then, a power failure may bring back the old file, which is complete too.
+    """
     with contextlib.suppress(OSError):  # Not every file system can do this.
         atomic_files.sync_folder(Path(path).parent)

@@ -1,4 +1,10 @@
-"""Finds the handovers in a CarpNode that have to be carried out: each of them once, and no old ones. Pure; time is an argument."""
+"""Decides which handover requests in a CarpNode the agent must carry out.
+
+A handover moves a group's addresses from its master to another member on purpose. The operator
+requests one by adding it to the group's entry in the CarpNode, the Kubernetes object of this node.
+The request stays there afterwards, so we must run each one only once, and never an old one. This
+module does no IO, and the caller passes in the time.
+"""
 
 __all__ = ["HandoverRequest", "Handovers"]
 
@@ -9,34 +15,37 @@ from typing import Any
 from carp_agent.carpnode import CarpNode
 from carp_common.times import read_time
 
-_FRESH_S = 120.0
-"""A request is older than this if the agent did not run when it was made. Then it is not carried out any more."""
+_MAX_AGE_S = 120.0
+"""Older requests are refused. They occur if the agent was not running when they were made."""
 _REMEMBERED = 4096
-"""Ids kept in memory; beyond it the oldest are forgotten, which by then are old themselves."""
+"""How many request IDs to remember. By the time one is dropped, its request has expired."""
 
 
 @dataclass(frozen=True, slots=True)
 class HandoverRequest:
-    """A handover that is to be carried out now."""
+    """A handover to carry out now."""
 
     group: str
     id: str
     to: str
-    """The address of the member that should take over; empty: the best."""
+    """The address of the member that should take over. Empty for the best backup."""
     force: bool = False
-    """Also to a member that cannot serve."""
+    """Hand over even if that member is unable to serve the addresses."""
 
 
 class Handovers:
-    """Remembers what was asked for, here and in the status of the CarpNode, so that a restart of the agent repeats nothing."""
+    """Tracks the requests that were already handled.
+
+    The results also go into the status of the CarpNode, so a restarted agent repeats none of them.
+    """
 
     def __init__(self) -> None:
         self._seen: dict[tuple[str, str], None] = {}
         self.results: dict[str, dict[str, Any]] = {}
-        """By group: the last one, as the status shows it."""
+        """The result of each group's last request, in the format of the status."""
 
     def learn_untrusted(self, node: CarpNode) -> None:
-        """Take what an agent before this one did from the status."""
+        """Load the results that a previous agent wrote into the status."""
         groups = node.status.get("groups")
         for group in groups if isinstance(groups, list) else []:
             handover = group.get("handover") if isinstance(group, dict) else None
@@ -51,35 +60,43 @@ class Handovers:
     def next_untrusted(
         self, node: CarpNode, running: Container[str], now: float
     ) -> HandoverRequest | None:
-        """The next one, which counts as done from now on; only of groups that run."""
+        """Return the next new request for a group in ``running``, and mark it as handled."""
         for group in node.groups:
             name = group.get("name")
             handover = group.get("handover")
             if not isinstance(handover, dict) or not isinstance(name, str) or name not in running:
                 continue
-            id_ = handover.get("id")
+            request_id = handover.get("id")
             to = handover.get("to", "")
-            if not isinstance(id_, str) or not isinstance(to, str) or (name, id_) in self._seen:
+            if (
+                not isinstance(request_id, str)
+                or not isinstance(to, str)
+                or (name, request_id) in self._seen
+            ):
                 continue
-            self._remember(name, id_)
-            asked_at = read_time(handover.get("requestedAt"))
-            if asked_at is None:  # It could be of any age.
+            self._remember(name, request_id)
+            requested_at = read_time(handover.get("requestedAt"))
+            if requested_at is None:  # It could be of any age.
                 continue
-            # A request stays in the CarpNode. If it reaches us late, as after an outage, no user expects the address to move any more.
-            age_s = now - asked_at
-            if abs(age_s) < _FRESH_S:
-                return HandoverRequest(name, id_, to, handover.get("force") is True)
-            where = "old by" if age_s > 0 else "ahead of"
-            refusal = f"the request is {abs(age_s):.0f} s {where} this node's clock; compare it with the operator's"
-            self.done(HandoverRequest(name, id_, to), refusal)
+            # A request may reach us late, for example after an outage. By then, the user no longer
+            # expects the address to move.
+            age_s = now - requested_at
+            if abs(age_s) < _MAX_AGE_S:
+                return HandoverRequest(name, request_id, to, handover.get("force") is True)
+            direction = "old by" if age_s > 0 else "ahead of"
+            reason = (
+                f"the request is {abs(age_s):.0f} s {direction} this node's clock; "
+                "compare it with the operator's"
+            )
+            self.done(HandoverRequest(name, request_id, to), reason)
         return None
 
     def done(self, request: HandoverRequest, refusal: str) -> None:
-        """What came of it; an empty refusal: it has begun."""
+        """Record the result. ``refusal`` is the error message, or empty if the handover started."""
         result = {"id": request.id, "result": "Refused" if refusal else "Started"}
         self.results[request.group] = result | ({"message": refusal[:1024]} if refusal else {})
 
-    def _remember(self, group: str, id_: str) -> None:
-        self._seen[group, id_] = None
+    def _remember(self, group: str, request_id: str) -> None:
+        self._seen[group, request_id] = None
         if len(self._seen) > _REMEMBERED:
             del self._seen[next(iter(self._seen))]

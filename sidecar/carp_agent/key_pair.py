@@ -1,4 +1,8 @@
-"""The key pair of this node, which decrypts the keys that the operator has encrypted for it."""
+"""The node's key pair, with which the agent decrypts the authentication keys of its groups.
+
+The agent publishes the public key in the status of its CarpNode. The operator encrypts the keys of
+the node's CARP groups for it with HPKE (RFC 9180). So the agent needs no access to Secrets.
+"""
 
 __all__ = ["open_untrusted", "private_key", "public_key"]
 
@@ -13,28 +17,35 @@ from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 from carp_common.atomic_files import replace_file
 
 _SUITE = Suite(KEM.X25519, KDF.HKDF_SHA256, AEAD.CHACHA20_POLY1305)
-_LENGTH = 32
+_PRIVATE_KEY_BYTES = 32
 _MAX_KEY_CHARS = 4096
 
 
 def private_key(path: Path) -> X25519PrivateKey:
-    """The one in the file, which is made if there is none. With another one the operator encrypts all keys again. Raises OSError."""
-    if path.exists() and len(found := path.read_bytes()) == _LENGTH:
-        return X25519PrivateKey.from_private_bytes(found)
-    made = X25519PrivateKey.generate()
-    replace_file(path, made.private_bytes_raw())
-    return made
+    """Load the private key from ``path``, or create it there. Raises OSError.
+
+    Losing the file does no harm, because the operator encrypts all keys again for a new key pair.
+    """
+    stored = path.read_bytes() if path.exists() else b""
+    if len(stored) == _PRIVATE_KEY_BYTES:
+        return X25519PrivateKey.from_private_bytes(stored)
+    new_key = X25519PrivateKey.generate()
+    replace_file(path, new_key.private_bytes_raw())
+    return new_key
 
 
 def public_key(private: X25519PrivateKey) -> str:
-    """In Base64."""
+    """Return the matching public key in Base64."""
     return base64.b64encode(private.public_key().public_bytes_raw()).decode()
 
 
 def open_untrusted(
     private: X25519PrivateKey, context: str, text: str
 ) -> dict[tuple[str, str], str]:
-    """The keys, by the UID of the CarpGroup and their name there. Empty if they were not encrypted for this private key and context."""
+    """Decrypt the Base64 ``text``, and return the keys by CarpGroup UID and key name.
+
+    The result is empty if the text was not encrypted for this private key and ``context``.
+    """
     try:
         groups = json.loads(
             _SUITE.decrypt(base64.b64decode(text, validate=True), private, context.encode())

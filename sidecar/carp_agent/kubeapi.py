@@ -1,7 +1,8 @@
-"""A small HTTPS client for the Kubernetes API: one connection, used by one thread.
+"""A small HTTPS client for the Kubernetes API, built on the standard library.
 
-It reads the token for every request and the CA for every connection, so both can be replaced at any time. Every wait has a limit, and so
-has everything that is read.
+The agent runs on every node, and the official client would need too much memory. This client reads
+the token for every request and checks the CA file for every connection, so both can be rotated at
+any time. Every wait has a timeout, and every response has a size limit.
 """
 
 __all__ = ["REQUEST_TIMEOUT_S", "ApiHealth", "Connection", "Server"]
@@ -30,65 +31,71 @@ from carp_common.logs import Log
 from carp_common.user_files import MB, BadFile, read_text
 
 REQUEST_TIMEOUT_S = 10.0
-"""Seconds for one request and its answer; an API server that is well takes milliseconds."""
+"""The timeout for a request and its response. A healthy API server takes milliseconds."""
 _CONNECT_TIMEOUT_S = 5.0
-"""Seconds for a connection and its handshake."""
-_EARLY_CONNECTS_S = (0.25, 0.25, 0.5, 0.5, 1.0)
-"""The limits of the first attempts to connect. The last attempt gets the rest of the time."""
+"""The timeout for the TCP connection and the TLS handshake together."""
+_EARLY_CONNECT_TIMEOUTS_S = (0.25, 0.25, 0.5, 0.5, 1.0)
+"""The timeouts of the first attempts to connect. The last attempt gets the remaining time."""
 _MAX_IDLE_S = 60.0
-"""Seconds after which a kept connection is not trusted any more: servers and balancers drop idle ones after 90 s and more."""
+"""A connection idle for longer is not reused. Servers and load balancers drop it from 90 s on."""
 _MAX_BYTES = 4 * 1024 * 1024
-"""Of an answer, or of a line of a watch. etcd holds at most 1.5 MB of an object."""
+"""The limit for a response or a watch event. etcd stores at most 1.5 MB for an object."""
 _MAX_FILE_BYTES = 8 * MB
-"""Of a token or a CA file."""
+"""The limit for the token file and the CA file."""
 _READ_BYTES = 65_536
-_KEEPALIVE_IDLE_S, _KEEPALIVE_EVERY_S = 15, 5
-"""A server whose host died is noticed within 20 s, however long a watch is silent."""
-_UNACKNOWLEDGED_MS = 2000
-"""Even the kernel of a busy server acknowledges at once. The report of a dead node must not wait for an API server that died with it."""
+_KEEPALIVE_IDLE_S = 15
+_KEEPALIVE_EVERY_S = 5
+"""With TCP keepalive, we notice a dead server within 20 s, even on an idle watch."""
+_TCP_USER_TIMEOUT_MS = 2000
+"""How long sent data may stay unacknowledged.
+
+Even the kernel of a busy server acknowledges at once. The timeout is short because a report about a
+dead node must not wait for an API server that died with that node.
+"""
 _TOKEN = re.compile(r"[\x21-\x7e]+")
 _SERVER = re.compile(
     r"https://(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9][-A-Za-z0-9._]*)(?::(\d{1,5}))?(/[^\s?#]*)?"
 )
 _RETRY_AFTER = re.compile(r"\d{1,4}")
-_MAX_SAID_CHARS = 300
+_MAX_MESSAGE_CHARS = 300
 _CLOSED = "the connection was closed in the middle of an answer"
 
 
 class Server:
-    """Where the API server is, and the files with the CA and the token."""
+    """The URL of the API server and the credentials for it. Raises UsageError for a bad URL."""
 
     def __init__(self, url: str, *, token_file: str, ca_file: str) -> None:
-        found = _SERVER.fullmatch(url)
-        if not found or int(found[2] or 443) > 65_535:
+        match = _SERVER.fullmatch(url)
+        if not match or int(match[2] or 443) > 65_535:
             raise UsageError(
                 f"{url!r} is not an address of an API server; write it as https://HOST:PORT"
             )
-        self.host = found[1].strip("[]")
-        self.port = int(found[2] or 443)
-        self.host_header = f"{found[1]}:{self.port}"
-        self.prefix = (found[3] or "").rstrip("/")
+        self.host = match[1].strip("[]")
+        self.port = int(match[2] or 443)
+        self.host_header = f"{match[1]}:{self.port}"
+        self.prefix = (match[3] or "").rstrip("/")
         self._token_file = token_file
         self._ca_file = ca_file
-        self._ca_state: tuple[int, ...] = ()
+        self._ca_signature: tuple[int, ...] = ()
         self._context: ssl.SSLContext | None = None
         self._lock = threading.Lock()
 
     def token(self) -> str:
-        """The token as it is now. Raises ApiError."""
+        """Read the current bearer token. Raises ApiError."""
         text = _read(self._token_file).strip()
         if not _TOKEN.fullmatch(text):
             raise ApiError(f"{self._token_file} holds no token")
         return text
 
     def context(self) -> ssl.SSLContext:
-        """TLS that accepts the CA file as it is now. Raises ApiError."""
+        """Return a TLS context that trusts the current content of the CA file. Raises ApiError."""
         with self._lock:
             try:
-                found = os.stat(self._ca_file)
-                state = (found.st_ino, found.st_size, found.st_mtime_ns)
-                if self._context is None or state != self._ca_state:
-                    self._context, self._ca_state = _trusting(self._ca_file), state
+                stat = os.stat(self._ca_file)
+                signature = (stat.st_ino, stat.st_size, stat.st_mtime_ns)
+                if self._context is None or signature != self._ca_signature:
+                    self._context = _tls_context(self._ca_file)
+                    self._ca_signature = signature
             except OSError as error:
                 raise ApiError(
                     f"the CA file {self._ca_file} cannot be used: {error.strerror or error}"
@@ -96,10 +103,12 @@ class Server:
             return self._context
 
 
-def _trusting(ca_file: str) -> ssl.SSLContext:
-    """Accepts what kubectl accepts: any certificate of the file is an anchor, and so are old CAs without key identifiers.
+def _tls_context(ca_file: str) -> ssl.SSLContext:
+    """Create a TLS context that accepts the same certificates as kubectl.
 
-    Not ``ssl.create_default_context``: from Python 3.13 on it refuses the CAs of many clusters (VERIFY_X509_STRICT).
+    Any certificate in the file is a trust anchor, including old CAs without key identifiers.
+    ``ssl.create_default_context`` would reject the CAs of many clusters from Python 3.13 on,
+    because it sets VERIFY_X509_STRICT.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -116,58 +125,71 @@ def _read(path: str) -> str:
 
 
 class ApiHealth:
-    """Whether the API server answers: counts requests, and logs an outage once when it begins and once when it ends."""
+    """Tracks whether the API server responds, across all connections that share this object.
+
+    It counts requests for the metrics. If it has a ``log``, it logs the start and the end of each
+    outage.
+    """
 
     def __init__(self, log: Log | None) -> None:
         self._log = log
         self._lock = threading.Lock()
-        self._out_since: float | None = None
+        self._outage_since: float | None = None
         self._requests: dict[tuple[str, int], int] = {}
         self.last: float | None = None
-        """Monotonic time of the last answer."""
+        """The monotonic time of the last response from a working server."""
 
     def counts(self) -> dict[tuple[str, int], int]:
-        """Requests by verb and HTTP status; 0: no answer."""
+        """Return the number of requests by verb and HTTP status. Status 0 means no response."""
         with self._lock:
             return dict(self._requests)
 
     def note(self, verb: str, status: int, why: str = "") -> None:
-        """One request has ended. Without an answer, or with one that says the server cannot work, an outage begins."""
+        """Record a finished request.
+
+        ``why`` is its error message, if it failed.
+
+        An outage begins when there is no response, or when the status shows that the server cannot
+        serve any of our requests.
+        """
         now = time.monotonic()
-        out = status in {0, 401, 429} or status >= 500
+        is_outage = status in {0, 401, 429} or status >= 500
         with self._lock:
             self._requests[verb, status] = self._requests.get((verb, status), 0) + 1
-            began = self._out_since
-            if not out:
+            outage_since = self._outage_since
+            if not is_outage:
                 self.last = now
-                self._out_since = None
-            elif began is None:
-                self._out_since = now
+                self._outage_since = None
+            elif outage_since is None:
+                self._outage_since = now
         if self._log is None:
             return
-        if out and began is None:
+        if is_outage and outage_since is None:
             self._log.warning(f"the API server cannot be used: {why}; what runs goes on without it")
-        elif not out and began is not None:
+        elif not is_outage and outage_since is not None:
             self._log.info(
-                f"the API server answers again, after {now - began:.1f} s",
-                outage_s=round(now - began, 1),
+                f"the API server answers again, after {now - outage_since:.1f} s",
+                outage_s=round(now - outage_since, 1),
             )
 
 
 class Connection:
-    """One kept connection for requests one after the other. Its methods raise ApiError and nothing else."""
+    """A persistent connection to the API server, for use by one thread.
+
+    Its methods raise only ApiError.
+    """
 
     def __init__(self, server: Server, contact: ApiHealth, user_agent: str) -> None:
         self._server = server
-        self._contact = contact
+        self._api_health = contact
         self._user_agent = user_agent
         self._http: HTTPSConnection | None = None
         self._socket: socket.socket | None = None
-        """That of ``_http``, which forgets it when the server announces the end of the connection."""
-        self._used_at = 0.0
+        """The socket of ``_http``, which drops its own reference on "Connection: close"."""
+        self._last_used_at = 0.0
 
     def close(self) -> None:
-        """Hang up; the next request connects again."""
+        """Close the connection. The next request opens a new one."""
         if self._http is not None:
             self._http.close()
         self._http = self._socket = None
@@ -181,70 +203,75 @@ class Connection:
         media_type: str = "",
         accept: str = "application/json",
     ) -> bytes:
-        """Ask, and give the body of the answer."""
+        """Send a request with an optional JSON ``body``, and return the body of the response."""
         deadline = time.monotonic() + REQUEST_TIMEOUT_S
         content = None if body is None else json.dumps(body, separators=(",", ":")).encode()
-        with _Counted(self._contact, method.lower()) as counted:
-            response = self._begin(method, path, content, media_type, accept, deadline)
+        with _RequestRecorder(self._api_health, method.lower()) as recorder:
+            response = self._send(method, path, content, media_type, accept, deadline)
             data = self._read(response, deadline)
-            counted.status = response.status
+            recorder.status = response.status
             self._finish(response)
             if not 200 <= response.status < 300:
-                raise _refusal(response, data)
+                raise _error_from_response(response, data)
         return data
 
     def stream(self, path: str, *, silence_s: float) -> Iterator[bytes]:
-        """Ask for a stream, and yield its lines as they come, until the server ends it. Silence for longer is an error."""
+        """Open a watch, and return an iterator over its lines.
+
+        The iterator ends when the server ends the watch. It raises ApiError if nothing arrives for
+        ``silence_s`` seconds.
+        """
         deadline = time.monotonic() + REQUEST_TIMEOUT_S
-        with _Counted(self._contact, "watch") as counted:
-            response = self._begin("GET", path, None, "", "application/json", deadline)
-            counted.status = response.status
+        with _RequestRecorder(self._api_health, "watch") as recorder:
+            response = self._send("GET", path, None, "", "application/json", deadline)
+            recorder.status = response.status
             if response.status != 200:
                 data = self._read(response, deadline)
                 self._finish(response)
-                raise _refusal(response, data)
+                raise _error_from_response(response, data)
         return self._lines(response, silence_s)
 
     def _lines(self, response: HTTPResponse, silence_s: float) -> Iterator[bytes]:
-        # Not ``readline``: it takes a connection that breaks for the end of the answer.
-        rest = b""
+        # ``readline`` would mistake a broken connection for the regular end of the response.
+        partial_line = b""
         while True:
-            self._wait_at_most(silence_s)
+            self._set_timeout(silence_s)
             try:
                 data = response.read1(_READ_BYTES)
             except (OSError, HTTPException) as error:
-                raise self._broken(_phrase(error)) from error
+                raise self._abort(_describe_error(error)) from error
             if not data:
                 break
-            *lines, rest = (rest + data).split(b"\n")
+            *lines, partial_line = (partial_line + data).split(b"\n")
             yield from lines
-            if len(rest) > _MAX_BYTES:
-                raise self._broken("a line of the watch is too long", ResponseTooLarge)
+            if len(partial_line) > _MAX_BYTES:
+                raise self._abort("a line of the watch is too long", ResponseTooLarge)
         self._finish(response)
 
     def _read(self, response: HTTPResponse, deadline: float) -> bytes:
-        """The body, in time."""
+        """Read the whole body before ``deadline``."""
         data = bytearray()
         try:
             while block := response.read1(_READ_BYTES):
                 data += block
                 if len(data) > _MAX_BYTES:
-                    raise self._broken("the answer is too long", ResponseTooLarge)
-                self._wait_at_most(deadline - time.monotonic())
+                    raise self._abort("the answer is too long", ResponseTooLarge)
+                self._set_timeout(deadline - time.monotonic())
         except (OSError, HTTPException) as error:
-            raise self._broken(_phrase(error)) from error
+            raise self._abort(_describe_error(error)) from error
         if response.length:
-            raise self._broken(_CLOSED)
-        response.read()  # nothing is left, and now the connection can take another request
+            raise self._abort(_CLOSED)
+        # No data is left, but this call makes the connection ready for the next request.
+        response.read()
         return bytes(data)
 
-    def _wait_at_most(self, seconds: float) -> None:
+    def _set_timeout(self, seconds: float) -> None:
         if seconds <= 0:
             raise TimeoutError
         if self._socket is not None:
             self._socket.settimeout(seconds)
 
-    def _begin(
+    def _send(
         self,
         method: str,
         path: str,
@@ -253,7 +280,10 @@ class Connection:
         accept: str,
         deadline: float,
     ) -> HTTPResponse:
-        """Send a request and read the head of its answer; once more on a new connection if a kept one proves dead."""
+        """Send a request and read the response headers.
+
+        Reconnects once if the connection is dead.
+        """
         headers = {
             "Authorization": f"Bearer {self._server.token()}",
             "Accept": accept,
@@ -261,37 +291,36 @@ class Connection:
         }
         if content is not None:
             headers["Content-Type"] = media_type
-        if self._http is not None and time.monotonic() - self._used_at < _MAX_IDLE_S:
-            with contextlib.suppress(
-                OSError, HTTPException
-            ):  # The server has closed it meanwhile, or its host has died.
+        if self._http is not None and time.monotonic() - self._last_used_at < _MAX_IDLE_S:
+            # The server may have closed the idle connection, or its host may have died.
+            with contextlib.suppress(OSError, HTTPException):
                 return self._exchange(self._http, method, path, content, headers, deadline)
         self.close()
         self._http = self._connect(deadline)
         try:
             return self._exchange(self._http, method, path, content, headers, deadline)
         except (OSError, HTTPException) as error:
-            raise self._broken(_phrase(error)) from error
+            raise self._abort(_describe_error(error)) from error
 
     def _connect(self, deadline: float) -> HTTPSConnection:
         server = self._server
         context = server.context()
+        connect_deadline = min(deadline, time.monotonic() + _CONNECT_TIMEOUT_S)
         try:
-            with _open_socket(
-                server, min(deadline, time.monotonic() + _CONNECT_TIMEOUT_S)
-            ) as plain:
+            with _open_socket(server, connect_deadline) as plain:
                 self._socket = context.wrap_socket(plain, server_hostname=server.host)
         except OSError as error:
             raise ApiError(
-                f"no connection to {server.host_header}: {_phrase(error)}", unreachable=True
+                f"no connection to {server.host_header}: {_describe_error(error)}", unreachable=True
             ) from error
         connection = HTTPSConnection(server.host, server.port, context=context)
-        connection.auto_open = 0  # or it would connect again without a limit
+        # Otherwise http.client would reconnect by itself, without a timeout.
+        connection.auto_open = 0
         connection.sock = self._socket
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_IDLE_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_EVERY_S)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNACKNOWLEDGED_MS)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _TCP_USER_TIMEOUT_MS)
         return connection
 
     def _exchange(
@@ -303,48 +332,51 @@ class Connection:
         headers: dict[str, str],
         deadline: float,
     ) -> HTTPResponse:
-        self._wait_at_most(deadline - time.monotonic())
+        self._set_timeout(deadline - time.monotonic())
         connection.request(method, self._server.prefix + path, body=content, headers=headers)
         return connection.getresponse()
 
     def _finish(self, response: HTTPResponse) -> None:
-        """Keep the connection for the next request if it can take one."""
-        self._used_at = time.monotonic()
+        """Keep the connection for the next request if it is reusable, and close it otherwise."""
+        self._last_used_at = time.monotonic()
         if not response.isclosed() or response.will_close:
             self.close()
 
-    def _broken(self, why: str, kind: type[ApiError] = ApiError) -> ApiError:
+    def _abort(self, reason: str, kind: type[ApiError] = ApiError) -> ApiError:
+        """Close the connection, and return the error for the caller to raise."""
         self.close()
-        return kind(f"{self._server.host_header}: {why}")
+        return kind(f"{self._server.host_header}: {reason}")
 
 
 def _open_socket(server: Server, deadline: float) -> socket.socket:
-    """A TCP connection whose timeout is the time left. Raises OSError.
+    """Open a TCP connection, with the time left until ``deadline`` as its timeout.
 
-    The ClusterIP leads each connection to a random API server, also to a dead one. A repeated SYN
-    goes to the same server, so we soon try a new connection instead.
+    Raises OSError.
+
+    The ClusterIP sends each connection to a random API server, which may be dead. A retransmitted
+    SYN goes to the same server, so we give up early and try a new connection instead.
     """
 
     def left_s() -> float:
         return max(0.001, deadline - time.monotonic())
 
     address = (server.host, server.port)
-    for limit_s in _EARLY_CONNECTS_S:
+    for timeout_s in _EARLY_CONNECT_TIMEOUTS_S:
         with contextlib.suppress(TimeoutError):
-            opened = socket.create_connection(address, min(limit_s, left_s()))
+            tcp = socket.create_connection(address, min(timeout_s, left_s()))
             break
     else:
-        opened = socket.create_connection(address, left_s())
-    opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    opened.settimeout(left_s())
-    return opened
+        tcp = socket.create_connection(address, left_s())
+    tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    tcp.settimeout(left_s())
+    return tcp
 
 
-class _Counted:
-    """Note how a request ended. A refusal is an answer too, unless the server is down."""
+class _RequestRecorder:
+    """A context manager that reports the result of one request to ``ApiHealth``."""
 
-    def __init__(self, contact: ApiHealth, verb: str) -> None:
-        self._contact = contact
+    def __init__(self, api_health: ApiHealth, verb: str) -> None:
+        self._api_health = api_health
         self._verb = verb
         self.status = 0
 
@@ -353,33 +385,34 @@ class _Counted:
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         if error is None or isinstance(error, ApiError):
-            self._contact.note(self._verb, self.status, str(error or ""))
+            self._api_health.note(self._verb, self.status, str(error or ""))
 
 
-def _refusal(answer: HTTPResponse, body: bytes) -> ApiError:
-    """What the server said, as one sentence; the body of a refusal is a Status object."""
-    after = answer.headers.get("Retry-After", "")
-    retry_after_s = float(after) if _RETRY_AFTER.fullmatch(after) else 0.0
-    said = _message_untrusted(body)
-    return ApiError(
-        f"HTTP status {answer.status}{f': {said}' if said else ''}",
-        status=answer.status,
-        retry_after_s=retry_after_s,
-    )
+def _error_from_response(response: HTTPResponse, body: bytes) -> ApiError:
+    """Build the error for a failed request, whose body is a Kubernetes Status object."""
+    retry_after = response.headers.get("Retry-After", "")
+    retry_after_s = float(retry_after) if _RETRY_AFTER.fullmatch(retry_after) else 0.0
+    message = f"HTTP status {response.status}"
+    if detail := _message_untrusted(body):
+        message += f": {detail}"
+    return ApiError(message, status=response.status, retry_after_s=retry_after_s)
 
 
 def _message_untrusted(body: bytes) -> str:
+    """Return the printable message of a Status object, or an empty string if it has none."""
     try:
         document: Any = json.loads(body)
-        said = document["message"]
+        message = document["message"]
     except (ValueError, RecursionError, TypeError, KeyError):
         return ""
-    text = said if isinstance(said, str) else ""
-    return "".join(char if char.isprintable() else " " for char in text[:_MAX_SAID_CHARS]).strip()
+    text = message if isinstance(message, str) else ""
+    return "".join(
+        char if char.isprintable() else " " for char in text[:_MAX_MESSAGE_CHARS]
+    ).strip()
 
 
-def _phrase(error: Exception) -> str:
-    """``Connection refused`` and its like, without numbers of files and lines."""
+def _describe_error(error: Exception) -> str:
+    """Describe a network error in words such as "Connection refused", without internals."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not trusted: {error.verify_message}"
     if isinstance(error, TimeoutError):
@@ -388,11 +421,11 @@ def _phrase(error: Exception) -> str:
         return _CLOSED
     if isinstance(error, HTTPException):
         return "the answer is not HTTP"
-    has_own_numbers = isinstance(
-        error, (ssl.SSLError, socket.gaierror)
-    )  # Their errno is not one of the system.
-    if isinstance(error, OSError) and error.errno and not has_own_numbers:
+    # The errno of these exceptions is not an error number of the operating system.
+    has_own_error_codes = isinstance(error, (ssl.SSLError, socket.gaierror))
+    if isinstance(error, OSError) and error.errno and not has_own_error_codes:
         return os.strerror(error.errno)
-    # An SSLError has its short form in ``reason``, and a place in the source in ``strerror``. An error of the resolver has only that.
-    said = str(getattr(error, "reason", None) or getattr(error, "strerror", None) or error)
-    return said[:_MAX_SAID_CHARS] or type(error).__name__
+    # An SSLError has a short text in ``reason``, while its ``strerror`` includes a position in C
+    # source code. A resolver error has only ``strerror``.
+    message = str(getattr(error, "reason", None) or getattr(error, "strerror", None) or error)
+    return message[:_MAX_MESSAGE_CHARS] or type(error).__name__

@@ -1,4 +1,8 @@
-"""The loop that follows objects of the API server: it lists them, watches them, and decides how long to wait after a failure."""
+"""The list-and-watch loop with which the agent follows Kubernetes objects.
+
+It lists the objects, watches them from the resourceVersion of the list, and decides how long to
+back off after a failure.
+"""
 
 __all__ = ["WATCH_S", "ListWatch"]
 
@@ -12,30 +16,36 @@ from carp_agent.kubeapi import Connection
 from carp_common.backoff import Backoff
 
 WATCH_S = 240
-"""Seconds after which the server ends a watch, so a watch that is lost silently costs no more. client-go uses 300 to 600."""
-_SILENCE_S = 255.0
-"""Longer than the server lets a watch live."""
+"""The server ends each watch after this time, which bounds the harm of a silently lost watch.
+
+client-go uses 300 to 600 s.
+"""
+_READ_TIMEOUT_S = 255.0
+"""A little longer than the lifetime of a watch."""
 _FIRST_WAIT_S = 0.2
 _LONGEST_WAIT_S = 30.0
-_LONGEST_ASKED_S = 60.0
-"""A longer Retry-After counts as this one."""
+_MAX_RETRY_AFTER_S = 60.0
+"""The upper limit for the server's Retry-After header."""
 _UNREACHABLE_WAIT_S = 3.0
-"""Seconds between attempts while no connection is possible. They cost the API server nothing."""
-_GOOD_WATCH_S = 5.0
-"""A watch that lived at least this long was a success, so the next wait is a short one again."""
+"""The longest backoff while no connection is possible. Such attempts cost the server nothing."""
+_HEALTHY_WATCH_S = 5.0
+"""A watch that lasts this long counts as a success, and resets the backoff."""
 
 
 class ListWatch(ABC):
-    """For one thread. A subclass reads the answers, and knows what a failure means to its users."""
+    """The base class for following objects in one thread.
+
+    A subclass sends the requests, parses the responses and reports failures.
+    """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._backoff = Backoff(_FIRST_WAIT_S, _LONGEST_WAIT_S)
         self._version = ""
-        """The resourceVersion from which the next watch begins. If it is empty, we have to list first."""
+        """The resourceVersion for the next watch. If it is empty, we must list first."""
 
     def once(self) -> float:
-        """List if necessary, and watch until that ends. Returns the seconds to wait before the next call."""
+        """List if necessary, and watch until the watch ends. Returns the seconds to wait next."""
         began = time.monotonic()
         failure = None
         try:
@@ -47,12 +57,12 @@ class ListWatch(ABC):
             self._watch_untrusted()
         except (ApiError, BadResponse) as error:
             failure = error
-        was_good = time.monotonic() - began >= _GOOD_WATCH_S
-        if was_good:
+        was_healthy = time.monotonic() - began >= _HEALTHY_WATCH_S
+        if was_healthy:
             self._backoff.reset()
         if failure is not None:
             return self._recover(failure)
-        return 0.0 if was_good else self._backoff.next_s()
+        return 0.0 if was_healthy else self._backoff.next_s()
 
     def _recover(self, error: ApiError | BadResponse) -> float:
         """Prepare the next attempt. Returns the seconds to wait for it."""
@@ -62,35 +72,38 @@ class ListWatch(ABC):
             self._version = ""
         if isinstance(error, BadResponse):
             return self._backoff.next_s()
-        own_wait_s = self._backoff.next_s(
+        backoff_s = self._backoff.next_s(
             longest_s=_UNREACHABLE_WAIT_S if error.unreachable else None
         )
-        asked_wait_s = min(error.retry_after_s, _LONGEST_ASKED_S)
-        return max(own_wait_s, asked_wait_s)
+        retry_after_s = min(error.retry_after_s, _MAX_RETRY_AFTER_S)
+        return max(backoff_s, retry_after_s)
 
     def _open_watch(self, url: str) -> Iterator[bytes]:
-        """The lines of a watch. Raises ApiError."""
-        return self._connection.stream(url, silence_s=_SILENCE_S)
+        """Start a watch, and return its lines. Raises ApiError."""
+        return self._connection.stream(url, silence_s=_READ_TIMEOUT_S)
 
     def _can_resume_untrusted(self) -> bool:
-        """Whether a watch from ``_version`` would still report every change. Raises ApiError and BadAnswer."""
+        """Return whether a watch from ``_version`` would still deliver every change.
+
+        Raises ApiError and BadResponse.
+        """
         return True
 
     @abstractmethod
     def _list_untrusted(self) -> None:
-        """Read the objects, and set ``_version``. Raises ApiError and BadAnswer."""
+        """List the objects, and set ``_version``. Raises ApiError and BadResponse."""
 
     @abstractmethod
     def _watch_untrusted(self) -> None:
-        """Follow the objects from ``_version`` on, until the server ends the watch. Raises ApiError and BadAnswer."""
+        """Watch from ``_version`` until the server ends it. Raises ApiError and BadResponse."""
 
     @abstractmethod
     def _failed(self, error: ApiError | BadResponse) -> None:
-        """An attempt has failed. If ``_version`` is empty, it was the list."""
+        """Report a failed attempt. If ``_version`` is empty, the list failed, and not the watch."""
 
 
 def _needs_new_list(error: ApiError | BadResponse) -> bool:
-    """Only a watch whose connection broke, or that an overloaded server has put off, can go on where it was."""
+    """Return whether to list again. Only a broken connection or throttling lets a watch resume."""
     if isinstance(error, (BadResponse, ResponseTooLarge)):
         return True  # The watch would send the same line again.
     if error.status == HTTPStatus.TOO_MANY_REQUESTS:

@@ -1,9 +1,12 @@
-"""When and what to write into the status of the CarpNode: the whole, when something changed, and again until it is written.
+"""Decides when to write the status of this node's CarpNode, and writes it.
 
-No IO but the one request in ``write`` and a look at the default routes. A status is replaced as a whole by one JSON patch: what is not
-true any more is not in it, nothing of the object but its status is touched, there is no conflict with the operator, and ``test`` keeps the
-report of an object from one of the same name that was made again. A merge patch would leave what is not named, and an apply what another
-manager once wrote.
+The status shows the operator what the sidecar, the node's CARP daemon, is doing. ``report.py``
+builds its content. We write it whenever it differs from the stored one, and retry until that works.
+
+One JSON patch replaces the whole status. So stale fields disappear, and there is no conflict with
+the operator, which writes the spec. A ``test`` operation on the UID keeps a report from reaching a
+recreated object of the same name. A merge patch would keep the fields that we omit, and server-side
+apply would keep those that another manager once wrote.
 """
 
 __all__ = ["Report", "Reporter", "write"]
@@ -22,15 +25,18 @@ from carp_agent.rollout import RetryTimer, Rollout
 from carp_agent.view_file import ViewStatus
 
 _RETRY_S = (0.2, 30.0)
+"""The first and the longest backoff after a failed write."""
 _UNREACHABLE_S = 5.0
-"""Longest wait while the API server does not listen, because then an attempt costs it nothing."""
-_ONLY_METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
-"""Without this, the answer to a patch holds the whole object."""
+"""The longest backoff while no connection is possible. Such attempts cost the server nothing."""
+_ACCEPT_ONLY_METADATA = (
+    "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
+)
+"""Without this Accept header, the response to a patch contains the whole object."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """One status that is on its way."""
+    """A status to write, and the name and UID of its CarpNode."""
 
     name: str
     uid: str
@@ -38,7 +44,7 @@ class Report:
 
 
 def write(connection: Connection, report: Report) -> ApiError | None:
-    """Replace the status; an error if that did not work."""
+    """Replace the status of the CarpNode. Returns the error if that fails, and None otherwise."""
     patch = [
         {"op": "test", "path": "/metadata/uid", "value": report.uid},
         {"op": "add", "path": "/status", "value": report.status},
@@ -49,7 +55,7 @@ def write(connection: Connection, report: Report) -> ApiError | None:
             f"{PATH}/{report.name}/status?fieldManager=carp-agent",
             patch,
             media_type="application/json-patch+json",
-            accept=_ONLY_METADATA,
+            accept=_ACCEPT_ONLY_METADATA,
         )
     except ApiError as error:
         return error
@@ -57,61 +63,70 @@ def write(connection: Connection, report: Report) -> ApiError | None:
 
 
 class Reporter:
-    """Knows what the sidecar says, what was written, and what is to be written."""
+    """Collects the inputs of the status, and compares the result with the stored status."""
 
     def __init__(self) -> None:
         self._uid = ""
-        self._last: dict[str, Any] = {}
+        self._latest: dict[str, Any] = {}
+        """The status that was built last."""
         self._written: dict[str, Any] | None = None
-        self._attempt = RetryTimer(*_RETRY_S)
+        """The status that the API server has, as far as we know."""
+        self._retry = RetryTimer(*_RETRY_S)
         self.document: Mapping[str, Any] | None = None
-        """What the sidecar says; None: nothing yet, or it is absent."""
+        """The sidecar's own status. None before the first one, and while ``absent`` is set."""
         self.groups = frozenset[str]()
-        """The groups that the sidecar runs."""
+        """The names of the groups that the sidecar runs."""
         self.absent = False
-        """There is no sidecar."""
+        """Whether the sidecar is known not to be running."""
         self.gateways = Gateways()
         self.detour: Mapping[str, Any] = {}
-        """The status of carp-detour; empty if this node has none."""
+        """The status of ``carp-detour``, which detects dead nodes. Empty if this node runs none."""
         self.view = ViewStatus()
 
     @property
     def config(self) -> Mapping[str, Any]:
-        """``config`` of the sidecar's status."""
+        """The ``config`` section of the sidecar's status."""
         config = (self.document or {}).get("config")
         return config if isinstance(config, dict) else {}
 
     @property
     def started(self) -> str:
-        """When the sidecar started; empty if there is none."""
+        """The start time of the sidecar. Empty if it is not running."""
         return str((self.document or {}).get("started", ""))
 
     def receive_untrusted(self, document: Mapping[str, Any] | None) -> None:
-        """A status of the sidecar, or none because it has ended. Raises BadAnswer, and then keeps the status before."""
+        """Store a status of the sidecar, or None if the sidecar has exited.
+
+        Raises BadResponse, and keeps the previous status in that case.
+        """
         try:
-            self.groups = (
-                frozenset(str(group["name"]) for group in document["groups"])
-                if document
-                else frozenset()
-            )
+            groups = document["groups"] if document else ()
+            self.groups = frozenset(str(group["name"]) for group in groups)
         except (KeyError, TypeError) as error:
             raise unreadable_status(error) from error
-        self.document, self.absent = document, document is None
+        self.document = document
+        self.absent = document is None
         self.gateways.refresh()
 
     def receive_detour(self, status: Mapping[str, Any]) -> None:
-        """A new verdict gets an attempt at once, whatever has failed before."""
-        if _silent_hosts(status) != _silent_hosts(self.detour):
-            self._attempt.reset()
+        """Store the detour's status. A change in the unresponsive hosts cancels any backoff."""
+        if _unresponsive_hosts(status) != _unresponsive_hosts(self.detour):
+            self._retry.reset()
         self.detour = status
 
     def found(self, node: CarpNode) -> None:
-        """The CarpNode is there; that of an agent before this one, or of an object before this one, is where we go on from."""
+        """Store the current CarpNode.
+
+        A new agent continues from the status that the previous agent wrote. If the object is
+        recreated, we continue from our own latest status.
+        """
         if node.uid != self._uid:
-            self._attempt.reset()
-            self._last = self._last if self._uid else node.status
+            self._retry.reset()
+            self._latest = self._latest if self._uid else node.status
             self._uid = node.uid
-        self._written = node.status  # not what we sent: etcd may have been restored from a backup, or an old definition dropped a field
+        # The stored status may differ from what we sent. etcd may have been restored from a backup,
+        # or an old CRD may have dropped a field.
+        self._written = node.status
 
     def next_untrusted(
         self,
@@ -121,69 +136,78 @@ class Reporter:
         time: str,
         now: float,
     ) -> Report | None:
-        """What to write now. Raises BadAnswer."""
+        """Return the report to write now, or None if none is due.
+
+        Raises BadResponse.
+
+        ``time`` is the wall-clock time for the status, and ``now`` is the monotonic time.
+        """
         node = rollout.node
-        knows_of_sidecar = self.absent or bool(self.document)
-        if node is None or not knows_of_sidecar:
+        sidecar_state_is_known = self.absent or bool(self.document)
+        if node is None or not sidecar_state_is_known:
             return None
-        # With the first interface that it learns of, the operator gives out VHIDs. So a new node first listens for those of others.
+        # The operator assigns VHIDs as soon as it learns of an interface. So a new node holds back
+        # its first report while the sidecar listens for the VHIDs of foreign routers.
         is_listening = self.document and self.document.get("listening_s")
-        is_new = not node.groups and not self._last.get("interfaces")
+        is_new = not node.groups and not self._latest.get("interfaces")
         if is_listening and is_new:
             return None
         generation = rollout.running_generation(self.config)
-        # Without a generation, the problems of the sidecar may be those of an earlier CarpNode.
-        of_sidecar = self.config.get("problems", ()) if generation else ()
-        given = StatusInput(
+        # Without a generation, the sidecar's problems may be those of an earlier CarpNode.
+        sidecar_problems = self.config.get("problems", ()) if generation else ()
+        inputs = StatusInput(
             self.document,
             time=time,
             agent_version=__version__,
             generation=generation,
-            problems=dict.fromkeys([*rollout.problems, *of_sidecar]),
+            problems=dict.fromkeys([*rollout.problems, *sidecar_problems]),
             handovers=handovers,
             gateways=self.gateways.addresses,
             public_key=public_key,
             without_pods=self.view.without_pods,
             outdated_view=self.view.outdated,
         )
-        self._last = build_untrusted(given, self._last)
+        self._latest = build_untrusted(inputs, self._latest)
         if self.detour:
-            self._last["detour"] = self.detour
-        if self._last == self._written or now < self._attempt.due:
+            self._latest["detour"] = self.detour
+        if self._latest == self._written or now < self._retry.due:
             return None
-        return Report(node.name, node.uid, self._last)
+        return Report(node.name, node.uid, self._latest)
 
     def ended(self, report: Report, error: ApiError | None, now: float) -> None:
-        """What came of it."""
+        """Record the result of writing ``report``."""
         if error is not None:
-            self._attempt.failed(now, longest_s=_UNREACHABLE_S if error.unreachable else None)
+            self._retry.failed(now, longest_s=_UNREACHABLE_S if error.unreachable else None)
         elif report.uid == self._uid:
-            self._attempt.reset()
+            self._retry.reset()
             self._written = report.status
 
     def hurry(self) -> None:
-        """The API server answers again."""
-        self._attempt.reset()
+        """Cancel the backoff, because the API server responds again."""
+        self._retry.reset()
 
     @property
     def settled(self) -> bool:
-        """Whether all that is known is written."""
-        return self._last == self._written
+        """Whether the latest status has been written."""
+        return self._latest == self._written
 
     @property
     def has_new_verdict(self) -> bool:
-        """Whether a host has fallen silent since the written status, or answers again."""
+        """Whether the detour's set of unresponsive hosts differs from that in the stored status."""
         written = (self._written or {}).get("detour")
-        return _silent_hosts(self.detour) != _silent_hosts(written)
+        return _unresponsive_hosts(self.detour) != _unresponsive_hosts(written)
 
     @property
     def due(self) -> float:
-        """When a failed one is tried again."""
-        return 0.0 if self.settled else self._attempt.due
+        """The time of the next retry, or 0 if none is pending."""
+        return 0.0 if self.settled else self._retry.due
 
 
-def _silent_hosts(detour: Any) -> set[str]:
-    """Anyone may have changed the status, and one of another shape names no host."""
+def _unresponsive_hosts(detour: Any) -> set[str]:
+    """Return the unresponsive hosts in a status of the detour.
+
+    Anyone may have edited the stored status, so a malformed one simply names no hosts.
+    """
     try:
         return {
             host["name"] for host in detour["avoidedHosts"] if host["state"] in ("Silent", "Dead")

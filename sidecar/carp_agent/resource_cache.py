@@ -1,4 +1,9 @@
-"""Follows all objects of one kind: lists them page by page, watches them, and keeps only a summary of each."""
+"""A cache of all Kubernetes objects of one kind, kept current by list and watch.
+
+It works like an informer of client-go, but stores only a small summary of each object. The agent
+runs on every node, and whole Services or EndpointSlices would need too much memory. For the same
+reason, lists are read in pages of limited size.
+"""
 
 __all__ = ["ResourceCache"]
 
@@ -18,40 +23,43 @@ from carp_agent.list_watch import WATCH_S, ListWatch
 
 Summary = TypeVar("Summary")
 
-_FIRST_PAGE = 50
-"""Objects in the first answer, which shows how large they are. An EndpointSlice of 100 pods has 30 kB."""
+_FIRST_PAGE_OBJECTS = 50
+"""The first page shows how large the objects are. An EndpointSlice of 100 pods has 30 kB."""
 _PAGE_BYTES = 1_500_000
-"""The size that we aim at for further answers."""
-_LARGEST_PAGE = 500
+"""The target size of the following pages."""
+_MAX_PAGE_OBJECTS = 500
 _RESUME_S = 240.0
-"""A list that began longer ago begins again, because etcd keeps old versions for five minutes."""
+"""An interrupted list older than this starts over, because etcd keeps history for five minutes."""
 _BEHIND_S = 30.0
-"""If all attempts fail for so long, the summaries count as old. An API server restarts in less."""
-_UNREADABLE = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
+"""After failing for this long, the cache counts as stale. An API server restarts in less time."""
+_PARSE_ERRORS = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
 
 
 @contextlib.contextmanager
-def _as_bad_answer() -> Iterator[None]:
-    """An answer of another shape makes its reader fail in one of many ways, which all mean the same."""
+def _as_bad_response() -> Iterator[None]:
+    """Convert the various exceptions that unexpected JSON causes into BadResponse."""
     try:
         yield
-    except _UNREADABLE as error:
+    except _PARSE_ERRORS as error:
         raise BadResponse("the API server sent something else") from error
 
 
 @dataclass(slots=True)
 class _Listing(Generic[Summary]):
-    """A list that is being read page by page."""
+    """The progress of a paginated list."""
 
     began_s: float
     summaries: dict[str, Summary] = field(default_factory=dict)
-    following: str = ""
-    """The token of the next page."""
-    limit: int = _FIRST_PAGE
+    continue_token: str = ""
+    limit: int = _FIRST_PAGE_OBJECTS
 
 
 class ResourceCache(ListWatch, Generic[Summary]):
-    """``run`` it in a thread of its own, which also calls ``changed``. An object is left out if ``summarize`` cannot read it."""
+    """Keeps a summary of each object under the API path ``path`` that matches ``labels``.
+
+    ``summarize`` converts an object to its summary. If it cannot parse an object, that object is
+    left out. Call ``run()`` in a dedicated thread. That thread calls ``changed`` after each change.
+    """
 
     def __init__(
         self,
@@ -68,73 +76,90 @@ class ResourceCache(ListWatch, Generic[Summary]):
         self._changed = changed
         self._summaries: dict[str, Summary] | None = None
         self._interrupted: _Listing[Summary] | None = None
-        """The list whose next page an overloaded API server has put off."""
+        """A list to resume, because an overloaded API server has postponed its next page."""
         self.problem = ""
-        """Why the summaries are out of date although the API server works."""
+        """Why the objects cannot be read although the API server works. Empty if they can."""
         self.delay = ""
-        """Why it has not followed the objects for a while. The summaries stay, because kube-proxy may be just as far behind."""
+        """Describes a lasting outage of the API server, and is empty if there is none.
+
+        The summaries stay in use during an outage, because kube-proxy may be just as far behind.
+        """
         self._failing_since: float | None = None
         self._kind = path.rpartition("/")[2]
 
     def summaries(self) -> dict[str, Summary] | None:
-        """By namespace/name, for any thread. None before the first list. An outage of the API server changes nothing."""
+        """Return a copy of the summaries by namespace/name, or None before the first list.
+
+        Any thread may call this. During an outage of the API server, it returns the last known
+        state.
+        """
         return None if self._summaries is None else self._summaries.copy()
 
     def run(self, ended: threading.Event) -> None:
+        """List and watch until ``ended`` is set."""
         while not ended.is_set():
             wait_s = self.once()
-            self._connection.close()  # An event of the kind ERROR leaves the rest of its watch unread.
+            # After an ERROR event, the connection still has unread data of the watch.
+            self._connection.close()
             ended.wait(wait_s)
 
     def _failed(self, error: ApiError | BadResponse) -> None:
         if isinstance(error, BadResponse):
-            self._fail(str(error))
+            self._set_problem(str(error))
         elif isinstance(error, ResponseTooLarge):
-            # A new list gets us past a long line of a watch, but nothing gets us past a long object of the list.
+            # A new list skips an oversized watch event, but an oversized object in the list itself
+            # needs the user's help.
             if not self._version:
-                self._fail(f"{error}; one of them has several megabytes, so make it smaller")
+                self._set_problem(f"{error}; one of them has several megabytes, so make it smaller")
         else:
-            self._note_delay(error)
+            self._record_outage(error)
             if error.status in {401, 403, 404}:
-                self._fail(f"{error}; allow the agent to list and watch them")
+                self._set_problem(f"{error}; allow the agent to list and watch them")
 
-    def _note_delay(self, error: ApiError) -> None:
+    def _record_outage(self, error: ApiError) -> None:
         now = time.monotonic()
         if self._failing_since is None:
             self._failing_since = now
         elif now - self._failing_since >= _BEHIND_S and not self.delay:
-            self.delay = f"the agent cannot follow {self._kind}: {error}; check the API server, and the way to it from this node"
+            self.delay = (
+                f"the agent cannot follow {self._kind}: {error}; "
+                "check the API server, and the way to it from this node"
+            )
             self._changed()
 
-    def _fail(self, why: str) -> None:
-        self.problem = f"the agent cannot read {self._kind}: {why}"
+    def _set_problem(self, reason: str) -> None:
+        self.problem = f"the agent cannot read {self._kind}: {reason}"
         self._changed()
 
     def _url(self, query: dict[str, object]) -> str:
         return f"{self._path}?{urlencode(query | {'labelSelector': self._labels})}"
 
-    @_as_bad_answer()
+    @_as_bad_response()
     def _can_resume_untrusted(self) -> bool:
-        """After a restore of etcd, our version may lie in the future. The API server accepts a watch from there, and sends nothing."""
+        """Return whether our resourceVersion is not ahead of the server's.
+
+        That can happen after etcd is restored from a backup. The API server would accept a watch
+        from such a version, but send no events.
+        """
         page = json.loads(self._connection.request("GET", self._url({"limit": 1})))
         current = page["metadata"]["resourceVersion"]
         are_numbers = current.isdecimal() and self._version.isdecimal()
         return not are_numbers or int(current) >= int(self._version)
 
-    @_as_bad_answer()
+    @_as_bad_response()
     def _list_untrusted(self) -> None:
         listing = self._interrupted
         self._interrupted = None
         if listing is None or time.monotonic() - listing.began_s > _RESUME_S:
             listing = _Listing[Summary](time.monotonic())
-        first_token = listing.following
+        first_token = listing.continue_token
         while True:
             try:
                 data = self._connection.request(
-                    "GET", self._url({"limit": listing.limit, "continue": listing.following})
+                    "GET", self._url({"limit": listing.limit, "continue": listing.continue_token})
                 )
             except ResponseTooLarge:
-                # Each object may have 256 kB of annotations, so we ask for the same page with fewer objects.
+                # Each object may have 256 kB of annotations, so retry with fewer objects.
                 if listing.limit == 1:
                     raise
                 listing.limit = max(1, listing.limit // 4)
@@ -142,37 +167,41 @@ class ResourceCache(ListWatch, Generic[Summary]):
             except ApiError as error:
                 if error.status == HTTPStatus.TOO_MANY_REQUESTS or error.retry_after_s:
                     self._interrupted = listing
-                    if listing.following != first_token:
-                        self._backoff.reset()  # A list that advances waits only as long as the server asks.
+                    if listing.continue_token != first_token:
+                        # The list is making progress, so wait only as long as the server asks.
+                        self._backoff.reset()
                 raise
             page = self._read_page_untrusted(data, listing.summaries)
-            listing.following = page["metadata"].get("continue")
-            if not listing.following:
+            listing.continue_token = page["metadata"].get("continue")
+            if not listing.continue_token:
                 break
-            fitting = _PAGE_BYTES * len(page["items"] or ()) // len(data)
-            listing.limit = min(max(1, fitting), _LARGEST_PAGE)
+            objects_per_page = _PAGE_BYTES * len(page["items"] or ()) // len(data)
+            listing.limit = min(max(1, objects_per_page), _MAX_PAGE_OBJECTS)
         self._version = page["metadata"]["resourceVersion"]
         self._summaries = listing.summaries
 
     def _read_page_untrusted(self, data: bytes, summaries: dict[str, Summary]) -> Any:
-        """Add the objects of a page to the summaries. Returns the page with None in their places.
+        """Add the objects of a page to ``summaries``, and return the page with None in their place.
 
-        A parsed object needs six times the memory of its text, so each is dropped before the next is parsed.
+        A parsed object needs six times the memory of its JSON text. So a hook of the parser
+        summarizes and drops each object before the next one is parsed.
         """
 
-        def take(table: dict[str, Any]) -> Any:
-            is_object = isinstance(table.get("metadata"), dict) and "items" not in table
-            if not is_object:
-                return table
-            self._note_untrusted(summaries, table)
+        def summarize_and_drop(json_object: dict[str, Any]) -> Any:
+            is_resource = (
+                isinstance(json_object.get("metadata"), dict) and "items" not in json_object
+            )
+            if not is_resource:
+                return json_object
+            self._update_untrusted(summaries, json_object)
             return None
 
-        page = json.loads(data, object_hook=take)
+        page = json.loads(data, object_hook=summarize_and_drop)
         if any(item is not None for item in page["items"] or ()):
             raise ValueError("an item has no metadata")
         return page
 
-    @_as_bad_answer()
+    @_as_bad_response()
     def _watch_untrusted(self) -> None:
         assert self._summaries is not None
         url = self._url(
@@ -196,20 +225,20 @@ class ResourceCache(ListWatch, Generic[Summary]):
                 self._version = ""
                 return
             self._version = body["metadata"]["resourceVersion"]
-            if kind in {"ADDED", "MODIFIED", "DELETED"} and self._note_untrusted(
-                self._summaries, body, deleted=kind == "DELETED"
-            ):
+            if kind not in {"ADDED", "MODIFIED", "DELETED"}:
+                continue
+            if self._update_untrusted(self._summaries, body, deleted=kind == "DELETED"):
                 self._changed()
 
-    def _note_untrusted(
+    def _update_untrusted(
         self, summaries: dict[str, Summary], body: Any, *, deleted: bool = False
     ) -> bool:
-        """Whether that has changed anything."""
+        """Store or remove the summary of one object. Returns whether it has changed."""
         key = f"{body['metadata'].get('namespace', '')}/{body['metadata']['name']}"
         before = summaries.get(key)
         try:
             summary = None if deleted else self._summarize(body)
-        except _UNREADABLE:
+        except _PARSE_ERRORS:
             summary = None
         if summary is None:
             summaries.pop(key, None)

@@ -1,6 +1,9 @@
-"""What should run on this node, when to try it, and what is known to run. Pure; time is an argument.
+"""Decides when the agent applies which version of the CarpNode to the sidecar.
 
-If the API server has said for 30 s that there is no CarpNode, no group should run. If it does not answer, nothing changes.
+The CarpNode is the Kubernetes object that lists this node's CARP groups, and the sidecar is the
+daemon that runs them. If the API server reports for some time (30 s by default) that the CarpNode
+does not exist, all groups stop. If the API server does not respond, nothing changes. This module
+does no IO, and the caller passes in the time.
 """
 
 __all__ = ["RetryTimer", "Rollout"]
@@ -14,110 +17,127 @@ from carp_agent.configurator import Outcome
 from carp_common.backoff import Backoff
 
 Version = tuple[str, int]
+"""The UID and the generation of a CarpNode."""
 Target = tuple[Version, str]
-"""What should run, and the start of the sidecar that should run it (empty: there is none)."""
+"""A version, and the start time of the sidecar that should run it (empty if none is running).
+
+A restarted sidecar is thus a new target, and its configuration is checked again.
+"""
 
 _RETRY_S = (0.25, 10.0)
-"""Seconds before a configuration that did not work out is tried again: a Secret or a folder may come at any moment."""
+"""The first and the longest backoff after a failure. A missing key or directory may appear soon."""
 _REFUSED_RETRY_S = (30.0, 300.0)
-"""The same after the sidecar refused: only a corrected key can help, or a new generation, which is tried at once."""
-_NOTHING: Version = ("", 0)
+"""The backoff after the sidecar has rejected a configuration.
+
+Only a corrected key can make a retry succeed. A new generation is tried at once.
+"""
+_NO_GROUPS: Version = ("", 0)
 
 
 class RetryTimer:
-    """When something that failed may be tried again."""
+    """Holds the time at which a failed operation may be retried, with exponential backoff."""
 
     def __init__(self, first_s: float, longest_s: float) -> None:
         self._backoff = Backoff(first_s, longest_s)
         self.due = 0.0
 
     def failed(self, now: float, *, longest_s: float | None = None) -> None:
-        """It did not work; ``longest_s`` lowers the limit of the wait."""
+        """Schedule the next retry. ``longest_s`` lowers the limit of this one backoff."""
         self.due = now + self._backoff.next_s(longest_s=longest_s)
 
     def reset(self) -> None:
-        """It worked, or circumstances are new: no wait now, and a short one the next time."""
+        """Allow an attempt at once, and restart the backoff."""
         self._backoff.reset()
         self.due = 0.0
 
 
 class Rollout:
-    """``node`` is the CarpNode as it is; None: there is none, or the API server has not answered yet."""
+    """Tracks the desired version of the configuration, and the attempts to apply it."""
 
     def __init__(self, gone_after_s: float) -> None:
         self._gone_after_s = gone_after_s
         self._missing_since: float | None = None
-        self._tried: Target | None = None
-        self._settled: Target | None = None
-        self._attempt = RetryTimer(*_RETRY_S)
-        self._refused = RetryTimer(*_REFUSED_RETRY_S)
+        self._attempted: Target | None = None
+        self._applied: Target | None = None
+        self._retry = RetryTimer(*_RETRY_S)
+        self._refused_retry = RetryTimer(*_REFUSED_RETRY_S)
         self._running_uid: str | None = None
+        """The UID of the CarpNode that the sidecar runs. Empty for none, and None if unknown."""
         self.node: CarpNode | None = None
+        """The current CarpNode.
+
+        None if it does not exist, or if the API server has not responded.
+        """
         self.problems: tuple[str, ...] = ()
-        """What of the last attempt did not work out, and why."""
+        """The error messages of the last attempt."""
 
     def found(self, node: CarpNode) -> None:
-        """The CarpNode as the API server has it now."""
+        """Store the CarpNode as the API server has it now."""
         if (
             self.node is not None
             and node.version == self.node.version
             and node.spec != self.node.spec
         ):
-            self._tried = self._settled = (
-                None  # after etcd was restored from a backup, a generation may come a second time
-            )
-        self.node, self._missing_since = node, None
-        if (
-            self._running_uid is None
-        ):  # after a start of the agent, we assume that what runs is of this object
+            # After etcd is restored from a backup, a generation may recur with another spec.
+            self._attempted = self._applied = None
+        self.node = node
+        self._missing_since = None
+        # A newly started agent assumes that the sidecar runs a version of this object.
+        if self._running_uid is None:
             self._running_uid = node.uid
 
     def missing(self, now: float) -> None:
-        """The API server says that there is no such object."""
+        """Record that the API server reports the CarpNode as nonexistent."""
         self.node = None
         self._running_uid = self._running_uid or ""
         if self._missing_since is None:
             self._missing_since = now
 
     def wanted(self, now: float) -> Version | None:
-        """What should run; None: what runs now should go on."""
+        """Return the version that should run, or None if the sidecar should keep what it has."""
         if self.node:
             return self.node.version
         gone = self._missing_since is not None and now - self._missing_since >= self._gone_after_s
-        return _NOTHING if gone else None
+        return _NO_GROUPS if gone else None
 
     def begin(self, started: str, now: float) -> bool:
-        """Whether to try now; then the result goes to ``ended``. ``started``: of the sidecar, empty if there is none."""
-        wanted = self.wanted(now)
-        if wanted is None:
+        """Return whether to apply the configuration now.
+
+        If so, pass the result to ``ended()``.
+
+        ``started`` is the start time of the sidecar, and is empty if it is not running.
+        """
+        desired = self.wanted(now)
+        if desired is None:
             return False
-        target = (wanted, started)
-        if target == self._settled or (target == self._tried and now < self._due):
+        target = (desired, started)
+        if target == self._applied or (target == self._attempted and now < self._due):
             return False
-        if target != self._tried:
+        if target != self._attempted:
             self.problems = ()
-            self._attempt.reset()
-            self._refused.reset()
-        self._tried = target
+            self._retry.reset()
+            self._refused_retry.reset()
+        self._attempted = target
         return True
 
     def ended(self, outcome: Outcome, node: CarpNode | None, now: float) -> None:
-        """What came of the attempt to run ``node``."""
+        """Record the result of the attempt to apply ``node``."""
         self.problems = outcome.problems
         if outcome.reloaded or not outcome.problems:
             self._running_uid = node.uid if node else ""
         if outcome.problems:
-            (self._refused if outcome.refused else self._attempt).failed(now)
+            retry = self._refused_retry if outcome.refused else self._retry
+            retry.failed(now)
         else:
-            self._settled = self._tried
+            self._applied = self._attempted
 
     def hurry(self) -> None:
-        """The API server answers again: what failed without it may work now."""
-        self._attempt.reset()
+        """Cancel the backoff, because the API server responds again."""
+        self._retry.reset()
 
     def next_at(self, now: float) -> float:
-        """When to look again although nothing happens."""
-        if self._tried != self._settled and self._due > now:
+        """Return the time at which ``begin()`` may change its answer without any new input."""
+        if self._attempted != self._applied and self._due > now:
             return self._due
         if self._missing_since is not None and now < self._missing_since + self._gone_after_s:
             return self._missing_since + self._gone_after_s
@@ -125,10 +145,14 @@ class Rollout:
 
     @property
     def _due(self) -> float:
-        return max(self._attempt.due, self._refused.due)
+        return max(self._retry.due, self._refused_retry.due)
 
     def running_generation(self, config: Mapping[str, Any]) -> int:
-        """The generation of this CarpNode that the sidecar runs; 0 if it runs that of no or of another object."""
+        """Return the generation of this CarpNode that the sidecar runs.
+
+        ``config`` is that section of the sidecar's status. The result is 0 if the configuration
+        comes from no CarpNode, or from an earlier object of the same name.
+        """
         generation = config.get("generation")
         if self.node is None or self._running_uid != self.node.uid or type(generation) is not int:
             return 0

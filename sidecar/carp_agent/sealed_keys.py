@@ -1,4 +1,8 @@
-"""The keys that the operator has encrypted for this node, and the key pair that they were encrypted with."""
+"""Decrypts and caches the authentication keys of this node's CARP groups.
+
+The operator encrypts ("seals") the keys with the node's public key, and stores them in
+``spec.keys.sealed`` of the node's CarpNode object. ``key_pair.py`` has the cryptography.
+"""
 
 __all__ = ["KeyChain"]
 
@@ -11,17 +15,20 @@ from carp_common.sealed_keys import sealing_context
 
 
 class KeyChain:
-    """Keeps the decrypted keys in memory only. The private key is in the file ``path``, which only the agent can read."""
+    """Holds the decrypted keys in memory.
+
+    The node's private key is in the file ``path``, which only the agent can read.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self.public_key = ""
-        """Base64; empty until ``open_untrusted`` has worked once."""
+        """The public key in Base64. Empty until ``open_untrusted`` has succeeded once."""
         self._sealed = ""
         self._keys: Mapping[KeyName, str] = {}
 
     def open_untrusted(self, node: CarpNode) -> Mapping[KeyName, str]:
-        """The keys that the operator has sent. Raises OSError if the key pair cannot be used."""
+        """Return the decrypted keys of ``node``. Raises OSError if the key pair cannot be used."""
         keys = node.spec.get("keys")
         sealed = keys.get("sealed") if isinstance(keys, dict) else None
         sealed = sealed if isinstance(sealed, str) else ""
@@ -30,20 +37,19 @@ class KeyChain:
         return self._keys
 
     def forget(self) -> None:
-        """Decrypt the keys again when they are needed next."""
+        """Clear the cache, so that the next call decrypts the keys again."""
         self._sealed = ""
         self._keys = {}
 
     def _decrypt_untrusted(self, node: str, sealed: str) -> None:
-        """Raises OSError."""
+        """Decrypt ``sealed`` into the cache. Raises OSError."""
         if not self._path.parent.is_dir():
             raise FileNotFoundError(
                 f"{self._path.parent} does not exist; the sidecar makes it when it starts"
             )
         try:
-            from carp_agent import (
-                key_pair,
-            )  # `pip install kubecarp` installs the agent too, but not cryptography.
+            # Imported late, because `pip install kubecarp` installs the agent without cryptography.
+            from carp_agent import key_pair
         except ImportError as error:
             raise OSError(f"{error}; install kubecarp[operator]") from error
         private = key_pair.private_key(self._path)

@@ -1,4 +1,12 @@
-"""Reads Nodes, Services and EndpointSlices as kube-proxy does, and joins them into frontends. Pure."""
+"""Parses Nodes, Services and EndpointSlices as kube-proxy does, and joins them into frontends.
+
+A frontend is one port at one address of a Service, with the pods behind it. The agent passes the
+frontends to the detour (``carp-detour``). While a node is dead, the detour balances new connections
+among the remaining pods in place of kube-proxy, so both must agree on every rule.
+
+This module does no IO. The ``read_*_untrusted`` functions take an object as parsed JSON. They raise
+ValueError, LookupError, TypeError or AttributeError for an object that should be skipped.
+"""
 
 __all__ = [
     "Service",
@@ -21,51 +29,72 @@ from typing import Any, NamedTuple
 
 from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Rank, SkipReason, Spread
 
-_ASSIGNED = "kubecarp.io/AddressAssigned"
-_MOST_PODS, _MOST_ENTRIES = 2000, 20_000
-"""Of one Service. Each address and port repeats its pods and source ranges, so a few small objects could fill the memory of all nodes."""
+_ASSIGNED_CONDITION = "kubecarp.io/AddressAssigned"
+_MAX_PODS = 2000
+_MAX_ENTRIES = 20_000
+"""The limits for one Service.
+
+Each address and port repeats the pods and source ranges, so a few small objects could otherwise
+fill the memory of every node.
+"""
 
 
 class Port(NamedTuple):
+    """A port of a Service or an EndpointSlice. ``protocol`` is the IP protocol number."""
+
     name: str
     protocol: int
     number: int
 
 
 class Address(NamedTuple):
+    """A ClusterIP or an external address of a Service."""
+
     packed: bytes
     external: bool
     policy_local: bool
+    """Whether the traffic policy that applies to this address is Local."""
     sources: tuple[IPv4Network | IPv6Network, ...] = ()
+    """The loadBalancerSourceRanges. Empty if any client may connect."""
 
 
 class Service(NamedTuple):
+    """The parts of a Service that decide how kube-proxy forwards its traffic."""
+
     addresses: tuple[Address, ...]
     ports: tuple[Port, ...]
     has_affinity: bool
     assigned: tuple[tuple[bytes, str], ...] = ()
-    """The addresses that it has from kubecarp, each as bytes and as text."""
+    """The addresses that kubecarp has assigned to the Service, each packed and as text."""
 
 
 class Slice(NamedTuple):
+    """The summary of an EndpointSlice. ``service`` has the form namespace/name."""
+
     service: str
     ports: tuple[Port, ...]
     pods: str
-    """A list of ``_Pod`` as JSON. The agent keeps all slices of the cluster, and objects would need several times the memory."""
+    """A list of ``_Pod`` as JSON text.
+
+    The agent keeps all slices of the cluster, and Python objects would need several times the
+    memory.
+    """
     own_zone: str
     """The zone of this node, if one of the pods runs here."""
 
 
 class _Pod(NamedTuple):
     address: str
-    """In hexadecimal digits."""
+    """The packed address in hexadecimal."""
     node: str
     ready: bool
     for_nodes: list[str]
+    """The topology hints: the nodes, and below the zones, that should prefer this pod."""
     for_zones: list[str]
 
 
 def read_node_untrusted(body: Any) -> Host:
+    """Return the name, InternalIPs and readiness of a Node."""
     status = body.get("status", {})
     addresses = tuple(
         str(ip_address(entry["address"]))
@@ -80,6 +109,7 @@ def read_node_untrusted(body: Any) -> Host:
 
 
 def read_group_untrusted(body: Any) -> Spread:
+    """Return the addresses of a CarpGroup that are spread over several nodes, and those nodes."""
     spread = body["status"]["spread"]
     return Spread(
         tuple(str(ip_address(text)) for text in spread["addresses"]),
@@ -88,30 +118,33 @@ def read_group_untrusted(body: Any) -> Spread:
 
 
 def _condition_untrusted(body: Any, kind: str) -> Any:
-    return next(
-        (
-            condition
-            for condition in body.get("status", {}).get("conditions") or ()
-            if condition["type"] == kind
-        ),
-        {},
-    )
+    """Return the status condition of this type, or an empty dict."""
+    conditions = body.get("status", {}).get("conditions") or ()
+    return next((condition for condition in conditions if condition["type"] == kind), {})
 
 
 def _is_assigned_untrusted(body: Any) -> bool:
-    """The condition can be false while the Service keeps an address. The operator removes it if the address is another program's."""
-    return bool(_condition_untrusted(body, _ASSIGNED))
+    """Return whether the load balancer addresses of a Service come from kubecarp.
+
+    Only the presence of the condition counts, because it can be False while the Service keeps its
+    address. The operator removes the condition if another program owns the address.
+    """
+    return bool(_condition_untrusted(body, _ASSIGNED_CONDITION))
 
 
 def read_service_untrusted(body: Any) -> Service:
-    """The addresses and ports at which kube-proxy serves this Service. The detour must not serve any other."""
+    """Return the addresses and ports at which kube-proxy serves a Service.
+
+    The detour must not serve any others.
+    """
     spec = body["spec"]
     internal_local = spec.get("internalTrafficPolicy") == "Local"
     external_local = spec.get("externalTrafficPolicy") == "Local"
     # A headless Service has the word "None" instead of an address.
     cluster_ips = [ip_address(text) for text in spec.get("clusterIPs") or () if text != "None"]
     if not cluster_ips:
-        return Service((), (), False)  # kube-proxy ignores it, even if it has external addresses
+        # kube-proxy ignores such a Service, even if it has external addresses.
+        return Service((), (), False)
     addresses = [Address(address.packed, False, internal_local) for address in cluster_ips]
     addresses += [
         Address(ip_address(text).packed, True, external_local)
@@ -123,21 +156,21 @@ def read_service_untrusted(body: Any) -> Service:
     ]
     assigned = []
     for address in _balancer_addresses_untrusted(body):
-        # The source ranges guard only the addresses of a load balancer.
+        # The source ranges apply only to the addresses of a load balancer.
         sources = tuple(network for network in ranges if network.version == address.version)
         addresses.append(Address(address.packed, True, external_local, sources))
         if _is_assigned_untrusted(body):
             assigned.append((address.packed, str(address)))
     # kube-proxy serves an IP version only if the Service has a ClusterIP of it.
-    sizes = {len(address.packed) for address in cluster_ips}
-    proxied = tuple(address for address in addresses if len(address.packed) in sizes)
+    address_lengths = {len(address.packed) for address in cluster_ips}
+    proxied = tuple(address for address in addresses if len(address.packed) in address_lengths)
     return Service(
         proxied, _ports_untrusted(spec), spec.get("sessionAffinity") == "ClientIP", tuple(assigned)
     )
 
 
 def _balancer_addresses_untrusted(body: Any) -> list[IPv4Address | IPv6Address]:
-    """Without host names, and without the addresses of the mode Proxy, for which kube-proxy has no rules."""
+    """Return the load balancer's IPs, except those in mode Proxy, which kube-proxy ignores."""
     ingresses = body.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
     return [
         ip_address(ingress["ip"])
@@ -147,14 +180,14 @@ def _balancer_addresses_untrusted(body: Any) -> list[IPv4Address | IPv6Address]:
 
 
 def _unmapped(network: IPv4Network | IPv6Network) -> IPv4Network | IPv6Network:
-    """For kube-proxy, ::ffff:10.0.0.0/104 restricts IPv4."""
+    """Convert an IPv4-mapped range such as ::ffff:10.0.0.0/104 to IPv4, as kube-proxy does."""
     if isinstance(network, IPv6Network) and (address := network.network_address.ipv4_mapped):
         return IPv4Network((address, network.prefixlen - 96))
     return network
 
 
 def read_slice_untrusted(node: str, body: Any) -> Slice:
-    """``node`` is the name of this one."""
+    """Summarize an EndpointSlice. ``node`` is the name of the node on which we run."""
     if body["addressType"] not in ("IPv4", "IPv6"):
         raise ValueError("kube-proxy ignores names, also those that look like an address")
     pods = []
@@ -165,9 +198,9 @@ def read_slice_untrusted(node: str, body: Any) -> Slice:
         if endpoint.get("nodeName") == node:
             own_zone = endpoint.get("zone", own_zone)
         ready = conditions.get("ready", True)
-        # If no pod is ready, kube-proxy falls back on those that still serve while they end.
-        serves_while_ending = conditions.get("serving", True) and conditions.get("terminating")
-        if ready or serves_while_ending:
+        # If no pod is ready, kube-proxy falls back on terminating pods that still serve.
+        serves_while_terminating = conditions.get("serving", True) and conditions.get("terminating")
+        if ready or serves_while_terminating:
             address = ip_address(endpoint["addresses"][0])  # kube-proxy uses only the first.
             for_nodes = [hint["name"] for hint in hints.get("forNodes", ())]
             for_zones = [hint["name"] for hint in hints.get("forZones", ())]
@@ -183,7 +216,7 @@ def read_slice_untrusted(node: str, body: Any) -> Slice:
 
 def _ports_untrusted(parent: Any) -> tuple[Port, ...]:
     ports = (port for port in parent.get("ports") or () if 0 < port.get("port", 0) <= 0xFFFF)
-    return _shared(
+    return _intern(
         tuple(
             Port(port.get("name", ""), PROTOCOLS[port.get("protocol", "TCP")], port["port"])
             for port in ports
@@ -192,15 +225,23 @@ def _ports_untrusted(parent: Any) -> tuple[Port, ...]:
 
 
 @lru_cache
-def _shared(ports: tuple[Port, ...]) -> tuple[Port, ...]:
-    """Many Services have the same ports."""
+def _intern(ports: tuple[Port, ...]) -> tuple[Port, ...]:
+    """Return a shared copy of the tuple.
+
+    Many Services have the same ports, so this saves memory.
+    """
     return ports
 
 
 def frontends(
     name: str, service: Service, slices: Sequence[Slice], node: str, zone: str
 ) -> Iterator[Frontend]:
-    """One for each address and port, as this node sees it. ``zone`` is empty if it is unknown."""
+    """Yield a frontend for each address and port of the Service ``name``.
+
+    ``node`` and ``zone`` say where we run, which decides the preference among the pods. ``zone`` is
+    empty if it is unknown. If the detour must leave a frontend to kube-proxy, its ``obstacle``
+    field gives the reason.
+    """
     is_too_large = _is_too_large(service, slices)
     targets = {} if is_too_large else _targets(slices)
     for address in service.addresses:
@@ -216,7 +257,7 @@ def frontends(
                 continue
             pods = _pods(targets.get((port.name, port.protocol), ()), len(address.packed))
             ready = [pod for pod in pods.values() if pod.ready]
-            # Hints count only if all ready pods have them.
+            # kube-proxy uses topology hints only if all ready pods have them.
             by_node = all(pod.for_nodes for pod in ready)
             by_zone = all(pod.for_zones for pod in ready)
             preferred_node = node if by_node else ""
@@ -225,14 +266,19 @@ def frontends(
                 Endpoint(*target, pod.node, _rank(pod, preferred_node, preferred_zone))
                 for target, pod in sorted(pods.items())
             )
-            # kube-proxy would choose by the zone of this node, and without it we cannot make the same choice.
+            # kube-proxy would choose by this node's zone. If we do not know the zone, we cannot
+            # make the same choice.
             lacks_zone = bool(ready) and by_zone and not zone
-            obstacle = _obstacle(port, lacks_zone=lacks_zone)
-            yield frontend._replace(endpoints=endpoints, sources=address.sources, obstacle=obstacle)
+            reason = _skip_reason(port, lacks_zone=lacks_zone)
+            yield frontend._replace(endpoints=endpoints, sources=address.sources, obstacle=reason)
 
 
 def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]:
-    """Its addresses of kubecarp at which no port leads to a pod. The pods of a Service that is too large are not listed."""
+    """Return the addresses assigned by kubecarp at which no port leads to a pod.
+
+    ``found`` are the frontends of the Service. A Service that is too large lists no pods, but
+    counts as having some.
+    """
     served = {
         frontend.address
         for frontend in found
@@ -243,7 +289,10 @@ def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]
 
 
 def with_hosts(frontend: Frontend, owners: Mapping[bytes, str]) -> Frontend:
-    """Some endpoints name no node but have the address of one, as those of the API servers do."""
+    """Fill in the node of each endpoint that names none but has the address of a node.
+
+    The endpoints of the API servers are an example. ``owners`` maps node addresses to node names.
+    """
     endpoints = (
         pod if pod.host else pod._replace(host=owners.get(pod.address, ""))
         for pod in frontend.endpoints
@@ -252,37 +301,41 @@ def with_hosts(frontend: Frontend, owners: Mapping[bytes, str]) -> Frontend:
 
 
 def pod_count(slices: Iterable[Slice]) -> int:
-    """Returns how many endpoints of these slices may get connections."""
-    return sum(len(json.loads(part.pods)) for part in slices)
+    """Return how many endpoints of these slices may get connections."""
+    return sum(len(json.loads(endpoint_slice.pods)) for endpoint_slice in slices)
 
 
 def _is_too_large(service: Service, slices: Iterable[Slice]) -> bool:
     pods = pod_count(slices)
     entries = len(service.ports) * sum(pods + len(address.sources) for address in service.addresses)
-    return pods > _MOST_PODS or entries > _MOST_ENTRIES
+    return pods > _MAX_PODS or entries > _MAX_ENTRIES
 
 
 def _targets(slices: Iterable[Slice]) -> dict[tuple[str, int], list[tuple[int, list[_Pod]]]]:
-    """By name and protocol of a port: its number and its pods in each slice."""
+    """Map each port's name and protocol to its number and its pods in each slice."""
     targets: dict[tuple[str, int], list[tuple[int, list[_Pod]]]] = {}
-    for part in slices:
-        pods = list(map(_Pod._make, json.loads(part.pods)))
-        for port in part.ports:
+    for endpoint_slice in slices:
+        pods = list(map(_Pod._make, json.loads(endpoint_slice.pods)))
+        for port in endpoint_slice.ports:
             targets.setdefault((port.name, port.protocol), []).append((port.number, pods))
     return targets
 
 
 def _pods(
-    targets: Iterable[tuple[int, list[_Pod]]], address_size: int
+    targets: Iterable[tuple[int, list[_Pod]]], address_length: int
 ) -> dict[tuple[bytes, int], _Pod]:
-    """By address and port. A named port can have another number in each slice, and a pod can be in two slices for a moment."""
-    found: dict[tuple[bytes, int], _Pod] = {}
+    """Return the pods of one address family, by address and port.
+
+    A named port can have a different number in each slice. A pod can be in two slices for a moment,
+    and then a ready entry wins.
+    """
+    by_target: dict[tuple[bytes, int], _Pod] = {}
     for number, pods in targets:
         for pod in pods:
             address = bytes.fromhex(pod.address)
-            if len(address) == address_size and (pod.ready or (address, number) not in found):
-                found[address, number] = pod
-    return found
+            if len(address) == address_length and (pod.ready or (address, number) not in by_target):
+                by_target[address, number] = pod
+    return by_target
 
 
 def _rank(pod: _Pod, node: str, zone: str) -> Rank:
@@ -295,7 +348,7 @@ def _rank(pod: _Pod, node: str, zone: str) -> Rank:
     return Rank.READY
 
 
-def _obstacle(port: Port, *, lacks_zone: bool) -> SkipReason | None:
+def _skip_reason(port: Port, *, lacks_zone: bool) -> SkipReason | None:
     if port.protocol == PROTOCOLS["SCTP"]:
         return SkipReason.PROTOCOL
     if lacks_zone:

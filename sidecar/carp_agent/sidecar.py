@@ -1,6 +1,8 @@
-"""The sidecar's control socket (docs/reference/control-socket.md): commands, and a connection that follows its status for as long as it lives.
+"""The agent's client for the control socket of the sidecar, the node's CARP daemon.
 
-It asks for the whole status after each event, so it need not understand events.
+It sends the commands ``reload`` and ``handover``, and keeps a connection open to follow the
+sidecar's status. After each event it requests the whole status, so it does not need to interpret
+events. The manual describes the protocol under "The control socket".
 """
 
 __all__ = ["ControlConnection", "StatusFollower", "handover", "reload"]
@@ -16,21 +18,24 @@ from carp_agent.poll_schedule import PollSchedule, RateLimiter
 from carp_common.control_connection import Connection
 
 _ANSWER_S = 5.0
-"""Seconds the sidecar may take for an answer."""
+"""The timeout for a response of the sidecar."""
 _RELOAD_S = 35.0
-"""Longer than the sidecar's own limit for a reload."""
+"""The timeout for a reload, which is longer than the sidecar's own limit."""
 _RETRY_S = 0.2
-"""Seconds between attempts while there is no sidecar; one costs microseconds."""
-_AGAIN_S = 0.01
-"""Seconds before the first attempt after a connection broke. If it works, the break is not reported."""
+"""The pause between attempts to connect while the sidecar is down. An attempt is very cheap."""
+_RECONNECT_S = 0.01
+"""The pause before reconnecting after a break. If that works, the break is not reported."""
 _START_GRACE_S = 3.0
-"""The agent and the sidecar start together, so the sidecar counts as absent only after this many seconds."""
+"""The agent and the sidecar start together, so the sidecar counts as absent only after this."""
 _MAX_LINE_BYTES = 16 * 1024 * 1024
-"""255 groups are below 1 MB."""
+"""The status of 255 groups takes less than 1 MB."""
 
 
 class ControlConnection(Connection):
-    """One connection. Raises SidecarGone when it breaks and BadAnswer for what is no answer."""
+    """A connection to the control socket.
+
+    Its methods raise SidecarGone if the connection breaks, and BadResponse for a malformed line.
+    """
 
     def __init__(self, path: str) -> None:
         super().__init__(path, _ANSWER_S, _MAX_LINE_BYTES)
@@ -39,7 +44,8 @@ class ControlConnection(Connection):
         if isinstance(error, (FileNotFoundError, ConnectionRefusedError)):
             return SidecarGone("")
         return SidecarGone(
-            f"the control socket {self._path} cannot be used: {getattr(error, 'strerror', None) or error}"
+            f"the control socket {self._path} cannot be used: "
+            f"{getattr(error, 'strerror', None) or error}"
         )
 
     def _gone(self, silence: str = "") -> Exception:
@@ -50,24 +56,27 @@ class ControlConnection(Connection):
 
 
 def reload(path: str) -> tuple[list[str], list[str]]:
-    """Ask the sidecar to read its configuration again. Returns the groups that stay as they are, and all problems.
+    """Ask the sidecar to reload its configuration file.
 
-    Raises SidecarRefused if all stays as it is, SidecarGone and BadAnswer.
+    Returns the names of the groups whose new entries it rejected, and all its error messages.
+    Raises SidecarRefused if it rejects the whole file, and otherwise SidecarGone or BadResponse.
     """
     with ControlConnection(path) as control:
-        answer = control.ask(_RELOAD_S, command="reload")
-    _expect_ok(answer)
-    config = answer.get("result")
-    refused, problems = (
-        (config.get(key) for key in ("refused", "problems"))
-        if isinstance(config, dict)
-        else (None, None)
-    )
-    return [str(name) for name in refused or ()], [str(problem) for problem in problems or ()]
+        response = control.ask(_RELOAD_S, command="reload")
+    _expect_ok(response)
+    config = response.get("result")
+    if not isinstance(config, dict):
+        return [], []
+    refused = [str(name) for name in config.get("refused") or ()]
+    problems = [str(problem) for problem in config.get("problems") or ()]
+    return refused, problems
 
 
 def handover(path: str, group: str, to: str | None, *, force: bool = False) -> None:
-    """Begin a handover. Raises SidecarRefused, SidecarGone and BadAnswer."""
+    """Ask the master of ``group`` to pass its addresses to the member ``to``, or to the best one.
+
+    Raises SidecarRefused, SidecarGone or BadResponse.
+    """
     with ControlConnection(path) as control:
         _expect_ok(
             control.ask(
@@ -76,19 +85,22 @@ def handover(path: str, group: str, to: str | None, *, force: bool = False) -> N
         )
 
 
-def _expect_ok(answer: dict[str, Any]) -> None:
-    if answer.get("ok") is not True:
-        problems = answer.get("problems")
-        found = (
-            problems
-            if isinstance(problems, list) and problems
-            else [answer.get("error", "the sidecar refused")]
-        )
-        raise SidecarRefused([str(problem) for problem in found])
+def _expect_ok(response: dict[str, Any]) -> None:
+    if response.get("ok") is not True:
+        problems = response.get("problems")
+        if not isinstance(problems, list) or not problems:
+            problems = [response.get("error", "the sidecar refused")]
+        raise SidecarRefused([str(problem) for problem in problems])
 
 
 class StatusFollower:
-    """``run`` it in a thread of its own. It passes on each status, and None once when the sidecar has ended."""
+    """Follows the sidecar's status, and reconnects as needed.
+
+    Run it in a dedicated thread.
+
+    ``report`` is called with each status, and once with None when the sidecar has exited.
+    ``complain`` is called with warnings for the log.
+    """
 
     def __init__(
         self,
@@ -98,61 +110,62 @@ class StatusFollower:
     ) -> None:
         self._path = path
         self._report = report
-        self._complain = complain
+        self._warn = complain
         self._limiter = RateLimiter()
-        self._tell_absence_at = time.monotonic() + _START_GRACE_S
-        self._complaint = ""
+        self._report_absence_at = time.monotonic() + _START_GRACE_S
+        self._last_warning = ""
         self._ended = threading.Event()
 
     def run(self) -> None:
-        """Until ``end``."""
+        """Follow the sidecar until ``end()`` is called."""
         while not self._ended.is_set():
             self.once()
             self._ended.wait(_RETRY_S)
 
     def end(self) -> None:
-        """After the connection that is open now."""
+        """Make ``run()`` return when the current connection ends."""
         self._ended.set()
 
     def once(self) -> None:
-        """Connect and follow until the connection ends. It tries again before it reports that the sidecar has ended."""
+        """Follow the sidecar until it cannot be reached, and then report its absence."""
         while self._follow_once():
-            self._tell_absence_at = time.monotonic()
-            time.sleep(_AGAIN_S)
-        if time.monotonic() >= self._tell_absence_at:
-            self._tell_absence_at = math.inf
+            self._report_absence_at = time.monotonic()
+            time.sleep(_RECONNECT_S)
+        if time.monotonic() >= self._report_absence_at:
+            self._report_absence_at = math.inf
             self._report(None)
 
     def _follow_once(self) -> bool:
-        """Whether there was an answer before it ended."""
-        answers = 0
+        """Follow one connection to its end. Returns whether any status arrived."""
+        received = 0
         try:
             with ControlConnection(self._path) as control:
-                for _ in self._answers(control):
-                    answers += 1
+                for _ in self._statuses(control):
+                    received += 1
         except (SidecarGone, BadResponse) as error:
-            if str(error) not in {"", self._complaint}:
-                self._complaint = str(error)
-                self._complain(self._complaint)
-        return answers > 0
+            if str(error) not in {"", self._last_warning}:
+                self._last_warning = str(error)
+                self._warn(self._last_warning)
+        return received > 0
 
-    def _answers(self, control: ControlConnection) -> Iterator[None]:
-        """Pass on each status, and yield after it. Ends with an exception."""
+    def _statuses(self, control: ControlConnection) -> Iterator[None]:
+        """Report each status, and yield after it. Only an exception ends this generator."""
         control.send(command="watch")
         schedule = PollSchedule(self._limiter)
-        # At most one question is open, and None means that there is none. The sidecar answers "watch" with a first status.
-        asked_at: float | None = time.monotonic()
+        # At most one request is outstanding, and None means that there is none. The sidecar
+        # responds to "watch" with a first status.
+        requested_at: float | None = time.monotonic()
         while True:
             now = time.monotonic()
-            if asked_at is not None:
-                wait_s = asked_at + _ANSWER_S - now
+            if requested_at is not None:
+                wait_s = requested_at + _ANSWER_S - now
                 if wait_s <= 0:
                     raise SidecarGone(f"the sidecar did not answer within {_ANSWER_S:g} s")
             else:
                 wait_s = schedule.wait_s(now)
                 if not wait_s:
                     control.send(command="status")
-                    asked_at = now
+                    requested_at = now
                     continue
             line = control.read(wait_s)
             now = time.monotonic()
@@ -161,24 +174,26 @@ class StatusFollower:
             if "event" in line:
                 schedule.changed(now)
             else:
-                # It includes all events before it, because the sidecar makes and sends a status in one step.
-                took_s = 0.0 if asked_at is None else now - asked_at
+                # The status covers all earlier events, because the sidecar builds and sends it in
+                # one step.
+                took_s = 0.0 if requested_at is None else now - requested_at
                 schedule.answered(now, took_s)
-                asked_at = None
+                requested_at = None
                 document = _document_untrusted(line)
                 listening_s = document.get("listening_s")
                 if isinstance(listening_s, float) and listening_s > 0:
-                    # The sidecar still listens for VHIDs that others use, and the first report waits for the end of that.
+                    # The sidecar is still listening for the VHIDs of foreign routers. The agent's
+                    # first report waits for that, so poll again when it ends.
                     schedule.ask_by(now + listening_s)
                 self._report(document)
-                self._complaint = ""
+                self._last_warning = ""
                 yield
 
 
-def _document_untrusted(answer: dict[str, Any]) -> dict[str, Any]:
-    document = answer.get("result")
-    if answer.get("ok") is not True or not isinstance(document, dict):
+def _document_untrusted(response: dict[str, Any]) -> dict[str, Any]:
+    document = response.get("result")
+    if response.get("ok") is not True or not isinstance(document, dict):
         raise BadResponse(
-            f"the sidecar refused to report its status: {str(answer.get('error'))[:200]}"
+            f"the sidecar refused to report its status: {str(response.get('error'))[:200]}"
         )
     return document

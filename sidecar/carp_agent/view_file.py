@@ -1,7 +1,13 @@
-"""Keeps the view of the detour up to date. It has its own threads, whose errors stop nothing else.
+"""Writes the view file, from which the detour learns of nodes, Services and endpoints.
 
-The file stays as it is while the API server is down, as do the rules of kube-proxy. But if only we cannot follow the pods, it lists none,
-because their addresses will be given to other pods.
+The detour (``carp-detour``) probes the other nodes, and steers Service traffic away from the pods
+on dead ones. It has no access to the API server, so the agent watches the cluster for it.
+``carp_common.detour_view`` defines the format. The work runs in separate threads, whose failure
+does not stop the rest of the agent.
+
+While the API server is down, the file stays as it is, just like the rules of kube-proxy. But if
+only the agent cannot read the objects, for example for lack of permission, the file lists no pods.
+A stale list would be dangerous then, because the addresses of pods get reused.
 """
 
 __all__ = ["ViewFile", "ViewStatus"]
@@ -43,6 +49,7 @@ from carp_common.detour_view import (
 )
 from carp_common.logs import Log
 
+# The API path and the label selector of each watch.
 _NODES = "/api/v1/nodes", ""
 _SERVICES = "/api/v1/services", "!service.kubernetes.io/service-proxy-name"
 _SLICES = "/apis/discovery.k8s.io/v1/endpointslices", "!service.kubernetes.io/headless"
@@ -52,31 +59,35 @@ _API_SLICES = (
 )
 _SPREAD_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/spread"
 _PAUSE_S = 0.5
-"""Between two versions of the file. kube-proxy waits for 1 s."""
+"""The minimum time between two writes of the file. kube-proxy waits 1 s between its updates."""
 
 
 class ViewStatus(NamedTuple):
-    """What the agent reports about its view."""
+    """What the agent reports about the view in the status of its CarpNode."""
 
     outdated: str = ""
-    """Why it is old."""
+    """A message that says why the view is stale. Empty if it is current."""
     without_pods: tuple[tuple[str, str], ...] = ()
     """Each Service without a ready pod, as namespace/name, with its address."""
 
 
 class _Rendered(NamedTuple):
-    """One Service."""
+    """The lines of one Service in the file, and its addresses that lead to no pod."""
 
     lines: bytes
     without_pods: tuple[str, ...]
 
 
 class ViewFile:
-    """It lists the Services at the addresses of kubecarp, and with ``cluster_ips`` all ClusterIPs.
+    """Watches the cluster, and rewrites the view file in ``folder`` when something changes.
 
-    It always lists the Service ``kubernetes`` if the cluster has several API servers.
+    The file lists these frontends (a frontend is one port at one address of a Service):
 
-    It lists all nodes if it has such a Service, and with ``always_probe`` also if it has none.
+    * Those at the addresses that kubecarp has assigned.
+    * Those at all ClusterIPs, if ``cluster_ips`` is set.
+    * That of the Service ``kubernetes``, if the cluster has several API servers.
+
+    It lists the nodes if any of these applies, or if ``always_probe`` is set.
     """
 
     def __init__(
@@ -91,13 +102,14 @@ class ViewFile:
         on_change: Callable[[ViewStatus], None] = lambda _: None,
     ) -> None:
         self._on_change = on_change
-        self._news = ViewStatus()
+        self._status = ViewStatus()
         self._path = f"{folder}/{VIEW_FILE}"
         self._node = node
         self._log = log
         self._cluster_ips = cluster_ips
         self._always_probe = always_probe
-        self._changed, self._ended = threading.Event(), threading.Event()
+        self._changed = threading.Event()
+        self._ended = threading.Event()
         self._services = ResourceCache(
             connect(), *_SERVICES, read_service_untrusted, self._changed.set
         )
@@ -107,49 +119,62 @@ class ViewFile:
         self._api_slices = ResourceCache(
             connect(), *_API_SLICES, partial(read_slice_untrusted, node), self._changed.set
         )
-        self._hosts = ResourceCache(connect(), *_NODES, read_node_untrusted, self._changed.set)
-        self._spread = ResourceCache(
+        self._nodes = ResourceCache(connect(), *_NODES, read_node_untrusted, self._changed.set)
+        self._spread_groups = ResourceCache(
             connect(), *_SPREAD_GROUPS, read_group_untrusted, self._changed.set
         )
-        self._own_groups = frozenset[str]()
-        self._watched: set[str] = set()
-        """The names of the watches that have begun."""
+        self._local_groups = frozenset[str]()
+        self._started_watches: set[str] = set()
+
         self._covers_api = False
-        """The cluster has had several API servers. This stays true, because the detour is needed most when one has just been dropped."""
-        self._lines: dict[tuple[str, Service, tuple[Slice, ...], str], _Rendered] = {}
-        """The lines of each Service, by all that they depend on apart from ``_owners``."""
-        self._owners: dict[bytes, str] = {}
-        """The node of each InternalIP."""
+        """Whether the cluster has had several API servers.
+
+        This never goes back to False, because the detour is needed most just after one of them has
+        been dropped.
+        """
+        self._rendered: dict[tuple[str, Service, tuple[Slice, ...], str], _Rendered] = {}
+        """A cache of each Service's lines, keyed by all inputs except ``_node_by_address``."""
+        self._node_by_address: dict[bytes, str] = {}
+        """The name of the node for each InternalIP."""
         self._written: list[bytes] | None = None
-        self._defect = self._complaint = ""
+        self._crash_message = self._last_warning = ""
 
     def start(self) -> None:
-        self._start("the writer of the view", self._run)
-        self._start("the watch of Services", self._services.run)
+        """Start the writer and the watch of Services. Other watches start when they are needed."""
+        self._start_thread("the writer of the view", self._run)
+        self._start_thread("the watch of Services", self._services.run)
 
     def follow(self, own_groups: frozenset[str]) -> None:
-        """Only a member of a group prepares to spread its addresses."""
-        if own_groups != self._own_groups:
-            self._own_groups = own_groups
+        """Set the names of the CARP groups that run on this node.
+
+        A group can spread the traffic of an address over several nodes. Only its members prepare
+        for that, so the file lists only their groups.
+        """
+        if own_groups != self._local_groups:
+            self._local_groups = own_groups
             self._changed.set()
 
     def end(self) -> None:
+        """Ask all threads to stop."""
         self._ended.set()
         self._changed.set()
 
-    def _watch(self, what: str, run: Callable[[threading.Event], None]) -> None:
-        """A watch begins only when it is needed, so that other clusters do not pay for it."""
-        if what not in self._watched:
-            self._watched.add(what)
-            self._start(f"the watch of {what}", run)
+    def _ensure_watch(self, name: str, run: Callable[[threading.Event], None]) -> None:
+        """Start a watch on first use, so that clusters that do not need it do not pay for it."""
+        if name not in self._started_watches:
+            self._started_watches.add(name)
+            self._start_thread(f"the watch of {name}", run)
 
-    def _start(self, name: str, run: Callable[[threading.Event], None]) -> None:
+    def _start_thread(self, name: str, run: Callable[[threading.Event], None]) -> None:
         def guarded() -> None:
             try:
                 run(self._ended)
-            except Exception as error:  # noqa: BLE001  the groups need the agent more than this does
+            except Exception as error:  # noqa: BLE001 - the CARP groups still need the agent
                 self._log.crash(name, error)
-                self._defect = f"{name} failed because of an internal error; read the log of the agent, and restart it"
+                self._crash_message = (
+                    f"{name} failed because of an internal error; "
+                    "read the log of the agent, and restart it"
+                )
                 self._remove()
 
         threading.Thread(target=guarded, name=name, daemon=True).start()
@@ -159,13 +184,14 @@ class ViewFile:
         while not ended.is_set():
             self._changed.clear()
             problem = (
-                self._defect
+                self._crash_message
                 or self._services.problem
                 or self._slices.problem
-                or self._hosts.problem
+                or self._nodes.problem
             )
             lines = [encode(View(self._node, problem=problem))] if problem else self._render()
-            # The detour drops a view that is not written now and then, because it takes the agent for dead.
+            # Rewrite even an unchanged file now and then. Otherwise the detour assumes that the
+            # agent is dead, and discards the view.
             is_due = lines != self._written or time.monotonic() >= rewrite_at
             try:
                 if lines is not None and is_due:
@@ -175,134 +201,155 @@ class ViewFile:
             except OSError as error:
                 problem = f"{self._path} cannot be written: {error.strerror}"
                 self._remove()
-            self._complain(problem)
+            self._log_problem(problem)
             self._report(problem)
             # The pause gathers a burst of changes into one version of the file.
             if not ended.wait(_PAUSE_S):
                 self._changed.wait(REWRITE_S)
 
-    def _complain(self, problem: str) -> None:
-        loss = "the pods of dead nodes are not avoided" if problem else "no address is spread"
-        problem = problem or self._spread.problem
-        if problem and problem != self._complaint:
-            self._log.warning(f"{loss}, because {problem}")
-        self._complaint = problem
+    def _log_problem(self, problem: str) -> None:
+        consequence = (
+            "the pods of dead nodes are not avoided" if problem else "no address is spread"
+        )
+        problem = problem or self._spread_groups.problem
+        if problem and problem != self._last_warning:
+            self._log.warning(f"{consequence}, because {problem}")
+        self._last_warning = problem
 
     def _report(self, problem: str) -> None:
-        services = {} if problem else self._lines
-        empty = tuple(
+        services = {} if problem else self._rendered
+        unserved = tuple(
             (name, address)
             for (name, *_), rendered in services.items()
             for address in rendered.without_pods
         )
-        news = ViewStatus(
-            problem or self._services.delay or self._slices.delay or self._hosts.delay, empty
+        status = ViewStatus(
+            problem or self._services.delay or self._slices.delay or self._nodes.delay, unserved
         )
-        if news != self._news:
-            self._news = news
-            self._on_change(news)
+        if status != self._status:
+            self._status = status
+            self._on_change(status)
 
     def _remove(self) -> None:
-        """No view is better than one that is out of date."""
+        """Remove the file, because no view is safer than a stale one."""
         with contextlib.suppress(OSError):
             files.remove(self._path)
         self._written = None
         self._changed.set()
 
     def _render(self) -> list[bytes] | None:
-        """The pieces of the file. None until the API server has listed all that it needs."""
+        """Return the chunks of the file, or None while a list that it needs is still loading.
+
+        A watch of all EndpointSlices or Nodes from every node is expensive for the API server. So
+        this function works in stages, and starts each watch only when the previous stage shows that
+        it is needed:
+
+        1. The Services show whether there is any address to protect.
+        2. If there is, we watch all EndpointSlices. If not, we watch only those of the API servers,
+           to learn whether there are several.
+        3. If any frontend will be listed, or ``always_probe`` is set, we watch the Nodes. Otherwise
+           the file is empty apart from its header, and the detour stays idle.
+
+        We never write a partial view. The detour would take missing pods for deleted ones, so the
+        previous file stays until all lists are complete.
+        """
         services = self._services.summaries()
         if services is None:
             return None
-        ours = dict(address for service in services.values() for address in service.assigned)
-        needs_pods = bool(ours) or self._cluster_ips
+        assigned = dict(address for service in services.values() for address in service.assigned)
+        needs_pods = bool(assigned) or self._cluster_ips
         slices = self._read_slices(needs_pods=needs_pods, has_api_service=API_SERVICE in services)
         if slices and not self._covers_api:
-            self._covers_api = (
-                pod_count(part for part in slices.values() if part.service == API_SERVICE) > 1
-            )
+            api_slices = [entry for entry in slices.values() if entry.service == API_SERVICE]
+            self._covers_api = pod_count(api_slices) > 1
         if not (needs_pods or self._covers_api or self._always_probe):
-            self._lines = {}
+            self._rendered = {}
             return [encode(View(self._node))]
-        self._watch("Nodes", self._hosts.run)
-        hosts = self._hosts.summaries()
+        self._ensure_watch("Nodes", self._nodes.run)
+        hosts = self._nodes.summaries()
         if slices is None or hosts is None:
             return None
-        with_address = tuple(sorted(host for host in hosts.values() if host.addresses))
-        self._note_owners(with_address)
-        head = View(
+        reachable_hosts = tuple(sorted(host for host in hosts.values() if host.addresses))
+        self._index_node_addresses(reachable_hosts)
+        header = View(
             self._node,
-            with_address,
-            addresses=tuple(sorted(ours.values())),
-            spread=self._own_spread(),
+            reachable_hosts,
+            addresses=tuple(sorted(assigned.values())),
+            spread=self._local_spread(),
         )
-        return [encode(head), *self._frontends(services, slices, set(ours))]
+        return [encode(header), *self._frontends(services, slices, set(assigned))]
 
     def _read_slices(self, *, needs_pods: bool, has_api_service: bool) -> dict[str, Slice] | None:
-        """Returns the EndpointSlices that the view may need, or None until they are listed."""
+        """Return the EndpointSlices that the view may need, or None until they are listed."""
         if needs_pods:
-            self._watch("EndpointSlices", self._slices.run)
-            self._watch("CarpGroups", self._spread.run)
+            self._ensure_watch("EndpointSlices", self._slices.run)
+            self._ensure_watch("CarpGroups", self._spread_groups.run)
             return self._slices.summaries()
         if has_api_service:
-            self._watch("the API servers", self._api_slices.run)
+            self._ensure_watch("the API servers", self._api_slices.run)
         return {} if self._api_slices.problem else self._api_slices.summaries() or {}
 
-    def _note_owners(self, hosts: tuple[Host, ...]) -> None:
-        # If a new node has got the address of a lost one, the new one comes last and wins.
+    def _index_node_addresses(self, hosts: tuple[Host, ...]) -> None:
+        # If a new node has the address of a dead one, the ready node sorts last and wins.
         by_readiness = sorted(hosts, key=lambda host: host.ready)
-        owners = {
+        node_by_address = {
             ip_address(address).packed: host.name
             for host in by_readiness
             for address in host.addresses
         }
-        if owners != self._owners:
-            self._owners = owners
-            self._lines = {}  # Each of them may name the former owner of an address.
+        if node_by_address != self._node_by_address:
+            self._node_by_address = node_by_address
+            # Any cached line may name the node that had an address before.
+            self._rendered = {}
 
-    def _own_spread(self) -> tuple[Spread, ...]:
-        """If the groups cannot be read, masters serve alone, and the rest of the detour works on."""
-        groups = {} if self._spread.problem else self._spread.summaries() or {}
+    def _local_spread(self) -> tuple[Spread, ...]:
+        """Return the spread addresses of the groups that run on this node.
+
+        If the CarpGroups cannot be read, each master serves its addresses alone, and the rest of
+        the detour keeps working.
+        """
+        groups = {} if self._spread_groups.problem else self._spread_groups.summaries() or {}
         return tuple(
             spread
             for key, spread in sorted(groups.items())
-            if key.removeprefix("/") in self._own_groups
+            if key.removeprefix("/") in self._local_groups
         )
 
     def _frontends(
-        self, services: dict[str, Service], slices: dict[str, Slice], ours: set[bytes]
+        self, services: dict[str, Service], slices: dict[str, Slice], assigned: set[bytes]
     ) -> list[bytes]:
-        # We learn the zone of this node from its pods. A slice that has none of them has an empty one.
-        zone = max((part.own_zone for part in slices.values()), default="")
+        """Return the lines of each listed Service."""
+        # We learn this node's zone from its pods. Slices without a local pod have an empty zone.
+        zone = max((endpoint_slice.own_zone for endpoint_slice in slices.values()), default="")
         slices_of = defaultdict(list)
-        for part in slices.values():
-            slices_of[part.service].append(part)
-        # Few Services change at a time, so we keep the lines of those whose inputs are the same as before.
-        known = self._lines
-        self._lines = {}
-        for name, whole in sorted(services.items()):
+        for endpoint_slice in slices.values():
+            slices_of[endpoint_slice.service].append(endpoint_slice)
+        # Few Services change at a time, so we reuse the lines of those whose inputs are the same.
+        previous = self._rendered
+        self._rendered = {}
+        for name, service in sorted(services.items()):
             addresses = tuple(
-                address for address in whole.addresses if self._is_listed(name, address, ours)
+                address for address in service.addresses if self._is_listed(name, address, assigned)
             )
             if not addresses:
                 continue
-            inputs = name, whole._replace(addresses=addresses), tuple(slices_of[name]), zone
-            self._lines[inputs] = (
-                known.pop(inputs) if inputs in known else self._render_service(*inputs)
+            inputs = name, service._replace(addresses=addresses), tuple(slices_of[name]), zone
+            self._rendered[inputs] = (
+                previous.pop(inputs) if inputs in previous else self._render_service(*inputs)
             )
-        return [rendered.lines for rendered in self._lines.values()]
+        return [rendered.lines for rendered in self._rendered.values()]
 
-    def _is_listed(self, service: str, address: Address, ours: set[bytes]) -> bool:
-        """The addresses of other load balancers are never listed, and most ClusterIPs only on request."""
+    def _is_listed(self, service: str, address: Address, assigned: set[bytes]) -> bool:
+        """Return whether to list an address. Those of other load balancers are never listed."""
         if address.external:
-            return address.packed in ours
+            return address.packed in assigned
         return self._cluster_ips or (service == API_SERVICE and self._covers_api)
 
     def _render_service(
-        self, name: str, service: Service, parts: tuple[Slice, ...], zone: str
+        self, name: str, service: Service, slices: tuple[Slice, ...], zone: str
     ) -> _Rendered:
-        found = [
-            with_hosts(frontend, self._owners)
-            for frontend in frontends(name, service, parts, self._node, zone)
+        resolved = [
+            with_hosts(frontend, self._node_by_address)
+            for frontend in frontends(name, service, slices, self._node, zone)
         ]
-        return _Rendered(b"".join(map(encode_frontend, found)), without_pods(service, found))
+        return _Rendered(b"".join(map(encode_frontend, resolved)), without_pods(service, resolved))

@@ -1,6 +1,8 @@
-"""Follows the CarpNode of this node: lists it, watches it, and starts again after each outage.
+"""Watches this node's CarpNode, the Kubernetes object that lists the node's CARP groups.
 
-It reports the object, or that the API server says that there is none. If the API server does not answer, it reports nothing.
+The watcher reports either the current object, or that the API server says it does not exist. While
+the API server does not respond, the watcher reports nothing and keeps retrying. So an outage is
+never mistaken for a deletion.
 """
 
 __all__ = ["Listener", "Watcher"]
@@ -14,75 +16,76 @@ from carp_agent.kubeapi import Connection
 from carp_agent.list_watch import WATCH_S, ListWatch
 from carp_common.logs import Log
 
-_EXPIRED = 410
+_HTTP_GONE = 410
 
 
 class Listener(Protocol):
-    """Gets the news, in the thread of the watcher."""
+    """The callbacks of a ``Watcher``. They run in the watcher's thread."""
 
     def found(self, node: CarpNode) -> None:
-        """The object as it is now."""
+        """Receive the current object."""
 
     def missing(self) -> None:
-        """The API server says that there is no such object."""
+        """Learn that the object does not exist."""
 
     def reached(self) -> None:
-        """The API server answers."""
+        """Learn that the API server has responded."""
 
 
 class Watcher(ListWatch):
-    """``run`` it in a thread of its own."""
+    """Follows the CarpNode named ``node``. Call ``run()`` in a dedicated thread."""
 
     def __init__(self, connection: Connection, node: str, listener: Listener, log: Log) -> None:
         super().__init__(connection)
         self._node = node
         self._listener = listener
         self._log = log
-        self._complaint = ""
-        self._hurry = threading.Event()
+        self._last_warning = ""
+        self._wake_up = threading.Event()
         self._ended = threading.Event()
 
     def run(self) -> None:
-        """Until ``end``."""
+        """List and watch until ``end()`` is called."""
         try:
             while not self._ended.is_set():
                 wait_s = self.once()
-                self._hurry.clear()  # it was for an earlier wait
+                # A wake-up that came during the attempt must not cancel the new backoff.
+                self._wake_up.clear()
                 if not self._ended.is_set():
-                    self._hurry.wait(wait_s)
+                    self._wake_up.wait(wait_s)
         finally:
             self._connection.close()
 
     def end(self) -> None:
-        """After the watch that is open now."""
+        """Make ``run()`` return when the current watch ends."""
         self._ended.set()
-        self._hurry.set()
+        self._wake_up.set()
 
     def hurry(self) -> None:
-        """The API server has answered another thread, so do not wait for the end of a long backoff."""
-        self._hurry.set()
+        """Cut the backoff short, because the API server has responded to another thread."""
+        self._wake_up.set()
 
     def _failed(self, error: ApiError | BadResponse) -> None:
         if isinstance(error, BadResponse):
-            self._complain(f"the API server sent something that cannot be read: {error}")
+            self._warn_once(f"the API server sent something that cannot be read: {error}")
         elif error.status in {403, 404}:
-            self._complain(f"the CarpNode cannot be read: {error}")
+            self._warn_once(f"the CarpNode cannot be read: {error}")
 
-    def _complain(self, sentence: str) -> None:
-        """Log a sentence once, and not with every attempt."""
-        if sentence != self._complaint:
-            self._complaint = sentence
-            self._log.warning(sentence)
+    def _warn_once(self, message: str) -> None:
+        """Log a warning unless it repeats the previous one."""
+        if message != self._last_warning:
+            self._last_warning = message
+            self._log.warning(message)
 
     def _list_untrusted(self) -> None:
         data = self._connection.request("GET", f"{PATH}?fieldSelector=metadata.name%3D{self._node}")
         node, self._version = parse_list_untrusted(data, self._node)
-        self._complaint = ""
+        self._last_warning = ""
         self._listener.reached()
-        self._tell(node)
+        self._notify(node)
 
     def _watch_untrusted(self) -> None:
-        """Until the server ends it. The next time lists again, which corrects everything that was missed."""
+        """Watch until the server ends it. The next attempt lists again, to catch missed changes."""
         query = (
             f"watch=1&fieldSelector=metadata.name%3D{self._node}&resourceVersion={self._version}"
         )
@@ -97,14 +100,15 @@ class Watcher(ListWatch):
                     break
                 self._version = event.version
                 if not event.bookmark:
-                    self._tell(event.node)
+                    self._notify(event.node)
         except ApiError as error:
-            if error.status != _EXPIRED:
+            if error.status != _HTTP_GONE:
                 raise
         self._version = ""
-        self._backoff.reset()  # Even if each watch is short, a new configuration must not wait for long.
+        # Even if every watch is short, a new configuration must not wait for a long backoff.
+        self._backoff.reset()
 
-    def _tell(self, node: CarpNode | None) -> None:
+    def _notify(self, node: CarpNode | None) -> None:
         if node is None:
             self._listener.missing()
         else:

@@ -492,7 +492,7 @@ def test_a_verdict_does_not_wait_for_the_backoff_of_earlier_reports(world):
     world.start_agent()
     world.wait_running(1)
     wait_for(lambda: world.agent._reporter.settled and not world.agent._writer.busy, "the agent has the answer")
-    world.agent._reporter._attempt.due = time.monotonic() + 3600
+    world.agent._reporter._retry.due = time.monotonic() + 3600
     status = avoid(world, b="Silent")
     world.api.wait_report(lambda report: report.get("detour") == status)
 

@@ -13,7 +13,7 @@ import pytest
 
 from carp_agent import kubeapi
 from carp_agent.errors import ApiError, ResponseTooLarge, UsageError
-from carp_agent.kubeapi import ApiHealth, Connection, Server, _phrase
+from carp_agent.kubeapi import ApiHealth, Connection, Server, _describe_error
 from carp_common.logs import Log
 from lab.pki import Authority
 from unit.agent.tls_server import (
@@ -365,7 +365,7 @@ def test_token_and_ca_as_powershell_saves_them(client):
 def test_an_error_of_tls_is_named_without_a_place_in_the_source():
     error = ssl.SSLError(1, "[SSL: WRONG_VERSION_NUMBER] wrong version number (_ssl.c:1006)")
     error.reason = "WRONG_VERSION_NUMBER"
-    assert _phrase(error) == "WRONG_VERSION_NUMBER"
+    assert _describe_error(error) == "WRONG_VERSION_NUMBER"
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs IP_MINTTL of Linux")
