@@ -1,4 +1,8 @@
-"""``carp-sidecar import`` for the files of a BSD, a firewall or ucarp."""
+"""Runs ``carp-sidecar import`` for the CARP settings of a BSD, OPNsense, pfSense or ucarp.
+
+It converts the files, writes the new configuration and the passwords, and prints a report of the
+statements that were not translated exactly.
+"""
 
 __all__ = ["convert", "import_bsd"]
 
@@ -19,9 +23,12 @@ from carp_sidecar.importer.output import (
     write_secret,
 )
 
-_USUAL_FOLDER = PurePath("/etc/kubecarp")
-_NO_SYSCTL = "Preemption is off, because no file sets net.inet.carp.preempt. If that host sets it, give its sysctl.conf too"
-_NOT_WRITTEN = (
+_DEFAULT_FOLDER = PurePath("/etc/kubecarp")
+_NO_SYSCTL = (
+    "Preemption is off, because no file sets net.inet.carp.preempt. "
+    "If that host sets it, give its sysctl.conf too"
+)
+_PASSWORDS_NOT_WRITTEN = (
     "Passwords are never printed. To write them to files, add --output FILE or --passwords DIR"
 )
 
@@ -31,26 +38,28 @@ def convert(
     *,
     joins: bool = False,
     kubernetes: bool = False,
-    folder: PurePath = _USUAL_FOLDER,
+    folder: PurePath = _DEFAULT_FOLDER,
 ) -> tuple[Documents, Host]:
-    """The new files, and the host with the list of what they leave out. No IO. Raises ConfigError."""
+    """Convert the files of one host without any IO.
+
+    Raises ConfigError.
+
+    ``texts`` maps file names to their content. With ``joins``, the new host becomes a backup of the
+    imported host instead of replacing it. ``folder`` is where the configuration expects the
+    password files. Returns the new files, and the parsed host, whose ``left`` has the report.
+    """
     host = read_host(texts)
     members = translate(host)
     files = ", ".join(texts)
     if not members:
         causes = [
-            Problem(line.place, f"{keyword}: {why}") for line, keyword, why in sorted(host.left)
+            Problem(line.place, f"{keyword}: {message}")
+            for line, keyword, message in sorted(host.left)
         ]
-        found = "no VHID that kubecarp can share" if host.vhids else "no VHID of CARP"
-        raise ConfigError(
-            [
-                *causes,
-                Problem(
-                    files,
-                    f"{'has' if len(texts) == 1 else 'have'} {found}, so there is nothing to translate",
-                ),
-            ]
-        )
+        verb = "has" if len(texts) == 1 else "have"
+        missing = "no VHID that kubecarp can share" if host.vhids else "no VHID of CARP"
+        summary = Problem(files, f"{verb} {missing}, so there is nothing to translate")
+        raise ConfigError([*causes, summary])
     documents = (
         for_kubernetes(members, host)
         if kubernetes
@@ -61,56 +70,59 @@ def convert(
 
 
 def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
-    """Write the new files, and list what they leave out. Returns 1 if there is anything, else 0. Raises ConfigError."""
-    folder, as_named = _password_folder(arguments)
+    """Write the new files, and report what was not translated exactly.
+
+    Returns the exit code, which is 1 if there is any such statement. Raises ConfigError.
+    """
+    folder, configured_folder = _password_folder(arguments)
     documents, host = convert(
-        texts, joins=arguments.join, kubernetes=arguments.kubernetes, folder=as_named
+        texts, joins=arguments.join, kubernetes=arguments.kubernetes, folder=configured_folder
     )
     vhids = [vhid for vhid in host.vhids.values() if not vhid.is_left_out]
-    remarks = (
-        [_NO_SYSCTL]
-        if host.preempts is None and any(vhid.system is not System.UCARP for vhid in vhids)
-        else []
-    )
-    if not (
-        arguments.join or arguments.kubernetes
-    ):  # These choose an advskew that differs from that of the host.
-        remarks += [
-            _tie_remark(vhid)
+    notes = []
+    if host.preempts is None and any(vhid.system is not System.UCARP for vhid in vhids):
+        notes.append(_NO_SYSCTL)
+    # With these options the new members get another advskew than the imported host, so no tie
+    # arises.
+    if not (arguments.join or arguments.kubernetes):
+        notes += [
+            _tie_warning(vhid)
             for vhid in vhids
             if vhid.system is System.UCARP and "advskew" not in vhid.numbers
         ]
     if folder:
         for name, content in documents.secrets.items():
             write_secret(folder / name, content)
-            remarks.append(f"Wrote {folder / name} with mode 600")
+            notes.append(f"Wrote {folder / name} with mode 600")
     elif documents.secrets:
-        host.leave(vhids[0].lines.get("pass", vhids[0].line), "pass", _NOT_WRITTEN)
+        host.leave(vhids[0].lines.get("pass", vhids[0].line), "pass", _PASSWORDS_NOT_WRITTEN)
     write_configuration(documents.text, arguments.output)
-    return write_report(host.left, remarks)
+    return write_report(host.left, notes)
 
 
-def _tie_remark(vhid: Vhid) -> str:
-    """Pairs of ucarp often set no advskew at all. On a BSD, only the preferred host omits it."""
+def _tie_warning(vhid: Vhid) -> str:
+    """Warn that both hosts of a ucarp pair often leave advskew at its default.
+
+    The BSDs need no such warning, because there usually only the preferred host omits it.
+    """
     return tie_warning(f"VHID {vhid.numbers['vhid']}", "advskew", 0)
 
 
 def _password_folder(arguments: Namespace) -> tuple[Path | None, PurePath]:
-    """Where to write the passwords, if anywhere, and how the configuration names that folder.
+    """Return where to write the passwords (None: nowhere), and that path in the configuration.
 
-    Beside the configuration they have relative names, so that the user can copy the whole folder to another host.
+    Password files next to the configuration get relative names, so that the user can copy the whole
+    directory to another host.
     """
     if arguments.passwords:
         return Path(arguments.passwords), Path(arguments.passwords).absolute()
     output = Path(arguments.output)
     try:
         if not arguments.output or (output.exists() and not output.is_file()):
-            return None, _USUAL_FOLDER
+            return None, _DEFAULT_FOLDER
         if output.is_symlink():
             return output.resolve().parent, output.resolve().parent
-    except (
-        OSError,
-        RuntimeError,
-    ):  # The path is forbidden or a loop of links. Writing the configuration will report that.
-        return None, _USUAL_FOLDER
+    except (OSError, RuntimeError):
+        # The path is inaccessible or a symlink loop. Writing the configuration will report that.
+        return None, _DEFAULT_FOLDER
     return output.parent, PurePath()

@@ -1,4 +1,9 @@
-"""Writes members as the configuration of a host, or as CarpGroups and Secrets. No IO."""
+"""Renders imported CARP groups as a TOML configuration, or as Kubernetes manifests.
+
+This is the last step of ``carp-sidecar import`` for the BSDs and ucarp. ``host`` is the imported
+host ("that host" in messages), and ``host.leave()`` adds a warning to the report for the user. This
+module does no IO.
+"""
 
 __all__ = ["Documents", "for_host", "for_kubernetes"]
 
@@ -15,33 +20,42 @@ from carp_sidecar.importer.toml import Group, write_groups
 _SECRETS_FILE = "carp-passwords.yaml"
 _NAMESPACE = "kubecarp-system"
 _IMPORTED_HOST = "imported-host"
-_PRIORITIES = f"""\
-# {_IMPORTED_HOST} stands for that host and is no node. The operator ranks all nodes below it, so none ties with it.
-# When that host is gone, you may write the name of a node there.
-"""
+_MANIFEST_HEADER = (
+    f"# {_IMPORTED_HOST} stands for that host and is no node. "
+    "The operator ranks all nodes below it, so none ties with it.\n"
+    "# When that host is gone, you may write the name of a node there.\n"
+)
 
 
 @dataclass
 class Documents:
-    """The new configuration, and the content of each file with passwords by its name."""
+    """The text of the new configuration, and the content of each password file by its name."""
 
     text: str
     secrets: dict[str, bytes] = field(repr=False)
 
 
 def for_host(members: list[Member], host: Host, *, joins: bool, folder: PurePath) -> Documents:
-    """``folder`` is where the configuration expects the passwords."""
-    groups, secrets = [], {}
+    """Render the configuration of a plain Linux host.
+
+    With ``joins``, the new host becomes a backup of the imported host instead of replacing it.
+    ``folder`` is where the configuration expects the password files.
+    """
+    groups = []
+    secrets = {}
     for member in members:
         file = f"{member.name}.password"
         key_file = member.source.password_file or str(folder / file)
         if member.password == NO_PASSWORD:
-            why = "There is none, so any host can take the addresses. The new file has a zero byte, which gives the same signature"
-            host.leave(member.source.line, "pass", why)
+            message = (
+                "There is none, so any host can take the addresses. "
+                "The new file has a zero byte, which gives the same signature"
+            )
+            host.leave(member.source.line, "pass", message)
         if member.password:
             secrets[file] = member.password + b"\n"
         elif not member.source.password_file:
-            _leave_password(member, host, f"Write it into {key_file}, with mode 600")
+            _report_missing_password(member, host, f"Write it into {key_file}, with mode 600")
         groups.append(_group(member, host, key_file, joins=joins))
     return Documents(write_groups(groups), secrets)
 
@@ -52,7 +66,8 @@ def _group(member: Member, host: Host, key_file: str, *, joins: bool) -> Group:
     ]
     if joins:
         comments.append(
-            f"That host has advskew {member.advskew}. Check that no other member has {member.backup_advskew}."
+            f"That host has advskew {member.advskew}. "
+            f"Check that no other member has {member.backup_advskew}."
         )
         _report_tie(member, host)
     document: dict[str, Any] = {
@@ -76,47 +91,63 @@ def _group(member: Member, host: Host, key_file: str, *, joins: bool) -> Group:
 
 
 def _mac_address(member: Member, *, is_unicast: bool) -> str:
-    """ucarp has no virtual MAC. FreeBSD sends no unicast advert from it, so a switch would not notice that the MAC has moved there."""
+    """Choose between the virtual MAC and the MAC of the interface, to match the imported host.
+
+    ucarp has no virtual MAC. FreeBSD does not send unicast adverts from the virtual MAC, so a
+    switch would not notice when that MAC moves to it.
+    """
     system = member.source.system
-    return (
-        "Interface"
-        if system is System.UCARP or (system is System.FREEBSD and is_unicast)
-        else "Virtual"
-    )
+    if system is System.UCARP or (system is System.FREEBSD and is_unicast):
+        return "Interface"
+    return "Virtual"
 
 
 def _peers(member: Member, host: Host, *, joins: bool) -> list[str]:
-    """A replacement has the peers of that host. A backup needs that host itself as a peer too."""
-    line, peers = member.source.lines["peer"], member.peers
+    """Return the unicast peers, and tell the user what to change on the other members.
+
+    A replacement gets the peers of the imported host. A backup also needs that host as a peer.
+    """
+    line = member.source.lines["peer"]
+    peers = member.peers
     if len(peers) < len({address.version for address in member.addresses}):
         host.leave(
             line,
             "peer",
-            "One IP version uses multicast, but a group has one mode. Set a peer for both versions on all members",
+            "One IP version uses multicast, but a group has one mode. "
+            "Set a peer for both versions on all members",
         )
     if not joins:
         host.leave(
             line,
             "peer",
-            f"{peers[0]} sends its adverts to that host alone. Give the new host its address, or change the peer there",
+            f"{peers[0]} sends its adverts to that host alone. "
+            "Give the new host its address, or change the peer there",
         )
         return [str(peer) for peer in peers]
     candidates = host.own_addresses.get(member.source.interface, [])
-    own = [address.ip for peer in peers for address in candidates if peer in address.network][
-        : len(peers)
+    in_peer_subnets = [
+        address.ip for peer in peers for address in candidates if peer in address.network
     ]
-    why = f"That host sends its adverts to {peers[0]} alone, so the new host would become a second master. Make the new host its peer"
-    host.leave(line, "peer", why if own else f"{why}, and add the address of that host to `peers`")
+    own = in_peer_subnets[: len(peers)]
+    message = (
+        f"That host sends its adverts to {peers[0]} alone, "
+        "so the new host would become a second master. Make the new host its peer"
+    )
+    host.leave(
+        line, "peer", message if own else f"{message}, and add the address of that host to `peers`"
+    )
     return [str(peer) for peer in dict.fromkeys([*own, *peers])]
 
 
 def _report_tie(member: Member, host: Host) -> None:
     if member.backup_advskew <= member.sent_advskew:
-        why = "No advskew is left for a backup, so both would have the same. Lower it on that host"
-        host.leave(member.source.lines["advskew"], "advskew", why)
+        message = (
+            "No advskew is left for a backup, so both would have the same. Lower it on that host"
+        )
+        host.leave(member.source.lines["advskew"], "advskew", message)
 
 
-def _leave_password(member: Member, host: Host, remedy: str) -> None:
+def _report_missing_password(member: Member, host: Host, remedy: str) -> None:
     cause = (
         "is in a file that is not read"
         if member.source.password_file
@@ -126,8 +157,13 @@ def _leave_password(member: Member, host: Host, remedy: str) -> None:
 
 
 def for_kubernetes(members: list[Member], host: Host) -> Documents:
-    """The nodes are backups of that host as long as it runs, so joining and replacing are the same here."""
-    groups, secrets = [], []
+    """Render a CarpGroup for each member, and a Secret for each password.
+
+    The nodes are backups as long as the imported host runs, so there is no difference between
+    joining and replacing it.
+    """
+    groups = []
+    secrets = []
     for member in members:
         name = f"{member.name}-password"
         groups.append(
@@ -136,9 +172,8 @@ def for_kubernetes(members: list[Member], host: Host) -> Documents:
             )
         )
         remedy = f"Create the Secret {name} in {_NAMESPACE}, with the entry `password`"
-        if (
-            member.password == NO_PASSWORD
-        ):  # An agent passes the password as text, which cannot have a zero byte.
+        # On a node, the password reaches the daemon as text, which cannot contain a zero byte.
+        if member.password == NO_PASSWORD:
             host.leave(
                 member.source.line,
                 "pass",
@@ -150,13 +185,16 @@ def for_kubernetes(members: list[Member], host: Host) -> Documents:
                 _manifest("v1", "Secret", {"name": name, "namespace": _NAMESPACE}, data=data)
             )
         else:
-            _leave_password(member, host, remedy)
+            _report_missing_password(member, host, remedy)
         if member.peers:
-            why = "A CarpGroup sends unicast only to nodes, so it uses multicast. Remove the peer on all members before you apply it"
-            host.leave(member.source.lines["peer"], "peer", why)
+            message = (
+                "A CarpGroup sends unicast only to nodes, so it uses multicast. "
+                "Remove the peer on all members before you apply it"
+            )
+            host.leave(member.source.lines["peer"], "peer", message)
         _report_tie(member, host)
     return Documents(
-        _PRIORITIES + "---\n".join(groups),
+        _MANIFEST_HEADER + "---\n".join(groups),
         {_SECRETS_FILE: "---\n".join(secrets).encode()} if secrets else {},
     )
 
@@ -175,7 +213,7 @@ def _spec(member: Member, secret: str) -> dict[str, Any]:
 
 
 def _manifest(version: str, kind: str, metadata: dict[str, str], **sections: dict[str, Any]) -> str:
-    """The sidecar has no library for YAML. It needs none, because JSON is valid as a value."""
+    """Render one manifest. We need no YAML library, because every JSON value is valid YAML."""
     lines = [f"apiVersion: {version}", f"kind: {kind}"]
     for name, section in {"metadata": metadata, **sections}.items():
         lines += [f"{name}:", *(f"  {key}: {json.dumps(value)}" for key, value in section.items())]

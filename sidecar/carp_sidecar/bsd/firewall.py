@@ -1,4 +1,9 @@
-"""``config.xml`` of OPNsense and pfSense, as their ``interfaces.inc`` passes it to ifconfig. No IO."""
+"""Reads the CARP settings in the ``config.xml`` of OPNsense and pfSense.
+
+It follows the way in which their ``interfaces.inc`` passes the settings to ifconfig. The results go
+into a ``Host`` for ``carp-sidecar import``. There, ``leave()`` records a warning for the user, and
+``leave_out()`` also drops the VHID. This module does no IO.
+"""
 
 __all__ = ["read_firewall"]
 
@@ -12,12 +17,16 @@ _OFF = ("", "0")
 
 
 def read_firewall(file: str, text: str, host: Host) -> None:
-    """A whole configuration, or the backup of the area "Virtual IPs" alone. Raises Unreadable."""
+    """Add a whole configuration, or a backup of the area "Virtual IPs", to ``host``.
+
+    Raises UnreadableFile.
+    """
     root = read_xml(file, text, _SECTIONS)
     if root.tag not in ("opnsense", "pfsense", "virtualip"):
         raise UnreadableFile(
             file,
-            "is XML, but no configuration of OPNsense or pfSense; give the file /conf/config.xml of the firewall",
+            "is XML, but no configuration of OPNsense or pfSense; "
+            "give the file /conf/config.xml of the firewall",
         )
     _read_settings(root, host)
     interfaces = {interface.tag: interface for interface in root.all_in("interfaces")}
@@ -33,39 +42,46 @@ def read_firewall(file: str, text: str, host: Host) -> None:
     for vip in vips:
         if vip.text_of("mode") == "carp":
             vhid = _read_carp(vip, interfaces.get(vip.text_of("interface")), host)
-            # An IP alias of pfSense names its parent as its interface. The spellings are those of 2.3, 2.1 and 2.0.
-            number = vip.text_of("vhid")
+            # An IP alias of pfSense names its parent as its interface. These are the spellings of
+            # pfSense 2.3, 2.1 and 2.0.
+            vhid_text = vip.text_of("vhid")
             spellings = (
                 f"_vip{vip.text_of('uniqid')}",
-                f"{vhid.interface}_vip{number}",
-                f"vip{number}",
+                f"{vhid.interface}_vip{vhid_text}",
+                f"vip{vhid_text}",
             )
             parents |= dict.fromkeys(spellings, vhid)
     for vip in vips:
         if vip.text_of("mode") != "carp":
-            _read_other(vip, parents, host)
+            _read_non_carp_vip(vip, parents, host)
 
 
 def _read_settings(root: Element, host: Host) -> None:
-    """Both firewalls preempt by default. Only OPNsense has a switch for it, and a tunable overrules both."""
+    """Read the global settings.
+
+    Both firewalls preempt by default. Only OPNsense has a switch for that, and a sysctl tunable
+    overrides it.
+    """
     hasync = root.child("hasync") or Element("hasync", root.line)
     host.preempts = hasync.text_of("disablepreempt") in _OFF
     for item in root.all_in("sysctl"):
         if item.text_of("value") not in ("", "default"):
             host.set_sysctl(item.line, item.text_of("tunable"), item.text_of("value"))
-    switch = (
-        "pfsyncinterface"
-        if root.tag == "opnsense" and not hasync.child("pfsyncenabled")
-        else "pfsyncenabled"
-    )
-    if hasync.text_of(switch) not in _OFF:
-        host.leave_pfsync(hasync.line_of(switch))
+    pfsync_tag = "pfsyncenabled"
+    if root.tag == "opnsense" and not hasync.child("pfsyncenabled"):
+        pfsync_tag = "pfsyncinterface"
+    if hasync.text_of(pfsync_tag) not in _OFF:
+        host.leave_pfsync(hasync.line_of(pfsync_tag))
     if maintenance := root.child("virtualip_carp_maintenancemode"):
-        why = "The firewall is in maintenance mode, but the groups are not demoted. Run `carp-sidecar demote` if they should be"
-        host.leave(maintenance.line, maintenance.tag, why)
+        message = (
+            "The firewall is in maintenance mode, but the groups are not demoted. "
+            "Run `carp-sidecar demote` if they should be"
+        )
+        host.leave(maintenance.line, maintenance.tag, message)
 
 
 def _read_carp(vip: Element, interface: Element | None, host: Host) -> Vhid:
+    """Read a virtual IP of the mode CARP."""
     name = vip.text_of("interface")
     vhid = host.vhid((name, vip.text_of("vhid")), vip.line, System.FREEBSD, name)
     if interface and not interface.child("enable"):
@@ -75,37 +91,41 @@ def _read_carp(vip: Element, interface: Element | None, host: Host) -> Vhid:
     host.set_number(vhid, vip.line_of("vhid"), "vhid", vip.text_of("vhid"))
     if advskew := vip.text_of("advskew"):
         host.set_number(vhid, vip.line_of("advskew"), "advskew", advskew)
-    if (
-        vip.text_of("advbase") not in _OFF
-    ):  # PHP takes 0 for empty, so FreeBSD keeps its default of 1.
+    # PHP treats 0 as empty and omits the option, so FreeBSD keeps its default of 1.
+    if vip.text_of("advbase") not in _OFF:
         host.set_number(vhid, vip.line_of("advbase"), "advbase", vip.text_of("advbase"))
     if password := vip.text_of("password"):
-        # Both remove the spaces, and apply addslashes() before they quote for the shell. So the added backslashes reach the kernel.
-        host.set_password(
-            vhid,
-            vip.line_of("password"),
-            re.sub(r"""(['"\\])""", r"\\\1", password.replace(" ", "")),
-        )
-    for tag in ("carp_peer",) if vip.text_of("carp_mode") == "ucast" else ("peer", "peer6"):
+        # Both firewalls remove spaces, and apply addslashes() before they quote the password for
+        # the shell. So the added backslashes reach the kernel.
+        escaped = re.sub(r"""(['"\\])""", r"\\\1", password.replace(" ", ""))
+        host.set_password(vhid, vip.line_of("password"), escaped)
+    is_pfsense_unicast = vip.text_of("carp_mode") == "ucast"
+    peer_tags = ("carp_peer",) if is_pfsense_unicast else ("peer", "peer6")
+    for tag in peer_tags:
         if peer := vip.text_of(tag):
             host.set_peer(vhid, vip.line_of(tag), peer)
     _add_address(vip, vhid, host)
     return vhid
 
 
-def _read_other(vip: Element, parents: dict[str, Vhid], host: Host) -> None:
-    """An IP alias of OPNsense has the interface and the VHID of its parent."""
-    interface, number = vip.text_of("interface"), vip.text_of("vhid")
-    parent = parents.get(interface) or host.vhids.get((interface, number))
+def _read_non_carp_vip(vip: Element, parents: dict[str, Vhid], host: Host) -> None:
+    """Add an IP alias to its parent VHID, and report any other kind of virtual IP.
+
+    On OPNsense, an IP alias names its parent by repeating the parent's interface and VHID.
+    """
+    interface = vip.text_of("interface")
+    vhid_text = vip.text_of("vhid")
+    parent = parents.get(interface) or host.vhids.get((interface, vhid_text))
     if vip.text_of("mode") != "ipalias":
         host.leave(
             vip.line,
             "vip",
-            "This virtual IP is neither CARP nor an IP alias, so it does not move between hosts and is left out",
+            "This virtual IP is neither CARP nor an IP alias, "
+            "so it does not move between hosts and is left out",
         )
     elif parent:
         _add_address(vip, parent, host)
-    elif number not in _OFF or "vip" in interface:
+    elif vhid_text not in _OFF or "vip" in interface:
         host.leave(
             vip.line,
             "vip",

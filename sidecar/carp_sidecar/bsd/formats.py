@@ -1,4 +1,9 @@
-"""Recognizes the format of each file by its content, and reads all files of a host. No IO."""
+"""Detects the format of each imported file, and passes the file to the right parser.
+
+This is the first step of ``carp-sidecar import`` for the BSDs, OPNsense, pfSense and ucarp. The
+content decides and not the name, because users often rename their copies. All parsers add to one
+``Host``, whose ``leave()`` records a warning for the user. This module does no IO.
+"""
 
 __all__ = ["Format", "read_host", "recognize"]
 
@@ -18,44 +23,65 @@ from carp_sidecar.bsd.units import read_units
 from carp_sidecar.importer.lines import Line
 
 _MAX_TEXT = MB
-"""Of a file that is not XML. An rc.conf with 255 VHIDs has 25 KB."""
+"""The size limit for files other than XML. An rc.conf with 255 VHIDs has 25 KB."""
 _TEMPLATE = re.compile(r"\{\{[^{}\n]*+\}\}|<%[^%\n]*+%>")
-_LINE = r"^[ \t]*+"
+_LINE_START = r"^[ \t]*+"
 
 
 class Format(Enum):
-    """The value is a pattern. The first one that is found in a file decides."""
+    """The file formats, each with a regular expression. The first that matches a file wins."""
 
     ENCRYPTED = r"^---- BEGIN config\.xml ----"
     FIREWALL = r"\A\s*+<[?!A-Za-z]"
-    UNIT = r"\A(?!#!)(?s:.*?)" + _LINE + r"\[Service\]"
-    DEBIAN = _LINE + r"(?:ucarp[-_][a-z]++[ \t]++[^\s=]|iface[ \t]++\S++[ \t]++inet)"
+    UNIT = r"\A(?!#!)(?s:.*?)" + _LINE_START + r"\[Service\]"
+    DEBIAN = _LINE_START + r"(?:ucarp[-_][a-z]++[ \t]++[^\s=]|iface[ \t]++\S++[ \t]++inet)"
     RC_CONF = (
-        _LINE
+        _LINE_START
         + r"(?:export[ \t]++)?(?:(?:ipv6_)?ifconfig_\w++|cloned_interfaces|ucarp_(?:enable|addr))="
     )
-    UCARP = _LINE + r"(?![#;]).*?(?<![\w.-])ucarp[\"']?[ \t]++[-\\$]"
+    UCARP = _LINE_START + r"(?![#;]).*?(?<![\w.-])ucarp[\"']?[ \t]++[-\\$]"
     VIP_FILE = (
-        _LINE
+        _LINE_START
         + r"(?:export[ \t]++)?(?:VIP_ADDRESS|BIND_INTERFACE|SOURCE_ADDRESS|PASSWORD|PASSFILE)="
     )
     SYSCTL = (
-        _LINE + r"(?:sysctl[ \t]++)?(?:net|kern|vm|vfs|hw|security|machdep|ddb)\.[\w.]++[ \t]*+\??="
+        _LINE_START
+        + r"(?:sysctl[ \t]++)?(?:net|kern|vm|vfs|hw|security|machdep|ddb)\.[\w.]++[ \t]*+\??="
     )
-    VARIABLES = _LINE + r"(?:export[ \t]++)?[A-Za-z_]\w*+="
-    INTERFACE = _LINE + r"(?:inet6?[ \t]|(?![#!]).*?(?<!\S)(?:vhid|carpdev|carpnodes|syncdev)[ \t])"
+    VARIABLES = _LINE_START + r"(?:export[ \t]++)?[A-Za-z_]\w*+="
+    INTERFACE = (
+        _LINE_START + r"(?:inet6?[ \t]|(?![#!]).*?(?<!\S)(?:vhid|carpdev|carpnodes|syncdev)[ \t])"
+    )
 
 
 def recognize(text: str) -> Format | None:
-    """None if the text has none of the formats."""
+    """Return the format of ``text``, or None if it has none of the known formats."""
     start = text[:_MAX_TEXT]
     return next(
-        (one for one in Format if re.search(one.value, start, re.MULTILINE | re.ASCII)), None
+        (
+            candidate
+            for candidate in Format
+            if re.search(candidate.value, start, re.MULTILINE | re.ASCII)
+        ),
+        None,
     )
 
 
 def read_host(texts: Mapping[str, str]) -> Host:
-    """All that the files say, in their order. Raises Unreadable."""
+    """Parse all files of one host.
+
+    ``texts`` maps their names to their content. Raises UnreadableFile.
+
+    Some formats can be read at once, but others depend on further files. So there are three passes:
+
+    1. systemd units come first, because they claim their environment files, which look like shell
+       scripts but follow other rules.
+    2. The other files are read in the order given. Shell scripts such as rc.conf only collect
+       variables here, because a later file may override them.
+    3. The final variables are interpreted as FreeBSD does at boot. Red Hat's ``vip-NNN.conf`` files
+       come last, because each needs the variables of ``vip-common.conf``, wherever the user has
+       listed that file.
+    """
     host = Host()
     rc_variables: dict[str, Variable] = {}
     vip_files: dict[str, str] = {}
@@ -68,12 +94,13 @@ def read_host(texts: Mapping[str, str]) -> Host:
         if kind is Format.ENCRYPTED:
             raise UnreadableFile(
                 file,
-                'is an encrypted backup; download the configuration again without "Encrypt this configuration file"',
+                "is an encrypted backup; "
+                'download the configuration again without "Encrypt this configuration file"',
             )
         if kind is Format.FIREWALL:
             read_firewall(file, original, host)
             continue
-        text = _checked(file, original, host)
+        text = _prepare_text(file, original, host)
         if kind is Format.DEBIAN:
             ucarp.read_debian(file, text, host)
         elif kind is Format.INTERFACE:
@@ -93,13 +120,13 @@ def read_host(texts: Mapping[str, str]) -> Host:
 def _read_units(
     texts: Mapping[str, str], kinds: Mapping[str, Format | None], host: Host
 ) -> set[str]:
-    """Returns the files that systemd reads. A unit comes first, because only it shows that a file with variables is no script."""
+    """Read the systemd units, and return the names of all files that belong to them."""
 
-    def texts_of(*wanted: Format) -> dict[str, str]:
+    def texts_of(*formats: Format) -> dict[str, str]:
         return {
-            file: _checked(file, text, host)
+            file: _prepare_text(file, text, host)
             for file, text in texts.items()
-            if kinds[file] in wanted
+            if kinds[file] in formats
         }
 
     units = texts_of(Format.UNIT)
@@ -108,15 +135,18 @@ def _read_units(
     return {*units, *read_units(units, texts_of(Format.VARIABLES, Format.VIP_FILE), host)}
 
 
-def _checked(file: str, text: str, host: Host) -> str:
-    """The text with ``UNKNOWN`` for each gap of a template."""
+def _prepare_text(file: str, text: str, host: Host) -> str:
+    """Check the size and the characters of a file, and mark its template placeholders.
+
+    Each placeholder of Jinja or ERB is replaced with ``UNKNOWN``.
+    """
     if len(text) > _MAX_TEXT:
         raise UnreadableFile(
             file, "is larger than 1 MB, the limit for such a file; check that it is the right one"
         )
-    for number, sentence in odd_characters(text):
-        # The code of the character is left out, because it may be a part of a password.
-        host.leave(Line(file, number, ""), "line", "It " + re.sub(r" \(U\+\w+\)", "", sentence))
+    for number, message in odd_characters(text):
+        # The code point is omitted, because the character may be part of a password.
+        host.leave(Line(file, number, ""), "line", "It " + re.sub(r" \(U\+\w+\)", "", message))
     return _TEMPLATE.sub(UNKNOWN, text)
 
 
@@ -139,7 +169,10 @@ def _read_script(file: str, text: str, variables: dict[str, Variable], host: Hos
 
 
 def _report_replaced(old: Variable, new: Variable, host: Host) -> None:
-    """Two aliases with one number are a common mistake, and so are the files of two hosts."""
+    """Warn if an assignment overrides a variable that defined a VHID.
+
+    Two aliases with the same number are a common mistake, and so is mixing the files of two hosts.
+    """
     if "vhid" in old.value.split() and old.value not in new.value and not new.is_conditional:
         host.leave(
             old.line,
@@ -149,6 +182,7 @@ def _report_replaced(old: Variable, new: Variable, host: Host) -> None:
 
 
 def _report_command(command: Command, host: Host) -> None:
+    """Warn about commands whose effect we cannot follow, and read any CARP sysctl they set."""
     line, words = command
     if words[0] in (".", "source"):
         host.leave(
@@ -157,8 +191,11 @@ def _report_command(command: Command, host: Host) -> None:
             "The other file is not read. If it has settings of CARP, give it before this one",
         )
     elif any("vhid" in word.split() for word in words):
-        why = 'Commands such as ifconfig and sysrc are not run. Write the setting as in rc.conf: ifconfig_em0_alias0="inet vhid ..."'
-        host.leave(line, "command", why)
+        message = (
+            "Commands such as ifconfig and sysrc are not run. "
+            'Write the setting as in rc.conf: ifconfig_em0_alias0="inet vhid ..."'
+        )
+        host.leave(line, "command", message)
     for word in words:
         if word.startswith("net.inet.carp.") and "=" in word:
             host.set_sysctl(line, *word.split("=", 1))
@@ -167,17 +204,21 @@ def _report_command(command: Command, host: Host) -> None:
 def _read_vip_files(
     texts: Mapping[str, str], variables: Mapping[str, Variable], host: Host
 ) -> None:
-    """A file without an address is ``vip-common.conf``, which ucarp's service reads before each of the others."""
+    """Read the ``vip-*.conf`` files of Red Hat's ucarp package.
+
+    A file without VIP_ADDRESS is ``vip-common.conf``, which the service reads before each of the
+    others.
+    """
     common = dict(variables)
-    own = [
+    address_files = [
         file
         for file, text in texts.items()
-        if re.search(_LINE + r"(?:export[ \t]++)?VIP_ADDRESS=", text, re.MULTILINE)
+        if re.search(_LINE_START + r"(?:export[ \t]++)?VIP_ADDRESS=", text, re.MULTILINE)
     ]
     for file, text in texts.items():
-        if file not in own:
+        if file not in address_files:
             _read_script(file, text, common, host)
-    for file in own:
+    for file in address_files:
         merged = dict(common)
         _read_script(file, texts[file], merged, host)
         if "VIP_ADDRESS" in merged:

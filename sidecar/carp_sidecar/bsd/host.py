@@ -1,4 +1,9 @@
-"""The CARP settings of one host, in a form that all file formats share. No IO."""
+"""The CARP settings of an imported host, independent of the file format.
+
+Every parser of ``carp-sidecar import`` for the BSDs and ucarp adds to one ``Host``. The host
+validates each value, and collects the report: the statements that cannot be translated exactly,
+each with advice for the user. In messages, "that host" is the imported one. This module does no IO.
+"""
 
 __all__ = [
     "UNKNOWN",
@@ -23,24 +28,29 @@ from carp_sidecar.importer.lines import Line
 Address = IPv4Interface | IPv6Interface
 
 UNKNOWN = "\0"
-"""Stands for text that only a shell or a template engine could produce. The reader of files refuses this character, so none has it."""
+"""A placeholder for text that only a shell or a template engine could produce.
+
+It cannot occur in the input, because files with a NUL character are rejected when they are read.
+"""
 UNKNOWN_VALUE = (
     "depends on a command, a condition, a template or a variable that these files do not set"
 )
+"""The part of a message that explains a value containing ``UNKNOWN``."""
 
 _RANGES = {"vhid": (1, 255), "advskew": (0, 255), "advbase": (0, 254)}
-_MAX_VHIDS, _MAX_ADDRESSES = 2000, 10_000
+_MAX_VHIDS = 2000
+_MAX_ADDRESSES = 10_000
 
 
 class UnreadableFile(ConfigError):
-    """Files from which no configuration can be made."""
+    """The file, or the line at ``place``, cannot be imported at all."""
 
     def __init__(self, place: str, message: str) -> None:
         super().__init__([Problem(place, message)])
 
 
 class System(Enum):
-    """Whose CARP it is. OPNsense and pfSense have that of FreeBSD."""
+    """The CARP implementation of the imported host. OPNsense and pfSense use that of FreeBSD."""
 
     FREEBSD = "FreeBSD"
     OPENBSD = "OpenBSD"
@@ -50,42 +60,50 @@ class System(Enum):
 
 @dataclass
 class Vhid:
-    """One virtual host. Several statements may add to it."""
+    """One CARP group of the imported host, identified by its virtual host ID (VHID).
+
+    Several statements may contribute to it.
+    """
 
     line: Line
     system: System
     interface: str = ""
     numbers: dict[str, int] = field(default_factory=dict)
-    """``vhid``, ``advskew`` and ``advbase``, as far as they are given."""
+    """The values of ``vhid``, ``advskew`` and ``advbase``, where the files set them."""
     addresses: list[Address] = field(default_factory=list)
     password: str = field(default="", repr=False)
     password_file: str = ""
     peers: dict[int, IPv4Address | IPv6Address] = field(default_factory=dict)
-    """Where unicast adverts go, by IP version."""
+    """The destination of unicast adverts, by IP version."""
     preempts: bool = False
-    """Only ucarp has this setting for each VHID."""
+    """Used only for ucarp. The BSDs have one setting for the whole host."""
     lines: dict[str, Line] = field(default_factory=dict)
-    """Where each setting was made."""
+    """The line that made each setting, by keyword."""
     is_left_out: bool = False
+    """Whether the VHID cannot be imported, so that no group is written for it."""
     own_address: Address | None = None
     """The source address of ucarp's adverts."""
 
 
 class Host:
-    """Sentences name a statement by its keyword and never repeat its words, because any of them may be a password."""
+    """The settings found so far, and the report of what cannot be translated exactly.
+
+    The report names a statement by its keyword and never quotes its other words, because any of
+    them may be a password.
+    """
 
     def __init__(self) -> None:
         self.vhids: dict[object, Vhid] = {}
         self.own_addresses: dict[str, list[Address]] = {}
-        """Those without a VHID, by interface."""
+        """The host's addresses that have no VHID, by interface."""
         self.preempts: bool | None = None
-        """``net.inet.carp.preempt``, if a file sets it."""
+        """The value of ``net.inet.carp.preempt``, or None if no file sets it."""
         self.left: set[tuple[Line, str, str]] = set()
-        """Line, keyword, and a sentence that says what to do."""
-        self._addresses = 0
+        """The report: the line, the keyword and a message for each statement."""
+        self._address_count = 0
 
     def vhid(self, key: object, line: Line, system: System, interface: str = "") -> Vhid:
-        """The virtual host to which all statements with this key belong."""
+        """Return the VHID for ``key``, and create it on first use. Raises UnreadableFile."""
         if len(self.vhids) > _MAX_VHIDS:
             raise UnreadableFile(
                 line.place, f"the files have more than {_MAX_VHIDS} VHIDs; import them in parts"
@@ -93,36 +111,47 @@ class Host:
         return self.vhids.setdefault(key, Vhid(line, system, interface))
 
     def leave(self, line: Line, keyword: str, why: str) -> None:
-        """A statement that is not translated, or that has another effect than it seems to have."""
+        """Report a statement that is not translated, or whose effect is not what it seems."""
         self.left.add((line, keyword, why))
 
     def leave_out(self, vhid: Vhid, line: Line, keyword: str, why: str) -> None:
-        """Write no group for this VHID. One with a wrong number or a wrong list of addresses would become a second master."""
+        """Report a statement, and write no group for its VHID.
+
+        A group with wrong settings or a wrong list of addresses would ignore the other members, and
+        become a second master.
+        """
         vhid.is_left_out = True
         self.leave(line, keyword, f"{why}. The VHID is left out")
 
     def leave_pfsync(self, line: Line) -> None:
+        """Report that the host synchronizes firewall states with pfsync, which Linux lacks."""
         self.leave(
             line,
             "pfsync",
-            "Linux cannot read the states of pf, so connections through a firewall break when it takes over",
+            "Linux cannot read the states of pf, "
+            "so connections through a firewall break when it takes over",
         )
 
     def set_number(self, vhid: Vhid, line: Line, keyword: str, text: str) -> None:
+        """Set ``vhid``, ``advskew`` or ``advbase``. An invalid value drops the VHID."""
         lowest, highest = _RANGES[keyword]
         if UNKNOWN in text:
             self.leave_out(vhid, line, keyword, f"It {UNKNOWN_VALUE}. Write the number there")
         elif not re.fullmatch(r"[0-9]{1,9}", text) or not lowest <= int(text) <= highest:
             self.leave_out(vhid, line, keyword, f"It is not a number from {lowest} to {highest}")
         else:
-            self._note_setting(vhid, line, keyword, differs=vhid.numbers.get(keyword) != int(text))
+            self._record_setting(
+                vhid, line, keyword, differs=vhid.numbers.get(keyword) != int(text)
+            )
             vhid.numbers[keyword] = int(text)
 
     def set_password(self, vhid: Vhid, line: Line, password: str) -> None:
-        self._note_setting(vhid, line, "pass", differs=vhid.password != password)
+        """Set the password, and report if it replaces a different one."""
+        self._record_setting(vhid, line, "pass", differs=vhid.password != password)
         vhid.password = password
 
     def add_address(self, vhid: Vhid, line: Line, text: str) -> None:
+        """Add a virtual address. An invalid one drops the VHID."""
         self._count_address(line)
         if address := read_address(text):
             vhid.addresses.append(address)
@@ -137,13 +166,17 @@ class Host:
             )
 
     def add_own_addresses(self, interface: str, line: Line, texts: Iterable[str]) -> None:
-        """They only help to find subnets and peers, so we ignore what is no address, such as ``dhcp``."""
+        """Record addresses that the host has without CARP.
+
+        They only help to find subnets and peers, so other words such as ``dhcp`` are ignored.
+        """
         for text in texts:
             self._count_address(line)
             if address := read_address(text):
                 self.own_addresses.setdefault(interface, []).append(address)
 
     def set_peer(self, vhid: Vhid, line: Line, text: str) -> None:
+        """Set the destination of adverts. CARP's own multicast address turns unicast off."""
         peer = read_address(text)
         if peer is None:
             self.leave_out(
@@ -160,6 +193,7 @@ class Host:
             vhid.lines["peer"] = line
 
     def set_sysctl(self, line: Line, name: str, value: str) -> None:
+        """Apply or report a sysctl that affects CARP. Others are ignored."""
         if name == "net.inet.carp.preempt" and re.fullmatch(r"[0-9]{1,9}", value):
             self.preempts = bool(int(value))
         elif name == "net.inet.carp.preempt":
@@ -168,7 +202,8 @@ class Host:
             self.leave(
                 line,
                 name,
-                "CARP is turned off on that host, but the groups will run. Check whether they should",
+                "CARP is turned off on that host, but the groups will run. "
+                "Check whether they should",
             )
         elif name == "net.inet.carp.demotion" and value != "0":
             self.leave(
@@ -184,25 +219,30 @@ class Host:
             self.leave(line, name, "kubecarp has no such setting")
 
     def _count_address(self, line: Line) -> None:
-        self._addresses += 1
-        if self._addresses > _MAX_ADDRESSES:
+        self._address_count += 1
+        if self._address_count > _MAX_ADDRESSES:
             raise UnreadableFile(
                 line.place,
                 f"the files have more than {_MAX_ADDRESSES} addresses; import them in parts",
             )
 
-    def _note_setting(self, vhid: Vhid, line: Line, keyword: str, *, differs: bool) -> None:
+    def _record_setting(self, vhid: Vhid, line: Line, keyword: str, *, differs: bool) -> None:
         if differs and keyword in vhid.lines:
             self.leave(
                 line,
                 keyword,
-                f"It replaces another value of this VHID in {vhid.lines[keyword].place}. Check which one is right",
+                f"It replaces another value of this VHID in {vhid.lines[keyword].place}. "
+                "Check which one is right",
             )
         vhid.lines[keyword] = line
 
 
 def read_address(text: str) -> Address | None:
-    """An address with an optional prefix length or netmask. A zone such as ``%em0`` names an interface of that host, so it is dropped."""
+    """Parse an address with an optional prefix length or netmask.
+
+    Returns None if it is invalid. A zone such as ``%em0`` is dropped, because it names an interface
+    of the imported host.
+    """
     try:
         return ip_interface(re.sub(r"%[^/]*", "", text))
     except ValueError:

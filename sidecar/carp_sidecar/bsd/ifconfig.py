@@ -1,4 +1,10 @@
-"""The arguments of one call of ifconfig, on any of the BSDs. No IO."""
+"""Parses the arguments of one ifconfig call on FreeBSD, OpenBSD or NetBSD.
+
+The network files of the BSDs consist of such arguments. ``carp-sidecar import`` parses them with
+``parse()``, and adds the result to a CARP group (a ``Vhid``) with ``apply()``. ``host.leave()``
+records a warning for the user, and ``host.leave_out()`` also drops the group. This module does no
+IO.
+"""
 
 __all__ = ["Call", "apply", "parse"]
 
@@ -11,7 +17,7 @@ from carp_sidecar.bsd.host import UNKNOWN, UNKNOWN_VALUE, Address, Host, System,
 from carp_sidecar.importer.lines import Line
 
 _BALANCING = "kubecarp does not support the balancing of OpenBSD"
-_NOT_SHARED = {
+_UNSUPPORTED = {
     "balancing": _BALANCING,
     "carpnodes": _BALANCING,
     "carpver": "Version 3 is VRRP, with which kubecarp cannot share an address",
@@ -20,27 +26,36 @@ _NOT_SHARED = {
     "autoconf": "That host gets the address from a router. Write it out",
     "delete": "The line removes an address. Remove the line, and the one that adds the address",
 }
-"""With these, kubecarp cannot be a member."""
+"""Options with which kubecarp cannot join the group, and the reason for each."""
 _PLAIN_CARP = (("carpver", "2"), ("balancing", "none"))
-"""With these values, it can."""
+"""Values of those options that mean ordinary CARP, and are therefore supported."""
 _NOT_TRANSLATED = {
-    "lladdr": 'The virtual MAC of kubecarp is always 00:00:5e:00:01:VHID. If you use another one, write mac_address = "Interface"',
+    "lladdr": (
+        "The virtual MAC of kubecarp is always 00:00:5e:00:01:VHID. "
+        'If you use another one, write mac_address = "Interface"'
+    ),
     "rdomain": "If the interface is in a VRF on Linux, name it in `interface`",
     "fib": "If the interface is in a VRF on Linux, name it in `interface`",
     "-group": "If this VHID should not be demoted together with the others, remove its sync_group",
     "carpdemote": "The group is not demoted. Run `carp-sidecar demote` if it should be",
 }
+"""Options that are dropped with a warning, while the group is still imported."""
 _WITH_VALUE = {
-    "vhid", "advskew", "advbase", "pass", "carpdev", "peer", "peer6", "carppeer", "netmask", "prefixlen", "balancing", "carpnodes",
-    "carpver", "broadcast", "state", "description", "descr", "group", "mtu", "metric", "media", "mediaopt", "name", "priority", "rtlabel",
-    "vlan", "vlandev", "laggproto", "laggport", "pltime", "vltime", "llprio", "vrrpprio", "vrrpinterval", *_NOT_TRANSLATED,
+    "vhid", "advskew", "advbase", "pass", "carpdev", "peer", "peer6", "carppeer", "netmask",
+    "prefixlen", "balancing", "carpnodes", "carpver", "broadcast", "state", "description", "descr",
+    "group", "mtu", "metric", "media", "mediaopt", "name", "priority", "rtlabel", "vlan", "vlandev",
+    "laggproto", "laggport", "pltime", "vltime", "llprio", "vrrpprio", "vrrpinterval",
+    *_NOT_TRANSLATED,
 }  # fmt: skip
 _FLAGS = {
-    "inet", "inet6", "alias", "add", "up", "create", "mcast", "mcast6", "NONE", "prefer_source", "no_dad", "accept_rtadv",
-    "auto_linklocal", "no_prefer_iface", "deprecated", "debug", *_NOT_SHARED,
+    "inet", "inet6", "alias", "add", "up", "create", "mcast", "mcast6", "NONE", "prefer_source",
+    "no_dad", "accept_rtadv", "auto_linklocal", "no_prefer_iface", "deprecated", "debug",
+    *_UNSUPPORTED,
 }  # fmt: skip
 _RANGE = re.compile(
-    r"(?P<head>(?:[0-9a-f]*+[.:]|(?!))*+)(?P<low>[0-9a-f]{1,4})-(?P<high>[0-9a-f]{1,4})(?P<tail>[.:][0-9a-f.:]*+)?",
+    r"(?P<head>(?:[0-9a-f]*+[.:]|(?!))*+)"
+    r"(?P<low>[0-9a-f]{1,4})-(?P<high>[0-9a-f]{1,4})"
+    r"(?P<tail>[.:][0-9a-f.:]*+)?",
     re.IGNORECASE | re.ASCII,
 )
 _ADDRESS = re.compile(r"[0-9]++[-.][-0-9./]*+|[-0-9a-f]*+:[-\w:.%/]*+", re.IGNORECASE | re.ASCII)
@@ -49,27 +64,31 @@ _NETMASK = re.compile(r"0x[0-9a-f]{8}|255\.[0-9.]+|[0-9]{1,3}", re.IGNORECASE | 
 
 @dataclass
 class Call:
-    """What the arguments say."""
+    """The parsed arguments of one ifconfig call."""
 
     options: dict[str, str] = field(default_factory=dict, repr=False)
-    """A word without a value has an empty one."""
+    """The value of each keyword. A flag has an empty value."""
     address: str = ""
     has_bare_mask: bool = False
-    """The mask follows the address without a keyword, which only OpenBSD's hostname.if allows."""
+    """Whether the netmask follows the address without a keyword, as only OpenBSD allows."""
     strange: list[str] = field(default_factory=list, repr=False)
-    """Words that mean nothing to us."""
+    """The words that were not recognized."""
 
     @property
     def is_carp(self) -> bool:
+        """Whether the call has an option that only CARP uses."""
         return not self.options.keys().isdisjoint(("vhid", "carpdev", "carpnodes", "advskew"))
 
     @property
     def is_incomplete(self) -> bool:
-        """Whether there are words that only a shell could know."""
+        """Whether the call has a word whose value only a shell could compute."""
         return any(UNKNOWN in word for word in self.strange)
 
     def address_texts(self) -> list[str]:
-        """The address with its prefix length. FreeBSD expands a range such as 10.0.0.1-5/24."""
+        """Return the addresses as text with their prefix length.
+
+        There can be several, because FreeBSD expands a range such as 10.0.0.1-5/24.
+        """
         address, _, length = self.address.partition("/")
         length = self.options.get("netmask") or self.options.get("prefixlen") or length
         if re.fullmatch(r"0x[0-9a-fA-F]{8}", length):  # Python reads a netmask only with dots.
@@ -77,30 +96,32 @@ class Call:
         if not address:
             return []
         suffix = f"/{length}" if length else ""
-        span = _RANGE.fullmatch(address)
+        address_range = _RANGE.fullmatch(address)
         is_ipv6 = ":" in address
-        # The pattern also matches hexadecimal digits, which make no range in an IPv4 address.
-        if not span or not (is_ipv6 or (span["low"] + span["high"]).isdigit()):
+        # The pattern also matches hexadecimal digits, which are no valid range in IPv4.
+        if not address_range or not (
+            is_ipv6 or (address_range["low"] + address_range["high"]).isdigit()
+        ):
             return [address + suffix]
 
         base = 16 if is_ipv6 else 10
-        numbers = range(int(span["low"], base), int(span["high"], base) + 1)
-        if not numbers:  # The range runs backwards. As it is no address, the caller refuses it.
+        numbers = range(int(address_range["low"], base), int(address_range["high"], base) + 1)
+        # The range runs backwards. Return it as it is, so that the caller rejects it.
+        if not numbers:
             return [address]
-        numbers = numbers[
-            : MAX_ADDRESSES + 1
-        ]  # One more than a group may have, so that it is refused.
+        # Keep one address more than a group may have, so that a huge range is rejected later.
+        numbers = numbers[: MAX_ADDRESSES + 1]
         digits = "x" if is_ipv6 else "d"
-        tail = span["tail"] or ""
-        return [f"{span['head']}{number:{digits}}{tail}{suffix}" for number in numbers]
+        tail = address_range["tail"] or ""
+        return [f"{address_range['head']}{number:{digits}}{tail}{suffix}" for number in numbers]
 
     def addresses(self) -> list[Address]:
-        """Those that are valid."""
+        """Return the addresses that are valid."""
         return [address for text in self.address_texts() if (address := read_address(text))]
 
 
 def parse(words: list[str]) -> Call:
-    """ifconfig takes its arguments in any order."""
+    """Parse the arguments of ifconfig, which may come in any order."""
     call = Call()
     rest = iter(words)
     for word in rest:
@@ -108,7 +129,8 @@ def parse(words: list[str]) -> Call:
             call.options[word] = next(rest, "")
         elif word in _FLAGS:
             call.options[word] = ""
-        elif word == "-alias":  # For ifconfig, this is another word for delete.
+        elif word == "-alias":
+            # For ifconfig, -alias is a synonym of delete.
             call.options["delete"] = ""
         elif not call.address and _ADDRESS.fullmatch(word):
             call.address = word
@@ -118,7 +140,8 @@ def parse(words: list[str]) -> Call:
             call.has_bare_mask = True
         elif call.address and "broadcast" not in call.options and _is_bare_ipv4_address(word):
             call.options["broadcast"] = word
-        elif not re.fullmatch(r"-[a-z_0-9]+", word):  # These turn a feature of the interface off.
+        elif not re.fullmatch(r"-[a-z_0-9]+", word):
+            # A word such as -txcsum only turns a feature of the interface off, and is ignored.
             call.strange.append(word)
     return call
 
@@ -128,7 +151,7 @@ def _is_bare_ipv4_address(word: str) -> bool:
 
 
 def apply(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
-    """Add the settings and the address of a call to a virtual host."""
+    """Add the settings and the addresses of ``call`` to ``vhid``."""
     for keyword, value in call.options.items():
         if keyword in ("vhid", "advskew", "advbase"):
             host.set_number(vhid, line, keyword, value)
@@ -138,24 +161,22 @@ def apply(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
             vhid.interface = value
         elif keyword in ("peer", "peer6", "carppeer"):
             host.set_peer(vhid, line, value)
-        elif keyword in (
-            "mcast",
-            "mcast6",
-        ):  # The adverts of this IP version return from unicast to multicast.
+        elif keyword in ("mcast", "mcast6"):
+            # These flags switch the adverts of one IP version back to multicast.
             version = 4 if keyword == "mcast" else 6
             vhid.peers.pop(version, None)
-        elif keyword in _NOT_SHARED and (keyword, value) not in _PLAIN_CARP:
-            host.leave_out(vhid, line, keyword, _NOT_SHARED[keyword])
+        elif keyword in _UNSUPPORTED and (keyword, value) not in _PLAIN_CARP:
+            host.leave_out(vhid, line, keyword, _UNSUPPORTED[keyword])
         elif keyword in _NOT_TRANSLATED:
             host.leave(line, keyword, _NOT_TRANSLATED[keyword])
     _replace_first_address(call, line, vhid, host)
     for text in call.address_texts():
         host.add_address(vhid, line, text)
-    _report_strange_words(call, line, vhid, host)
+    _report_unknown_words(call, line, vhid, host)
 
 
 def _replace_first_address(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
-    """On OpenBSD and NetBSD, an IPv4 address without ``alias`` takes the place of the first one."""
+    """Mimic OpenBSD and NetBSD, where an IPv4 address without ``alias`` replaces the first one."""
     if (
         vhid.system is System.FREEBSD
         or "alias" in call.options
@@ -168,14 +189,14 @@ def _replace_first_address(call: Call, line: Line, vhid: Vhid, host: Host) -> No
         host.leave(
             line,
             "inet",
-            f"Without `alias`, this address replaces {first.ip}. Compare that with `ifconfig` on that host",
+            f"Without `alias`, this address replaces {first.ip}. "
+            "Compare that with `ifconfig` on that host",
         )
 
 
-def _report_strange_words(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
-    lacks_address = not call.address and not call.options.keys().isdisjoint(
-        ("inet", "inet6", "alias", "netmask")
-    )
+def _report_unknown_words(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
+    expects_address = not call.options.keys().isdisjoint(("inet", "inet6", "alias", "netmask"))
+    lacks_address = expects_address and not call.address
     if call.is_incomplete:
         host.leave_out(
             vhid,
@@ -201,5 +222,6 @@ def _report_strange_words(call: Call, line: Line, vhid: Vhid, host: Host) -> Non
         host.leave(
             line,
             "ifconfig",
-            "The line has words that are no settings of CARP. If they belong to the password, put it in quotes",
+            "The line has words that are no settings of CARP. "
+            "If they belong to the password, put it in quotes",
         )

@@ -1,4 +1,8 @@
-"""Splits Debian's ``/etc/network/interfaces`` into stanzas, by the rules of ifupdown. No IO."""
+"""Splits Debian's ``/etc/network/interfaces`` into stanzas, by the rules of ifupdown.
+
+``carp-sidecar import`` looks for the settings of ucarp in these stanzas. ``host.leave()`` records a
+warning for the user. This module does no IO.
+"""
 
 __all__ = ["Entry", "Stanza", "read_stanzas"]
 
@@ -11,11 +15,14 @@ from carp_sidecar.bsd.host import Host, UnreadableFile
 from carp_sidecar.importer.lines import Line
 
 _MAX_INHERITED = 100
-"""Entries of a template. Each stanza gets a copy, so a small file could otherwise fill the memory."""
+"""The limit for the entries of a template stanza.
+
+Each stanza that inherits it gets a copy, so a small file could otherwise fill the memory.
+"""
 
 
 class Entry(NamedTuple):
-    """One line. Its value keeps quotes and ``#``, because ifupdown gives them no meaning there."""
+    """One line of a stanza. The value keeps quotes and ``#``, which mean nothing to ifupdown."""
 
     line: Line
     keyword: str
@@ -24,7 +31,7 @@ class Entry(NamedTuple):
 
 @dataclass
 class Stanza:
-    """An ``iface`` with its entries. Those that it inherits come first."""
+    """An ``iface`` line with its entries. Inherited entries come first."""
 
     line: Line
     interface: str
@@ -32,18 +39,18 @@ class Stanza:
 
     @property
     def options(self) -> dict[str, tuple[Line, str]]:
-        """Line and value by keyword, as scripts get them. ifupdown joins the values of a repeated keyword."""
+        """The line and value of each keyword. Like ifupdown, this joins repeated values."""
         repeated: dict[str, list[Entry]] = {}
         for entry in self.entries:
             repeated.setdefault(entry.keyword, []).append(entry)
         return {
-            keyword: (entries[0].line, "\n".join(one.value for one in entries).strip())
+            keyword: (entries[0].line, "\n".join(entry.value for entry in entries).strip())
             for keyword, entries in repeated.items()
         }
 
     @property
     def address(self) -> str:
-        """The address, with its netmask or prefix length if the stanza has one. It may be empty."""
+        """The address with its netmask or prefix length, if any. Empty if there is no address."""
         first_words = {
             keyword: value.split()[0] for keyword, (_, value) in self.options.items() if value
         }
@@ -54,7 +61,7 @@ class Stanza:
 
 
 def read_stanzas(file: str, text: str, host: Host) -> list[Stanza]:
-    """The stanzas without those that are only templates. Lists references to other files in ``host``. Raises Unreadable."""
+    """Return the stanzas, except those that only serve as templates. Raises UnreadableFile."""
     stanzas: list[Stanza] = []
     by_name: dict[str, Stanza] = {}
     templates = set()
@@ -84,23 +91,27 @@ def _inherit(stanza: Stanza, template: Stanza | None, host: Host) -> None:
         host.leave(
             stanza.line,
             "inherits",
-            "The template is not above it in this file. If it has settings of ucarp, copy them here",
+            "The template is not above it in this file. "
+            "If it has settings of ucarp, copy them here",
         )
     elif len(template.entries) > _MAX_INHERITED:
         raise UnreadableFile(
             stanza.line.place,
-            f"inherits more than {_MAX_INHERITED} lines; copy the settings of ucarp into the stanza",
+            f"inherits more than {_MAX_INHERITED} lines; "
+            "copy the settings of ucarp into the stanza",
         )
     else:
         stanza.entries += template.entries
 
 
 def _entries(file: str, text: str) -> Iterator[Entry]:
-    """A backslash continues any line but a comment."""
+    """Yield the entries of the file. A backslash continues any line except a comment."""
     number = 1
-    for found in re.finditer(r"[ \t]*+#.*\n?|(?:\\\n|.|(?!))*+\n?", text):
-        keyword, value = [*found[0].replace("\\\n", "").strip().split(maxsplit=1), "", ""][:2]
+    for match in re.finditer(r"[ \t]*+#.*\n?|(?:\\\n|.|(?!))*+\n?", text):
+        words = match[0].replace("\\\n", "").strip().split(maxsplit=1)
+        keyword, value = [*words, "", ""][:2]
         if keyword and not keyword.startswith("#"):
-            # Scripts get each option as a variable, in whose name neither case nor the kind of dash counts.
+            # ifupdown passes each option to its scripts as an environment variable, so case does
+            # not matter, and "_" equals "-".
             yield Entry(Line(file, number, ""), keyword.lower().replace("_", "-"), value)
-        number += found[0].count("\n")
+        number += match[0].count("\n")

@@ -1,4 +1,8 @@
-"""``hostname.carpN`` of OpenBSD and ``ifconfig.carpN`` of NetBSD. Each line has the arguments of one call of ifconfig. No IO."""
+"""Reads the CARP settings in OpenBSD's ``hostname.carpN`` and NetBSD's ``ifconfig.carpN``.
+
+Each line of these files has the arguments of one ifconfig call. The results go into a ``Host`` for
+``carp-sidecar import``, whose ``leave()`` records a warning for the user. This module does no IO.
+"""
 
 __all__ = ["read_calls", "read_interface_file"]
 
@@ -12,68 +16,77 @@ from carp_sidecar.importer.lines import Line
 
 _NAME = re.compile(r"(?P<kind>hostname|ifconfig)\.(?P<interface>[a-z]+[0-9]+)")
 _ONLY_OPENBSD = ("carppeer", "carpnodes", "balancing", "group", "-group", "rdomain", "rtlabel")
-_COMMAND = (
+_COMMANDS_NOT_RUN = (
     "Commands are not run. A route of the master belongs in `routes`, and anything else in a `hook`"
 )
 
 
 def read_interface_file(file: str, text: str, host: Host) -> None:
-    """The file of a carp interface, or that of another interface with the host's own addresses."""
+    """Read one interface file. A file without CARP only contributes the host's own addresses."""
     name = _NAME.search(PurePath(file).name)
-    system = {"hostname": System.OPENBSD, "ifconfig": System.NETBSD}[name["kind"]] if name else None
-    read_calls(name["interface"] if name else "", _lines(file, text), system, host)
+    if name is None:
+        read_calls("", _lines(file, text), None, host)
+        return
+    system = System.OPENBSD if name["kind"] == "hostname" else System.NETBSD
+    read_calls(name["interface"], _lines(file, text), system, host)
 
 
 def read_calls(
     interface: str, lines: Iterable[tuple[Line, str]], system: System | None, host: Host
 ) -> None:
-    """All lines of one interface. Without a ``system``, their words decide."""
+    """Read all lines of one interface. If ``system`` is None, it is guessed from the lines."""
     calls = []
     commands = []
     for line, text in lines:
-        if text.lstrip().startswith(
-            "!"
-        ):  # The BSD passes such a line to the shell, and not to ifconfig.
+        # The BSDs pass a line that starts with "!" to the shell, and not to ifconfig.
+        if text.lstrip().startswith("!"):
             commands.append(line)
         elif words := shell.split(line, text):
             calls.append((line, ifconfig.parse(words)))
-            if (
-                "syncdev" in words
-            ):  # This option sets up pfsync, which copies the states of the firewall to the other members.
+            # syncdev sets up pfsync, which copies firewall states to the other members.
+            if "syncdev" in words:
                 host.leave_pfsync(line)
     if not calls:
         return
-    # A copy of the file may have any name, so its words count too.
+    # The user's copy of the file may have any name, so its content counts too.
     is_carp = interface.startswith("carp") or any(call.is_carp for _, call in calls)
-    # Only carp interfaces become groups. Any other one just shows the host's own addresses, so its commands are no loss to report.
+    # Only carp interfaces become groups. Any other interface just supplies the host's own
+    # addresses, so we do not warn about its commands.
     if not is_carp:
         for line, call in calls:
             host.add_own_addresses(interface, line, call.address_texts())
         return
     first_line, _ = calls[0]
-    key = first_line, interface  # The name alone could be empty for several files.
+    # The key includes the line, because several files may lack an interface name.
+    key = first_line, interface
     vhid = host.vhid(key, first_line, system or _guess_system(calls, host))
     for line, call in calls:
         ifconfig.apply(call, line, vhid, host)
     for line in commands:
-        host.leave(line, "!", _COMMAND)
+        host.leave(line, "!", _COMMANDS_NOT_RUN)
 
 
 def _lines(file: str, text: str) -> Iterator[tuple[Line, str]]:
-    """A backslash at the end of a line continues it."""
+    """Yield the logical lines. A backslash at the end of a line continues it."""
     number = 1
-    for found in re.finditer(r"(?:\\\n|.|(?!))*+\n?", text):
-        yield Line(file, number, ""), found[0].replace("\\\n", "")
-        number += found[0].count("\n")
+    for match in re.finditer(r"(?:\\\n|.|(?!))*+\n?", text):
+        yield Line(file, number, ""), match[0].replace("\\\n", "")
+        number += match[0].count("\n")
 
 
 def _guess_system(calls: list[tuple[Line, ifconfig.Call]], host: Host) -> System:
-    """In doubt it is NetBSD, because OpenBSD accepts its dialect too."""
+    """Guess the system from the options.
+
+    The fallback is NetBSD, because OpenBSD also accepts NetBSD's dialect of CARP.
+    """
     if any(
         call.has_bare_mask or not call.options.keys().isdisjoint(_ONLY_OPENBSD) for _, call in calls
     ):
         return System.OPENBSD
     if not any("create" in call.options for _, call in calls):
-        why = "The file fits both OpenBSD and NetBSD, so the dialect is Common. For OpenBSD, name the file hostname.carp0"
-        host.leave(calls[0][0], "dialect", why)
+        message = (
+            "The file fits both OpenBSD and NetBSD, so the dialect is Common. "
+            "For OpenBSD, name the file hostname.carp0"
+        )
+        host.leave(calls[0][0], "dialect", message)
     return System.NETBSD

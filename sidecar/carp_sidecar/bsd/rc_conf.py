@@ -1,4 +1,9 @@
-"""The variables of ``rc.conf`` and ``rc.conf.d``, as FreeBSD's ``network.subr`` passes them to ifconfig. No IO."""
+"""Reads the CARP settings in the variables of FreeBSD's ``rc.conf`` and ``rc.conf.d``.
+
+It follows the way in which ``/etc/network.subr`` passes them to ifconfig. The results go into a
+``Host`` for ``carp-sidecar import``. There, ``leave()`` records a warning for the user, and
+``leave_out()`` also drops the VHID. This module does no IO.
+"""
 
 __all__ = ["read_rc_conf"]
 
@@ -19,45 +24,42 @@ _NAME = re.compile(
 _CLONED = re.compile(r"carp[0-9]+")
 _BEFORE_FAMILY = re.compile(r"(?<!\S)(?=(?:inet6?|link|ether)(?!\S))")
 _PSEUDO_ARGUMENTS = {"DHCP", "SYNCDHCP", "NOSYNCDHCP", "NOAUTO", "WPA", "HOSTAP"}
-"""``network.subr`` removes them."""
+"""Words that ``network.subr`` removes before it calls ifconfig."""
 
 
 class _Setting(NamedTuple):
-    """A variable that configures an interface."""
+    """A variable that configures an interface. ``name`` is the match of ``_NAME``."""
 
     name: re.Match[str]
     variable: Variable
 
     @property
     def is_alias(self) -> bool:
-        return self.name["prefix"] == "ipv4_addrs" or (self.name["suffix"] or "").startswith(
-            "alias"
-        )
+        suffix = self.name["suffix"] or ""
+        return self.name["prefix"] == "ipv4_addrs" or suffix.startswith("alias")
 
     @property
     def order(self) -> tuple[bool, bool, int]:
-        """The interface is created, then it gets its own addresses, then ``_aliases``, then ``_aliasN`` by number."""
+        """A sort key for the boot order: creation, own addresses, ``_aliases``, ``_aliasN``."""
         return self.name["prefix"] != "create_args", self.is_alias, int(self.name["number"] or -1)
 
 
 def read_rc_conf(variables: Mapping[str, Variable], host: Host) -> None:
-    """``variables`` has the last value of each variable in all files."""
+    """Add the interfaces to ``host``. ``variables`` has the final values from all files."""
     interfaces: dict[str, list[_Setting]] = {}
     for text, variable in variables.items():
         name = _NAME.fullmatch(text)
-        if name and name["suffix"] not in (
-            "name",
-            "descr",
-        ):  # The values of these two are no arguments of ifconfig.
+        # The values of _name and _descr are not arguments of ifconfig.
+        if name and name["suffix"] not in ("name", "descr"):
             interfaces.setdefault(name["interface"], []).append(_Setting(name, variable))
         elif text == "pfsync_enable" and variable.value.upper() == "YES":
             host.leave_pfsync(variable.line)
     for interface, settings in interfaces.items():
-        # A value that is set under a condition goes to ``_read_interface``, because only that function reports the condition.
+        # A value that is set under a condition goes to ``_read_interface``, because only that
+        # function reports the condition.
         variable = settings[0].variable
-        if (
-            "carpdev" in variable.value.split() and not variable.is_conditional
-        ):  # NetBSD has the lines of ifconfig.carpN here.
+        # On NetBSD, this variable can hold the lines of the file ifconfig.carpN.
+        if "carpdev" in variable.value.split() and not variable.is_conditional:
             separator = "\n" if "\n" in variable.value else ";"
             lines = variable.value.split(separator)
             read_calls(interface, ((variable.line, text) for text in lines), System.NETBSD, host)
@@ -66,10 +68,15 @@ def read_rc_conf(variables: Mapping[str, Variable], host: Host) -> None:
 
 
 def _read_interface(interface: str, settings: list[_Setting], host: Host) -> None:
-    """Up to FreeBSD 9, all addresses of an interface such as carp0 have its VHID. Since then, each address names its own."""
+    """Assign each ifconfig call of an interface to its VHID.
+
+    Up to FreeBSD 9, CARP used cloned interfaces such as carp0, with one VHID for all addresses.
+    Since then, each address names its own VHID.
+    """
     is_cloned = bool(_CLONED.fullmatch(interface))
     for setting, words in _calls(settings, host):
-        line, call = setting.variable.line, ifconfig.parse(words)
+        line = setting.variable.line
+        call = ifconfig.parse(words)
         if is_cloned:
             vhid = host.vhid(interface, line, System.FREEBSD)
         elif "vhid" in call.options:
@@ -99,21 +106,16 @@ def _read_interface(interface: str, settings: list[_Setting], host: Host) -> Non
 
 
 def _calls(settings: list[_Setting], host: Host) -> Iterator[tuple[_Setting, list[str]]]:
-    """The arguments of each call of ifconfig for one interface."""
+    """Yield the arguments of each ifconfig call for one interface."""
     aliases: list[tuple[_Setting, str]] = []
-    first_empty = None  # FreeBSD reads the numbered aliases only up to the first one that is empty.
+    # FreeBSD reads the numbered aliases only up to the first one that is empty.
+    first_empty = None
     for setting in settings:
         line = setting.variable.line
         value = " ".join(setting.variable.value.split())
         if not setting.is_alias:
-            yield (
-                setting,
-                [
-                    word
-                    for word in shell.split(line, value)
-                    if word.upper() not in _PSEUDO_ARGUMENTS
-                ],
-            )
+            words = shell.split(line, value)
+            yield setting, [word for word in words if word.upper() not in _PSEUDO_ARGUMENTS]
         elif setting.name["number"] and not value:
             first_empty = first_empty or setting
         elif not first_empty:
@@ -130,7 +132,11 @@ def _calls(settings: list[_Setting], host: Host) -> Iterator[tuple[_Setting, lis
 def _alias_calls(
     aliases: list[tuple[_Setting, str]], host: Host
 ) -> Iterator[tuple[_Setting, list[str]]]:
-    """``network.subr`` passes all aliases through eval, except the last one of each IP version. There, quotes and $ are plain text."""
+    """Yield the arguments for each alias, with the inconsistent quoting of ``network.subr``.
+
+    That script passes all aliases through ``eval``, except the last one of each IP version. In that
+    last one, quotes and ``$`` are plain text.
+    """
     last_of_version = {
         6 if text.startswith("inet6") else 4: index for index, (_, text) in enumerate(aliases)
     }
@@ -138,27 +144,34 @@ def _alias_calls(
         plain = text.split()
         evaluated = shell.split(setting.variable.line, text)
         words = plain if index in last_of_version.values() else evaluated
-        # If the two readings give different passwords, the kernel may have another one than the user meant.
+        # If the two readings differ in the password, the kernel may not have the one that the user
+        # intended.
         if (
             "vhid" in words
             and _password(plain) != _password(evaluated)
             and UNKNOWN not in _password(words)
         ):
-            why = "FreeBSD removes quotes and backslashes in some aliases only. Compare the password with `ifconfig -k` on that host"
-            host.leave(setting.variable.line, "pass", why)
+            message = (
+                "FreeBSD removes quotes and backslashes in some aliases only. "
+                "Compare the password with `ifconfig -k` on that host"
+            )
+            host.leave(setting.variable.line, "pass", message)
         yield setting, words
 
 
 def _split_aliases(setting: _Setting, value: str, host: Host) -> list[str]:
-    """Each ``inet`` or ``inet6`` begins another call."""
+    """Split a value into the texts of single calls. Each ``inet`` or ``inet6`` starts one."""
     if setting.name["prefix"] == "ipv4_addrs":
         return [f"inet {word}" for word in value.split()]
     if setting.name["prefix"] == "ipv6_ifconfig":
         value = f"inet6 {value.removeprefix('inet6')}"
     first, *others = _BEFORE_FAMILY.split(value)
     if "vhid" in first.split() and others:
-        why = "FreeBSD begins another alias at `inet` or `inet6`, so the address gets no VHID. Move that word to the front"
-        host.leave(setting.variable.line, setting.name[0], why)
+        message = (
+            "FreeBSD begins another alias at `inet` or `inet6`, so the address gets no VHID. "
+            "Move that word to the front"
+        )
+        host.leave(setting.variable.line, setting.name[0], message)
     return [first, *others] if first else others
 
 

@@ -1,4 +1,9 @@
-"""Reads the words and variables of a shell script without running it. What only a shell could know becomes ``UNKNOWN``. No IO."""
+"""Extracts the variables and commands of a shell script without running it.
+
+``carp-sidecar import`` needs this for rc.conf and for scripts that start ucarp. The module handles
+quoting, assignments and simple expansions. A value that only a real shell could compute, such as
+the output of a command, is replaced with the placeholder ``UNKNOWN``. This module does no IO.
+"""
 
 __all__ = ["Command", "Variable", "read_script", "split"]
 
@@ -10,10 +15,23 @@ from carp_sidecar.bsd.host import UNKNOWN, UnreadableFile
 from carp_sidecar.importer.lines import Line
 
 _MAX_EXPANDED = 1024 * 1024
-"""Characters that the variables of one file may add. Each line could double the text."""
+"""The limit for the characters that variables add to one file. Each line could double the text."""
 
-_EXPANSION = r"\$\{[^}\n]*+\}?|\$\((?:[^()]++|\((?:[^()]++|\([^()]*+\)|(?!))*+\)|(?!))*+\)?|`[^`]*+`?|\$(?:[A-Za-z_]\w*+|[0-9@*#?$!-])"
-_PART = rf"""\\[\s\S]|'[^']*+'|"(?:{_EXPANSION}|\\[\s\S]|[^"\\]|(?!))*+"|{_EXPANSION}|[^ \t\n'"\\;&|()<>$`]++|\$"""
+# In these patterns, the alternative (?!) never matches. It works around a bug in the possessive
+# repetition of Python 3.11.2.
+_EXPANSION = (
+    r"\$\{[^}\n]*+\}?"  # ${...}
+    r"|\$\((?:[^()]++|\((?:[^()]++|\([^()]*+\)|(?!))*+\)|(?!))*+\)?"  # $(...), also nested
+    r"|`[^`]*+`?"  # `...`
+    r"|\$(?:[A-Za-z_]\w*+|[0-9@*#?$!-])"  # $NAME and the special parameters
+)
+_PART = (
+    r"\\[\s\S]"  # an escaped character
+    r"|'[^']*+'"  # single quotes
+    rf'|"(?:{_EXPANSION}|\\[\s\S]|[^"\\]|(?!))*+"'  # double quotes
+    rf"|{_EXPANSION}"
+    r"""|[^ \t\n'"\\;&|()<>$`]++|\$"""  # plain text
+)
 _TOKEN = re.compile(
     r"(?P<blank>[ \t]++|\\\n|\\\Z|#.*)"
     r"""|<<-?[ \t]*+['"\\]?(?P<here>\w++)['"]?"""
@@ -25,8 +43,9 @@ _TOKEN = re.compile(
 )
 _PARTS = re.compile(_PART, re.ASCII)
 _IN_QUOTES = re.compile(rf'\\[$`"\\\n]|{_EXPANSION}', re.ASCII)
-_USE = re.compile(
-    r"\$(?P<brace>\{)?(?P<name>[A-Za-z_]\w*)(?(brace)(?:(?P<operator>:?[-=])(?P<default>[^$`'\\]*))?\})",
+_VARIABLE_REFERENCE = re.compile(
+    r"\$(?P<brace>\{)?(?P<name>[A-Za-z_]\w*)"
+    r"(?(brace)(?:(?P<operator>:?[-=])(?P<default>[^$`'\\]*))?\})",
     re.ASCII,
 )
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=(.*)", re.ASCII | re.DOTALL)
@@ -40,7 +59,8 @@ _DEPTH_STEPS = {
     "esac": -1,
     "done": -1,
 }
-_PREFIXES = {
+"""How each keyword changes the nesting depth of conditions and loops."""
+_LEADING_KEYWORDS = {
     *_DEPTH_STEPS,
     "then",
     "else",
@@ -56,11 +76,12 @@ _PREFIXES = {
 
 
 class Variable(NamedTuple):
-    """The last value that a script assigns."""
+    """The last value that a script assigns to a variable."""
 
     line: Line
     value: str
     is_conditional: bool = False
+    """Whether the assignment is inside a condition or a loop, so that it may not take place."""
 
 
 class Command(NamedTuple):
@@ -76,23 +97,29 @@ def read_script(
     variables: dict[str, Variable],
     replaced: Callable[[Variable, Variable], None],
 ) -> Iterator[Command]:
-    """The commands of a script. Raises Unreadable.
+    """Yield the commands of a script.
 
-    Its assignments go into ``variables``, which may have those of other files. ``replaced`` gets the old and the new one of a name.
+    Raises UnreadableFile.
+
+    Assignments update ``variables``, which may already hold those of other files. Whenever one
+    overrides another, ``replaced`` is called with the old and the new variable.
     """
     expander = _Expander(variables)
-    depth = 0  # of conditions and loops. We do not run them, so we cannot know whether an assignment in one takes place.
-    for line, words, follows_test in _statements(file, text):
-        before_command = []  # Keywords and assignments count only until the first other word.
+    # The nesting depth of conditions and loops. We do not run them, so we cannot know whether an
+    # assignment inside one takes place.
+    depth = 0
+    for line, words, after_and_or in _statements(file, text):
+        # Keywords and assignments are recognized only before the first ordinary word.
+        before_command = []
         for word in words:
-            if word in _PREFIXES:
+            if word in _LEADING_KEYWORDS:
                 depth = max(0, depth + _DEPTH_STEPS.get(word, 0))
             elif assignment := _ASSIGNMENT.fullmatch(word):
-                name, appends, written = assignment.groups()
+                name, appends, raw_value = assignment.groups()
                 if appends:  # NAME+=TEXT means NAME=${NAME}TEXT.
-                    written = f"${{{name}}}{written}"
-                value = "".join(piece for piece, _ in expander.pieces(written, line))
-                variable = Variable(line, value, is_conditional=depth > 0 or follows_test)
+                    raw_value = f"${{{name}}}{raw_value}"
+                value = "".join(piece for piece, _ in expander.pieces(raw_value, line))
+                variable = Variable(line, value, is_conditional=depth > 0 or after_and_or)
                 if old := variables.get(name):
                     replaced(old, variable)
                 variables[name] = variable
@@ -103,24 +130,27 @@ def read_script(
             field for word in words[len(before_command) :] for field in expander.fields(word, line)
         ]
         if arguments:
-            variables.update(
-                dict.fromkeys(_set_by_shell(before_command, arguments), Variable(line, UNKNOWN))
-            )
+            for name in _set_by_shell(before_command, arguments):
+                variables[name] = Variable(line, UNKNOWN)
             yield Command(line, arguments)
 
 
 def _set_by_shell(keywords: list[str], arguments: list[str]) -> list[str]:
-    """``read`` and ``for`` give their variables values that only a shell could know, so a former value must not count."""
+    """Return the variables that ``read`` or ``for`` sets, whose values we cannot know."""
     if arguments[0] == "read":
         return arguments[1:]
     return arguments[:1] if "for" in keywords else []
 
 
 def split(line: Line, text: str) -> list[str]:
-    """The words that ``eval`` makes of the arguments of one command. They end in ``UNKNOWN`` if the shell would find more than that."""
+    """Split the arguments of one command into words, as ``eval`` would.
+
+    The result ends with ``UNKNOWN`` if the text has a second command or an unclosed quote.
+    """
     try:
         statements = [words for _, words, _ in _statements(line.file, text)]
     except UnreadableFile:
+        # Two placeholders, because an option such as "pass" may take the first one as its value.
         return [*re.split("['\"]", text, maxsplit=1)[0].split(), UNKNOWN, UNKNOWN]
     expander = _Expander({})
     fields = [
@@ -130,13 +160,18 @@ def split(line: Line, text: str) -> list[str]:
 
 
 def _statements(file: str, text: str) -> Iterator[tuple[Line, list[str], bool]]:
-    """The first line and the unexpanded words of each simple command, and whether it runs only after ``&&`` or ``||``."""
+    """Yield the first line and the unexpanded words of each simple command.
+
+    The third item says whether the command follows ``&&`` or ``||``, so that it may not run.
+    """
     words: list[str] = []
     position = 0
     line_number = first_line = 1
-    follows_test = False
-    is_redirected = False  # The word after < or > names a file, and is no argument.
-    here_end = ""  # After <<WORD, a here-document begins with the next line, and ends at that word.
+    after_and_or = False
+    # The word after < or > names a file, and is not an argument.
+    is_redirected = False
+    # After <<WORD, a here-document starts on the next line and ends at WORD.
+    here_delimiter = ""
     text += "\n"
     while token := _TOKEN.match(text, position):
         end = token.end()
@@ -151,33 +186,33 @@ def _statements(file: str, text: str) -> Iterator[tuple[Line, list[str], bool]]:
             words.append(token["word"])
         elif token["end"]:
             if words:
-                yield Line(file, first_line, ""), words, follows_test
-            still_follows_test = (
-                follows_test and not words
-            )  # A line break or a parenthesis may come between && and its command.
-            follows_test = token["end"] in ("&&", "||") or still_follows_test
+                yield Line(file, first_line, ""), words, after_and_or
+            # A line break or a parenthesis may come between && and its command.
+            still_after_and_or = after_and_or and not words
+            after_and_or = token["end"] in ("&&", "||") or still_after_and_or
             words = []
-        if (
-            here_end and token["end"] == "\n"
-        ):  # The lines of a here-document are data, and may have single quotes.
-            last = re.compile(rf"^\t*+{here_end}$", re.MULTILINE).search(text, end)
-            end = last.end() if last else len(text)
-            here_end = ""
-        here_end = token["here"] or here_end
+        # Skip the here-document. Its lines are data, and may contain unbalanced quotes.
+        if here_delimiter and token["end"] == "\n":
+            delimiter_line = re.compile(rf"^\t*+{here_delimiter}$", re.MULTILINE).search(text, end)
+            end = delimiter_line.end() if delimiter_line else len(text)
+            here_delimiter = ""
+        here_delimiter = token["here"] or here_delimiter
         is_redirected = bool(token["redirection"] or (is_redirected and token["blank"]))
         line_number += text.count("\n", position, end)
         position = end
     if words:  # A backslash at the very end has swallowed the last line break.
-        yield Line(file, first_line, ""), words, follows_test
+        yield Line(file, first_line, ""), words, after_and_or
 
 
 class _Expander:
+    """Removes the quotes of words and expands their variables, within a size limit."""
+
     def __init__(self, variables: dict[str, Variable]) -> None:
         self._variables = variables
         self._expanded = 0
 
     def fields(self, word: str, line: Line) -> list[str]:
-        """The arguments that a word becomes. The value of a variable outside of quotes is split at its spaces."""
+        """Return the arguments that a word expands to. Unquoted variables are split at spaces."""
         fields: list[list[str]] = [[]]
         for piece, is_split in self.pieces(word, line):
             for index, part in enumerate(re.split(r"[ \t\n]+", piece) if is_split else [piece]):
@@ -188,34 +223,36 @@ class _Expander:
         return ["".join(parts) for parts in fields if parts]
 
     def pieces(self, word: str, line: Line) -> Iterator[tuple[str, bool]]:
-        """The text of each part of a word, and whether it came from an expansion outside of quotes."""
+        """Yield the text of each part of a word, and whether it is an unquoted expansion."""
         for part in _PARTS.findall(word):
             if part[0] == "'":
                 yield part[1:-1], False
             elif part[0] == '"':
-                yield _IN_QUOTES.sub(lambda found: self._replace(found[0], line), part[1:-1]), False
+                yield _IN_QUOTES.sub(lambda match: self._replace(match[0], line), part[1:-1]), False
             elif part[0] in "\\$`" and part != "$":
                 yield self._replace(part, line), part[0] != "\\"
             else:
                 yield part, False
 
     def _replace(self, part: str, line: Line) -> str:
-        """What an escape or an expansion stands for."""
+        """Return the text that a backslash escape or an expansion stands for."""
         if part[0] == "\\":
-            return part[1].replace(
-                "\n", ""
-            )  # Before a line break, a backslash only continues the line.
-        use = _USE.fullmatch(part)
-        if not use:  # It is a command, an argument of the script, or a form of ${...} that we do not compute.
+            # Before a line break, a backslash only continues the line.
+            return part[1].replace("\n", "")
+        reference = _VARIABLE_REFERENCE.fullmatch(part)
+        # Anything else is a command substitution, an argument of the script, or a form of ${...}
+        # that we do not evaluate.
+        if not reference:
             return UNKNOWN
-        variable = self._variables.get(use["name"])
-        # ${NAME-TEXT} gives TEXT if NAME is not set. With a colon, it does so for an empty value too. With = for -, it also sets NAME.
-        if use["operator"] and (
-            variable is None or (not variable.value and ":" in use["operator"])
+        variable = self._variables.get(reference["name"])
+        # ${NAME-TEXT} gives TEXT if NAME is unset, and ${NAME:-TEXT} also if it is empty. With "="
+        # in place of "-", it also assigns TEXT to NAME.
+        if reference["operator"] and (
+            variable is None or (not variable.value and ":" in reference["operator"])
         ):
-            variable = Variable(line, use["default"].replace('"', ""))
-            if "=" in use["operator"]:
-                self._variables[use["name"]] = variable
+            variable = Variable(line, reference["default"].replace('"', ""))
+            if "=" in reference["operator"]:
+                self._variables[reference["name"]] = variable
         if variable is None or variable.is_conditional:
             return UNKNOWN
         self._expanded += len(variable.value)

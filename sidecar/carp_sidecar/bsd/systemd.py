@@ -1,8 +1,11 @@
-"""Finds the commands that a systemd unit starts, by the rules of systemd. No IO.
+"""Finds the commands that a systemd unit starts, by the rules of systemd.
+
+``carp-sidecar import`` needs this for units that start ucarp. This module does no IO.
 
 A unit looks like a shell script, but no shell reads it. ``&``, ``|`` and ``#`` are ordinary
 characters, backslashes work as in C even between single quotes, ``%`` begins a specifier, and all
 variables apply to all commands wherever they are set. See systemd.syntax(7) and systemd.service(5).
+A value that the files do not determine becomes the placeholder ``UNKNOWN``.
 """
 
 __all__ = ["Unit", "read_environment_file"]
@@ -18,12 +21,12 @@ from carp_sidecar.bsd.host import UNKNOWN, Host, UnreadableFile
 from carp_sidecar.bsd.shell import Command, Variable
 from carp_sidecar.importer.lines import Line
 
-_STARTING = ("ExecStartPre", "ExecStart", "ExecStartPost")
-_NAMESPACES = ("NetworkNamespacePath", "JoinsNamespaceOf")
+_START_KEYS = ("ExecStartPre", "ExecStart", "ExecStartPost")
+_NAMESPACE_KEYS = ("NetworkNamespacePath", "JoinsNamespaceOf")
 _SHELLS = ("sh", "bash", "dash")
 _MAX_COMMANDS = 300
 _MAX_EXPANDED = 1024 * 1024
-"""Characters that variables may add to the commands of one unit."""
+"""The limit for the characters that variables add to the commands of one unit."""
 
 _QUOTED = r"""'(?:\\.|[^'\\]|(?!))*+'|"(?:\\.|[^"\\]|(?!))*+\""""
 _WORD = re.compile(rf"""(?:{_QUOTED}|\\.?|[^ \t\n'"\\]|(?!))++|(?P<open_quote>['"])""", re.DOTALL)
@@ -46,7 +49,7 @@ class _Setting(NamedTuple):
 
 
 class Unit:
-    """The section ``[Service]`` of a unit and its drop-ins."""
+    """The ``[Service]`` section of a unit and its drop-ins."""
 
     def __init__(self) -> None:
         self._settings: dict[str, list[_Setting]] = {}
@@ -71,7 +74,7 @@ class Unit:
 
     @property
     def environment_files(self) -> dict[str, Line]:
-        """The name of each ``EnvironmentFile`` without its folder, in the order of the unit."""
+        """The base name and the line of each ``EnvironmentFile``, in the order of the unit."""
         return {
             PurePath(value).name: line for line, value in self._settings.get("EnvironmentFile", ())
         }
@@ -82,23 +85,23 @@ class Unit:
         ``from_files`` has the variables of the environment files, which override ``Environment``.
         """
         variables = {**self._environment(), **from_files}
-        written = [
+        raw_commands = [
             command
-            for key in _STARTING
+            for key in _START_KEYS
             for setting in self._settings.get(key, ())
             for command in _split_commands(setting)
         ]
-        if len(written) > _MAX_COMMANDS:
+        if len(raw_commands) > _MAX_COMMANDS:
             raise UnreadableFile(
-                written[-1].line.place,
+                raw_commands[-1].line.place,
                 f"the unit has more than {_MAX_COMMANDS} commands; import it in parts",
             )
-        for line, (first, *words) in written:
+        for line, (first, *words) in raw_commands:
             program = first.lstrip("-@:+!")
             prefixes = first.removesuffix(program)
-            arguments = (
-                words[1:] if "@" in prefixes else words
-            )  # With @, the next word only names the process.
+            # With the prefix "@", the next word is only the name of the process.
+            arguments = words[1:] if "@" in prefixes else words
+            # The prefix ":" turns the expansion of variables off.
             if ":" not in prefixes:
                 arguments = [
                     field for word in arguments for field in self._expand(word, line, variables)
@@ -106,14 +109,15 @@ class Unit:
             yield from _through_shell(Command(line, [program, *arguments]), variables)
 
     def report(self, host: Host) -> None:
-        """List the lines that have another effect on ucarp than they seem to have, or one that is not translated."""
+        """Warn about lines that systemd ignores, and about settings that are not translated."""
         for line in self._ignored:
             host.leave(
                 line,
                 "line",
-                "systemd ignores it. If it should continue the line above, let that end in a backslash",
+                "systemd ignores it. "
+                "If it should continue the line above, let that end in a backslash",
             )
-        for key in _NAMESPACES:
+        for key in _NAMESPACE_KEYS:
             for line, _ in self._settings.get(key, ()):
                 host.leave(line, key, "Write it into a drop-in of carp-sidecar.service")
 
@@ -126,10 +130,15 @@ class Unit:
         return variables
 
     def _expand(self, word: str, line: Line, variables: Mapping[str, Variable]) -> list[str]:
-        """``$NAME`` counts only as a whole word, and is split. ``${NAME}`` counts anywhere, and is not."""
+        """Expand the variables in a word.
+
+        ``$NAME`` is expanded only as a whole word, and its value is split at spaces. ``${NAME}`` is
+        expanded anywhere, and is not split.
+        """
 
         def value_of(name: str) -> str:
-            # systemd would take an empty text, but the variable may be in a file that we were not given.
+            # systemd would use an empty string, but the variable may be set in a file that we were
+            # not given.
             value = variables[name].value if name in variables else UNKNOWN
             self._expanded += len(value)
             if self._expanded > _MAX_EXPANDED:
@@ -141,36 +150,34 @@ class Unit:
 
         if re.match(r"\$[^${]", word):
             return [_unquote(field) for field in _split_words(line, value_of(word[1:]))]
-        return [
-            re.sub(
-                r"\$\$|\$\{([^${}]*+)\}",
-                lambda use: "$" if use[0] == "$$" else value_of(use[1]),
-                word,
-            )
-        ]
+
+        def substitute(reference: re.Match[str]) -> str:
+            return "$" if reference[0] == "$$" else value_of(reference[1])
+
+        return [re.sub(r"\$\$|\$\{([^${}]*+)\}", substitute, word)]
 
 
 def read_environment_file(file: str, text: str) -> dict[str, Variable]:
-    """The variables of an ``EnvironmentFile``. It has no expansions, and no comments after a value."""
+    """Parse an ``EnvironmentFile``, which has no expansions and no comments after a value."""
     variables = {}
     number = 1
     position = 0
-    for found in _ASSIGNMENT.finditer(text):
-        number += text.count("\n", position, found.start())
-        position = found.start()
+    for match in _ASSIGNMENT.finditer(text):
+        number += text.count("\n", position, match.start())
+        position = match.start()
         pieces = re.findall(
-            r"""'([^']*+)'|"((?:\\.|[^"\\]|(?!))*+)\"""", found["quoted"], re.DOTALL
+            r"""'([^']*+)'|"((?:\\.|[^"\\]|(?!))*+)\"""", match["quoted"], re.DOTALL
         )
         quoted = "".join(
             single + re.sub(r'\\(?:\n|([$`"\\]))', r"\1", double) for single, double in pieces
         )
-        rest = re.sub(r"\\(?:\n|(.))", r"\1", found["rest"].rstrip(" \t"))
-        variables[found["name"]] = Variable(Line(file, number, ""), quoted + rest)
+        rest = re.sub(r"\\(?:\n|(.))", r"\1", match["rest"].rstrip(" \t"))
+        variables[match["name"]] = Variable(Line(file, number, ""), quoted + rest)
     return variables
 
 
 def _logical_lines(file: str, text: str) -> Iterator[tuple[Line, str]]:
-    """Join continued lines. A comment between them is skipped, and does not end the line."""
+    """Yield the lines with continuations joined. A comment between them does not end the line."""
     parts: list[str] = []
     first = 1
     for number, line in enumerate([*text.split("\n"), ""], 1):
@@ -188,7 +195,7 @@ def _logical_lines(file: str, text: str) -> Iterator[tuple[Line, str]]:
 
 
 def _split_commands(setting: _Setting) -> list[Command]:
-    """A semicolon that is a word of its own separates commands."""
+    """Split a setting into its commands, which are separated by ";" as a word of its own."""
     commands = [Command(setting.line, [])]
     for word in _split_words(setting.line, setting.value):
         if word == ";":
@@ -199,10 +206,10 @@ def _split_commands(setting: _Setting) -> list[Command]:
 
 
 def _split_words(line: Line, text: str) -> Iterator[str]:
-    for found in _WORD.finditer(text):
-        if found["open_quote"]:
+    for match in _WORD.finditer(text):
+        if match["open_quote"]:
             raise UnreadableFile(line.place, "has a quote that is never closed; close it")
-        yield found[0]
+        yield match[0]
 
 
 def _unquote(word: str) -> str:
@@ -216,30 +223,31 @@ def _unquote(word: str) -> str:
 
 
 def _unescape(escape: re.Match[str]) -> str:
-    """systemd keeps an escape that it does not know."""
+    """Decode a backslash escape. Like systemd, keep one that is unknown."""
     code = escape[0][1:]
     if len(code) == 1:
         return _ESCAPED_LETTERS.get(code, escape[0])
     number = int(code, 8) if code[0].isdigit() else int(code[1:], 16)
-    return (
-        chr(number) if number < 128 else UNKNOWN
-    )  # A larger number may be a single byte, which is no text.
+    # A larger number may stand for a single byte, which is not valid text.
+    return chr(number) if number < 128 else UNKNOWN
 
 
 def _resolve_specifiers(word: str) -> str:
-    """Specifiers such as ``%i`` stand for facts about the host or the instance, which the file lacks."""
-    return re.sub(r"%[%A-Za-z0-9]", lambda found: "%" if found[0] == "%%" else UNKNOWN, word)
+    """Replace specifiers such as ``%i`` with ``UNKNOWN``, because only the host knows them."""
+    return re.sub(r"%[%A-Za-z0-9]", lambda match: "%" if match[0] == "%%" else UNKNOWN, word)
 
 
 def _through_shell(command: Command, variables: Mapping[str, Variable]) -> Iterator[Command]:
-    """The commands of the script if this is ``sh -c SCRIPT``, and otherwise the command itself."""
+    """Yield the commands of the script in ``sh -c SCRIPT``, or else the command itself."""
     line, (program, *arguments) = command
     options = list(takewhile(lambda word: re.fullmatch(r"-[a-z]+", word), arguments))
     has_script = any("c" in option for option in options) and len(arguments) > len(options)
     if PurePath(program).name in _SHELLS and has_script:
-        for inner in shell.read_script(
-            line.file, arguments[len(options)], dict(variables), replaced=lambda _old, _new: None
-        ):
+        script = arguments[len(options)]
+        inner_commands = shell.read_script(
+            line.file, script, dict(variables), replaced=lambda _old, _new: None
+        )
+        for inner in inner_commands:
             yield Command(line, inner.words)
     else:
         yield command

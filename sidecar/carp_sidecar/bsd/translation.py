@@ -1,4 +1,10 @@
-"""From the virtual hosts of a BSD or of ucarp to the members that kubecarp runs. No IO."""
+"""Converts the CARP groups of an imported BSD or ucarp host to the settings of kubecarp.
+
+This is the middle step of ``carp-sidecar import``, between parsing and writing. Each group is a
+``Vhid``, named after its virtual host ID. ``host.leave()`` records a warning for the user, and
+``host.leave_out()`` also drops the group. In messages, "that host" is the imported one. This module
+does no IO.
+"""
 
 __all__ = ["NO_PASSWORD", "Member", "translate"]
 
@@ -13,28 +19,35 @@ from carp_protocol.user_text import secret_warning
 from carp_sidecar.bsd.host import UNKNOWN, Address, Host, System, Vhid
 
 _ADVSKEW_STEP = 16
-"""Between that host and a backup, as between the nodes of a CarpGroup. People choose round numbers, so a third member rarely has it."""
-_DEMOTED = 240
-"""The advskew of a demoted FreeBSD, NetBSD or ucarp. FreeBSD never sends more."""
-_WORST = 254
-"""With 255, a member of kubecarp never becomes master."""
+"""The distance between the imported host and a new backup, as between the nodes of a CarpGroup.
+
+People choose round numbers, so a third member rarely has the resulting advskew.
+"""
+_DEMOTED_ADVSKEW = 240
+"""The advskew of a demoted FreeBSD, NetBSD or ucarp. FreeBSD never sends a higher one."""
+_MAX_ADVSKEW = 254
+"""The highest usable advskew. With 255, a kubecarp member never becomes master."""
 NO_PASSWORD = b"\0"
-"""CARP fills its key with zeros, so this signs like no password. kubecarp refuses an empty file, which is usually a mistake."""
+"""Stands for an empty password.
+
+CARP pads its key with zeros, so a zero byte gives the same signatures. An empty key file would not
+work, because kubecarp rejects it as a likely mistake.
+"""
 
 
 @dataclass
 class Member:
-    """A group of kubecarp, before it is written for a host or for Kubernetes."""
+    """The settings with which kubecarp takes part in one imported CARP group."""
 
     source: Vhid
     name: str
     addresses: list[Address]
     advskew: int
-    """The one of that host."""
+    """The advskew of the imported host. A lower value is preferred in the election."""
     advbase: int
     preempts: bool
     password: bytes | None = field(repr=False)
-    """None if the files do not have it."""
+    """None if the files do not reveal the password."""
     sync_group: str = ""
 
     @property
@@ -43,38 +56,49 @@ class Member:
 
     @property
     def peers(self) -> list[IPv4Address | IPv6Address]:
-        """A peer counts only if the group has an address of its IP version."""
+        """The unicast peers, limited to the IP versions of the group's addresses."""
         versions = {address.version for address in self.addresses}
         return [peer for version, peer in self.source.peers.items() if version in versions]
 
     @property
     def sent_advskew(self) -> int:
-        """What the adverts of that host have while it is healthy."""
-        return min(self.advskew, _DEMOTED) if self.source.system is System.FREEBSD else self.advskew
+        """The advskew in the adverts of the imported host while it is healthy."""
+        return (
+            min(self.advskew, _DEMOTED_ADVSKEW)
+            if self.source.system is System.FREEBSD
+            else self.advskew
+        )
 
     @property
     def backup_advskew(self) -> int:
-        """Worse than that host, but better than that host when it is demoted, as far as there is room."""
+        """The advskew for a backup of the imported host.
+
+        Where possible, it loses to that host while the host is healthy, and wins while the host is
+        demoted.
+        """
         sent = self.sent_advskew
-        return min(sent + _ADVSKEW_STEP, _DEMOTED - 1 if sent < _DEMOTED - 1 else _WORST)
+        beats_demoted = _DEMOTED_ADVSKEW - 1
+        limit = beats_demoted if sent < beats_demoted else _MAX_ADVSKEW
+        return min(sent + _ADVSKEW_STEP, limit)
 
     @property
     def authentication(self) -> dict[str, str]:
-        return {"mode": "Compatible"} | (
-            {"dialect": "OpenBSD"} if self.source.system is System.OPENBSD else {}
-        )
+        """The authentication settings that interoperate with the imported host, without the key."""
+        if self.source.system is System.OPENBSD:
+            return {"mode": "Compatible", "dialect": "OpenBSD"}
+        return {"mode": "Compatible"}
 
 
 def translate(host: Host) -> list[Member]:
-    """A member for each VHID that kubecarp can share. The others are in the host's list."""
+    """Return a member for each VHID that kubecarp can join, and report the others in ``host``."""
     members = []
-    owners: dict[object, Vhid] = {}
+    used_by: dict[object, Vhid] = {}
     names: Counter[str] = Counter()
     unusable = _unusable_addresses(host)
     for vhid in sorted(host.vhids.values(), key=lambda vhid: vhid.line):
         addresses = _addresses(vhid, host)
         if not vhid.is_left_out:
-            _check(vhid, addresses, owners, host)
+            _drop_if_invalid(vhid, addresses, used_by, host)
         if vhid.is_left_out:
             continue
         _report_network(vhid, addresses, host)
@@ -96,10 +120,13 @@ def translate(host: Host) -> list[Member]:
 
 
 def _addresses(vhid: Vhid, host: Host) -> list[Address]:
-    """Each address once. kubecarp finds the interface by the first one, so that should be in a subnet of the host."""
-    different = {address.ip: address for address in vhid.addresses}
+    """Return the distinct addresses, with those in a subnet of the host first.
+
+    The order matters because kubecarp finds the interface from the first address.
+    """
+    distinct = {address.ip: address for address in vhid.addresses}
     return sorted(
-        different.values(),
+        distinct.values(),
         key=lambda address: (address.is_link_local, not _is_in_own_subnet(address, vhid, host)),
     )
 
@@ -108,13 +135,19 @@ def _is_in_own_subnet(address: Address, vhid: Vhid, host: Host) -> bool:
     return any(address.ip in own.network for own in host.own_addresses.get(vhid.interface, ()))
 
 
-def _check(vhid: Vhid, addresses: list[Address], owners: dict[object, Vhid], host: Host) -> None:
-    """Leave the VHID out if kubecarp would refuse its group. ``owners`` has the addresses and VHIDs of the groups before it."""
-    # A claim is something that only one group can have, with its name for the report.
-    claims: dict[object, str] = {address.ip: str(address.ip) for address in addresses}
+def _drop_if_invalid(
+    vhid: Vhid, addresses: list[Address], used_by: dict[object, Vhid], host: Host
+) -> None:
+    """Drop the VHID if kubecarp would reject its group.
+
+    ``used_by`` maps the addresses and VHIDs of the earlier groups to those groups, and is updated
+    here.
+    """
+    # Each thing that only one group can have, with its name for the report.
+    resources: dict[object, str] = {address.ip: str(address.ip) for address in addresses}
     if vhid.interface:  # Groups on different interfaces may have the same VHID.
-        claims[vhid.interface, vhid.numbers.get("vhid")] = "The VHID of this interface"
-    taken = next((claim for claim in claims if claim in owners), None)
+        resources[vhid.interface, vhid.numbers.get("vhid")] = "The VHID of this interface"
+    conflict = next((resource for resource in resources if resource in used_by), None)
     if "vhid" not in vhid.numbers:
         host.leave_out(vhid, vhid.line, "vhid", "There is none")
     elif not addresses:
@@ -136,13 +169,15 @@ def _check(vhid: Vhid, addresses: list[Address], owners: dict[object, Vhid], hos
             "address",
             "A multicast, loopback or unspecified address cannot be a virtual one",
         )
-    elif taken:
-        why = f"{claims[taken]} is in {owners[taken].line.place} too, but only one group can have it. Change one on all members"
-        host.leave_out(vhid, vhid.line, "vhid", why)
+    elif conflict:
+        message = (
+            f"{resources[conflict]} is in {used_by[conflict].line.place} too, "
+            "but only one group can have it. Change one on all members"
+        )
+        host.leave_out(vhid, vhid.line, "vhid", message)
     else:
-        owners |= dict.fromkeys(
-            claims, vhid
-        )  # Only now, because a VHID that is left out must not keep a later one out.
+        # Register them only now, because a dropped VHID must not block a later one.
+        used_by |= dict.fromkeys(resources, vhid)
 
 
 def _report_network(vhid: Vhid, addresses: list[Address], host: Host) -> None:
@@ -154,8 +189,11 @@ def _report_network(vhid: Vhid, addresses: list[Address], host: Host) -> None:
             f"Every interface is in the subnet of {first.ip}, so set `interface`",
         )
     elif host.own_addresses.get(vhid.interface) and not _is_in_own_subnet(first, vhid, host):
-        why = f"That host has no address of its own in the subnet of {first.ip}. If the new one has none either, set `interface`"
-        host.leave(vhid.line, "interface", why)
+        message = (
+            f"That host has no address of its own in the subnet of {first.ip}. "
+            "If the new one has none either, set `interface`"
+        )
+        host.leave(vhid.line, "interface", message)
     if vhid.system is System.NETBSD and any(address.version == 6 for address in addresses):
         host.leave(
             vhid.line,
@@ -165,7 +203,7 @@ def _report_network(vhid: Vhid, addresses: list[Address], host: Host) -> None:
 
 
 def _unusable_addresses(host: Host) -> dict[IPv4Address | IPv6Address, str]:
-    """The addresses that cannot move between hosts, each with a phrase that says what it is."""
+    """Return the addresses that cannot move between hosts, each with a description."""
     own = [address for addresses in host.own_addresses.values() for address in addresses]
     subnets = [
         address.network
@@ -183,19 +221,20 @@ def _report_unusable(
     vhid: Vhid, addresses: list[Address], unusable: dict[IPv4Address | IPv6Address, str], host: Host
 ) -> None:
     for address in addresses:
-        if what := unusable.get(address.ip):
+        if description := unusable.get(address.ip):
             host.leave(
                 vhid.line,
                 "address",
-                f"{address.ip} is {what}, so it cannot move. Choose a free address on all members",
+                f"{address.ip} is {description}, so it cannot move. "
+                "Choose a free address on all members",
             )
 
 
 def _name(vhid: Vhid, names: Counter[str]) -> str:
-    """Such as ``em0-vhid1``. Kubernetes accepts it too."""
-    is_name = re.fullmatch(
-        r"[A-Za-z][\w.:-]{0,31}", vhid.interface
-    )  # After an option without its value, it may be --pass=...
+    """Return a unique group name such as ``em0-vhid1``, which is also valid in Kubernetes."""
+    # If ucarp's --interface lacks its value, it takes the next word, which may be --pass=SECRET.
+    # That must not end up in a name.
+    is_name = re.fullmatch(r"[A-Za-z][\w.:-]{0,31}", vhid.interface)
     interface = re.sub(r"[^a-z0-9]+", "-", vhid.interface.lower()).strip("-") if is_name else ""
     name = f"{interface}-vhid{vhid.numbers['vhid']}".removeprefix("-")
     names[name] += 1
@@ -204,13 +243,13 @@ def _name(vhid: Vhid, names: Counter[str]) -> str:
 
 def _advskew(vhid: Vhid, host: Host) -> int:
     advskew = vhid.numbers.get("advskew", 0)
-    if advskew > _WORST:
+    if advskew > _MAX_ADVSKEW:
         host.leave(
             vhid.lines["advskew"],
             "advskew",
-            f"It is {_WORST} now, because a member with 255 never becomes master",
+            f"It is {_MAX_ADVSKEW} now, because a member with 255 never becomes master",
         )
-    return min(advskew, _WORST)
+    return min(advskew, _MAX_ADVSKEW)
 
 
 def _advbase(vhid: Vhid, host: Host) -> int:
@@ -225,7 +264,10 @@ def _advbase(vhid: Vhid, host: Host) -> int:
 
 
 def _key(vhid: Vhid, host: Host) -> bytes | None:
-    """The bytes that the kernel of that host has. ifconfig copies the password with strlcpy() into 20 bytes, so 19 remain."""
+    """Return the key that the imported host uses, or None if the files do not reveal it.
+
+    ifconfig copies the password into 20 bytes with strlcpy(), so at most 19 bytes count.
+    """
     line = vhid.lines.get("pass", vhid.line)
     if UNKNOWN in vhid.password or "\n" in vhid.password or "\r" in vhid.password:
         return None
@@ -236,7 +278,8 @@ def _key(vhid: Vhid, host: Host) -> bytes | None:
         host.leave(
             line,
             "pass",
-            f"ucarp does not start with more than {PASSWORD_LENGTH} bytes, so it is cut. Check the other members",
+            f"ucarp does not start with more than {PASSWORD_LENGTH} bytes, so it is cut. "
+            "Check the other members",
         )
     if oddity := secret_warning(password):
         host.leave(
@@ -248,9 +291,13 @@ def _key(vhid: Vhid, host: Host) -> bytes | None:
 
 
 def _join_sync_groups(members: list[Member], host: Host) -> None:
-    """A BSD demotes all its VHIDs when one link fails. Except on OpenBSD, that moves addresses only with preemption.
+    """Put the members that fail over together into sync groups.
 
-    The groups of a sync group need one advskew. So if two hosts share the load, each half becomes a sync group of its own.
+    A BSD demotes all its VHIDs when one link fails. Except on OpenBSD, that moves the addresses
+    only if preemption is on.
+
+    All groups of a sync group need the same advskew. So if two hosts share the load, each half
+    becomes a sync group of its own.
     """
     together = [member for member in members if _moves_with_others(member)]
     sizes = Counter(member.advskew for member in together)
@@ -260,15 +307,17 @@ def _join_sync_groups(members: list[Member], host: Host) -> None:
                 other.name for other in together if other.advskew == member.advskew
             )
         if member.advskew != together[0].advskew:
-            why = (
-                f"That host demotes this VHID together with {together[0].name}, but a sync_group needs one advskew. "
+            message = (
+                f"That host demotes this VHID together with {together[0].name}, "
+                "but a sync_group needs one advskew. "
                 "To move it when another interface fails, add a health check with `link`"
             )
             line = member.source.lines.get("advskew", member.source.line)
-            host.leave(line, "advskew", why)
+            host.leave(line, "advskew", message)
 
 
 def _moves_with_others(member: Member) -> bool:
-    if member.source.system is System.UCARP:  # Each VHID is a process of its own.
+    # ucarp runs a separate process for each VHID.
+    if member.source.system is System.UCARP:
         return False
     return member.source.system is System.OPENBSD or member.preempts

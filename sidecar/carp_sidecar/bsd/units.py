@@ -1,4 +1,8 @@
-"""Reads ucarp's settings from the systemd units among the files, with their drop-ins and environment files. No IO."""
+"""Reads the settings of ucarp from systemd units, for ``carp-sidecar import``.
+
+The user gives a flat list of files, so this module first matches each drop-in and environment file
+to its unit. ``host.leave()`` records a warning for the user. This module does no IO.
+"""
 
 __all__ = ["read_units"]
 
@@ -12,7 +16,9 @@ from carp_sidecar.bsd.systemd import Unit, read_environment_file
 
 
 def read_units(units: Mapping[str, str], others: Mapping[str, str], host: Host) -> set[str]:
-    """Add the ucarp processes that ``units`` start. Raises Unreadable.
+    """Add a VHID to ``host`` for each ucarp process that ``units`` start.
+
+    Raises UnreadableFile.
 
     ``others`` are the files that could be environment files. Returns those that were used as such.
     """
@@ -22,10 +28,10 @@ def read_units(units: Mapping[str, str], others: Mapping[str, str], host: Host) 
         variables: dict[str, Variable] = {}
         for file in files.values():
             variables |= read_environment_file(file, others[file])
-        known = len(host.vhids)
+        count_before = len(host.vhids)
         for command in unit.commands(variables):
             ucarp.read_command(command, host)
-        added = list(host.vhids.values())[known:]
+        added = list(host.vhids.values())[count_before:]
         if not added:
             continue
         unit.report(host)
@@ -36,15 +42,20 @@ def read_units(units: Mapping[str, str], others: Mapping[str, str], host: Host) 
                     "EnvironmentFile",
                     "The other file is not read. If it has settings of ucarp, give it too",
                 )
-        if not all(
-            vhid.is_left_out for vhid in added
-        ):  # Otherwise the files may still describe a VHID by themselves.
+        # If the unit gave no usable VHID, its environment files may still describe one by
+        # themselves. So they stay available to the other parsers.
+        if not all(vhid.is_left_out for vhid in added):
             used.update(files.values())
     return used
 
 
 def _with_drop_ins(texts: Mapping[str, str]) -> list[Unit]:
-    """A file ``*.conf`` belongs to the unit that its folder names, or else to the only one. Raises Unreadable."""
+    """Parse the units, and apply their drop-ins.
+
+    Raises UnreadableFile.
+
+    A ``*.conf`` file belongs to the unit that its directory names, or else to the only unit.
+    """
     drop_ins = sorted(
         (file for file in texts if file.endswith(".conf")), key=lambda file: PurePath(file).name
     )
@@ -65,7 +76,11 @@ def _with_drop_ins(texts: Mapping[str, str]) -> list[Unit]:
 
 
 def _find_environment_files(unit: Unit, others: Mapping[str, str]) -> dict[str, str]:
-    """The given file for each name in the unit. A renamed one counts if it is the only one and the unit uses it."""
+    """Map each ``EnvironmentFile`` of the unit to the file that the user gave for it.
+
+    Files match by name. A renamed file also matches if it is the only one, and if its variables
+    change the unit's commands.
+    """
     names = list(unit.environment_files)
     if len(names) == len(others) == 1:
         ((file, text),) = others.items()

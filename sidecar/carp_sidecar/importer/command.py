@@ -1,4 +1,8 @@
-"""``carp-sidecar import``: reads the files, and passes them to the translation that fits their content."""
+"""The entry point of ``carp-sidecar import``.
+
+It reads the user's files, detects their format, and passes them to the converter for keepalived or
+to the one for the BSDs and ucarp.
+"""
 
 __all__ = ["import_files"]
 
@@ -13,38 +17,43 @@ from carp_sidecar.keepalived.command import NO_INSTANCE, NoInstance, import_text
 from carp_sidecar.keepalived.expansion import MAX_CHARACTERS
 
 _MAX_BYTES = 32 * MB
-"""A backup of a firewall has several MB if it includes the data of its graphs."""
+"""The backup of a firewall has several MB if it includes the data of its graphs."""
 _KEEPALIVED = re.compile(
     r"^[^#!\n]*?\bvrrp_instance\s|^[ \t]*+(?:@\S++[ \t]++)?(?:global_defs|include[rmwba]?)[ \t{]",
     re.MULTILINE,
 )
 _FIREWALL = re.compile(r"<(?:opnsense|pfsense)[\s>]")
-"""Such a file has the configurations of many programs in it, so any keyword may appear."""
-_OTHER_FORMATS = "It is no file of a BSD, OPNsense, pfSense or ucarp either; `carp-sidecar import --help` lists the files to give"
+"""Such a file embeds the configurations of many programs, so it may have keepalived's keywords."""
+_OTHER_FORMATS = (
+    "It is no file of a BSD, OPNsense, pfSense or ucarp either; "
+    "`carp-sidecar import --help` lists the files to give"
+)
 
 
 def import_files(arguments: Namespace) -> int:
-    """Write the new configuration, and list what it leaves out. Returns 1 if there is anything, else 0. Raises ConfigError."""
-    files = dict.fromkeys(
-        [arguments.file, *arguments.more_files]
-    )  # Each is read once, because it may be a pipe.
+    """Write the new configuration, and report what was not translated exactly.
+
+    Returns the exit code, which is 1 if there is any such statement. Raises ConfigError.
+    """
+    # Read each file only once, because it may be a pipe.
+    files = dict.fromkeys([arguments.file, *arguments.more_files])
     texts = {file: read_text(file, _MAX_BYTES) for file in files}
-    of_keepalived = [
+    keepalived_files = [
         file
         for file, text in texts.items()
         if not _FIREWALL.search(text) and _KEEPALIVED.search(text)
     ]
-    if of_keepalived and len(texts) > 1:
+    if keepalived_files and len(texts) > 1:
         raise BadFile(
-            of_keepalived[0],
+            keepalived_files[0],
             "is a file of keepalived; give only its main file, which includes the others",
         )
     first_text = texts[arguments.file]
-    if of_keepalived:
+    if keepalived_files:
         return _import_keepalived(first_text, arguments, is_certain=True)
-    if len(texts) == 1 and not recognize(
-        first_text
-    ):  # keepalived's definitions can hide every keyword.
+    # A single file of unknown format may still be keepalived's, because its $NAME definitions can
+    # hide every keyword.
+    if len(texts) == 1 and not recognize(first_text):
         return _import_keepalived(first_text, arguments, is_certain=False)
     if arguments.config_id:
         raise ConfigError([Problem("--config-id", "is only for files of keepalived; leave it out")])
@@ -52,25 +61,24 @@ def import_files(arguments: Namespace) -> int:
 
 
 def _import_keepalived(text: str, arguments: Namespace, *, is_certain: bool) -> int:
-    """A file that nothing else recognizes may be one of keepalived too, because definitions can hide every keyword."""
+    """Run the keepalived converter.
+
+    If ``is_certain`` is false, the format was only a guess. A file without an instance then gets an
+    error message that names the other formats too.
+    """
     if len(text) > MAX_CHARACTERS:
         raise BadFile(
             arguments.file,
-            f"is larger than {MAX_CHARACTERS // MB} MB, the limit for such a file; check that it is the right one",
+            f"is larger than {MAX_CHARACTERS // MB} MB, the limit for such a file; "
+            "check that it is the right one",
         )
-    if options := [
-        f"--{name}" for name in ("join", "kubernetes", "passwords") if getattr(arguments, name)
-    ]:
+    bsd_only = ("join", "kubernetes", "passwords")
+    options = [f"--{name}" for name in bsd_only if getattr(arguments, name)]
+    if options:
         if not is_certain:
             raise BadFile(arguments.file, f"{NO_INSTANCE}. {_OTHER_FORMATS}")
-        raise ConfigError(
-            [
-                Problem(
-                    option, "is not for files of keepalived, because VRRP is no CARP; leave it out"
-                )
-                for option in options
-            ]
-        )
+        message = "is not for files of keepalived, because VRRP is no CARP; leave it out"
+        raise ConfigError([Problem(option, message) for option in options])
     try:
         return import_text(text, arguments)
     except NoInstance as error:

@@ -1,4 +1,4 @@
-"""The place of a statement in the files that are imported. No IO."""
+"""The source location that ``carp-sidecar import`` attaches to each statement it reads."""
 
 __all__ = ["Line"]
 
@@ -6,15 +6,18 @@ from typing import NamedTuple
 
 
 class Line(NamedTuple):
-    """One line without comments, and where it comes from."""
+    """One line of an imported file, with its file name and line number."""
 
     file: str
     number: int
     text: str
+    """The content without comments. Empty where only the location is needed."""
 
     def with_text(self, text: str) -> "Line":
+        """Return a line with the same location and another text."""
         return Line(self.file, self.number, text)
 
     @property
     def place(self) -> str:
+        """The location as FILE:LINE, for messages."""
         return f"{self.file}:{self.number}"

@@ -1,4 +1,8 @@
-"""What an import writes: the new configuration, files with passwords, and the list of what it left out."""
+"""Writes the results of ``carp-sidecar import``.
+
+These are the new configuration, the password files, and a report on standard error that lists the
+statements which were not translated exactly.
+"""
 
 __all__ = ["tie_warning", "write_configuration", "write_report", "write_secret"]
 
@@ -12,11 +16,11 @@ from carp_common.output import printable, write_document
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.importer.lines import Line
 
-_LEFT = 1
+_EXIT_INCOMPLETE = 1
 
 
 def write_configuration(text: str, output: str) -> None:
-    """Write to the file ``output``, or print the text if there is none. Raises ConfigError."""
+    """Write ``text`` to the file ``output``, or print it if that is empty. Raises ConfigError."""
     if not output:
         write_document(text)
         return
@@ -28,9 +32,12 @@ def write_configuration(text: str, output: str) -> None:
 
 
 def write_secret(path: Path, content: bytes) -> None:
-    """Write a file of mode 600. Raises ConfigError.
+    """Write a file with mode 600.
 
-    A new file takes the place of an old one, because others may have opened the old one, or it may be a link to a public place.
+    Raises ConfigError.
+
+    An existing file is replaced and not overwritten, because another process may have it open, or
+    it may be a link to a public place.
     """
     try:
         path.parent.mkdir(exist_ok=True)
@@ -41,25 +48,30 @@ def write_secret(path: Path, content: bytes) -> None:
 
 
 def tie_warning(name: str, setting: str, default: int) -> str:
-    """The remark for a group whose file leaves its rank at the default, as the files of the other hosts may do too."""
+    """Return the warning for a group with the default priority, which other hosts may share."""
     return (
-        f"{name} has the default {setting} {default}. If another member has the same, they still elect one master, "
+        f"{name} has the default {setting} {default}. "
+        "If another member has the same, they still elect one master, "
         f"but maybe another one than before. To choose it, give each host its own {setting}"
     )
 
 
 def write_report(left: Collection[tuple[Line, str, str]], remarks: Iterable[str]) -> int:
-    """Print line, keyword and sentence of all that was not translated, and then the remarks. Returns the exit code."""
+    """Print the report, and return the exit code.
+
+    ``left`` has the line, keyword and explanation of each statement that was not translated
+    exactly. ``remarks`` are general notes, which follow them and do not affect the exit code.
+    """
     count = len({(line, keyword) for line, keyword, _ in left})
-    entries = [f"{line.place}: {keyword}: {why}" for line, keyword, why in sorted(left)]
+    entries = [f"{line.place}: {keyword}: {message}" for line, keyword, message in sorted(left)]
     summaries = {0: "Everything was translated", 1: "1 statement was not translated exactly"}
     summary = summaries.get(count, f"{count} statements were not translated exactly")
     sys.stderr.write("".join(f"{printable(text)}\n" for text in (*entries, *remarks, summary)))
-    return _LEFT if left else 0
+    return _EXIT_INCOMPLETE if left else 0
 
 
 def _back_up(path: Path, new_content: bytes) -> None:
-    """Keep a copy of a file that is about to get another content. Only its owner may read the copy, because it may hold keys."""
+    """Copy a file before its content changes. The copy has mode 600, because it may hold keys."""
     if not path.is_file():
         return
     content = path.read_bytes()
