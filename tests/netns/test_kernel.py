@@ -289,9 +289,9 @@ def test_a_kernel_that_does_not_list_its_links_in_time_is_asked_again(
 ) -> None:
     """Another program may keep the kernel busy for seconds."""
     silent = 0
-    ask = netlink._list
+    ask = netlink._dump
 
-    def slow(request: object, kind: int) -> netlink._List:
+    def slow(request: object, kind: int) -> netlink._Dump:
         nonlocal silent
         if silent:
             silent -= 1
@@ -301,7 +301,7 @@ def test_a_kernel_that_does_not_list_its_links_in_time_is_asked_again(
     async def work(_: Hands) -> None:
         nonlocal silent
         silent = 7
-        monkeypatch.setattr(netlink, "_list", slow)
+        monkeypatch.setattr(netlink, "_dump", slow)
         another = netlink.Netlink(asyncio.get_running_loop())
         await another.start()
         assert silent == 0

@@ -37,7 +37,7 @@ def learn(*datagrams):
     changes = []
     netlink = Netlink(asyncio.get_running_loop(), changes.append)
     for datagram in datagrams:
-        netlink._learn(datagram)
+        netlink._apply_notification(datagram)
     return netlink, [change.kind for change in changes]
 
 

@@ -186,5 +186,5 @@ def test_a_source_rests_after_an_expensive_look_and_keeps_its_result_after_an_er
     source = interface_scanner._Source(read)
     for now in (0, 3, 99, 101):
         clock.now = now
-        source.look()
-    assert (looks, source.found) == ([0, 101], ["found"])
+        source.refresh()
+    assert (looks, source.result) == ([0, 101], ["found"])

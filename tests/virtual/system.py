@@ -91,12 +91,12 @@ class NetlinkWithoutThread(Netlink):
             if self._urgent:
                 self._send(self._kernel)
             elif self._reports:
-                self._pass_on(self._news, *self._reports)
+                self._hand_to_loop(self._notifications, *self._reports)
                 self._reports.clear()
-            elif self._after_reports:
-                self._pass_on(self._news, self._after_reports.popleft())
+            elif self._after_notifications:
+                self._hand_to_loop(self._notifications, self._after_notifications.popleft())
             elif self._tasks:
-                self._carry_out(self._kernel)
+                self._run_next_task(self._kernel)
             else:
                 return
 

@@ -1,1 +1,4 @@
-"""What this host's kernel holds and does for us: links, addresses and leases."""
+"""The sidecar's interface to the Linux kernel: links, addresses, routes, sysctls and nftables.
+
+The sidecar is the CARP daemon that runs on each host.
+"""

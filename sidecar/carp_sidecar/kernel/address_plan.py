@@ -1,4 +1,12 @@
-"""Which interface a group uses, and the requests that add its addresses there, encoded before they are needed. No IO."""
+"""Chooses the interface of a CARP group, and prepares the requests that add its addresses there.
+
+A takeover has to be fast, so the netlink requests are encoded long before they are needed. An
+``AddressPlan`` holds them. A group with a virtual MAC has its addresses on a macvlan above its
+interface, and any other group has them on the interface itself.
+
+This module also finds what a killed sidecar (the CARP daemon) has left in the kernel. It does no
+I/O, but works on a ``Links`` snapshot of the host's interfaces and addresses.
+"""
 
 __all__ = [
     "AddressPlan",
@@ -60,64 +68,73 @@ from carp_sidecar.kernel.requests import (
 )
 from carp_sidecar.kernel.route_requests import NO_ROUTES, RoutePlan, plan_routes, reply_table
 
-_VIRTUAL_MACS = "00:00:5e:00:01:"
+_VIRTUAL_MAC_PREFIX = "00:00:5e:00:01:"
 _parse_subnet = lru_cache(256)(ip_interface)
-_DEEPEST_STACK = 8  # MAX_NEST_DEV of linux/netdevice.h
+_MAX_NESTING = 8  # MAX_NEST_DEV of linux/netdevice.h
 _LOOPBACK_MAC = "00:00:00:00:00:00"
 _LINK_LOCAL = Route(to=IPv6Network("fe80::/64"), metric=1024)
-"""Behind the routes that the kernel makes for other interfaces."""
+"""The high metric ranks this route below those that the kernel creates for other interfaces."""
 
 
 @dataclass(frozen=True, slots=True)
 class NoInterface:
-    """No interface can be used now. ``reason`` is a sentence for status and log."""
+    """The result when a group has no usable interface. ``reason`` is a message for the user."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AddressPlan:
-    """The requests of one group on one device. A new plan is made when the group, its interface or its device changes."""
+    """The pre-encoded netlink requests of one group on one device.
+
+    A new plan is made when the group, its interface or its device changes.
+    """
 
     parent: int
-    """Index of the interface that carries the adverts."""
+    """The index of the group's interface."""
     device: int | None
-    """Index of the device that has the addresses. None: the macvlan has to be made first."""
+    """The index of the device for the addresses, or None if the macvlan does not exist yet."""
     device_name: str
     mac: str
-    """The MAC that answers for the addresses: announcements carry it."""
+    """The MAC that answers for the addresses, and that gratuitous ARP announces."""
     addresses: tuple[str, ...]
-    """Without prefix length, in the order of the configuration."""
+    """The virtual IPs without prefix length, in the order of the configuration."""
     take: tuple[bytes, ...]
-    """Sets the macvlan up and adds the addresses."""
+    """The requests of a takeover, which set the macvlan up and add the addresses."""
     renew: tuple[bytes, ...]
-    """Extends the lifetime of every address."""
+    """The requests that renew the short lifetime of every address."""
     keep: tuple[bytes, ...]
-    """The same, for longer."""
+    """Like ``renew``, but with the long lifetime that is safe while the fence is active."""
     routes: RoutePlan
-    """What a takeover adds after ``take``."""
+    """The routes and rules that a takeover adds after ``take``."""
     drop: tuple[bytes, ...]
-    """Removes routes, rules and addresses."""
+    """The requests that remove the routes, rules and addresses."""
     down: tuple[bytes, ...]
-    """Sets the macvlan down."""
+    """The request that sets the macvlan down, if there is one."""
     fenced: FencedGroup | None
-    """What the fence has to know. None while there is no device."""
+    """The group as the fence needs it, or None while there is no device.
+
+    The fence is the set of nftables rules that silences a master whose sidecar hangs.
+    """
 
     @property
     def macvlan(self) -> int | None:
-        """Index of the group's own device, if it has one."""
+        """The index of the group's macvlan, or None if it has none."""
         return self.device if self.device != self.parent else None
 
 
 def plan_addresses(
     group: GroupConfig, parent: Link, snapshot: Links, mark: DeviceAlias
 ) -> AddressPlan:
-    """The plan of a group on ``parent``, with the macvlan that has this ``mark``, if there is one."""
+    """Return the plan for a group on the interface ``parent``.
+
+    ``mark`` is the alias that identifies the group's macvlan, if the group uses one.
+    """
     name = device_name(group.vhid, parent.index) if group.has_virtual_mac else parent.name
     mac = group.virtual_mac_address if group.has_virtual_mac else parent.mac
-    found = find_device(group, parent, snapshot, mark.owner)
-    device = found.index if found else None
-    # Requests name their device by its index. So a plan has none until the macvlan has been made.
+    link = find_device(group, parent, snapshot, mark.owner)
+    device = link.index if link else None
+    # A request names its device by index, so a plan has no requests until the macvlan exists.
     add: tuple[bytes, ...] = ()
     keep: tuple[bytes, ...] = ()
     drop: tuple[bytes, ...] = ()
@@ -161,46 +178,66 @@ def _fenced_group(group: GroupConfig, parent: Link, device: str) -> FencedGroup:
 
 
 def routes_of(group: GroupConfig, device: int, parent: Link, snapshot: Links) -> RoutePlan:
-    """The routes and rules of a master that has its addresses on ``device``."""
-    own = [subnet.network for subnet in own_subnets(snapshot, parent)]
-    # An answer from a link-local address can leave only by its own device, and the kernel needs a route there.
-    has_route = device == parent.index and _LINK_LOCAL.to in own
+    """Return the routes and rules of a master that has its addresses on ``device``."""
+    host_subnets = [subnet.network for subnet in own_subnets(snapshot, parent)]
+    # A reply from a link-local address can leave only through the device that has the address, and
+    # the kernel needs a route on that device.
+    has_route = device == parent.index and _LINK_LOCAL.to in host_subnets
     if not has_route and any(address in _LINK_LOCAL.to for address in group.addresses):
         group = replace(group, routes=(_LINK_LOCAL, *group.routes))
-    return plan_routes(group, device, parent, snapshot, own)
+    return plan_routes(group, device, parent, snapshot, host_subnets)
 
 
 def find_device(group: GroupConfig, parent: Link, snapshot: Links, own: str) -> Link | None:
-    """Where the addresses belong: ``parent``, or the macvlan that has the mark of this group and of the sidecar ``own``, if it exists."""
+    """Return the device on which the group's addresses belong.
+
+    Without a virtual MAC, that is ``parent``. Otherwise it is the macvlan whose alias names this
+    group and the sidecar ``own``, or None if there is no suitable one.
+    """
     if not group.has_virtual_mac:
         return parent
     device = snapshot.named(device_name(group.vhid, parent.index))
-    mark = device and DeviceAlias.read(device.alias)
-    if not (device and mark) or (mark.owner, mark.group) != (own, group.name):
+    if device is None:
         return None
-    fitting = "macvlan", parent.below_macvlans, group.virtual_mac_address, parent.vrf
-    return device if (device.kind, device.parent, device.mac, device.vrf) == fitting else None
+    alias = DeviceAlias.read(device.alias)
+    if alias is None or (alias.owner, alias.group) != (own, group.name):
+        return None
+    expected = ("macvlan", parent.below_macvlans, group.virtual_mac_address, parent.vrf)
+    return device if (device.kind, device.parent, device.mac, device.vrf) == expected else None
 
 
 def takeover_error(plan: AddressPlan, errnos: Sequence[int]) -> str:
-    """Which part of ``plan.take`` the kernel refused first, as a sentence with a remedy if there is one; empty if none."""
-    asked = [*[plan.device_name] * (len(plan.take) - len(plan.addresses)), *plan.addresses]
-    what, number = next(
-        ((one, number) for one, number in zip(asked, errnos, strict=True) if number), ("", 0)
+    """Return a message about the first request of ``plan.take`` that the kernel refused.
+
+    ``errnos`` has the result of each request. The message is empty if all of them succeeded.
+    """
+    link_requests = len(plan.take) - len(plan.addresses)
+    subjects = [plan.device_name] * link_requests + list(plan.addresses)
+    messages = (
+        f"the kernel refused {subject}: {os.strerror(code)}{_ipv6_advice(plan, subject, code)}"
+        for subject, code in zip(subjects, errnos, strict=True)
+        if code
     )
-    if not number:
-        return ""
-    remedy = ""
-    if ":" in what and number == errno.EACCES:
-        settings = "/proc/sys/net/ipv6/conf"
-        remedy = f"; IPv6 is off: write 0 to disable_ipv6 in {settings}/{plan.device_name} and in {settings}/default"
-    elif ":" in what and number == errno.EOPNOTSUPP:
-        remedy = "; this kernel runs without IPv6: start it with IPv6, or remove the address"
-    return f"the kernel refused {what}: {os.strerror(number)}{remedy}"
+    return next(messages, "")
+
+
+def _ipv6_advice(plan: AddressPlan, address: str, code: int) -> str:
+    """Return the text to append to the error for an IPv6 address, if we know its cause."""
+    settings = "/proc/sys/net/ipv6/conf"
+    advice = {
+        errno.EACCES: (
+            f"; IPv6 is off: write 0 to disable_ipv6 in {settings}/{plan.device_name} "
+            f"and in {settings}/default"
+        ),
+        errno.EOPNOTSUPP: (
+            "; this kernel runs without IPv6: start it with IPv6, or remove the address"
+        ),
+    }
+    return advice.get(code, "") if ":" in address else ""
 
 
 def held_addresses(snapshot: Links, plan: AddressPlan) -> frozenset[str]:
-    """Which of the plan's addresses the kernel really holds on a device that is up."""
+    """Return those addresses of the plan that the kernel really has on a device that is up."""
     device = snapshot.get(plan.device) if plan.device is not None else None
     if device is None or not device.up:
         return frozenset()
@@ -217,20 +254,24 @@ def _host_prefix(address: Address) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Leftovers:
-    """What a sidecar has left that was killed together with its guardian."""
+    """What to clean up after an earlier sidecar that was killed.
+
+    Normally its guardian, the parent process that supervises it, cleans up. So there are leftovers
+    mainly if both were killed.
+    """
 
     addresses: tuple[bytes, ...]
     """Requests that remove addresses, routes and rules."""
     unused: tuple[int, ...]
-    """Indices of devices to remove."""
+    """The indices of the macvlans to remove."""
     up: tuple[int, ...]
-    """Indices of devices to set down, because groups will use them again."""
+    """The indices of the macvlans that are up and must be set down. Groups will use them again."""
     notes: tuple[str, ...]
-    """A sentence for the log about each."""
+    """The log messages that describe the cleanup."""
     parents: dict[int, ArpSettings]
-    """By index, how the interfaces below the unused devices were before."""
+    """The original ARP settings of the interfaces below the unused macvlans, by index."""
     kept: tuple[Link, ...]
-    """The devices that groups will use again."""
+    """The macvlans that groups will use again."""
 
 
 def find_leftovers(
@@ -240,22 +281,29 @@ def find_leftovers(
     was_fenced: Callable[[str], bool] = lambda _: False,
     parked: Collection[bytes] = (),
 ) -> Leftovers:
-    """Finds devices and addresses of an earlier run; ``wanted`` are the groups that have an interface now.
+    """Find the macvlans, addresses and routes that an earlier run of this sidecar has left.
 
-    A device that fits a wanted group stays, down and without addresses, because its group starts as BACKUP. On an interface without a
-    virtual MAC, an address does not say who added it. We remove those of wanted groups, and those that the fence of the earlier run knows
-    (``was_fenced``). Without a fence, the others expire after two seconds. What the requests in ``parked`` would remove stays as it is.
+    ``wanted`` has each configured group whose interface exists, with that interface. A macvlan that
+    suits one of these groups is kept, but down and without addresses, because the group starts as
+    BACKUP.
+
+    An address on a shared interface does not show which sidecar added it. We remove the addresses
+    of the configured groups, and those that are in the nftables rules of the earlier run
+    (``was_fenced``). If that run had no such rules, its other addresses expire after two seconds.
+
+    ``parked`` has removal requests that must not be sent. They concern addresses that the earlier
+    run left in service on purpose, so that they keep answering during a restart.
     """
-    pairs = list(wanted)
-    own = owner(state_dir)
-    fitting = {
+    groups = list(wanted)
+    our_owner = owner(state_dir)
+    reusable = {
         (
             device_name(group.vhid, parent.index),
             parent.below_macvlans,
             group.virtual_mac_address,
             group.name,
         )
-        for group, parent in pairs
+        for group, parent in groups
         if group.has_virtual_mac
     }
     addresses: list[bytes] = []
@@ -265,57 +313,63 @@ def find_leftovers(
     notes: list[str] = []
     parents: dict[int, ArpSettings] = {}
     for link in snapshot:
-        mark = DeviceAlias.read(link.alias) if link.kind == "macvlan" else None
-        if mark is None or mark.owner != own:  # Another sidecar of this host may be running.
+        alias = DeviceAlias.read(link.alias) if link.kind == "macvlan" else None
+        if alias is None or alias.owner != our_owner:  # It may belong to another sidecar.
             continue
-        removals = [_delete(item) for item in snapshot.addresses(link.index) if item.ours]
+        removals = [_removal(entry) for entry in snapshot.addresses(link.index) if entry.ours]
         addresses += removals
-        if (link.name, link.parent, link.mac, mark.group) not in fitting:
+        if (link.name, link.parent, link.mac, alias.group) not in reusable:
             unused.append(link.index)
             notes.append(
                 f"{link.name}: removed, because an earlier run of the sidecar left it behind"
             )
             if (below := interface_of(link)) is not None:
-                parents[below] = mark.before
+                parents[below] = alias.before
             continue
         kept.append(link)
-        has_parked = any(
-            removal in parked for removal in removals
-        )  # These answer only while their device is up.
+        # Parked addresses answer only while their device is up.
+        has_parked = any(removal in parked for removal in removals)
         if link.up and not has_parked:
             up.append(link.index)
             notes.append(f"{link.name}: set down, because an earlier run of the sidecar left it up")
-    for link, item in _left_on_interfaces(snapshot, pairs, was_fenced, parked):
-        addresses.append(_delete(item))
+    for link, entry in _left_on_interfaces(snapshot, groups, was_fenced, parked):
+        addresses.append(_removal(entry))
         notes.append(
-            f"{item.address}: removed from {link.name}, because an earlier run of the sidecar left it behind"
+            f"{entry.address}: removed from {link.name}, "
+            "because an earlier run of the sidecar left it behind"
         )
-    addresses += _route_removals(snapshot, pairs)
+    addresses += _route_removals(snapshot, groups)
     not_parked = tuple(removal for removal in addresses if removal not in parked)
     return Leftovers(not_parked, tuple(unused), tuple(up), tuple(notes), parents, tuple(kept))
 
 
 def _left_on_interfaces(
     snapshot: Links,
-    wanted: Iterable[tuple[GroupConfig, Link]],
+    groups: Iterable[tuple[GroupConfig, Link]],
     was_fenced: Callable[[str], bool],
     parked: Collection[bytes],
 ) -> Iterator[tuple[Link, Address]]:
-    """The addresses of an earlier run that are on no device of a virtual MAC. Others there may belong to another sidecar."""
-    expected = {(parent.index, str(ip)) for group, parent in wanted for ip in group.addresses}
+    """Yield the addresses of an earlier run that are not on one of our macvlans.
+
+    Other addresses that a sidecar added there may belong to another sidecar of this host.
+    """
+    expected = {(parent.index, str(ip)) for group, parent in groups for ip in group.addresses}
     for link in snapshot:
         if is_ours(link):
             continue
-        for item in snapshot.addresses(link.index):
-            if not item.ours or _delete(item) in parked:
+        for entry in snapshot.addresses(link.index):
+            if not entry.ours or _removal(entry) in parked:
                 continue
-            if (link.index, item.address) in expected or was_fenced(item.address):
-                yield link, item
+            if (link.index, entry.address) in expected or was_fenced(entry.address):
+                yield link, entry
 
 
-def _route_removals(snapshot: Links, wanted: Iterable[tuple[GroupConfig, Link]]) -> Iterator[bytes]:
-    """The routes of a group may be on either device, because the sidecar may have chosen the MAC."""
-    for group, parent in wanted:
+def _route_removals(snapshot: Links, groups: Iterable[tuple[GroupConfig, Link]]) -> Iterator[bytes]:
+    """Yield requests that remove the routes of the groups from the interface and the macvlan.
+
+    They may be on either device, because the earlier run may have chosen the MAC automatically.
+    """
+    for group, parent in groups:
         yield from routes_of(group, parent.index, parent, snapshot).drop
         if macvlan := snapshot.named(device_name(group.vhid, parent.index)):
             yield from routes_of(group, macvlan.index, parent, snapshot).drop
@@ -324,70 +378,79 @@ def _route_removals(snapshot: Links, wanted: Iterable[tuple[GroupConfig, Link]])
 def parked_removals(
     snapshot: Links, state_dir: str, group: GroupConfig, parent: Link
 ) -> tuple[bytes, ...]:
-    """The requests that remove the addresses and routes that an earlier run has parked for a group. Empty if they have expired."""
-    macvlan = find_device(
-        replace(group, mac_address=MacAddress.VIRTUAL), parent, snapshot, owner(state_dir)
-    )
-    wanted = {str(address) for address in group.addresses}
-    for device in [parent, macvlan] if macvlan and group.has_virtual_mac else [parent]:
-        if addresses := [
-            _delete(item)
-            for item in snapshot.addresses(device.index)
-            if item.ours and item.address in wanted
-        ]:
-            return (*routes_of(group, device.index, parent, snapshot).drop, *addresses)
+    """Return the requests that remove the parked addresses and routes of a group.
+
+    An earlier run parks addresses by leaving them in service during a restart. The result is empty
+    if they have expired.
+    """
+    with_virtual_mac = replace(group, mac_address=MacAddress.VIRTUAL)
+    macvlan = find_device(with_virtual_mac, parent, snapshot, owner(state_dir))
+    devices = [parent, macvlan] if macvlan and group.has_virtual_mac else [parent]
+    virtual_ips = {str(address) for address in group.addresses}
+    for device in devices:
+        removals = [
+            _removal(entry)
+            for entry in snapshot.addresses(device.index)
+            if entry.ours and entry.address in virtual_ips
+        ]
+        if removals:
+            return (*routes_of(group, device.index, parent, snapshot).drop, *removals)
     return ()
 
 
-def _delete(item: Address) -> bytes:
-    return encode_address_del(item.index, ip_address(item.address))
+def _removal(entry: Address) -> bytes:
+    return encode_address_del(entry.index, ip_address(entry.address))
 
 
 def choose_interface(
     snapshot: Links, group: GroupConfig, current: Link | None = None
 ) -> Link | NoInterface:
-    """The interface of a group, if the group can run there. ``current``: it runs on this one, and has no reason to look for another."""
-    found = current or _find_interface(snapshot, group)
-    if isinstance(found, NoInterface):
-        return found
-    found = _above_ports(snapshot, found)
-    return _unusable(found, group, "interface") or found
+    """Return the interface on which a group should run, or the reason why there is none.
+
+    Pass ``current`` if the group already runs on an interface and need not look for another.
+    """
+    link = current or _find_interface(snapshot, group)
+    if isinstance(link, NoInterface):
+        return link
+    link = _upper_device(snapshot, link)
+    return _check_interface(link, group, "interface") or link
 
 
-def _above_ports(snapshot: Links, link: Link) -> Link:
-    """The bridge or bond that takes all packets of ``link``, or else ``link``. A bond may be a port of a bridge itself."""
-    for _ in range(_DEEPEST_STACK):
+def _upper_device(snapshot: Links, link: Link) -> Link:
+    """Return the bridge or bond of which ``link`` is a port, or else ``link`` itself.
+
+    That device receives all packets of its ports. A bond may itself be a port of a bridge.
+    """
+    for _ in range(_MAX_NESTING):
         if link.port_of is not None:
             link = snapshot.get(link.port_of) or link
     return link
 
 
-def _unusable(link: Link, group: GroupConfig, field: str) -> NoInterface | None:
-    """Why ``link``, which ``field`` of the configuration names, cannot carry the group; None if it can."""
+def _check_interface(link: Link, group: GroupConfig, field: str) -> NoInterface | None:
+    """Return why the group cannot run on ``link``, or None if it can.
+
+    ``field`` is the configuration key that the advice tells the user to change.
+    """
     if link.kind == "vrf":
         return NoInterface(
-            f"{link.name} is a VRF, which reaches no other member itself; name an interface that belongs to it in `{field}`"
+            f"{link.name} is a VRF, which reaches no other member itself; "
+            f"name an interface that belongs to it in `{field}`"
         )
     if link.is_tunnel:
-        needed = (
-            ['list the other members in `peers` with mode = "Unicast"']
-            if group.peers.mode is PeerMode.MULTICAST
-            else []
-        )
-        needed += (
-            ['set mac_address = "Interface"']
-            if (group.mac_address, field) == (MacAddress.VIRTUAL, "interface")
-            else []
-        )
-        advice = f"{' and '.join(needed)}, or name another interface"
-        return (
-            NoInterface(f"{link.name} is a tunnel and has no MAC address: {advice}")
-            if needed
-            else None
-        )
+        changes = []
+        if group.peers.mode is PeerMode.MULTICAST:
+            changes.append('list the other members in `peers` with mode = "Unicast"')
+        if group.mac_address is MacAddress.VIRTUAL and field == "interface":
+            changes.append('set mac_address = "Interface"')
+        if not changes:
+            return None
+        advice = f"{' and '.join(changes)}, or name another interface"
+        return NoInterface(f"{link.name} is a tunnel and has no MAC address: {advice}")
     if not _is_ethernet(link):
         return NoInterface(
-            f"{link.name} is not an Ethernet interface, so a group cannot run on it; name another one in `{field}`"
+            f"{link.name} is not an Ethernet interface, so a group cannot run on it; "
+            f"name another one in `{field}`"
         )
     return None
 
@@ -395,20 +458,30 @@ def _unusable(link: Link, group: GroupConfig, field: str) -> NoInterface | None:
 def choose_advert_interface(
     snapshot: Links, group: GroupConfig, link: Link, current: Link | None = None
 ) -> Link | NoInterface:
-    """Where the adverts of a group are sent that has its addresses on ``link``. ``current`` is kept if it was renamed."""
+    """Return the interface for the adverts of a group that has its addresses on ``link``.
+
+    ``current`` is the interface that has carried them so far. The group keeps it if it was renamed.
+    """
     if group.advert_interface is None:
         return link
-    found = snapshot.named(group.advert_interface) or (current and snapshot.get(current.index))
-    if found is None:
+    advert_link = snapshot.named(group.advert_interface) or (
+        current and snapshot.get(current.index)
+    )
+    if advert_link is None:
         return NoInterface(
-            f"interface {group.advert_interface} does not exist yet; the group needs it for its adverts"
+            f"interface {group.advert_interface} does not exist yet; "
+            "the group needs it for its adverts"
         )
-    found = _above_ports(snapshot, found)
-    return _unusable(found, group, "advert_interface") or found
+    advert_link = _upper_device(snapshot, advert_link)
+    return _check_interface(advert_link, group, "advert_interface") or advert_link
 
 
 def _find_interface(snapshot: Links, group: GroupConfig) -> Link | NoInterface:
-    """The named interface. Or, among those that the pattern allows, the one with the longest subnet for the first address."""
+    """Return the interface that the configuration names, or else find one by subnet.
+
+    Among the interfaces that the pattern allows, we prefer the one with the most specific subnet
+    that contains the group's first address.
+    """
     first = group.addresses[0]
     if group.interface is not None:
         link = snapshot.named(group.interface)
@@ -418,21 +491,26 @@ def _find_interface(snapshot: Links, group: GroupConfig) -> Link | NoInterface:
     if group.interface_pattern is None:
         best = _by_subnet(snapshot, snapshot.links_with_subnet_of([first]), first)
         return best or NoInterface(
-            f"no interface has an address in the subnet of {first} yet; add one, or name the interface in `interface`"
+            f"no interface has an address in the subnet of {first} yet; "
+            "add one, or name the interface in `interface`"
         )
-    allowed = _matching(snapshot, group.interface_pattern)
+    allowed = _links_matching(snapshot, group.interface_pattern)
     if not allowed:
         return NoInterface(
-            f"no interface has a name that {group.interface_pattern} matches yet; the group starts when one does"
+            f"no interface has a name that {group.interface_pattern} matches yet; "
+            "the group starts when one does"
         )
     return _by_subnet(snapshot, allowed, first) or allowed[0]
 
 
-def _matching(snapshot: Links, pattern: str) -> list[Link]:
-    """The interfaces that a pattern allows, the best first. A port stands for its bridge or bond."""
-    matching = [link for link in snapshot if _may_carry(link) and re.search(pattern, link.name)]
+def _links_matching(snapshot: Links, pattern: str) -> list[Link]:
+    """Return the interfaces whose names match, the best first.
+
+    A port is replaced by its bridge or bond.
+    """
+    matching = [link for link in snapshot if _is_candidate(link) and re.search(pattern, link.name)]
     return [
-        _above_ports(snapshot, link)
+        _upper_device(snapshot, link)
         for link in sorted(matching, key=lambda link: (link.is_tunnel, link.name))
     ]
 
@@ -440,25 +518,25 @@ def _matching(snapshot: Links, pattern: str) -> list[Link]:
 def config_changes_interface(
     snapshot: Links, link: Link | None, former: GroupConfig, group: GroupConfig
 ) -> bool:
-    """Whether the group would use another interface than ``link``. Another name for the same one moves nothing."""
-    if (group.interface, group.interface_pattern, group.addresses) == (
-        former.interface,
-        former.interface_pattern,
-        former.addresses,
-    ):
+    """Return whether a new configuration moves the group from ``link`` to another interface.
+
+    A setting that selects the same interface in another way is no move.
+    """
+    old_selection = (former.interface, former.interface_pattern, former.addresses)
+    if (group.interface, group.interface_pattern, group.addresses) == old_selection:
         return False
-    found = choose_interface(snapshot, group)
-    return link is None or isinstance(found, NoInterface) or found.index != link.index
+    chosen = choose_interface(snapshot, group)
+    return link is None or isinstance(chosen, NoInterface) or chosen.index != link.index
 
 
 def subnet_of(snapshot: Links, link: Link, group: GroupConfig) -> IPv4Network | IPv6Network | None:
-    """The smallest subnet of the interface that has the first address of the group."""
-    found = [
+    """Return the smallest subnet of the interface that contains the group's first address."""
+    networks = [
         subnet.network
         for subnet in own_subnets(snapshot, link)
         if group.addresses[0] in subnet.network
     ]
-    return max(found, key=lambda network: network.prefixlen, default=None)
+    return max(networks, key=lambda network: network.prefixlen, default=None)
 
 
 def should_switch_interface(
@@ -468,86 +546,94 @@ def should_switch_interface(
     network: IPv4Network | IPv6Network | None,
     spares: Collection[int] = (),
 ) -> bool:
-    """Whether the name, the pattern or the subnet of a group that runs on ``link`` leads to another interface now.
+    """Return whether the name, pattern or subnet of a group on ``link`` now selects another one.
 
-    ``network``: its subnet. None: the group has found no subnet yet, so any that has the address will do.
-    ``spares``: the indices of interfaces that had the subnet beside ``link``, as Wi-Fi does beside a cable. It has not moved to those.
+    ``network`` is the subnet in which the group has run. If it is None, the group has not found a
+    subnet yet, and any subnet that contains its address counts.
+
+    ``spares`` are the indices of interfaces that had the subnet at the same time as ``link``, such
+    as Wi-Fi beside a cable. The subnet has not moved to those.
     """
     if group.interface is not None:
-        named = snapshot.named(
-            group.interface
-        )  # If no interface has the name, ours was renamed, and the group stays on it.
-        return named is not None and _above_ports(snapshot, named).index != link.index
+        # If no interface has the name, ours was renamed, and the group stays on it.
+        named = snapshot.named(group.interface)
+        return named is not None and _upper_device(snapshot, named).index != link.index
     if subnet_of(snapshot, link, group):
         if link.running:
             return False
-        # An interface may keep its address without a carrier. The group leaves it only for the one that a start would choose.
-        first = choose_interface(snapshot, group)
-        if isinstance(first, NoInterface) or first.index == link.index:
+        # An interface may keep its address without a carrier. The group leaves it only for the
+        # interface that a fresh start would choose.
+        preferred = choose_interface(snapshot, group)
+        if isinstance(preferred, NoInterface) or preferred.index == link.index:
             return False
-        return first.running and subnet_of(snapshot, first, group) is not None
+        return preferred.running and subnet_of(snapshot, preferred, group) is not None
     if group.interface_pattern and not re.search(group.interface_pattern, link.name):
-        allowed = _matching(snapshot, group.interface_pattern)
-        if allowed and link not in allowed:  # for example a bridge that the matching card has left
+        allowed = _links_matching(snapshot, group.interface_pattern)
+        # For example, ``link`` is a bridge, and the matching NIC is no longer its port.
+        if allowed and link not in allowed:
             return True
 
-    # ``link`` has no subnet for the group, perhaps only until its next DHCP lease. It has moved only if that subnet is elsewhere now.
-    found = choose_interface(snapshot, group)
-    if isinstance(found, NoInterface):
+    # ``link`` has no subnet for the group, perhaps only until its next DHCP lease. The group moves
+    # only if that subnet is on another interface now.
+    chosen = choose_interface(snapshot, group)
+    if isinstance(chosen, NoInterface):
         return False
-    there = subnet_of(snapshot, found, group)
-    is_same_subnet = there is not None and network in (None, there)
-    is_spare = (
-        found.index in spares and not link.is_switch_port
-    )  # A port of Open vSwitch cannot serve, so any other is better.
+    chosen_subnet = subnet_of(snapshot, chosen, group)
+    is_same_subnet = chosen_subnet is not None and network in (None, chosen_subnet)
+    # A port of Open vSwitch cannot serve clients, so even a spare interface is better.
+    is_spare = chosen.index in spares and not link.is_switch_port
     return is_same_subnet and not is_spare
 
 
 def _is_ethernet(link: Link) -> bool:
-    """The MAC addresses of InfiniBand are longer, and those of some tunnels shorter."""
+    """Recognise Ethernet by its MAC length. InfiniBand's is longer, and some tunnels' shorter."""
     return len(link.mac) == len(_LOOPBACK_MAC)
 
 
-def _may_carry(link: Link) -> bool:
-    """Whether a pattern may choose it: neither a device with a virtual MAC nor the loopback."""
+def _is_candidate(link: Link) -> bool:
+    """Return whether a pattern may select the link. Loopback and virtual MACs are excluded."""
     return (
         (_is_ethernet(link) or link.is_tunnel)
         and link.mac != _LOOPBACK_MAC
-        and not link.mac.startswith(_VIRTUAL_MACS)
+        and not link.mac.startswith(_VIRTUAL_MAC_PREFIX)
     )
 
 
 def _by_subnet(
-    snapshot: Links, links: Iterable[Link], first: IPv4Address | IPv6Address
+    snapshot: Links, links: Iterable[Link], address: IPv4Address | IPv6Address
 ) -> Link | None:
-    """The interface with the longest subnet that holds the address. Of equal ones, one that has a carrier."""
-    found = [
+    """Return the link with the most specific subnet that contains the address.
+
+    Among equals, a link that has a carrier wins.
+    """
+    candidates = [
         (subnet.network.prefixlen, link)
         for link in links
         for subnet in own_subnets(snapshot, link)
-        if first in subnet.network
+        if address in subnet.network
     ]
-    return max(found, key=lambda pair: (pair[0], pair[1].running))[1] if found else None
+    return max(candidates, key=lambda pair: (pair[0], pair[1].running))[1] if candidates else None
 
 
 def own_subnets(
     snapshot: Links, link: Link, families: Collection[int] = (4, 6)
 ) -> Iterator[IPv4Interface | IPv6Interface]:
-    """The addresses of this host on an interface that come with a subnet; those of groups never do."""
+    """Yield the host's own addresses on an interface that have a subnet. Virtual IPs never do."""
     if link.mac == _LOOPBACK_MAC or is_ours(link):
         return
-    for item in snapshot.host_addresses(link.index):
-        if item.family in families and item.prefix != _host_prefix(item):
-            yield _parse_subnet((item.address, item.prefix))
+    for entry in snapshot.host_addresses(link.index):
+        if entry.family in families and entry.prefix != _host_prefix(entry):
+            yield _parse_subnet((entry.address, entry.prefix))
 
 
 def others_in_subnet(
     snapshot: Links, links: Iterable[Link], group: GroupConfig, holder: int
 ) -> Iterator[Link]:
-    """Those of ``links`` that may be connected to the same segment as the interface ``holder`` on which the group runs.
+    """Yield those ``links`` that may be on the same segment as the group's interface.
 
-    They have a subnet with an address of the group, or they are network cards without an address. Linux answers ARP on every interface for
-    every address of the host.
+    ``holder`` is the index of that interface. A link counts if one of its subnets contains an
+    address of the group, or if it is a NIC without an IPv4 subnet. Such links matter because by
+    default Linux answers ARP on every interface for every address of the host.
     """
     addresses = [ip for ip in group.addresses if ip.version == 4]
     if not addresses:  # With IPv6, an interface answers only for its own addresses.
@@ -556,30 +642,35 @@ def others_in_subnet(
         if link.index == holder:
             continue
         subnets = [*own_subnets(snapshot, link, (4,))]
-        is_card = (
-            not link.kind and link.mac != _LOOPBACK_MAC
-        )  # Only hardware and the loopback interface have no kind.
-        is_bare_card = is_card and not subnets
-        if is_bare_card or any(ip in subnet.network for subnet in subnets for ip in addresses):
+        # Only hardware and the loopback interface have no kind.
+        is_nic = not link.kind and link.mac != _LOOPBACK_MAC
+        is_unconfigured_nic = is_nic and not subnets
+        if is_unconfigured_nic or any(
+            ip in subnet.network for subnet in subnets for ip in addresses
+        ):
             yield link
 
 
 def advert_source(
     snapshot: Links, index: int, family: int, vips: Collection[str] = ()
 ) -> str | None:
-    """The host's own address for adverts on an interface, never a VIP; IPv6 prefers link-local."""
-    own = [
-        item
-        for item in snapshot.host_addresses(index)
-        if item.family == family and item.address not in vips
+    """Return the host's own address from which to send adverts on an interface, if it has one.
+
+    It is never one of the virtual IPs ``vips``. We prefer a primary address for IPv4, and a
+    link-local address for IPv6.
+    """
+    candidates = [
+        entry
+        for entry in snapshot.host_addresses(index)
+        if entry.family == family and entry.address not in vips
     ]
-    usable = [item for item in own if item.usable]
+    usable = [entry for entry in candidates if entry.usable]
     if not usable:
         return None
     usable.sort(
-        key=lambda item: (
-            item.secondary,
-            family == 6 and not ip_address(item.address).is_link_local,
+        key=lambda entry: (
+            entry.secondary,
+            family == 6 and not ip_address(entry.address).is_link_local,
         )
     )
     return usable[0].address

@@ -1,7 +1,9 @@
-"""The ARP settings of interfaces below virtual MACs.
+"""Manages arp_ignore and arp_announce of the interfaces below our macvlans.
 
-Several sidecars may use one interface, and each of them may be killed. So the settings belong to the macvlans. The sidecar that makes the
-first macvlan changes them, the sidecar that removes the last one restores them, and the mark of each macvlan has the former values.
+Several sidecars (CARP daemons) may use one interface, and any of them may be killed. So the changed
+settings are tied to the macvlans, not to a process. The sidecar that creates the first macvlan
+changes them, and the sidecar that removes the last one restores them. The alias of each macvlan
+records the original values.
 """
 
 __all__ = ["ArpSysctls"]
@@ -12,85 +14,103 @@ from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.macvlan import ArpSettings, DeviceAlias, interface_of
 from carp_sidecar.kernel.requests import Sysctl, encode_device_sysctls
 
-_NEEDED = ArpSettings(ignore=1, announce=2)
+_REQUIRED = ArpSettings(ignore=1, announce=2)
 
 
 class ArpSysctls:
-    """Without these settings an interface would answer for addresses that belong to a virtual MAC, or to another interface."""
+    """Tracks which groups need the strict ARP settings, and returns the requests that apply them.
+
+    Without these settings, an interface would answer ARP for addresses that belong to a virtual MAC
+    or to another interface.
+    """
 
     def __init__(self, snapshot: Links) -> None:
         self._snapshot = snapshot
-        self._before: dict[int, ArpSettings] = {}
+        self._original: dict[int, ArpSettings] = {}
         self._users: dict[int, set[str]] = {}
 
     def claim(self, parent: Link, group: str) -> tuple[bytes, ...]:
-        """A group of this process uses the interface. Returns the requests for its settings, none if another group has made them."""
+        """Record that a group uses the interface, and return the requests that change its settings.
+
+        There are no requests if another group of this process already uses the interface.
+        """
         users = self._users.setdefault(parent.index, set())
-        first = not users
+        is_first = not users
         users.add(group)
-        if not first:
+        if not is_first:
             return ()
-        marks = self._marks_on(parent.index)
-        self._before.setdefault(parent.index, marks[0].before if marks else ArpSettings.of(parent))
-        return (_request(parent.index, _NEEDED),)
+        aliases = self._aliases_on(parent.index)
+        original = aliases[0].before if aliases else ArpSettings.of(parent)
+        self._original.setdefault(parent.index, original)
+        return (_request(parent.index, _REQUIRED),)
 
     def before(self, parent: Link) -> ArpSettings:
-        """The settings for the mark of a macvlan on that interface."""
-        return self._before.get(parent.index) or ArpSettings.of(parent)
+        """Return the original settings of an interface, to be recorded in a macvlan's alias."""
+        return self._original.get(parent.index) or ArpSettings.of(parent)
 
     def remember(self, before: Mapping[int, ArpSettings]) -> None:
-        """Take the former settings, by interface, from the marks of devices that are about to be removed."""
-        self._before |= before
+        """Store original settings by interface index, from macvlans that are about to be
+        removed.
+        """
+        self._original |= before
 
     def changed(self, index: int, link: Link | None) -> tuple[bytes, ...]:
-        """The interface changed, or is gone (None). Returns the requests that restore the settings that we need.
+        """Handle a change of an interface, and return the requests that reapply our settings.
 
-        Another sidecar restores what it found when it removes its last macvlan and does not see ours yet, and a person may do so too.
-        What they wrote are the settings that the interface gets in the end.
+        ``link`` is None if the interface is gone. A person may have changed the settings. So may
+        another sidecar, which removed its last macvlan and did not see ours yet. We adopt the
+        values that they wrote as the ones to restore in the end.
         """
         if link is None:
-            self._before.pop(index, None)
+            self._original.pop(index, None)
             self._users.pop(index, None)
             return ()
-        seen = ArpSettings.of(link)
-        if not self._users.get(index) or seen == _NEEDED:
+        current = ArpSettings.of(link)
+        if not self._users.get(index) or current == _REQUIRED:
             return ()
-        pairs = zip(seen, _NEEDED, self._before[index], strict=True)
-        self._before[index] = ArpSettings(
-            *(known if now == needed else now for now, needed, known in pairs)
+        values = zip(current, _REQUIRED, self._original[index], strict=True)
+        self._original[index] = ArpSettings(
+            *(original if now == required else now for now, required, original in values)
         )
-        return (_request(index, _NEEDED),)
+        return (_request(index, _REQUIRED),)
 
     def yield_back(self, group: str, keep: Collection[int] = ()) -> None:
-        """A group needs only the interfaces in ``keep`` now, and has no macvlan on others. ``put_back`` follows."""
+        """Release the group's claims, except those on the interfaces in ``keep``.
+
+        The group must have no macvlan on the released interfaces. Call ``put_back`` afterwards.
+        """
         for index, users in self._users.items():
             if index not in keep:
                 users.discard(group)
 
     def put_back(self) -> tuple[bytes, ...]:
-        """The requests that restore each interface that no group of this process uses, unless a macvlan there has the same values.
+        """Return the requests that restore the interfaces which no group of this process uses.
 
-        A mark with other values is from a sidecar that started just after our last macvlan had gone, and mistook our settings for those
-        of the host. It notices the request, corrects itself, and sets again what it needs.
+        An interface is skipped if a remaining macvlan on it records the same original values,
+        because the owner of that macvlan will restore them.
+
+        An alias with other values is from a sidecar that started just after our last macvlan was
+        removed, and mistook our settings for the host's. That sidecar notices our request, corrects
+        its record, and reapplies the settings that it needs.
         """
         idle = {
-            index: before for index, before in self._before.items() if not self._users.get(index)
+            index: before for index, before in self._original.items() if not self._users.get(index)
         }
         for index in idle:
-            del self._before[index]
+            del self._original[index]
         return tuple(
             _request(index, before)
             for index, before in idle.items()
-            if before not in [mark.before for mark in self._marks_on(index)]
+            if before not in [alias.before for alias in self._aliases_on(index)]
         )
 
-    def _marks_on(self, index: int) -> list[DeviceAlias]:
-        marks = (
+    def _aliases_on(self, index: int) -> list[DeviceAlias]:
+        aliases = (
             DeviceAlias.read(link.alias)
             for link in self._snapshot
             if link.kind == "macvlan" and interface_of(link) == index
         )
-        return [mark for mark in marks if mark]
+        return [alias for alias in aliases if alias]
 
 
 def _request(index: int, settings: ArpSettings) -> bytes:

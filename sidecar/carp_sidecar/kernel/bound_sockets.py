@@ -1,10 +1,15 @@
-"""The servers of this host that are bound to an interface (SO_BINDTODEVICE). /proc/net does not show that, but sock_diag does."""
+"""Lists the server sockets of this host that are bound to an interface (SO_BINDTODEVICE).
+
+Such a server misses requests that arrive on the macvlan of a virtual MAC. /proc/net does not show
+the binding, so we use sock_diag(7).
+"""
 
 __all__ = ["BoundSocket", "bound_sockets"]
 
 import contextlib
 import socket
 import struct
+from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import NamedTuple
 
@@ -12,16 +17,20 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import DUMP, request
 
 # linux/sock_diag.h, linux/inet_diag.h
-_NETLINK_SOCK_DIAG, _BY_FAMILY = 4, 20
+_NETLINK_SOCK_DIAG = 4
+_BY_FAMILY = 20
 _REQUEST = struct.Struct("=BB2xI48x")
 _ANSWER = struct.Struct("=4x2s2x16s16xI")
-_WAITING = {"TCP": (socket.IPPROTO_TCP, 1 << 10), "UDP": (socket.IPPROTO_UDP, 1 << 7)}
-"""The states LISTEN and CLOSE. With these, the kernel skips the connections, of which a host may have a million."""
+_SERVER_STATES = {"TCP": (socket.IPPROTO_TCP, 1 << 10), "UDP": (socket.IPPROTO_UDP, 1 << 7)}
+"""By protocol name, its number and the bit of the state in which servers wait (LISTEN or CLOSE).
+
+With this filter the kernel skips established connections, of which a host may have a million.
+"""
 _ADDRESS_SIZES = {socket.AF_INET: 4, socket.AF_INET6: 16}
 
 
 class BoundSocket(NamedTuple):
-    """A socket that receives only what arrives on the interface with ``interface`` as its index."""
+    """A socket that receives only from one interface. ``interface`` is the index of that one."""
 
     interface: int
     protocol: str
@@ -30,20 +39,21 @@ class BoundSocket(NamedTuple):
 
 
 def bound_sockets() -> list[BoundSocket]:
-    """Those that wait for clients. Blocks, and raises OSError."""
-    found = set()
+    """Return the bound TCP and UDP sockets that wait for clients. Blocks, and raises OSError."""
+    sockets: set[BoundSocket] = set()
     with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
-        for name, (protocol, states) in _WAITING.items():
-            for family, size in _ADDRESS_SIZES.items():
-                with contextlib.suppress(FileNotFoundError):  # The kernel cannot list this kind.
-                    for answer in kernel.dump(
-                        request(_BY_FAMILY, DUMP, _REQUEST.pack(family, protocol, states)), skip=0
-                    ):
-                        port, address, index = _ANSWER.unpack_from(answer)
-                        if index:
-                            found.add(
-                                BoundSocket(
-                                    index, name, ip_address(address[:size]), int.from_bytes(port)
-                                )
-                            )
-    return [*found]
+        for protocol in _SERVER_STATES:
+            for family in _ADDRESS_SIZES:
+                # The kernel may lack the sock_diag module for this protocol or family.
+                with contextlib.suppress(FileNotFoundError):
+                    sockets.update(_dump(kernel, protocol, family))
+    return list(sockets)
+
+
+def _dump(kernel: Netfilter, protocol: str, family: socket.AddressFamily) -> Iterator[BoundSocket]:
+    body = _REQUEST.pack(family, *_SERVER_STATES[protocol])
+    for reply in kernel.dump(request(_BY_FAMILY, DUMP, body), skip=0):
+        port, padded_address, index = _ANSWER.unpack_from(reply)
+        if index:
+            address = ip_address(padded_address[: _ADDRESS_SIZES[family]])
+            yield BoundSocket(index, protocol, address, int.from_bytes(port))

@@ -1,8 +1,11 @@
-"""Reads which hostPorts the CNI plugin portmap has opened at every address of this host.
+"""Reads from the firewall which hostPorts of pods are open at every address of this host.
 
-portmap has three ways to write a hostPort: with iptables over nftables, with iptables-legacy, and with nftables itself. Both kinds of
-iptables store the ports in the same structure. A rule that excludes a destination is left out, because an administrator has written that
-condition to keep hostPorts away from the virtual addresses.
+A virtual IP is a local address on its master, so these ports are open there too. The CNI plugin
+portmap writes the rules with one of three backends: iptables over nftables, iptables-legacy, or
+native nftables. Both kinds of iptables store the ports in the same structure.
+
+A rule that excludes a destination is ignored, because an administrator has added that condition to
+keep the hostPorts away from the virtual IPs.
 """
 
 __all__ = ["HostPort", "read_host_ports"]
@@ -19,44 +22,53 @@ from carp_common.kernel.netlink import attributes
 from carp_sidecar.kernel.nft_portmap import IPTABLES_CHAIN, NFTABLES_CHAIN, Chain
 
 _PROTOCOLS = {6: "TCP", 17: "UDP", 132: "SCTP"}
-_MATCH_NAME, _MATCH_INFO = 1, 3  # attributes of an expression that holds a match of iptables
-_MULTIPORT = struct.Struct(
-    "=xB15H"
-)  # linux/netfilter/xt_multiport.h: how many ports there are, and the ports
+# The attributes of an nftables expression that wraps an iptables match.
+_MATCH_NAME = 1
+_MATCH_INFO = 3
+# linux/netfilter/xt_multiport.h: the number of ports, and the ports.
+_MULTIPORT = struct.Struct("=xB15H")
 
 # linux/netfilter/x_tables.h, linux/netfilter_ipv4/ip_tables.h, linux/netfilter_ipv6/ip6_tables.h
-_EXTENSION = struct.Struct(
-    "=H29sx"
-)  # the size and the name of a match or a target, which its data follow
+_EXTENSION = struct.Struct("=H29sx")
+"""The header of a match or a target: its size and its name. Its data follow."""
 _RULES = {nft.IPV4: struct.Struct("=80xHxB4xHH20x"), nft.IPV6: struct.Struct("=128xH2xB7xHH24x")}
-"""The protocol, the flags for negations, where the target begins, and where the next rule does. The matches follow."""
+"""The header of a rule: protocol, negation flags, offset of the target, and offset of the next
+rule.
+
+The matches follow the header.
+"""
 _NOT_DESTINATION = 0x10
 _LARGEST_TABLE_BYTES = 16 << 20
 
 
 class HostPort(NamedTuple):
+    """A port that portmap forwards to a pod. ``protocol`` is "TCP", "UDP" or "SCTP"."""
+
     protocol: str
     port: int
     is_legacy: bool
-    """Its rule is one of iptables-legacy, so ``nft_portmap`` cannot close it."""
+    """Whether its rule is in iptables-legacy, where ``nft_portmap`` cannot exempt addresses."""
 
 
 def read_host_ports() -> list[HostPort]:
-    """This blocks. Raises OSError."""
-    found: set[HostPort] = set()
+    """Return the hostPorts of all backends, sorted. Blocks, and raises OSError."""
+    host_ports: set[HostPort] = set()
     with contextlib.closing(Netfilter()) as netfilter:
         for family in (nft.IPV4, nft.IPV6):
-            found.update(
-                _of_legacy_table(family, legacy_table(family, "nat", _LARGEST_TABLE_BYTES))
-            )
+            nat_table = legacy_table(family, "nat", _LARGEST_TABLE_BYTES)
+            host_ports.update(_ports_of_legacy_table(family, nat_table))
             for chain in (Chain(family, *IPTABLES_CHAIN), Chain(family, *NFTABLES_CHAIN)):
                 for rule in chain.rules(netfilter) or ():
-                    found.update(_of_rule(rule))
-    return sorted(found)
+                    host_ports.update(_ports_of_nft_rule(rule))
+    return sorted(host_ports)
 
 
-def _of_rule(rule: bytes) -> list[HostPort]:
-    """Such a rule compares only addresses, a protocol and a port, so the length of a value shows which of them it is."""
+def _ports_of_nft_rule(rule: bytes) -> list[HostPort]:
+    """Return the hostPorts in one of portmap's nftables rules.
+
+    Such a rule compares only addresses, a protocol and a port. So the length of a compared value
+    shows which of them it is.
+    """
     protocol = 0
     ports: list[int] = []
     for name, fields in _expressions(rule):
@@ -75,16 +87,21 @@ def _of_rule(rule: bytes) -> list[HostPort]:
 
 
 def _expressions(rule: bytes) -> Iterator[tuple[bytes, dict[int, bytes]]]:
-    """The name and the attributes of each."""
+    """Yield the name and the attributes of each expression in a rule."""
     for _, expression in attributes(dict(attributes(rule)).get(nft.RULE_EXPRESSIONS, b"")):
         parts = dict(attributes(expression))
         yield _text(parts[nft.EXPR_NAME]), dict(attributes(parts.get(nft.EXPR_DATA, b"")))
 
 
-def _of_legacy_table(family: int, table: bytes) -> Iterator[HostPort]:
-    """The table is one list of rules. A chain begins with a rule whose target is ERROR, and whose data are the name of the chain."""
-    wanted = IPTABLES_CHAIN[1].encode()
-    if wanted not in table:  # This spares us the thousands of rules of kube-proxy.
+def _ports_of_legacy_table(family: int, table: bytes) -> Iterator[HostPort]:
+    """Yield the hostPorts in portmap's chain of a binary iptables table.
+
+    The table is one flat list of rules. Each user-defined chain begins with a pseudo-rule whose
+    target is ERROR, and whose target data are the name of the chain.
+    """
+    portmap_chain = IPTABLES_CHAIN[1].encode()
+    # This check saves decoding the thousands of rules of kube-proxy.
+    if portmap_chain not in table:
         return
     header = _RULES[family]
     chain = b""
@@ -96,7 +113,7 @@ def _of_legacy_table(family: int, table: bytes) -> Iterator[HostPort]:
         target, data = next(_extensions(rule[target_at:]))
         if target == b"ERROR":
             chain = _text(data)
-        if chain != wanted or negations & _NOT_DESTINATION:
+        if chain != portmap_chain or negations & _NOT_DESTINATION:
             continue
         for name, data in _extensions(rule[header.size : target_at]):
             if name == b"multiport":
@@ -104,7 +121,7 @@ def _of_legacy_table(family: int, table: bytes) -> Iterator[HostPort]:
 
 
 def _extensions(packed: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """The name and the data of each match or target."""
+    """Yield the name and the data of each match or target in ``packed``."""
     while packed:
         size, name = _EXTENSION.unpack_from(packed)
         yield _text(name), packed[_EXTENSION.size : size]

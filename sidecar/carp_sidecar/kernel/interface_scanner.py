@@ -1,6 +1,8 @@
-"""A picture of the rules and sockets that name an interface, which a thread of its own keeps current.
+"""Scans in the background for the sockets and firewall rules that are tied to an interface.
 
-Reading can take a second on a Kubernetes node, so neither the event loop nor the netlink thread may do it, because a takeover needs both.
+They would miss the traffic of a virtual MAC, which arrives on a macvlan instead. A scan can take a
+second on a Kubernetes node. So it has its own thread, because a takeover needs both the event loop
+and the netlink thread.
 """
 
 __all__ = ["InterfaceScanner"]
@@ -18,57 +20,69 @@ from carp_sidecar.kernel.rule_sets import Nftables, RuleSet, legacy_iptables, po
 
 _log = logging.getLogger(__name__)
 
-_LOOK_S = 3.0
+_SCAN_INTERVAL_S = 3.0
 _REST_PER_WORK = 500
-"""After a look, a source rests 500 times as long as the processor has worked for it. So it takes at most 0.2 % of a core."""
+"""After a scan, a source pauses for 500 times the processor time that the scan took.
+
+So it uses at most 0.2 % of a core.
+"""
 
 _T = TypeVar("_T")
 
 
 class _Source(Generic[_T]):
+    """One thing to scan, with its latest result."""
+
     def __init__(self, read: Callable[[], Sequence[_T]]) -> None:
-        self.found: Sequence[_T] = ()
-        """The thread replaces it as a whole, so readers need no lock."""
+        self.result: Sequence[_T] = ()
+        """The thread replaces this value as a whole, so readers need no lock."""
         self._read = read
         self._due = 0.0
 
-    def look(self) -> None:
+    def refresh(self) -> None:
+        """Scan again, unless the pause after the previous scan is still running."""
         if time.monotonic() < self._due:
             return
         began = time.thread_time()
         try:
-            self.found = self._read()
+            self.result = self._read()
         except (OSError, *DECODE_ERRORS) as error:
             _log.debug("%s failed, so its last result stays: %r", self._read.__qualname__, error)
         self._due = time.monotonic() + (time.thread_time() - began) * _REST_PER_WORK
 
 
 class InterfaceScanner:
-    """It looks from the start, so that the picture is there when a group first asks. The thread ends with this object."""
+    """Holds the results of the latest scan.
+
+    Scanning starts at once, so that a result is ready when a group first needs it. The thread ends
+    when this object is garbage-collected.
+    """
 
     def __init__(self) -> None:
         self._sockets = _Source(bound_sockets)
         self._rules = [_Source(read) for read in (policy_rules, Nftables().read, legacy_iptables)]
-        ended = Event()
-        weakref.finalize(self, ended.set)
+        stop = Event()
+        weakref.finalize(self, stop.set)
         Thread(
-            target=_keep_looking,
-            args=([self._sockets, *self._rules], ended),
-            name="survey",
+            target=_scan_until,
+            args=([self._sockets, *self._rules], stop),
+            name="scanner",
             daemon=True,
         ).start()
 
     @property
     def sockets(self) -> Sequence[BoundSocket]:
-        return self._sockets.found
+        """The server sockets that are bound to an interface."""
+        return self._sockets.result
 
     @property
     def rule_sets(self) -> Sequence[RuleSet]:
-        return [rules for source in self._rules for rules in source.found]
+        """The interfaces that policy rules and firewall tables refer to."""
+        return [rules for source in self._rules for rules in source.result]
 
 
-def _keep_looking(sources: Sequence[_Source[Any]], ended: Event) -> None:
-    while not ended.is_set():
+def _scan_until(sources: Sequence[_Source[Any]], stop: Event) -> None:
+    while not stop.is_set():
         for source in sources:
-            source.look()
-        ended.wait(_LOOK_S)
+            source.refresh()
+        stop.wait(_SCAN_INTERVAL_S)

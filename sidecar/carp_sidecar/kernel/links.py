@@ -1,4 +1,8 @@
-"""The links and addresses of this host, and how they change. Plain data, which ``netlink`` keeps current."""
+"""An in-memory snapshot of the host's network devices ("links") and their addresses.
+
+This module holds only data. ``carp_sidecar.kernel.netlink`` keeps the snapshot current, and passes
+each resulting ``Change`` to the rest of the daemon.
+"""
 
 __all__ = ["Address", "Change", "ChangeKind", "Link", "Links"]
 
@@ -18,6 +22,7 @@ _IFA_F_PERMANENT = 0x80
 _IFA_F_NOPREFIXROUTE = 0x200
 
 _LEASED = _IFA_F_DEPRECATED | _IFA_F_NOPREFIXROUTE
+"""The flags that the sidecar's virtual IPs have (see ``Address.ours``)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,32 +33,36 @@ class Link:
     name: str
     mac: str
     up: bool
-    """It was set up."""
+    """Whether the device is administratively up."""
     running: bool
-    """It is up and has a carrier."""
+    """Whether the device is up and has a carrier."""
     kind: str = ""
-    """macvlan, bridge, veth ...; empty for hardware."""
+    """The type of a virtual device, such as "macvlan" or "bridge". It is empty for hardware."""
     alias: str = ""
     parent: int | None = None
-    """Index of the device below it."""
+    """The index of the lower device, for example of a macvlan or a VLAN."""
     port_of: int | None = None
-    """Index of the bridge, bond or team that takes all packets of this device."""
+    """The index of the bridge, bond or team that receives all packets of this device."""
     is_switch_port: bool = False
-    """Whether Open vSwitch takes all its packets. The kernel does not say for which bridge."""
+    """Whether it is a port of Open vSwitch. The kernel does not say of which bridge."""
     vrf: int | None = None
-    """Index of the VRF whose routes this device uses; None: those of the host."""
+    """The index of the VRF to which the device belongs, or None if it uses the host's routes."""
     mtu: int = 1500
     arp_ignore: int = 0
     arp_announce: int = 0
 
     @property
     def is_tunnel(self) -> bool:
-        """Whether it carries IP packets without any header before them, as WireGuard and tun devices do."""
+        """Whether it carries IP packets without a link-layer header, like WireGuard or tun."""
         return not self.mac
 
     @property
     def below_macvlans(self) -> int | None:
-        """The index that macvlans on this device have as ``parent``. The kernel puts one that is made on a macvlan beside it."""
+        """The index that a macvlan created on this device reports as its ``parent``.
+
+        Macvlans do not stack. The kernel attaches one that is created on a macvlan to the lower
+        device of that macvlan.
+        """
         return self.parent if self.kind in ("macvlan", "macvtap") else self.index
 
 
@@ -62,21 +71,23 @@ class Address:
     """One address of a device."""
 
     index: int
-    """Of the device."""
+    """The index of the device."""
     address: str
     prefix: int
     family: int
     """4 or 6."""
     flags: int = 0
     protocol: int = 0
-    """IFA_PROTO; 112 is ours. 0 on kernels before 5.18."""
+    """IFA_PROTO, which is 112 for our addresses. It is always 0 before Linux 5.18."""
     has_peer: bool = False
-    """The prefix is that of the other end of a link between two points."""
+    """Whether it is a point-to-point address, whose prefix describes the other end."""
 
     @property
     def ours(self) -> bool:
-        """Whether a sidecar added it. A kernel before 5.18 does not say. Then we recognise what no other program makes: a host address that
-        expires, is never a source and has no route.
+        """Whether a sidecar (a kubecarp daemon on this host) added the address.
+
+        Before Linux 5.18, the kernel does not record that. We then rely on a combination that no
+        other program uses: a /32 or /128 address that expires, is deprecated and has no route.
         """
         if self.protocol:
             return self.protocol == PROTOCOL_CARP
@@ -84,12 +95,15 @@ class Address:
 
     @property
     def is_single(self) -> bool:
-        """Whether it has no subnet, like every virtual address. Another program may have added it before the sidecar did."""
+        """Whether it is a /32 or /128 address.
+
+        Every virtual IP is one, even if another program added it before the sidecar did.
+        """
         return self.prefix == (32 if self.family == 4 else 128)
 
     @property
     def subnet(self) -> range:
-        """The addresses of its subnet, as numbers."""
+        """The addresses of its subnet, as integers."""
         address = ip_address(self.address)
         size = 1 << address.max_prefixlen - self.prefix
         first = int(address) & -size
@@ -97,33 +111,43 @@ class Address:
 
     @property
     def usable(self) -> bool:
-        """Whether it may be the source of what we send: not about to end, not still being checked."""
+        """Whether it may be a source address: it is neither deprecated, tentative nor a
+        duplicate.
+        """
         return not self.flags & (_IFA_F_DEPRECATED | _IFA_F_TENTATIVE | _IFA_F_DADFAILED)
 
     @property
     def secondary(self) -> bool:
-        """IPv4: a further address of the same subnet."""
+        """Whether it is a secondary IPv4 address, in a subnet that already has a primary one."""
         return self.family == 4 and bool(self.flags & _IFA_F_SECONDARY)
 
 
 class ChangeKind(Enum):
+    """What has changed in the snapshot."""
+
     LINK_NEW = "link-new"
     LINK_UP = "link-up"
-    """It is running now."""
+    """The device is running now."""
     LINK_DOWN = "link-down"
-    """It is not running any more."""
+    """The device is not running any more."""
     LINK_CHANGED = "link-changed"
-    """Its name, MAC, alias or another field than ``running`` changed."""
+    """A field other than ``running`` has changed, such as the name, the MAC or the alias."""
     LINK_GONE = "link-gone"
     SETTINGS_CHANGED = "settings-changed"
-    """Another program wrote its rp_filter under /proc/sys. The kernel reports no other setting that matters here."""
+    """A sysctl of the device has changed. Of those that we use, the kernel reports only
+    rp_filter.
+    """
     ADDRESS_ADDED = "address-added"
     ADDRESS_REMOVED = "address-removed"
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One change; ``address`` is set for the address kinds, ``link`` is None if the device is not known (any more)."""
+    """One change of the snapshot.
+
+    ``address`` is set if an address was added or removed. ``link`` is None if the device is not in
+    the snapshot.
+    """
 
     kind: ChangeKind
     index: int
@@ -135,153 +159,160 @@ class Change:
 
 @dataclass(slots=True)
 class Links:
-    """The links and addresses of this host. Only ``netlink`` changes them."""
+    """The links and addresses of this host, with indexes for fast lookups.
+
+    Only ``carp_sidecar.kernel.netlink`` modifies them.
+    """
 
     _links: dict[int, Link] = field(default_factory=dict)
     _by_name: dict[str, Link] = field(default_factory=dict)
     _addresses: dict[int, dict[tuple[str, int], Address]] = field(default_factory=dict)
     _host_addresses: dict[int, dict[tuple[str, int], Address]] = field(default_factory=dict)
     _cards: dict[int, Link] = field(default_factory=dict)
+    """The NICs and the loopback interface."""
     _by_mac: dict[tuple[int | None, str], dict[int, Link]] = field(default_factory=dict)
     _subnets: dict[tuple[int, int], dict[int, set[Address]]] = field(default_factory=dict)
-    """The addresses of the host by family and size of their subnet, then by its first address."""
+    """The host's own addresses, by family and subnet size, then by the subnet's first address."""
 
     def __iter__(self) -> Iterator[Link]:
         return iter(self._links.values())
 
     def get(self, index: int) -> Link | None:
-        """The device of that index."""
+        """Return the device with this index, if there is one."""
         return self._links.get(index)
 
     def named(self, name: str) -> Link | None:
-        """The device of that name."""
+        """Return the device with this name, if there is one."""
         return self._by_name.get(name)
 
     def with_mac(self, mac: str, beside: Link) -> Iterable[Link]:
-        """The devices that have this MAC, among the card of ``beside`` and its macvlans."""
+        """Return the devices with this MAC among the NIC of ``beside`` and that NIC's macvlans."""
         return self._by_mac.get((beside.below_macvlans, mac), {}).values()
 
     def addresses(self, index: int) -> Iterable[Address]:
-        """The addresses of a device. Primary IPv4 addresses of one scope are in the kernel's order, and so are the host's IPv6 ones."""
+        """Return the addresses of a device.
+
+        Primary IPv4 addresses of one scope are in the same order as in the kernel, and so are the
+        host's own IPv6 addresses.
+        """
         return self._addresses.get(index, {}).values()
 
     def host_addresses(self, index: int) -> Iterable[Address]:
-        """The same without those of sidecars, of which there may be thousands, in the order in which they were reported."""
+        """Return the host's own addresses on a device, in the order in which they were reported.
+
+        This omits the virtual IPs, of which there may be thousands.
+        """
         return self._host_addresses.get(index, {}).values()
 
     def cards(self) -> Iterable[Link]:
-        """The devices without a kind: hardware and the loopback."""
+        """Return the devices that have no ``kind``, which are the NICs and the loopback
+        interface.
+        """
         return self._cards.values()
 
     def links_with_subnet_of(self, addresses: Collection[IPv4Address | IPv6Address]) -> list[Link]:
-        """The devices on which the host has a subnet with one of these addresses, by index."""
-        found = set[int]()
+        """Return the devices that have a subnet with one of these addresses, sorted by index."""
+        indices = set[int]()
         for (family, size), subnets in self._subnets.items():
-            for first in {
-                int(address) & -size for address in addresses if address.version == family
-            }:
-                found.update(own.index for own in subnets.get(first, ()))
-        return [self._links[index] for index in sorted(found) if index in self._links]
+            starts = {int(address) & -size for address in addresses if address.version == family}
+            for start in starts:
+                indices.update(address.index for address in subnets.get(start, ()))
+        return [self._links[index] for index in sorted(indices) if index in self._links]
 
     def address(self, index: int, address: str, prefix: int) -> Address | None:
-        """That address of a device, if the device holds it."""
+        """Return this address of a device, or None if the device does not have it."""
         return self._addresses.get(index, {}).get((address, prefix))
 
     def put_link(self, link: Link) -> Change | None:
-        """Add or update a device; None if nothing changed."""
-        known = self._links.get(link.index)
-        if known == link:
+        """Add or update a device. Return the change, or None if nothing has changed."""
+        previous = self._links.get(link.index)
+        if previous == link:
             return None
-        if known is not None and known.name != link.name:
-            self._forget_name(known)
-        if known is not None:
-            self._forget_mac(known)
+        if previous is not None and previous.name != link.name:
+            self._unindex_name(previous)
+        if previous is not None:
+            self._unindex_mac(previous)
         self._links[link.index] = self._by_name[link.name] = link
         self._by_mac.setdefault((link.below_macvlans, link.mac), {})[link.index] = link
         if not link.kind:
             self._cards[link.index] = link
-        if known is None:
+        if previous is None:
             return Change(ChangeKind.LINK_NEW, link.index, link)
-        if known.running != link.running:
-            return Change(
-                ChangeKind.LINK_UP if link.running else ChangeKind.LINK_DOWN,
-                link.index,
-                link,
-                former=known,
-            )
-        return Change(ChangeKind.LINK_CHANGED, link.index, link, former=known)
+        if previous.running != link.running:
+            kind = ChangeKind.LINK_UP if link.running else ChangeKind.LINK_DOWN
+            return Change(kind, link.index, link, former=previous)
+        return Change(ChangeKind.LINK_CHANGED, link.index, link, former=previous)
 
     def drop_link(self, index: int) -> Change | None:
-        """Remove a device and its addresses."""
+        """Remove a device and its addresses. Return the change, or None if it was unknown."""
         link = self._links.pop(index, None)
         self._addresses.pop(index, None)
         self._cards.pop(index, None)
         for address in self._host_addresses.pop(index, {}).values():
-            self._forget_subnet(address)
+            self._unindex_subnet(address)
         if link is None:
             return None
-        self._forget_name(link)
-        self._forget_mac(link)
+        self._unindex_name(link)
+        self._unindex_mac(link)
         return Change(ChangeKind.LINK_GONE, index, link)
 
-    def _forget_mac(self, link: Link) -> None:
+    def _unindex_mac(self, link: Link) -> None:
         key = link.below_macvlans, link.mac
         del self._by_mac[key][link.index]
         if not self._by_mac[key]:
             del self._by_mac[key]
 
-    def _forget_name(self, link: Link) -> None:
+    def _unindex_name(self, link: Link) -> None:
         if self._by_name.get(link.name) == link:
             del self._by_name[link.name]
 
     def put_address(self, address: Address) -> Change | None:
-        """Add or update an address; None if it was known with the same flags."""
-        held = self._addresses.setdefault(address.index, {})
+        """Add or update an address. Return the change, or None if it exists with the same flags."""
+        of_device = self._addresses.setdefault(address.index, {})
         key = (address.address, address.prefix)
-        known = held.get(key)
-        if known is not None and known.secondary and not address.secondary:
-            del held[key]  # The kernel lists a promoted address after the other primary ones.
-        held[key] = address
-        if known is None and address.family == 6 and not address.ours:
-            self._addresses[address.index] = {
-                key: address
-            } | held  # It lists a new IPv6 address before the older ones.
+        previous = of_device.get(key)
+        if previous is not None and previous.secondary and not address.secondary:
+            # The kernel lists a promoted address after the other primary ones.
+            del of_device[key]
+        of_device[key] = address
+        if previous is None and address.family == 6 and not address.ours:
+            # The kernel lists a new IPv6 address before the older ones.
+            self._addresses[address.index] = {key: address} | of_device
 
-        # The host's own addresses and their subnets are kept apart too, because there may be thousands of ours.
-        if known is not None:
-            self._forget_subnet(known)
+        # The host's own addresses and their subnets have separate indexes, so that a lookup need
+        # not scan thousands of virtual IPs.
+        if previous is not None:
+            self._unindex_subnet(previous)
         if address.ours:
             self._host_addresses.get(address.index, {}).pop(key, None)
         else:
             self._host_addresses.setdefault(address.index, {})[key] = address
-            self._note_subnet(address)
-        if (
-            known is not None and known.flags == address.flags
-        ):  # The kernel also reports a new lifetime, which changes nothing for us.
+            self._index_subnet(address)
+        # The kernel also reports a new lifetime, which is no change for us.
+        if previous is not None and previous.flags == address.flags:
             return None
         return Change(
             ChangeKind.ADDRESS_ADDED, address.index, self._links.get(address.index), address
         )
 
     def drop_address(self, address: Address) -> Change | None:
-        """Remove an address."""
-        known = self._addresses.get(address.index, {}).pop((address.address, address.prefix), None)
-        if known is None:
+        """Remove an address. Return the change, or None if it was unknown."""
+        key = (address.address, address.prefix)
+        removed = self._addresses.get(address.index, {}).pop(key, None)
+        if removed is None:
             return None
-        self._host_addresses.get(address.index, {}).pop((address.address, address.prefix), None)
-        self._forget_subnet(known)
-        return Change(
-            ChangeKind.ADDRESS_REMOVED, address.index, self._links.get(address.index), known
-        )
+        self._host_addresses.get(address.index, {}).pop(key, None)
+        self._unindex_subnet(removed)
+        link = self._links.get(address.index)
+        return Change(ChangeKind.ADDRESS_REMOVED, address.index, link, removed)
 
-    def _note_subnet(self, address: Address) -> None:
+    def _index_subnet(self, address: Address) -> None:
         if not address.is_single:
             subnet = address.subnet
-            self._subnets.setdefault((address.family, subnet.stop - subnet.start), {}).setdefault(
-                subnet.start, set()
-            ).add(address)
+            subnets = self._subnets.setdefault((address.family, subnet.stop - subnet.start), {})
+            subnets.setdefault(subnet.start, set()).add(address)
 
-    def _forget_subnet(self, address: Address) -> None:
+    def _unindex_subnet(self, address: Address) -> None:
         if not (address.is_single or address.ours):
             subnet = address.subnet
             subnets = self._subnets[address.family, subnet.stop - subnet.start]
@@ -290,22 +321,26 @@ class Links:
                 del subnets[subnet.start]
 
     def replace(self, links: Iterable[Link], addresses: Iterable[Address]) -> list[Change]:
-        """Replace everything by a complete list. Returns what has changed."""
+        """Replace the snapshot by a complete dump from the kernel, and return the changes."""
         links = list(links)
         addresses = list(addresses)
-        found = {link.index for link in links}
-        held = {(item.index, item.address, item.prefix) for item in addresses}
-        known = [item for of_link in self._addresses.values() for item in of_link.values()]
-        # Addresses go before their links, because ``drop_link`` would remove them without a change for each.
+        new_indices = {link.index for link in links}
+        new_keys = {(item.index, item.address, item.prefix) for item in addresses}
+        old_addresses = [item for of_link in self._addresses.values() for item in of_link.values()]
+        # Addresses are removed before their links, because ``drop_link`` would remove them without
+        # a change for each.
         changes = [
             self.drop_address(item)
-            for item in known
-            if (item.index, item.address, item.prefix) not in held
+            for item in old_addresses
+            if (item.index, item.address, item.prefix) not in new_keys
         ]
-        changes += [self.drop_link(index) for index in list(self._links) if index not in found]
+        changes += [
+            self.drop_link(index) for index in list(self._links) if index not in new_indices
+        ]
         changes += [self.put_link(link) for link in links]
         changes += [self.put_address(item) for item in addresses]
-        self._addresses.clear()  # ``put_address`` only imitates the kernel's order, but the list has it.
+        # ``put_address`` only imitates the kernel's order, but the dump has the real one.
+        self._addresses.clear()
         for item in addresses:
             self._addresses.setdefault(item.index, {})[item.address, item.prefix] = item
         return [change for change in changes if change is not None]

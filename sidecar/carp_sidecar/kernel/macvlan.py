@@ -1,7 +1,11 @@
-"""The macvlan that has a group's virtual MAC: its name, its mark, and how it is made and removed.
+"""Names, creates and removes the macvlan device that carries a CARP group's virtual MAC.
 
-The mark is the alias of the device. It says which sidecar made the device, for which group, and how the interface below it was before.
-The kernel keeps it as long as the device, whatever happens to the process, and every sidecar of the host can read it.
+Each macvlan is tagged with an interface alias (``DeviceAlias``). The alias says which sidecar (CARP
+daemon) created the device, for which group, and which ARP settings the lower interface had before.
+The kernel keeps the alias as long as the device, whatever happens to the process, and every sidecar
+of the host can read it.
+
+The functions that take ``routes``, a pyroute2 socket, block. They run in the netlink thread.
 """
 
 __all__ = [
@@ -35,33 +39,42 @@ from carp_sidecar.kernel.requests import Sysctl
 _ALIAS_PREFIX = "kubecarp:"
 DEVICE_PREFIX = "carp"
 SYSCTLS = {Sysctl.ARP_IGNORE: 1, Sysctl.ARP_ANNOUNCE: 2, Sysctl.ARP_FILTER: 0, Sysctl.RP_FILTER: 2}
-"""The device answers for its own addresses, and for no others. Its answers leave by the interface below, so a strict filter would drop
-them. 2 on the device overrules a 1 for "all"."""
+"""The settings of each macvlan. They make it answer ARP only for its own addresses.
+
+Replies to its clients leave through the lower interface, so a strict reverse path filter would drop
+the traffic. An rp_filter of 2 (loose) on the device overrules a 1 (strict) for "all".
+"""
 
 _NAME_LIMIT = 15  # bytes
-_OWNER_LIMIT = (
-    127  # bytes: with the name of a group, at most 63, below the 255 of the kernel's IFALIASZ
-)
+_OWNER_LIMIT = 127
+"""In bytes. With a group name of at most 63, the alias stays below the kernel's limit of 255."""
 _PATTERN = re.compile(re.escape(_ALIAS_PREFIX) + r"(.*):(\d+),(\d+):([^:]*)")
 _QUEUE_LENGTH = 999
-"""Any value but the default of 1000. If a device is down, the kernel reports its new alias only together with a new queue length."""
+"""Any value but the default of 1000 would do.
+
+If a device is down, the kernel reports a new alias only together with a new queue length.
+"""
 _NO_IPV6_ADDRESS = {"attrs": [("AF_INET6", {"attrs": [("IFLA_INET6_ADDR_GEN_MODE", 1)]})]}
 
 
 class ArpSettings(NamedTuple):
-    """arp_ignore and arp_announce of one interface."""
+    """The sysctls arp_ignore and arp_announce of one interface."""
 
     ignore: int
     announce: int
 
     @classmethod
     def of(cls, link: Link) -> Self:
-        """As the kernel has them now."""
+        """Return the current settings of an interface."""
         return cls(link.arp_ignore, link.arp_announce)
 
 
 class DeviceAlias(NamedTuple):
-    """``before``: how the interface below was before any sidecar changed it."""
+    """The parsed alias of one of our macvlans.
+
+    ``owner`` identifies the sidecar. ``before`` has the ARP settings that the lower interface had
+    before any sidecar changed them.
+    """
 
     owner: str
     group: str
@@ -69,50 +82,65 @@ class DeviceAlias(NamedTuple):
 
     @property
     def alias(self) -> str:
-        """As it is written on the device: ``kubecarp:/var/lib/kubecarp:0,0:intranet``."""
+        """The text on the device, such as ``kubecarp:/var/lib/kubecarp:0,0:intranet``."""
         return (
             f"{_ALIAS_PREFIX}{self.owner}:{self.before.ignore},{self.before.announce}:{self.group}"
         )
 
     @classmethod
     def read(cls, alias: str) -> Self | None:
-        """None for a device that no sidecar made."""
-        found = _PATTERN.fullmatch(alias)
-        return cls(found[1], found[4], ArpSettings(int(found[2]), int(found[3]))) if found else None
+        """Parse an alias. Return None if no sidecar wrote it."""
+        match = _PATTERN.fullmatch(alias)
+        return cls(match[1], match[4], ArpSettings(int(match[2]), int(match[3]))) if match else None
 
     def is_of(self, other: "DeviceAlias") -> bool:
-        """Whether both are of one group of one sidecar."""
+        """Return whether both aliases name the same sidecar and the same group."""
         return (self.owner, self.group) == (other.owner, other.group)
 
 
 def owner(state_dir: str) -> str:
-    """The owner in marks: the state directory, which differs between the sidecars of one host."""
+    """Return the text that identifies a sidecar in aliases.
+
+    It is the state directory, which differs between the sidecars of a host, or a hash of a long
+    one.
+    """
     fits = len(state_dir.encode()) <= _OWNER_LIMIT
     return state_dir if fits else hashlib.sha256(state_dir.encode()).hexdigest()[:16]
 
 
 def is_ours(link: Link) -> bool:
-    """Whether a sidecar of this host made the device. A person may describe an interface with a text that begins like a mark."""
+    """Return whether any sidecar of this host created the device.
+
+    The prefix of the alias is not enough, because a person may write a description that begins in
+    the same way.
+    """
     return link.kind == "macvlan" and DeviceAlias.read(link.alias) is not None
 
 
 def device_name(vhid: int, parent: int) -> str:
-    """The name of the macvlan for a virtual host ID on the interface with this index."""
+    """Return the name of the macvlan for a VHID on the interface with the index ``parent``."""
     return f"{DEVICE_PREFIX}{vhid}-{parent}"[:_NAME_LIMIT]
 
 
 def interface_of(device: Link) -> int | None:
-    """The index in the name of a device that a sidecar made. If that is a macvlan, the kernel reports the one below it as parent."""
-    number = device.name.rpartition("-")[2]
-    return int(number) if is_ours(device) and number.isdigit() else device.parent
+    """Return the index of the interface on which a device was created.
+
+    For our macvlans, we take it from the name. If that interface is itself a macvlan, the kernel
+    reports the device below it as the parent.
+    """
+    suffix = device.name.rpartition("-")[2]
+    return int(suffix) if is_ours(device) and suffix.isdigit() else device.parent
 
 
 def make(routes: IPRoute, parent: Link, name: str, mac: str, alias: str) -> None:
-    """Create the device and mark it; it is down. Raises NetlinkError, with EEXIST if another program has a device of this name.
+    """Create the macvlan, set its alias, and leave it down.
 
-    In private mode, a macvlan that is up would swallow every broadcast of another host with the same MAC, adverts included.
+    We use bridge mode. In private mode, a macvlan that is up would swallow every broadcast of
+    another host with the same MAC, including its adverts.
+
+    Raises NetlinkError, with EEXIST if another program has a device of this name.
     """
-    wanted = {
+    properties = {
         "kind": "macvlan",
         "macvlan_mode": "bridge",
         "ifname": name,
@@ -120,36 +148,34 @@ def make(routes: IPRoute, parent: Link, name: str, mac: str, alias: str) -> None
         "address": mac,
     }
     try:
-        routes.link("add", **wanted)
+        routes.link("add", **properties)
     except NetlinkError as error:
-        if (
-            error.code != errno.EEXIST
-            or not (found := _find(routes, name))
-            or not _is_own(found, parent, mac, alias)
-        ):
+        existing = _find(routes, name) if error.code == errno.EEXIST else None
+        if existing is None or not _is_replaceable(existing, parent, mac, alias):
             raise
-        remove(found.index, routes)
-        routes.link("add", **wanted)
+        remove(existing.index, routes)
+        routes.link("add", **properties)
     vrf = {"master": parent.vrf} if parent.vrf else {}
     try:
         routes.link("set", ifname=name, af_spec=_NO_IPV6_ADDRESS)
     except NetlinkError as error:
-        if (
-            error.code != errno.EAFNOSUPPORT
-        ):  # The kernel runs without IPv6, or the MTU is too small for it.
+        # EAFNOSUPPORT means that the kernel runs without IPv6, or that the MTU is too small for it.
+        if error.code != errno.EAFNOSUPPORT:
             raise
     routes.link("set", ifname=name, ifalias=alias, txqlen=_QUEUE_LENGTH, **vrf)
 
 
 def _find(routes: IPRoute, name: str) -> Link | None:
-    (answer,) = routes.link("get", ifname=name)
-    return link_of(bytes(answer.data[answer.offset : answer.offset + answer["header"]["length"]]))
+    (reply,) = routes.link("get", ifname=name)
+    return link_of(bytes(reply.data[reply.offset : reply.offset + reply["header"]["length"]]))
 
 
 def make_decoy(index: int, parent: Link, alias: str, routes: IPRoute) -> None:
-    """Create the device of ``calico.Signpost``. In the mode "source", it receives nothing even if another program sets it up.
+    """Create the decoy interface, which ``carp_sidecar.host.calico`` uses to steer Calico.
 
-    No group has VHID 0. The name of a device ends with the interface whose ARP settings it needs. This one needs none, so it names itself.
+    The decoy is a macvlan in "source" mode, so it receives nothing even if another program sets it
+    up. It has VHID 0, which no group can have. The name of a macvlan ends with the index of the
+    interface whose ARP settings it needs. The decoy needs none, so it has its own index there.
     """
     name = device_name(0, index)
     routes.link(
@@ -165,28 +191,35 @@ def make_decoy(index: int, parent: Link, alias: str, routes: IPRoute) -> None:
 
 
 def remove_if_alias_matches(index: int, alias: str, routes: IPRoute) -> None:
-    """Remove a device whose index we chose, unless another sidecar has this index by now."""
+    """Remove a device whose index we chose, unless another sidecar uses that index by now."""
     if routes.link("get", index=index)[0].get_attr("IFLA_IFALIAS") == alias:
         remove(index, routes)
 
 
 def set_down(index: int, routes: IPRoute, *, unless: Callable[[], bool] = lambda: False) -> None:
-    """Stop the device, ``unless`` it is needed again when its turn comes. This takes the kernel 15 ms."""
+    """Set the device down, which takes the kernel 15 ms.
+
+    The call may wait in a queue first. So ``unless`` is asked at the last moment whether the device
+    is needed again.
+    """
     if not unless():
         routes.link("set", index=index, state="down")
 
 
 def remove(index: int, routes: IPRoute) -> None:
-    """This takes the kernel 15 ms, whether the device is up or down."""
+    """Delete the device, which takes the kernel 15 ms whether it is up or down."""
     routes.link("del", index=index)
 
 
-def _is_own(device: Link, parent: Link, mac: str, alias: str) -> bool:
-    """A sidecar that was killed between the two steps has left a device without a mark. One of the same group may be in another VRF."""
-    found, wanted = DeviceAlias.read(device.alias), DeviceAlias.read(alias)
-    is_marked = found is not None and wanted is not None and found.is_of(wanted)
-    return (is_marked or not device.alias) and (device.kind, device.parent, device.mac) == (
-        "macvlan",
-        parent.below_macvlans,
-        mac,
-    )
+def _is_replaceable(device: Link, parent: Link, mac: str, alias: str) -> bool:
+    """Return whether an existing device of the same name is a leftover of this group.
+
+    A sidecar that was killed between creating a device and tagging it leaves one without an alias.
+    A device with this group's alias may have to be replaced because it is in another VRF.
+    """
+    actual = DeviceAlias.read(device.alias)
+    desired = DeviceAlias.read(alias)
+    has_our_alias = actual is not None and desired is not None and actual.is_of(desired)
+    expected = ("macvlan", parent.below_macvlans, mac)
+    looks_like_ours = (device.kind, device.parent, device.mac) == expected
+    return looks_like_ours and (has_our_alias or not device.alias)

@@ -1,8 +1,20 @@
-"""The connection to the kernel: a table of links and addresses that is kept current, and one thread that carries out requests.
+"""The daemon's rtnetlink connection. It sends requests and keeps a snapshot of the links current.
+Theory of operation
+===================
 
-Requests to add and remove addresses come encoded (``requests``), because they have to leave within a millisecond. pyroute2 makes all
-others. What the kernel reports and what it answers reach the event loop through this thread, in one order. So when a request is answered,
-the table shows its effect.
+A netlink call can block for a long time, for example while another program holds the kernel's RTNL
+lock. So one background thread makes all calls, and the event loop only exchanges queues with it.
+The thread works in this order of priority:
+
+- Urgent batches (``submit``). These requests add and remove addresses, and have to leave within a
+  millisecond. They are encoded in advance by ``carp_sidecar.kernel.requests``.
+- Notifications of the kernel about links and addresses. The thread only forwards the bytes, and the
+  event loop applies them to the snapshot.
+- Tasks (``run``). These are slower calls of pyroute2, such as creating a macvlan.
+
+Notifications and results both reach the event loop through this thread, in a defined order. The
+callback of a task runs only when the snapshot shows the effect of that task. If the kernel had to
+drop notifications, the thread reads all links and addresses again.
 """
 
 __all__ = ["Netlink", "NetlinkFailed", "Task"]
@@ -45,42 +57,57 @@ from carp_sidecar.runtime.timers import URGENT_SLICE_S, IdleQueue
 log = logging.getLogger(__name__)
 
 _START_TIMEOUT_S = 10.0
-_JOIN_TIMEOUT_S = 3.0  # longer than one answer may take
-_ANSWER_TIMEOUT_S = 2  # whole seconds
-_PAUSE_S = 0.1
-"""Before the kernel is asked again for all links and addresses."""
+_JOIN_TIMEOUT_S = 3.0  # This is longer than one reply may take.
+_ANSWER_TIMEOUT_S = 2  # SO_RCVTIMEO gets this as whole seconds.
+_RETRY_PAUSE_S = 0.1
+"""The pause before a failed dump of the links and addresses is repeated."""
 _QUEUE_LIMIT = 8192
-"""Batches that wait for a kernel that does not answer: 16 for each of 512 groups."""
-_BEHIND = 256
-"""So many requests take the kernel a part of what a takeover waits, even on a device with thousands of addresses."""
-_SEND_LIMIT = 2048
-"""Requests in one send. If all of them fail, their answers of 768 bytes fit into _RECEIVE_BUFFER."""
-_SEND_BUFFER, _RECEIVE_BUFFER = 1 << 20, 4 << 20  # bytes
-_READ_SIZE = 48 << 10
-"""Bytes. The kernel sends at most 32 KiB at once. From 64 KiB on, malloc in our image would map new pages for each read."""
-_BACKLOG = 256
-"""Reports that wait for the event loop. Further ones stay in the kernel, which says if it had to drop some."""
-_ATTEMPTS = 5
-"""How often the lists of links and addresses are read if something changes meanwhile, as on a node where pods come and go."""
+"""How many batches may wait for a kernel that does not answer: 16 for each of 512 groups."""
+_BACKLOG_THRESHOLD = 256
+"""With more unanswered requests than this, ``is_behind`` is true.
 
-_SOL_NETLINK, _NETLINK_CAP_ACK = 270, 10  # acknowledgements without a copy of the request
+The kernel processes this many in a fraction of the time that a takeover may wait, even on a device
+with thousands of addresses.
+"""
+_SEND_LIMIT = 2048
+"""The most requests in one send. If all fail, their errors of 768 bytes fit into the buffer."""
+# bytes
+_SEND_BUFFER = 1 << 20
+_RECEIVE_BUFFER = 4 << 20
+_READ_SIZE = 48 << 10
+"""In bytes. The kernel sends at most 32 KiB at once.
+
+From 64 KiB on, the malloc in our container image would map new pages for each read.
+"""
+_MAX_NOTIFICATIONS = 256
+"""How many notifications may wait for the event loop.
+
+Further ones stay in the socket, and the kernel tells us if it has to drop some.
+"""
+_DUMP_ATTEMPTS = 5
+"""How often a dump is tried if changes interrupt it, as on a node where pods come and go."""
+
+# NETLINK_CAP_ACK omits the copy of the request from each acknowledgement.
+_SOL_NETLINK = 270
+_NETLINK_CAP_ACK = 10
 _SKIP_STATISTICS = 8  # RTEXT_FILTER_SKIP_STATS
+_RTMGRP_IPV4_NETCONF = 1 << 23  # the bit for RTNLGRP_IPV4_NETCONF
 _GROUPS = (
-    rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR | 1 << 23
-)  # RTNLGRP_IPV4_NETCONF
+    rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR | _RTMGRP_IPV4_NETCONF
+)
 
 _T = TypeVar("_T")
 
 Task = Callable[[IPRoute], object]
-"""Something that pyroute2 does in the thread. It may raise NetlinkError."""
+"""A function that uses pyroute2 in the netlink thread. It may raise NetlinkError."""
 
 
 class NetlinkFailed(CarpError):
-    """The kernel could not be asked at all."""
+    """The netlink socket cannot be opened, or the kernel does not list its links."""
 
 
 class _Batch(NamedTuple):
-    """Requests that belong together. ``expires``: the time of the loop after which they are not carried out."""
+    """Requests that share a callback. After the loop time ``expires``, they are not sent."""
 
     requests: Sequence[bytes]
     done: Callable[[list[int]], None] | None
@@ -88,37 +115,46 @@ class _Batch(NamedTuple):
 
 
 class Netlink:
-    """One per process. All methods are for the thread of the event loop, and every callback runs there."""
+    """The connection to rtnetlink. A process needs only one.
+
+    Call all methods in the thread of the event loop. All callbacks run there too, including
+    ``on_change``, which receives each change of ``snapshot``.
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, on_change: Callable[[Change], None] = lambda _: None
     ) -> None:
         self.snapshot = Links()
-        """Links and addresses, kept current from ``start`` on."""
+        """The links and addresses of this host, which are kept current after ``start``."""
         self.on_change = on_change
         self.unreadable = 0
-        """How many messages of the kernel were skipped."""
+        """How many messages of the kernel were skipped because they could not be decoded."""
         self._loop = loop
         self._steps = IdleQueue(loop)
-        """Of its own, because a takeover waits for the answer of the kernel."""
+        """A separate queue, so that a takeover's result need not wait behind unrelated work."""
         self._urgent: deque[_Batch] = deque()
         self._unanswered = 0
-        """Requests whose ``done`` has not been called yet."""
+        """The number of requests whose callback has not run yet."""
         self._tasks: deque[tuple[Task, Callable[[int], None] | None]] = deque()
-        self._after_reports: deque[Callable[[], None]] = deque()
-        """These are called when the table shows all that the kernel has reported so far."""
+        self._after_notifications: deque[Callable[[], None]] = deque()
+        """Callbacks to run when the snapshot shows everything that the kernel has reported so
+        far.
+        """
         self._answers: deque[Callable[[], None]] = deque()
-        self._news: deque[Callable[[], None]] = deque()
-        """The thread passes these on to the loop. The loop takes all answers first, because later reports may contradict them."""
+        self._notifications: deque[Callable[[], None]] = deque()
+        """This queue and ``_answers`` carry callbacks from the thread to the loop.
+
+        The loop runs all answers first, because later notifications may contradict them.
+        """
         self._waking = self._started = self._stopping = False
         self._wakeup: socket.socket | None = None
-        """A byte that is sent here wakes the thread, which waits at the other end."""
+        """A byte that is sent here wakes the thread, which waits on the other end, ``_work``."""
         self._work: socket.socket
         self._monitor: socket.socket
         self._thread = threading.Thread(target=self._run, name="netlink", daemon=True)
 
     async def start(self) -> None:
-        """Read all links and addresses. Raises NetlinkFailed."""
+        """Start the thread, and wait for the first snapshot. Raises NetlinkFailed."""
         try:
             self._monitor = _open_monitor()
         except OSError as error:
@@ -133,9 +169,12 @@ class Netlink:
             )
 
     async def catch_up(self, timeout_s: float) -> bool:
-        """Wait until the table shows everything that the kernel has reported so far. False: the kernel does not answer in time."""
+        """Wait until the snapshot shows everything that the kernel has reported so far.
+
+        Return False if that takes longer than ``timeout_s``.
+        """
         caught_up = asyncio.Event()
-        self._after_reports.append(caught_up.set)
+        self._after_notifications.append(caught_up.set)
         self._wake()
         try:
             async with asyncio.timeout(timeout_s):
@@ -151,9 +190,10 @@ class Netlink:
         *,
         expires: float | None = None,
     ) -> None:
-        """Carry out encoded requests at once and in order. ``done`` gets an errno for each of them; 0 is success.
+        """Send encoded requests as soon as possible, in order.
 
-        What has not begun at ``expires`` (loop time) is not carried out, and its errnos are ETIME.
+        ``done`` receives an errno for each request, where 0 means success. If the batch has not
+        been sent by the loop time ``expires``, it is dropped, and its errnos are ETIME.
         """
         if len(self._urgent) >= _QUEUE_LIMIT:
             log.error(
@@ -170,19 +210,19 @@ class Netlink:
             self._loop.call_soon(done, [])
 
     def is_behind(self) -> bool:
-        """Whether so many requests wait for their answer that further ones might get theirs too late."""
-        return self._unanswered > _BEHIND
+        """Return whether so many requests are pending that a new one might be answered too late."""
+        return self._unanswered > _BACKLOG_THRESHOLD
 
     def run(self, task: Task, done: Callable[[int], None] | None = None) -> None:
-        """Carry out ``task`` when nothing urgent waits. ``done`` gets an errno; 0 is success."""
+        """Run ``task`` when nothing urgent waits. ``done`` receives an errno, or 0 for success."""
         self._tasks.append((task, done))
         self._wake()
 
     def after_tasks(self, done: Callable[[], object]) -> None:
-        """Call ``done`` when the kernel has carried out all that it was asked for so far, and the table shows the effects."""
+        """Call ``done`` when all earlier requests and tasks are finished and in the snapshot."""
 
         def nothing(_routes: IPRoute) -> None:
-            """Tasks run in order and after all urgent requests, so this one only holds a place in the queue."""
+            """Only hold a place in the queue. Tasks run in order, after all urgent requests."""
 
         def reached(_error: int) -> None:
             done()
@@ -190,34 +230,37 @@ class Netlink:
         self.run(nothing, reached)
 
     def close(self) -> None:
-        """Carry out what waits, and end the thread. This takes at most _JOIN_TIMEOUT_S."""
+        """Finish the queued work and stop the thread, waiting at most ``_JOIN_TIMEOUT_S``."""
         self._stopping = True
         if self._wakeup:
             self._wake_now()
             self._thread.join(_JOIN_TIMEOUT_S)
             self._wakeup.close()
-            self._work.close()  # not in the thread, which may end before it is woken
+            # The thread does not close this socket, because it may end before we wake it.
+            self._work.close()
             self._wakeup = None
 
     def _wake(self) -> None:
-        """Wake the thread once for all requests of this turn of the loop, so that they leave in one send."""
+        """Wake the thread once per iteration of the loop, so that its requests leave together."""
         if not self._waking:
             self._waking = True
             self._loop.call_soon(self._wake_now)
 
     def _wake_now(self) -> None:
         self._waking = False
-        with contextlib.suppress(
-            BlockingIOError
-        ):  # many bytes wait already, because the thread waits for the kernel
+        # If the socket is full, the thread is blocked in the kernel and will wake up anyway.
+        with contextlib.suppress(BlockingIOError):
             if self._wakeup:
                 self._wakeup.send(b"\0", socket.MSG_DONTWAIT)
 
-    # ---- what the thread passes on ----------------------------------------------------------------------------
+    # ---- callbacks that run in the event loop ----
 
-    def _take_next(self) -> None:
-        """Take a slice of answers, or one report, as a step, so that no deadline waits for hundreds of them."""
-        if not (queue := self._answers or self._news):
+    def _run_callbacks(self) -> None:
+        """Run answers for one time slice, or one notification, and then yield to the loop.
+
+        Otherwise a timer of an election might have to wait for hundreds of callbacks.
+        """
+        if not (queue := self._answers or self._notifications):
             return
         ends_at = self._loop.time() + URGENT_SLICE_S
         try:
@@ -227,87 +270,90 @@ class Netlink:
                 queue[0]()
         finally:
             queue.popleft()
-            if self._answers or self._news:
-                self._steps.call(self._take_next)
-            if len(self._news) == _BACKLOG // 2:
-                self._wake_now()  # the thread may read reports again
+            if self._answers or self._notifications:
+                self._steps.call(self._run_callbacks)
+            if len(self._notifications) == _MAX_NOTIFICATIONS // 2:
+                self._wake_now()  # The thread may read notifications again.
 
-    def _answer(self, done: Callable[[list[int]], None], errnos: list[int]) -> None:
+    def _complete_batch(self, done: Callable[[list[int]], None], errnos: list[int]) -> None:
         self._unanswered -= len(errnos)
         done(errnos)
 
     def _replace(self, links: list[Link], addresses: list[Address]) -> None:
         changes = self.snapshot.replace(links, addresses)
-        if self._started:  # the first list is no change
+        if self._started:  # The first dump is not a change.
             for change in changes:
                 self.on_change(change)
         self._started = True
 
-    def _learn(self, data: bytes) -> None:
-        """A report of the kernel. It is decoded here, because the thread would take the interpreter from a takeover for that."""
-        for change in self._readable(data, self._change):
+    def _apply_notification(self, data: bytes) -> None:
+        """Decode a notification and update the snapshot.
+
+        This runs in the loop, because decoding in the thread would take the GIL from a takeover.
+        """
+        for change in self._decode_messages(data, self._apply_message):
             self.on_change(change)
 
-    def _readable(self, datagram: bytes, read: Callable[[bytes], _T | None]) -> Iterator[_T]:
-        """What ``read`` finds in the messages. One that cannot be read costs only what it says itself."""
+    def _decode_messages(self, datagram: bytes, read: Callable[[bytes], _T | None]) -> Iterator[_T]:
+        """Yield the result of ``read`` for each message, skipping those that cannot be decoded."""
         for message in split(datagram):
             try:
-                found = None if reports.kind_of(message) == NLMSG_DONE else read(message)
+                decoded = None if reports.kind_of(message) == NLMSG_DONE else read(message)
             except reports.DECODE_ERRORS as error:
                 self.unreadable += 1
                 if self.unreadable == 1:
                     log.warning(
-                        "skipped an unreadable message of the kernel (%r); further ones are only counted; please report it",
+                        "skipped an unreadable message of the kernel (%r); "
+                        "further ones are only counted; please report it",
                         error,
                     )
                 continue
-            if found is not None:
-                yield found
+            if decoded is not None:
+                yield decoded
 
-    def _change(self, message: bytes) -> Change | None:
-        table, kind = self.snapshot, reports.kind_of(message)
+    def _apply_message(self, message: bytes) -> Change | None:
+        snapshot = self.snapshot
+        kind = reports.kind_of(message)
         if kind in (reports.NEWADDR, reports.DELADDR):
             if not (address := reports.address_of(message)):
                 return None
-            return (
-                table.put_address(address)
-                if kind == reports.NEWADDR
-                else table.drop_address(address)
-            )
+            if kind == reports.NEWADDR:
+                return snapshot.put_address(address)
+            return snapshot.drop_address(address)
         if kind not in (reports.NEWLINK, reports.DELLINK):
             index = reports.settings_index_of(message)
-            return Change(ChangeKind.SETTINGS_CHANGED, index, table.get(index))
+            return Change(ChangeKind.SETTINGS_CHANGED, index, snapshot.get(index))
         if not (link := reports.link_of(message)):
             return None
         if kind == reports.DELLINK:
-            return table.drop_link(link.index)
-        known = table.get(link.index)
-        if known and macvlan.is_ours(
-            known
-        ):  # It stays the device of its group, even if another program overwrites the mark.
-            link = replace(link, name=known.name, alias=known.alias)
-        return table.put_link(link)
+            return snapshot.drop_link(link.index)
+        previous = snapshot.get(link.index)
+        # Our macvlan still belongs to its group if another program changes its name or alias.
+        if previous and macvlan.is_ours(previous):
+            link = replace(link, name=previous.name, alias=previous.alias)
+        return snapshot.put_link(link)
 
-    # ---- the thread -------------------------------------------------------------------------------------------
+    # ---- the netlink thread ----
 
     def _run(self) -> None:
-        """Send urgent requests first, then pass on what the kernel reports, then carry out tasks, one at a time."""
+        """Send urgent requests first, then forward notifications, and then run tasks one by one."""
         events = select.poll()
         events.register(self._work, select.POLLIN)
         events.register(self._monitor, select.POLLIN)
         with IPRoute() as routes, self._monitor, contextlib.closing(_Channel()) as channel:
             self._read_all(channel)
             while True:
-                # Never far ahead of the loop, or this thread would take the interpreter from it with each advert that it sends.
-                may_read = len(self._news) < _BACKLOG
+                # We never get far ahead of the loop. Otherwise this thread would take the GIL
+                # whenever the loop releases it to send an advert.
+                may_read = len(self._notifications) < _MAX_NOTIFICATIONS
                 if self._urgent:
                     self._send(channel)
-                elif may_read and self._read_report(channel):
+                elif may_read and self._read_notification(channel):
                     continue
-                elif may_read and self._after_reports:
-                    self._pass_on(self._news, self._after_reports.popleft())
+                elif may_read and self._after_notifications:
+                    self._hand_to_loop(self._notifications, self._after_notifications.popleft())
                 elif self._tasks:
-                    self._carry_out(routes)
+                    self._run_next_task(routes)
                 elif self._stopping:
                     return
                 else:
@@ -323,29 +369,31 @@ class Netlink:
         in_time = [batch for batch in batches if batch.expires is None or now <= batch.expires]
         late = [batch for batch in batches if batch.expires is not None and now > batch.expires]
 
-        # All requests leave together, and their errnos come back in the same order. Each batch takes as many as it has requests.
-        errnos = iter(
-            channel.exchange([request for batch in in_time for request in batch.requests])
-        )
+        # All requests leave together, and their errnos come back in the same order. Each batch
+        # takes as many errnos as it has requests.
+        all_requests = [request for batch in in_time for request in batch.requests]
+        errnos = iter(channel.exchange(all_requests))
         answers = [(batch.done, [next(errnos) for _ in batch.requests]) for batch in in_time]
         answers += [(batch.done, [errno.ETIME] * len(batch.requests)) for batch in late]
-        callbacks = [partial(self._answer, done, result) for done, result in answers if done]
-        self._pass_on(self._answers, *callbacks)
+        callbacks = [
+            partial(self._complete_batch, done, result) for done, result in answers if done
+        ]
+        self._hand_to_loop(self._answers, *callbacks)
 
-    def _carry_out(self, routes: IPRoute) -> None:
+    def _run_next_task(self, routes: IPRoute) -> None:
         task, done = self._tasks.popleft()
-        failed = 0
+        code = 0
         try:
             task(routes)
         except NetlinkError as error:
-            failed = int(error.code)
+            code = int(error.code)
         except OSError as error:
-            failed = error.errno or errno.EIO
+            code = error.errno or errno.EIO
         if done:
-            self._after_reports.append(partial(done, failed))
+            self._after_notifications.append(partial(done, code))
 
-    def _read_report(self, channel: "_Channel") -> bool:
-        """Pass on one report of the kernel. False: there is none."""
+    def _read_notification(self, channel: "_Channel") -> bool:
+        """Forward one notification to the loop. Return False if none is waiting."""
         try:
             data, (sender, _) = self._monitor.recvfrom(_READ_SIZE)
         except BlockingIOError:
@@ -357,23 +405,24 @@ class Netlink:
             )
             self._read_all(channel)
             return True
-        if sender == 0:  # other programs may send to us; port 0 is the kernel
-            self._pass_on(self._news, partial(self._learn, data))
+        # Other programs can send to this socket too. Only the kernel has port ID 0.
+        if sender == 0:
+            self._hand_to_loop(self._notifications, partial(self._apply_notification, data))
         return True
 
     def _read_all(self, channel: "_Channel") -> None:
-        """Read all links and addresses. If something changes meanwhile, the kernel may leave others out, so they are read again.
+        """Dump all links and addresses, and let the loop replace the snapshot.
 
-        While the kernel does not answer, for example because another program keeps it busy, the table stays as it is.
+        A change during a dump may make the kernel omit entries, so such a dump is repeated. While
+        the kernel does not answer, for example because another program keeps it busy, the snapshot
+        stays as it is.
         """
         attempts = 0
         while True:
-            self._discard_reports()
+            self._discard_notifications()
             try:
-                links, addresses = (
-                    _list(ifinfmsg(), rtnl.RTM_GETLINK),
-                    _list(ifaddrmsg(), rtnl.RTM_GETADDR),
-                )
+                links = _dump(ifinfmsg(), rtnl.RTM_GETLINK)
+                addresses = _dump(ifaddrmsg(), rtnl.RTM_GETADDR)
             except OSError as error:
                 if self._stopping:
                     return
@@ -383,30 +432,26 @@ class Netlink:
                 )
                 if self._urgent:
                     self._send(channel)
-                time.sleep(_PAUSE_S)
+                time.sleep(_RETRY_PAUSE_S)
                 continue
             attempts += 1
-            if (links.complete and addresses.complete) or attempts == _ATTEMPTS:
+            if (links.complete and addresses.complete) or attempts == _DUMP_ATTEMPTS:
                 break
-        found = list(self._decode(links, reports.link_of, channel))
-        self._pass_on(
-            self._news,
-            partial(
-                self._replace, found, list(self._decode(addresses, reports.address_of, channel))
-            ),
-        )
+        new_links = list(self._decode_dump(links, reports.link_of, channel))
+        new_addresses = list(self._decode_dump(addresses, reports.address_of, channel))
+        self._hand_to_loop(self._notifications, partial(self._replace, new_links, new_addresses))
 
-    def _decode(
-        self, listed: "_List", read: Callable[[bytes], _T | None], channel: "_Channel"
+    def _decode_dump(
+        self, dump: "_Dump", read: Callable[[bytes], _T | None], channel: "_Channel"
     ) -> Iterator[_T]:
-        """The entries of a list. There may be thousands, so urgent requests are sent in between."""
-        for data in listed.datagrams:
-            yield from self._readable(data, read)
+        """Yield the entries of a dump. There may be thousands, so urgent requests go in between."""
+        for data in dump.datagrams:
+            yield from self._decode_messages(data, read)
             if self._urgent:
                 self._send(channel)
 
-    def _discard_reports(self) -> None:
-        """Empty the socket. After an overflow, the kernel drops further reports until that is done."""
+    def _discard_notifications(self) -> None:
+        """Drain the socket. After an overflow, the kernel drops notifications until it is empty."""
         while True:
             try:
                 self._monitor.recv(_READ_SIZE)
@@ -415,27 +460,27 @@ class Netlink:
             except OSError as error:
                 log.debug("reports of the kernel were lost (%s)", error.strerror)
 
-    def _pass_on(self, queue: deque[Callable[[], None]], *items: Callable[[], None]) -> None:
-        """Let the thread of the loop take ``items``."""
+    def _hand_to_loop(self, queue: deque[Callable[[], None]], *items: Callable[[], None]) -> None:
+        """Queue callbacks for the event loop, and wake it if necessary."""
         queue.extend(items)
-        if (
-            0 < len(self._answers) + len(self._news) <= len(items)
-        ):  # there was nothing, so the loop does not look
-            with contextlib.suppress(RuntimeError):  # the loop was closed
-                self._loop.call_soon_threadsafe(self._take_next)
+        # If both queues were empty before, the loop is not working on them and has to be told.
+        if 0 < len(self._answers) + len(self._notifications) <= len(items):
+            with contextlib.suppress(RuntimeError):  # The loop is closed.
+                self._loop.call_soon_threadsafe(self._run_callbacks)
 
 
-class _List(NamedTuple):
-    """What the kernel sent when it was asked for all links or addresses. ``complete``: nothing changed meanwhile."""
+class _Dump(NamedTuple):
+    """The raw reply to a dump request. It is ``complete`` if no change interrupted the dump."""
 
     datagrams: Sequence[bytes]
     complete: bool
 
 
-def _list(request: Any, kind: int) -> _List:
-    """Ask for all links or addresses. Raises OSError.
+def _dump(request: Any, kind: int) -> _Dump:
+    """Request all links or all addresses. Raises OSError.
 
-    The answer is decoded afterwards, because on a busy node something always changes while a thousand links are decoded.
+    The caller decodes the reply afterwards. Decoding during the dump would make it so slow that, on
+    a busy node with a thousand links, a change would always interrupt it.
     """
     request["attrs"] = [("IFLA_EXT_MASK", _SKIP_STATISTICS)] if kind == rtnl.RTM_GETLINK else []
     request["header"] = {
@@ -445,7 +490,8 @@ def _list(request: Any, kind: int) -> _List:
         "sequence_number": 1,
     }
     request.encode()
-    datagrams, complete = list[bytes](), True
+    datagrams = list[bytes]()
+    complete = True
     with socket.socket(
         socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE
     ) as kernel:
@@ -461,11 +507,11 @@ def _list(request: Any, kind: int) -> _List:
                         raise OSError(
                             message.errno, "the kernel did not list all its links or addresses"
                         )
-                    return _List(datagrams, complete)
+                    return _Dump(datagrams, complete)
 
 
 class _Channel:
-    """The socket on which encoded requests are sent and acknowledged."""
+    """The blocking socket on which encoded requests are sent and acknowledged."""
 
     def __init__(self) -> None:
         self._socket: socket.socket | None = self._open()
@@ -476,7 +522,7 @@ class _Channel:
         )
         channel.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
         enlarge_buffers(channel, receive=_RECEIVE_BUFFER, send=_SEND_BUFFER)
-        # The kernel's own timeout: Python's would add a poll to each read.
+        # We use the kernel's timeout, because Python's would add a poll to each read.
         channel.setsockopt(
             socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("@ll", _ANSWER_TIMEOUT_S, 0)
         )
@@ -490,7 +536,7 @@ class _Channel:
         self._socket = None
 
     def exchange(self, batch: Sequence[bytes]) -> list[int]:
-        """Send requests, and return an errno for each."""
+        """Send requests and return an errno for each. 0 means success."""
         answers: list[int] = []
         for start in range(0, len(batch), _SEND_LIMIT):
             answers += self._exchange_once(batch[start : start + _SEND_LIMIT])
@@ -502,9 +548,9 @@ class _Channel:
     def _exchange_once(self, batch: Sequence[bytes]) -> list[int]:
         errnos: dict[int, int] = {}
         last = len(batch) - 1
-        unanswered = (
-            0  # if the kernel does not mention a request before the last one, it has succeeded
-        )
+        # Only the last request is acknowledged. An earlier one has succeeded unless the kernel
+        # reports an error for it.
+        default_errno = 0
         try:
             self._socket = self._socket or self._open()
             self._socket.sendto(requests.join_requests(batch), (0, 0))
@@ -513,15 +559,16 @@ class _Channel:
                 if sender == 0:
                     errnos |= acknowledgements(data)
         except OSError as error:
-            unanswered = (
+            default_errno = (
                 errno.ETIMEDOUT if error.errno == errno.EAGAIN else error.errno or errno.EIO
             )
-            self.close()  # or a late acknowledgement would be taken for that of a later request
-        return [errnos.get(place, unanswered) for place in range(len(batch))]
+            # Otherwise a late acknowledgement would be taken for that of a later request.
+            self.close()
+        return [errnos.get(position, default_errno) for position in range(len(batch))]
 
 
 def _open_monitor() -> socket.socket:
-    """Receives what the kernel reports, except renewals of our own addresses."""
+    """Open the socket for notifications. A filter drops those about renewals of our addresses."""
     kind = socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
     monitor = socket.socket(socket.AF_NETLINK, kind, socket.NETLINK_ROUTE)
     try:

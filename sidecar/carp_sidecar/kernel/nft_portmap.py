@@ -1,12 +1,16 @@
-"""Keeps the hostPorts of pods away from addresses with closed host ports.
+"""Keeps the hostPorts of pods away from the virtual IPs of groups that close their host ports.
 
-The CNI plugin portmap translates a hostPort at every local address, and a virtual address is local on its master. Its nat chains have the
-same priority as those of kube-proxy, so the program that started last is asked first, and the first translation is final. A chain of our
-own could only skip both programs, or neither. Nor can the address stop being local, because NodePorts and the detour depend on that too.
+The CNI plugin portmap translates a hostPort at every local address, and a virtual IP is local on
+its master. The nat chains of portmap have the same priority as those of kube-proxy. So the program
+that started last sees a packet first, and the first translation is final. A chain of our own could
+only skip both programs or neither. Nor can the address stop being local, because NodePorts and our
+own steering of Service traffic (the detour) depend on that too.
 
-So we put a rule at the top of portmap's chains, which returns for our addresses. kube-proxy then translates the ports of its Services,
-and ``nft`` has the rules that refuse the rest. portmap appends its rules and deletes only its own, so ours stay first. They have nothing
-but an address and a comment, because iptables refuses a whole table in which it cannot read one rule. We create no table and no chain.
+So we insert rules at the top of portmap's chains, which return for our addresses. kube-proxy then
+translates the ports of its Services, and the rules in ``carp_sidecar.kernel.nft`` reject the rest.
+portmap appends its rules and deletes only its own, so ours stay first. They contain only an address
+and a comment, because iptables refuses a whole table if it cannot parse one rule in it. We create
+no table and no chain.
 """
 
 __all__ = ["IPTABLES_CHAIN", "NFTABLES_CHAIN", "Chain", "Exemptions"]
@@ -22,35 +26,39 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
 
 # linux/netfilter/nf_tables.h
-_NEWRULE, _GETRULE, _DELRULE = 6, 7, 8
-_RULE_HANDLE, _RULE_USERDATA = 3, 7
+_NEWRULE = 6
+_GETRULE = 7
+_DELRULE = 8
+_RULE_HANDLE = 3
+_RULE_USERDATA = 7
 _RETURN = -5
 _DESTINATION_AT = {nft.IPV4: 16, nft.IPV6: 24}
 
 _Networks = dict[str, IPv4Network | IPv6Network]
-"""By their text."""
+"""Networks by their text form, which is also in the comment of each rule."""
 
 
+# The table and the chain that each backend of portmap uses.
 IPTABLES_CHAIN = "nat", "CNI-HOSTPORT-DNAT"
 NFTABLES_CHAIN = "cni_hostport", "hostports"
-"""The table and the chain of each backend of portmap."""
 _HOST_IP_CHAIN = "cni_hostport", "hostip_hostports"
 
 
 class Chain(NamedTuple):
-    """One of portmap's."""
+    """One of portmap's chains, in one address family."""
 
     family: int
     table: str
     name: str
 
     def rules(self, netfilter: Netfilter) -> list[bytes] | None:
-        """None if portmap has not made this chain. Raises OSError."""
+        """Return the encoded rules, or None if the chain does not exist. Raises OSError."""
         if not netfilter.finds(nft.Table(self.family, self.table).find_chain(self.name)):
             return None
         return netfilter.ask(self.about_rules(_GETRULE, nft.DUMP))
 
     def about_rules(self, kind: int, flags: int, *more: bytes) -> bytes:
+        """Encode a request that lists, adds or deletes rules of this chain."""
         return nft.message(
             kind,
             flags,
@@ -69,16 +77,24 @@ _CHAINS = [
 
 
 class Exemptions:
-    """The rules of one sidecar, which have its ``name`` in their comments. For one thread, which may block."""
+    """The rules that one daemon keeps in portmap's chains. Their comments contain ``name``.
+
+    Its method blocks, and only one thread may call it.
+    """
 
     def __init__(self, name: str) -> None:
         self._prefix = f"{name} closes "
         self._comment = re.compile(re.escape(self._prefix.encode()) + rb"([0-9a-f.:/]+)\0")
         self._may_exist = True
-        """An earlier process may have left rules."""
+        """Whether any of our rules may exist. At the start, an earlier process may have left
+        some.
+        """
 
     def keep(self, addresses: Iterable[bytes], *, only_add: bool = False) -> None:
-        """Exempt these addresses in the chains that portmap has by now, and unless ``only_add``, no others. Raises OSError."""
+        """Exempt these packed addresses in all chains that portmap has created so far.
+
+        Our rules for other addresses are removed, unless ``only_add`` is set. Raises OSError.
+        """
         networks = _networks(set(addresses))
         if not (any(networks.values()) or self._may_exist):
             return
@@ -98,27 +114,27 @@ class Exemptions:
         self._may_exist = only_add or any(networks.values())
 
     def _compare(
-        self, chain: Chain, rules: list[bytes], wanted: _Networks
+        self, chain: Chain, rules: list[bytes], desired: _Networks
     ) -> tuple[list[bytes], list[bytes]]:
-        """The requests that remove unwanted rules, and those that add the missing ones."""
-        missing = dict(wanted)
+        """Return the requests that remove obsolete rules, and those that add the missing ones."""
+        missing = dict(desired)
         removals = []
         for rule in rules:
-            # iptables-restore turns the comment into an expression, so we search the whole rule for it.
-            ours = self._comment.search(rule)
-            if ours and missing.pop(ours[1].decode(), None) is None:
+            # iptables-restore turns the comment into an expression, so we search the whole rule.
+            our_comment = self._comment.search(rule)
+            if our_comment and missing.pop(our_comment[1].decode(), None) is None:
                 handle = dict(attributes(rule))[_RULE_HANDLE]
                 removals.append(chain.about_rules(_DELRULE, 0, nft.attribute(_RULE_HANDLE, handle)))
         return removals, [self._insertion(chain, network) for network in missing.values()]
 
     def _insertion(self, chain: Chain, network: IPv4Network | IPv6Network) -> bytes:
-        """Without the flag ``APPEND``, the rule becomes the first one."""
+        """Encode the rule for a network. Without the flag ``APPEND``, it becomes the first rule."""
         address = network.network_address.packed
         destination = nft.payload(nft.NETWORK_HEADER, _DESTINATION_AT[chain.family], len(address))
-        is_ours = nft.match(nft.masked(destination, network.netmask.packed), address)
+        is_in_network = nft.match(nft.masked(destination, network.netmask.packed), address)
         # ip daddr 192.0.2.16/28 counter return comment "kubecarp-dbb834f8 closes 192.0.2.16/28"
         expressions = nft.nested(
-            nft.RULE_EXPRESSIONS, is_ours, nft.expression("counter"), nft.verdict(_RETURN)
+            nft.RULE_EXPRESSIONS, is_in_network, nft.expression("counter"), nft.verdict(_RETURN)
         )
         comment = f"{self._prefix}{network}\0".encode()
         return chain.about_rules(
@@ -130,7 +146,10 @@ class Exemptions:
 
 
 def _networks(addresses: set[bytes]) -> dict[int, _Networks]:
-    """By family. Each new connection to the node passes all rules, so the neighboring addresses of a pool share one."""
+    """Merge the addresses into as few networks as possible, by address family.
+
+    Each new connection to the node passes all of our rules, so adjacent addresses share one rule.
+    """
     ipv4 = collapse_addresses(IPv4Network(address) for address in addresses if len(address) == 4)
     ipv6 = collapse_addresses(IPv6Network(address) for address in addresses if len(address) == 16)
     return {

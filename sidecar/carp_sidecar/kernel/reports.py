@@ -1,7 +1,7 @@
-"""Reads what the kernel reports about links and addresses (rtnetlink). No IO.
+"""Decodes the kernel's rtnetlink messages about links, addresses and routes. It does no I/O.
 
-A takeover causes a report for each address, and a host may have thousands. pyroute2 decodes every attribute of a message, and takes ten
-times as long as reading the few that matter here.
+A takeover causes one notification for each address, and a host may have thousands. pyroute2 decodes
+every attribute of a message, which takes ten times as long as reading the few that we need.
 """
 
 __all__ = [
@@ -26,39 +26,56 @@ from carp_sidecar.kernel.links import Address, Link
 from carp_sidecar.kernel.requests import PROTOCOL_CARP, Sysctl
 
 DECODE_ERRORS = (struct.error, LookupError, ValueError)
-"""What these functions raise for a message that is too short, or lacks something."""
+"""The exceptions that these functions raise for a truncated or incomplete message."""
 
-NEWLINK, DELLINK, NEWADDR, DELADDR = 16, 17, 20, 21  # linux/rtnetlink.h
+# linux/rtnetlink.h
+NEWLINK = 16
+DELLINK = 17
+NEWADDR = 20
+DELADDR = 21
 
 _LINK = struct.Struct("=16x4xiI4x")
 _ADDRESS = struct.Struct("=16xBBBxI")
 _ROUTE = struct.Struct("=16xBB3xBxB4x")
-_RTA_DST, _RTN_UNICAST = 1, 1  # linux/rtnetlink.h
+# linux/rtnetlink.h
+_RTA_DST = 1
+_RTN_UNICAST = 1
 _NUMBER = struct.Struct("=i")
-_NETCONF_SIZE, _NETCONFA_IFINDEX = 20, 1  # linux/netconf.h
+# linux/netconf.h
+_NETCONF_SIZE = 20
+_NETCONFA_IFINDEX = 1
 
 # linux/if_link.h
-_IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_LINK, _IFLA_MASTER, _IFLA_WIRELESS = (
-    1,
-    3,
-    4,
-    5,
-    10,
-    11,
-)
-_IFLA_LINKINFO, _IFLA_IFALIAS, _IFLA_AF_SPEC = 18, 20, 26
-_IFLA_INFO_KIND, _IFLA_INFO_SLAVE_KIND, _IFLA_INET_CONF = 1, 4, 1
-_PORTS = ("bridge", "bond", "team")
+_IFLA_ADDRESS = 1
+_IFLA_IFNAME = 3
+_IFLA_MTU = 4
+_IFLA_LINK = 5
+_IFLA_MASTER = 10
+_IFLA_WIRELESS = 11
+_IFLA_LINKINFO = 18
+_IFLA_IFALIAS = 20
+_IFLA_AF_SPEC = 26
+_IFLA_INFO_KIND = 1
+_IFLA_INFO_SLAVE_KIND = 4
+_IFLA_INET_CONF = 1
+_UPPER_DEVICE_KINDS = ("bridge", "bond", "team")
 
-_IFA_ADDRESS, _IFA_LOCAL, _IFA_FLAGS, _IFA_PROTO = 1, 2, 8, 11  # linux/if_addr.h
+# linux/if_addr.h
+_IFA_ADDRESS = 1
+_IFA_LOCAL = 2
+_IFA_FLAGS = 8
+_IFA_PROTO = 11
 _VERSIONS = {socket.AF_INET: 4, socket.AF_INET6: 6}
 
-_IFF_UP, _IFF_RUNNING, _IFF_LOWER_UP = 0x1, 0x40, 0x10000  # linux/if.h
+# linux/if.h
+_IFF_UP = 0x1
+_IFF_RUNNING = 0x40
+_IFF_LOWER_UP = 0x10000
 _RUNNING = _IFF_UP | _IFF_RUNNING | _IFF_LOWER_UP
 
 
 def kind_of(message: bytes) -> int:
-    """NEWLINK, DELADDR and so on."""
+    """Return the type of a message, such as NEWLINK, after checking its length."""
     size, kind, *_ = netlink.HEADER.unpack_from(message)
     if size != len(message):
         raise ValueError(f"it has {len(message)} of {size} bytes")
@@ -66,28 +83,29 @@ def kind_of(message: bytes) -> int:
 
 
 def link_of(message: bytes) -> Link | None:
-    """None for an event of a radio, such as a finished scan. That has the name of the link, and nothing else of it."""
+    """Decode a link message. Return None for a wireless event, such as a finished scan.
+
+    A wireless event has the name of the link, but none of its other properties.
+    """
     index, flags = _LINK.unpack_from(message)
-    found = _attributes(message, _LINK.size)
-    if _IFLA_WIRELESS in found:
+    fields = _attributes(message, _LINK.size)
+    if _IFLA_WIRELESS in fields:
         return None
-    kinds = _nested(found, _IFLA_LINKINFO)
-    master, kind_of_port = (
-        _number(found, _IFLA_MASTER),
-        _text(kinds.get(_IFLA_INFO_SLAVE_KIND, b"")),
-    )
-    settings = _nested(_nested(found, _IFLA_AF_SPEC), socket.AF_INET).get(_IFLA_INET_CONF, b"")
+    link_info = _nested(fields, _IFLA_LINKINFO)
+    master = _number(fields, _IFLA_MASTER)
+    kind_of_port = _text(link_info.get(_IFLA_INFO_SLAVE_KIND, b""))
+    settings = _nested(_nested(fields, _IFLA_AF_SPEC), socket.AF_INET).get(_IFLA_INET_CONF, b"")
     return Link(
         index=index,
-        name=_text(found[_IFLA_IFNAME]),
-        mac=found.get(_IFLA_ADDRESS, b"").hex(":"),
-        mtu=_NUMBER.unpack(found[_IFLA_MTU])[
-            0
-        ],  # Every whole description has it, so a partial one never replaces what we know.
-        kind=_text(kinds.get(_IFLA_INFO_KIND, b"")),
-        alias=_text(found.get(_IFLA_IFALIAS, b"")),
-        parent=_number(found, _IFLA_LINK),
-        port_of=master if kind_of_port in _PORTS else None,
+        name=_text(fields[_IFLA_IFNAME]),
+        mac=fields.get(_IFLA_ADDRESS, b"").hex(":"),
+        # Every complete message has the MTU. So a partial one raises here, and never replaces
+        # what we know about the link.
+        mtu=_NUMBER.unpack(fields[_IFLA_MTU])[0],
+        kind=_text(link_info.get(_IFLA_INFO_KIND, b"")),
+        alias=_text(fields.get(_IFLA_IFALIAS, b"")),
+        parent=_number(fields, _IFLA_LINK),
+        port_of=master if kind_of_port in _UPPER_DEVICE_KINDS else None,
         is_switch_port=kind_of_port == "openvswitch",
         vrf=master if kind_of_port == "vrf" else None,
         arp_ignore=_setting(settings, Sysctl.ARP_IGNORE),
@@ -98,12 +116,12 @@ def link_of(message: bytes) -> Link | None:
 
 
 def address_of(message: bytes) -> Address | None:
-    """None for an address that is neither IPv4 nor IPv6."""
+    """Decode an address message. Return None if the address is neither IPv4 nor IPv6."""
     family, prefix, flags, index = _ADDRESS.unpack_from(message)
     if family not in _VERSIONS:
         return None
-    found = _attributes(message, _ADDRESS.size)
-    packed = found.get(_IFA_LOCAL) or found[_IFA_ADDRESS]
+    fields = _attributes(message, _ADDRESS.size)
+    packed = fields.get(_IFA_LOCAL) or fields[_IFA_ADDRESS]
     if prefix > 8 * len(packed):
         raise ValueError(f"the prefix length is {prefix}")
     return Address(
@@ -111,14 +129,14 @@ def address_of(message: bytes) -> Address | None:
         address=socket.inet_ntop(family, packed),
         prefix=prefix,
         family=_VERSIONS[family],
-        flags=_number(found, _IFA_FLAGS) or flags,
-        protocol=found.get(_IFA_PROTO, b"\0")[0],
-        has_peer=found.get(_IFA_ADDRESS, packed) != packed,
+        flags=_number(fields, _IFA_FLAGS) or flags,
+        protocol=fields.get(_IFA_PROTO, b"\0")[0],
+        has_peer=fields.get(_IFA_ADDRESS, packed) != packed,
     )
 
 
 def destination_of(message: bytes) -> IPv4Network | IPv6Network | None:
-    """Where a route leads. None for a route of a sidecar, and for one that leads to no other host."""
+    """Return the destination of a route, or None if kubecarp added it or it is not unicast."""
     family, prefix, protocol, kind = _ROUTE.unpack_from(message)
     if kind != _RTN_UNICAST or protocol == PROTOCOL_CARP:
         return None
@@ -129,12 +147,15 @@ def destination_of(message: bytes) -> IPv4Network | IPv6Network | None:
 
 
 def settings_index_of(message: bytes) -> int:
-    """The interface whose settings have changed. Negative numbers stand for "all" and "default"."""
+    """Return the index of the interface in a netconf message, which reports changed sysctls.
+
+    Negative numbers stand for "all" and "default".
+    """
     return int(_NUMBER.unpack(_attributes(message, _NETCONF_SIZE)[_NETCONFA_IFINDEX])[0])
 
 
-def _attributes(data: bytes, place: int) -> dict[int, bytes]:
-    return dict(netlink.attributes(data[place:], strict=True))
+def _attributes(data: bytes, offset: int) -> dict[int, bytes]:
+    return dict(netlink.attributes(data[offset:], strict=True))
 
 
 def _nested(attributes: dict[int, bytes], kind: int) -> dict[int, bytes]:
@@ -150,5 +171,5 @@ def _setting(settings: bytes, name: Sysctl) -> int:
 
 
 def _text(value: bytes) -> str:
-    """The kernel accepts any bytes in names and descriptions. Logs, JSON and metrics need text."""
+    """Decode a name or an alias. The kernel accepts any bytes, but logs and JSON need text."""
     return value.partition(b"\0")[0].decode(errors="backslashreplace")

@@ -1,7 +1,8 @@
-"""Requests to the kernel that have to leave within a millisecond, as rtnetlink bytes that are encoded long before. No IO.
+"""Encodes the rtnetlink requests that have to leave within a millisecond. It does no I/O.
 
-pyroute2 needs 0.3 ms to encode an address and the kernel 5 us to add it, and a host may be master of a thousand addresses. So these few
-messages are written by hand.
+pyroute2 needs 0.3 ms to encode an address, which the kernel then adds in 5 us, and a host may
+become master of a thousand addresses. So we encode these few messages by hand, and callers do that
+long before they need them.
 """
 
 __all__ = [
@@ -32,36 +33,63 @@ from carp_common.kernel import netlink
 from carp_common.kernel.netlink import ACK, CREATE, HEADER, REPLACE, attribute, nested
 
 LIFETIME_S = 2
-"""Lifetime of an address. The kernel counts whole seconds and takes up to one more to act; 1 would end between two renewals."""
+"""The lifetime of a virtual IP, so that it expires if the daemon hangs and stops renewing it.
+
+The kernel counts whole seconds, and takes up to one more to act. With 1, an address could expire
+between two renewals.
+"""
 FENCED_LIFETIME_S = 240
-"""The lifetime where the fence silences a host that hangs. The kernel reports each renewal to every program that watches addresses."""
+"""The lifetime if nftables rules (the "fence") silence a host whose daemon hangs.
+
+It is long, because the kernel reports each renewal to every program that watches addresses.
+"""
 PROTOCOL_CARP = 112
-"""IFA_PROTO of our addresses. ``ip address show proto 112`` lists them, and the next sidecar recognises them."""
+"""The IFA_PROTO of our addresses, by which a restarted daemon recognises them.
+
+``ip address show proto 112`` lists them.
+"""
 
 _LINK = struct.Struct("=BxHiII")
 _ADDRESS = struct.Struct("=BBBBI")
 _FLAGS_AND_SEQUENCE = struct.Struct("=HI")
 
 # linux/rtnetlink.h
-_NEWLINK, _NEWADDR, _DELADDR = 16, 20, 21
-_NEWROUTE, _DELROUTE, _NEWRULE, _DELRULE = 24, 25, 32, 33
+_NEWLINK = 16
+_NEWADDR = 20
+_DELADDR = 21
+_NEWROUTE = 24
+_DELROUTE = 25
+_NEWRULE = 32
+_DELRULE = 33
 _IFF_UP = 1
 
 # linux/if_addr.h
-_IFA_ADDRESS, _IFA_LOCAL, _IFA_CACHEINFO, _IFA_FLAGS = 1, 2, 6, 8
+_IFA_ADDRESS = 1
+_IFA_LOCAL = 2
+_IFA_CACHEINFO = 6
+_IFA_FLAGS = 8
 _IFA_PROTO = 11  # ignored by kernels before 5.18
-_IFA_F_NODAD, _IFA_F_NOPREFIXROUTE = 0x02, 0x200
+_IFA_F_NODAD = 0x02
+_IFA_F_NOPREFIXROUTE = 0x200
 
 # linux/if_link.h, linux/ip.h
-_IFLA_MTU, _IFLA_AF_SPEC, _IFLA_INET_CONF = 4, 26, 1
+_IFLA_MTU = 4
+_IFLA_AF_SPEC = 26
+_IFLA_INET_CONF = 1
 
 _NO_ROUTE = (errno.ESRCH, errno.ENOENT, errno.ENODEV, errno.EOPNOTSUPP, errno.EAFNOSUPPORT)
-"""The last two: a kernel without policy routing or IPv6 has never had it."""
+"""The errors which mean that a route or rule does not exist.
+
+The last two come from a kernel without policy routing or without IPv6, which never had it.
+"""
 _GONE = {_DELADDR: (errno.EADDRNOTAVAIL, errno.ENODEV), _DELROUTE: _NO_ROUTE, _DELRULE: _NO_ROUTE}
 
 
 class Sysctl(IntEnum):
-    """Per-device IPv4 settings by their number in linux/ip.h; the name is that under /proc/sys/net/ipv4/conf."""
+    """Per-device IPv4 settings, with their numbers from linux/ip.h.
+
+    The names are those under /proc/sys/net/ipv4/conf.
+    """
 
     FORWARDING = 1
     RP_FILTER = 8
@@ -83,30 +111,33 @@ def _address_body(index: int, address: IPv4Address | IPv6Address, prefix: int) -
 def encode_address_add(
     index: int, address: IPv4Address | IPv6Address, lifetime_s: int = LIFETIME_S
 ) -> bytes:
-    """Adds ``address`` to a device as a host address that ends after ``lifetime_s``, or renews it."""
+    """Encode a request that adds or renews a /32 or /128 address, which expires after a time."""
     flags = _IFA_F_NOPREFIXROUTE | (_IFA_F_NODAD if address.version == 6 else 0)
     return _add(_address_body(index, address, address.max_prefixlen), flags, lifetime_s)
 
 
 def _add(address_body: bytes, flags: int, lifetime_s: int) -> bytes:
+    # A preferred lifetime of 0 makes the address deprecated, so it is never chosen as a source.
+    lifetimes = struct.pack("=IIII", 0, lifetime_s, 0, 0)
     body = (
         address_body
         + attribute(_IFA_FLAGS, struct.pack("=I", flags))
-        + attribute(
-            _IFA_CACHEINFO, struct.pack("=IIII", 0, lifetime_s, 0, 0)
-        )  # preferred 0: never chosen as a source
+        + attribute(_IFA_CACHEINFO, lifetimes)
         + attribute(_IFA_PROTO, struct.pack("=B", PROTOCOL_CARP))
     )
     return _message(_NEWADDR, REPLACE | CREATE, body)
 
 
 def encode_address_del(index: int, address: IPv4Address | IPv6Address) -> bytes:
-    """Removes what ``encode_address_add`` added."""
+    """Encode a request that removes an address of ``encode_address_add``."""
     return _message(_DELADDR, 0, _address_body(index, address, address.max_prefixlen))
 
 
 def encode_tentative_add(index: int, address: IPv6Interface, lifetime_s: int) -> bytes:
-    """Adds or renews an address that the kernel lists, but does not use while the device is down."""
+    """Encode a request that adds or renews an IPv6 address with duplicate address detection.
+
+    On a device that is down, the address stays tentative: the kernel lists it, but does not use it.
+    """
     return _add(
         _address_body(index, address.ip, address.network.prefixlen),
         _IFA_F_NOPREFIXROUTE,
@@ -115,53 +146,59 @@ def encode_tentative_add(index: int, address: IPv6Interface, lifetime_s: int) ->
 
 
 def encode_tentative_del(index: int, address: IPv6Interface) -> bytes:
-    """Removes what ``encode_tentative_add`` added."""
+    """Encode a request that removes an address of ``encode_tentative_add``."""
     return _message(_DELADDR, 0, _address_body(index, address.ip, address.network.prefixlen))
 
 
 def encode_link_up(index: int) -> bytes:
-    """Sets a device up."""
+    """Encode a request that sets a device up."""
     return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, _IFF_UP, _IFF_UP))
 
 
 def encode_link_down(index: int) -> bytes:
-    """Sets a device down, for the guardian. This takes the kernel 15 ms."""
+    """Encode a request that sets a device down, which takes the kernel 15 ms.
+
+    The guardian, the process that cleans up after a daemon that has died, sends it.
+    """
     return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, _IFF_UP))
 
 
 def encode_link_mtu(index: int, mtu: int) -> bytes:
-    """Sets the MTU of a device."""
+    """Encode a request that sets the MTU of a device."""
     return _message(
         _NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + attribute(_IFLA_MTU, struct.pack("=I", mtu))
     )
 
 
 def encode_device_sysctls(index: int, settings: Mapping[Sysctl, int]) -> bytes:
-    """Sets IPv4 settings of one device without a writable /proc/sys, which containers lack. pyroute2 can only read them."""
+    """Encode a request that changes IPv4 settings of one device.
+
+    Unlike /proc/sys, netlink is writable in a container. pyroute2 can only read these settings.
+    """
     values = b"".join(attribute(key, struct.pack("=I", value)) for key, value in settings.items())
     family = nested(socket.AF_INET, nested(_IFLA_INET_CONF, values))
     return _message(_NEWLINK, 0, _LINK.pack(0, 0, index, 0, 0) + nested(_IFLA_AF_SPEC, family))
 
 
 def join_requests(requests: Sequence[bytes]) -> bytearray:
-    """Joins requests to one message. Each has its place as sequence number, and only the last one asks for an acknowledgement.
+    """Join requests into one datagram, each with its position as its sequence number.
 
-    The kernel carries them out in order and reports each that fails. An acknowledgement for each would cost it a buffer and us a
-    system call.
+    The kernel processes them in order, and reports each one that fails. Only the last one asks for
+    an acknowledgement, because each would cost the kernel a buffer and us a system call.
     """
-    message = bytearray().join(requests)
-    place = 0
-    for number, request in enumerate(requests):
+    datagram = bytearray().join(requests)
+    offset = 0
+    for sequence, request in enumerate(requests):
         flags = HEADER.unpack_from(request)[2]
-        if number < len(requests) - 1:
+        if sequence < len(requests) - 1:
             flags &= ~ACK
-        _FLAGS_AND_SEQUENCE.pack_into(message, place + 6, flags, number)
-        place += len(request)
-    return message
+        _FLAGS_AND_SEQUENCE.pack_into(datagram, offset + 6, flags, sequence)
+        offset += len(request)
+    return datagram
 
 
 def effective_errno(request: bytes, error: int) -> int:
-    """0 if the error says that there is nothing left to do, because what is asked for exists already or is gone already."""
+    """Return ``error``, or 0 if it only says that the object already exists or is already gone."""
     kind = HEADER.unpack_from(request)[1]
     added_before = kind in (_NEWADDR, _NEWROUTE, _NEWRULE) and error == errno.EEXIST
     gone_before = error in _GONE.get(kind, ())

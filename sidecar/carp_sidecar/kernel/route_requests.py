@@ -1,11 +1,14 @@
-"""The routes and rules of a master, as rtnetlink requests that pyroute2 encodes before they are needed. No IO.
+"""Encodes the routes and policy rules that a group's master adds, before they are needed.
 
-They never replace or remove those of the host. A route of a group comes before one of the host to the same network, and the host uses its
-own again when that of the group is removed. The protocol 112 marks ours: ``ip route show table all proto 112`` lists them.
+Our routes never replace or remove those of the host. A route of a group takes precedence over the
+host's route to the same network, and the host's route applies again when ours is removed. Ours have
+the protocol 112, so ``ip route show table all proto 112`` lists them.
 
-The routes of a group's ``network`` are for its replies alone, so they are in a table of that group. Rules send a reply there if the main
-table has only a default route for it. They recognise a reply by its source. The reply of a Service still has the source of its pod when it
-is routed, so ``nft`` gives it the number of the table as its mark.
+The routes in a group's ``network`` setting are only for replies to its clients, so they go into a
+routing table of that group. Policy rules send a reply to this table if the main table has only a
+default route for it. The rules recognise a reply by its source address. But the reply of a
+Kubernetes Service still has the address of its pod when it is routed. So nftables (see
+``carp_sidecar.kernel.nft``) gives such a reply the number of the table as its firewall mark.
 """
 
 __all__ = ["NO_ROUTES", "RoutePlan", "plan_routes", "reply_table"]
@@ -30,18 +33,27 @@ from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.requests import PROTOCOL_CARP
 
 _SUBNET_METRIC = 1024
-"""Higher than that of a subnet in which the host has an address. If the host gets one later, it uses the route of that."""
+"""Higher than the metric of a connected subnet, which wins if the host gets an address there."""
 _BEST_METRIC = 1
-"""The default for IPv6. The kernel would take 0 for 1024, and share the packets among all routes with the same metric."""
-_CACHED = 1024
+"""The default for IPv6.
+
+The kernel would treat 0 as 1024, and balance the packets among all routes with that metric.
+"""
+_CACHE_SIZE = 1024
 _FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 
 # linux/rtnetlink.h
-_UNICAST, _ON_LINK = 1, 4
-_UNIVERSE, _LINK, _ANY_SCOPE = 0, 253, 255
+_UNICAST = 1
+_ON_LINK = 4
+_UNIVERSE = 0
+_LINK = 253
+_ANY_SCOPE = 255
 _LAST_SHORT_TABLE = 255
 
-_NO_GATEWAY = "; no subnet of that interface has the gateway. If the gateway is connected there, add the word onlink"
+_NO_GATEWAY = (
+    "; no subnet of that interface has the gateway. "
+    "If the gateway is connected there, add the word onlink"
+)
 _REMEDIES = {
     errno.ENETUNREACH: _NO_GATEWAY,
     errno.EHOSTUNREACH: _NO_GATEWAY,
@@ -52,26 +64,26 @@ _REMEDIES = {
 
 @dataclass(frozen=True, slots=True)
 class RoutePlan:
-    """What a master adds right after its addresses."""
+    """The encoded routes and rules that a master adds right after its addresses."""
 
     add: tuple[bytes, ...] = ()
     drop: tuple[bytes, ...] = ()
     names: tuple[str, ...] = ()
-    """For each request in ``add``, such as ``route default via 198.51.100.9``."""
+    """A description of each request in ``add``, such as ``route default via 198.51.100.9``."""
     missing: str = ""
-    """Which route needs an interface that does not exist, as a sentence."""
+    """A message about the first route whose interface does not exist. It is empty if all exist."""
 
     def problem(self, errnos: Sequence[int]) -> str:
-        """Which route or rule is missing after the kernel has answered ``add``, as a sentence. Empty if none is."""
-        name, number = next(
-            ((name, number) for name, number in zip(self.names, errnos, strict=True) if number),
-            ("", 0),
-        )
-        return (
-            f"the kernel refused the {name}: {os.strerror(number)}{_REMEDIES.get(number, '')}"
-            if number
-            else self.missing
-        )
+        """Return a message about the first route or rule that could not be added.
+
+        ``errnos`` has the result of each request in ``add``. The message is empty if all is well.
+        """
+        for name, code in zip(self.names, errnos, strict=True):
+            if code:
+                return (
+                    f"the kernel refused the {name}: {os.strerror(code)}{_REMEDIES.get(code, '')}"
+                )
+        return self.missing
 
 
 NO_ROUTES = RoutePlan()
@@ -84,9 +96,10 @@ def plan_routes(
     snapshot: Links,
     own: Collection[IPv4Network | IPv6Network],
 ) -> RoutePlan:
-    """The requests for a group that has its addresses on ``device``: the interface ``parent``, or a macvlan on it.
+    """Return the plan for a group whose addresses are on ``device``.
 
-    ``own``: the subnets in which ``parent`` has an address of the host. An address of the group brings no route to them.
+    ``device`` is the index of the interface ``parent`` or of a macvlan on it. ``own`` has the
+    subnets in which ``parent`` has an address of the host. The group adds no route to those.
     """
     pairs: list[tuple[bytes, bytes]] = []
     names: list[str] = []
@@ -99,10 +112,10 @@ def plan_routes(
             index = link.index
             on_link = route.on_link
         else:
-            missing = (
-                missing
-                or f"the route {route} is missing, because there is no interface {route.interface}"
-            )
+            if not missing:
+                missing = (
+                    f"the route {route} is missing, because there is no interface {route.interface}"
+                )
             continue
         pairs.append(_encode_route(route, index, on_link))
         names.append(f"route {route}")
@@ -110,7 +123,8 @@ def plan_routes(
         pairs.append(_encode_rule(rule, rule.version))
         names.append(f"rule {rule}")
     for version, rule in _reply_rules(group, parent):
-        # A reply takes a route of the main table, unless that is the default route. Only then it gets to the table of the group.
+        # A reply uses a route of the main table, unless that is the default route. Only then does
+        # it reach the table of the group.
         main_first = replace(rule, table=MAIN_TABLE, priority=RULE_PRIORITY - 1)
         pairs += [
             _encode_rule(main_first, version, without_default=True),
@@ -123,22 +137,26 @@ def plan_routes(
 
 
 def reply_table(group: GroupConfig, parent: Link) -> int:
-    """The number of the table for the group's replies, which is also their mark. 0 if it has no ``network``.
+    """Return the number of the routing table for the group's replies, or 0 if it needs none.
 
-    The bits 0xff00 stay clear, because kube-proxy and Cilium act on them.
+    The number is also their firewall mark. The bits 0xff00 stay clear, because kube-proxy and
+    Cilium act on them.
     """
     return 0x4000_0000 | (parent.index & 0x3FFF) << 16 | group.vhid if group.network else 0
 
 
 def _reply_routes(group: GroupConfig, parent: Link) -> Iterator[Route]:
-    """A pool gives the routes of both IP versions to each of its groups."""
+    """Yield the routes of the reply table, for the IP versions that the group has.
+
+    An address pool gives the routes of both versions to each of its groups.
+    """
     for route in (*(Route(to=subnet) for subnet in group.network.subnets), *group.network.routes):
         if any(address.version == route.to.version for address in group.addresses):
             yield replace(route, table=reply_table(group, parent))
 
 
 def _reply_rules(group: GroupConfig, parent: Link) -> Iterator[tuple[int, Rule]]:
-    """Each with its IP version."""
+    """Yield the rules that select the reply table, each with its IP version."""
     if table := reply_table(group, parent):
         for version in sorted({address.version for address in group.addresses}):
             yield version, Rule(table=table, mark=table)
@@ -148,30 +166,37 @@ def _reply_rules(group: GroupConfig, parent: Link) -> Iterator[tuple[int, Rule]]
 
 
 def _is_behind_parent(route: Route, own: Collection[IPv4Network | IPv6Network]) -> bool:
-    """Whether the kernel refuses the route on a macvlan, because the host reaches the IPv6 gateway on the interface below."""
+    """Return whether the route must use the lower interface instead of the macvlan.
+
+    The kernel refuses an IPv6 route on the macvlan if the gateway is in a subnet of that interface.
+    """
     return (
         route.to.version == 6
         and route.via is not None
         and not route.via.is_link_local
-        and any(route.via in one for one in own)
+        and any(route.via in subnet for subnet in own)
     )
 
 
 def _subnet_routes(
     group: GroupConfig, own: Collection[IPv4Network | IPv6Network]
 ) -> Iterator[Route]:
-    """Of several addresses in one subnet, the first is the source."""
+    """Yield a route for each subnet of the group in which the host has no address.
+
+    If the group has several addresses in one subnet, the first one is the preferred source.
+    """
     sources = {subnet.network: subnet.ip for subnet in reversed(group.subnets)}
     for network, source in sources.items():
-        if not any(network.overlaps(one) for one in own):
+        if not any(network.overlaps(subnet) for subnet in own):
             yield Route(to=network, source=source, metric=_SUBNET_METRIC)
 
 
-@lru_cache(_CACHED)
+@lru_cache(_CACHE_SIZE)
 def _encode_route(route: Route, index: int, on_link: bool) -> tuple[bytes, bytes]:
-    """The requests that add and remove it. ``on_link``: the kernel does not look for a subnet of the device that has the gateway.
+    """Return the requests that add and remove a route on the device ``index``.
 
-    A macvlan has none if the host has its own address on the interface below.
+    With ``on_link``, the kernel does not require the gateway to be in a subnet of the device. A
+    macvlan has no subnet if the host's own address is on the lower interface.
     """
     version = route.to.version
     default_metric = _BEST_METRIC if version == 6 else None
@@ -182,7 +207,7 @@ def _encode_route(route: Route, index: int, on_link: bool) -> tuple[bytes, bytes
         "type": _UNICAST,
         "flags": flags,
     }
-    attributes = {  # One with the value None is left out.
+    attributes = {  # Attributes whose value is None are omitted.
         "RTA_DST": str(route.to.network_address) if route.to.prefixlen else None,
         "RTA_GATEWAY": str(route.via) if route.via else None,
         "RTA_PREFSRC": str(route.source) if route.source else None,
@@ -206,9 +231,12 @@ def _encode_route(route: Route, index: int, on_link: bool) -> tuple[bytes, bytes
     return add, drop
 
 
-@lru_cache(_CACHED)
+@lru_cache(_CACHE_SIZE)
 def _encode_rule(rule: Rule, version: int, *, without_default: bool = False) -> tuple[bytes, bytes]:
-    """The requests that add and remove it. Without a priority, the kernel would add it again each time."""
+    """Return the requests that add and remove a policy rule.
+
+    We always set a priority, because otherwise the kernel would add a duplicate each time.
+    """
     fields = {
         "src_len": rule.source.prefixlen if rule.source else 0,
         "dst_len": rule.to.prefixlen if rule.to else 0,
@@ -238,14 +266,12 @@ def _encode(
     fields: Mapping[str, int],
     attributes: Mapping[str, str | int | None],
 ) -> bytes:
-    for name, value in {
-        "family": _FAMILIES[version],
-        "table": table if table <= _LAST_SHORT_TABLE else 0,
-        **fields,
-    }.items():
+    # The header has only one byte for the table. The attribute below has the whole number.
+    header = {"family": _FAMILIES[version], "table": table if table <= _LAST_SHORT_TABLE else 0}
+    for name, value in {**header, **fields}.items():
         message[name] = value
-    given = [(name, value) for name, value in attributes.items() if value is not None]
-    message["attrs"] = [*given, (f"{message.prefix}TABLE", table)]
+    present = [(name, value) for name, value in attributes.items() if value is not None]
+    message["attrs"] = [*present, (f"{message.prefix}TABLE", table)]
     message["header"] = {
         "type": kind,
         "flags": NLM_F_REQUEST | NLM_F_ACK | flags,

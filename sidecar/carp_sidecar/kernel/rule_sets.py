@@ -1,4 +1,10 @@
-"""Which interfaces the policy rules and the firewalls of this host name. Everything here blocks, and raises OSError."""
+"""Finds which interfaces the policy routing rules and the firewalls of this host refer to.
+
+With a virtual MAC, requests arrive on a macvlan instead of the interface itself, so a rule that
+names the interface no longer matches them. The daemon uses this information to detect that.
+
+All functions that read from the kernel block, and raise OSError.
+"""
 
 __all__ = ["Nftables", "Pattern", "RuleSet", "legacy_iptables", "patterns_of", "policy_rules"]
 
@@ -18,12 +24,16 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import DUMP, attributes, request
 
 Pattern = bytes | int
-"""An index, the beginning of a name, or a whole name with its final zero byte."""
+"""How a rule names an interface: an index, a name prefix, or a full name with its NUL byte."""
 
 
 @dataclass(slots=True)
 class RuleSet:
-    """One table of a firewall, or the policy rules of one IP version."""
+    """The interfaces that one firewall table, or the policy rules of one IP version, refer to.
+
+    ``title`` describes the rules in messages, and ``versions`` has the IP versions that they
+    affect.
+    """
 
     title: str
     versions: tuple[int, ...]
@@ -32,7 +42,7 @@ class RuleSet:
 
 
 def patterns_of(name: str) -> set[Pattern]:
-    """All that match an interface by its name."""
+    """Return all name patterns that match the interface ``name``."""
     whole = os.fsencode(name) + b"\0"
     return {whole[:length] for length in range(1, len(whole) + 1)}
 
@@ -42,149 +52,174 @@ def _name_pattern(value: bytes) -> bytes:
     return name + end
 
 
-# ---- ip rule: linux/fib_rules.h -------------------------------------------------------------------------------
+# ---- ip rule (linux/fib_rules.h) ----
 
-_GETRULE, _FRA_IIFNAME = 34, 3
+_GETRULE = 34
+_FRA_IIFNAME = 3
 _RULE_HEADER = struct.Struct("=B11x")
 _VERSIONS = {socket.AF_INET: 4, socket.AF_INET6: 6}
 
 
 def policy_rules() -> list[RuleSet]:
-    """``oif`` does not count, because it concerns only sockets that are bound to an interface."""
-    found = {
+    """Return the input interfaces that ``ip rule`` entries name.
+
+    ``oif`` is ignored, because it matches only packets of sockets that are bound to an interface.
+    """
+    by_family = {
         int(family): RuleSet(f"a policy rule for IPv{version}", (version,))
         for family, version in _VERSIONS.items()
     }
     with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
-        for rule in kernel.dump(
-            request(_GETRULE, DUMP, _RULE_HEADER.pack(socket.AF_UNSPEC)), skip=0
-        ):
+        dump_request = request(_GETRULE, DUMP, _RULE_HEADER.pack(socket.AF_UNSPEC))
+        for rule in kernel.dump(dump_request, skip=0):
             name = dict(attributes(rule[_RULE_HEADER.size :])).get(_FRA_IIFNAME)
-            if name and rule[0] in found:
-                found[rule[0]].incoming.add(name)
-    return [rules for rules in found.values() if rules.incoming]
+            if name and rule[0] in by_family:
+                by_family[rule[0]].incoming.add(name)
+    return [rules for rules in by_family.values() if rules.incoming]
 
 
-# ---- nftables and iptables-nft: linux/netfilter/nf_tables.h ---------------------------------------------------
+# ---- nftables and iptables-nft (linux/netfilter/nf_tables.h) ----
 
-_GETRULE_OF_NFT, _GETGEN = 7, 16
+_GETRULE_OF_NFT = 7
+_GETGEN = 16
 _FAMILIES = {nft.INET: ("inet", (4, 6)), nft.IPV4: ("ip", (4,)), nft.IPV6: ("ip6", (6,))}
-"""The families netdev and bridge see a packet before the device of a virtual MAC takes it."""
+"""The families netdev and bridge are omitted, because they see a packet before the macvlan does."""
 _OUR_TABLES = "kubecarp-"
-_IIF, _OIF, _IIFNAME, _OIFNAME = 4, 5, 6, 7  # keys of the expression meta
+# The keys of the expression "meta" that load an interface.
+_IIF = 4
+_OIF = 5
+_IIFNAME = 6
+_OIFNAME = 7
 _MAY_LOAD_INTERFACE = re.compile(
     b"|".join(re.escape(nft.number(nft.META_KEY, key)) for key in (_IIF, _OIF, _IIFNAME, _OIFNAME))
 )
-"""Hardly any rule of kube-proxy has these bytes, so its thousands need no decoding."""
+"""A quick prefilter. Few of kube-proxy's thousands of rules match it and have to be decoded."""
 _GENERATION_ID = 1
 _INTERVAL_END = 1
-_NAME_SIZE, _INDEX = 16, struct.Struct("=I")
+_NAME_SIZE = 16
+_INDEX = struct.Struct("=I")
 _FIRST_SMALL_REGISTER = 8
 
 
-class _Lookup(NamedTuple):
-    """A rule looks for an interface in a set. ``offset``: where the interface is in a key of several parts."""
+class _SetLookup(NamedTuple):
+    """A rule's lookup of an interface in the set ``name``.
+
+    ``offset`` is the position of the interface in a concatenated key.
+    """
 
     name: str
     offset: int
 
 
 class Nftables:
-    """Reads the rules again only after a transaction has changed something."""
+    """Reads the nftables rules, and caches the result until a transaction changes the ruleset."""
 
     def __init__(self) -> None:
         self._generation = b""
-        self._found: list[RuleSet] = []
+        self._rule_sets: list[RuleSet] = []
 
     def read(self) -> list[RuleSet]:
-        """The tables of other programs that name an interface."""
+        """Return the interfaces that the tables of other programs refer to."""
         with contextlib.closing(Netfilter()) as kernel:
-            (answer,) = kernel.ask(nft.message(_GETGEN, nft.ACK, socket.AF_UNSPEC))
-            generation = dict(attributes(answer))[_GENERATION_ID]
+            (reply,) = kernel.ask(nft.message(_GETGEN, nft.ACK, socket.AF_UNSPEC))
+            generation = dict(attributes(reply))[_GENERATION_ID]
             if generation != self._generation:
-                self._found = [
-                    _rule_set(kernel, table, tests)
-                    for table, tests in _tests_by_table(kernel).items()
+                self._rule_sets = [
+                    _rule_set(kernel, table, comparisons)
+                    for table, comparisons in _comparisons_by_table(kernel).items()
                 ]
                 self._generation = generation
-        return self._found
+        return self._rule_sets
 
 
-def _tests_by_table(kernel: Netfilter) -> dict[nft.Table, set[tuple[int, bytes | _Lookup]]]:
-    tests = defaultdict[nft.Table, set[tuple[int, bytes | _Lookup]]](set)
-    for answer in kernel.dump(nft.message(_GETRULE_OF_NFT, nft.DUMP, socket.AF_UNSPEC), skip=0):
-        if answer[0] in _FAMILIES and _MAY_LOAD_INTERFACE.search(answer):
-            rule = dict(attributes(answer[4:]))
-            table = nft.Table(answer[0], _text(rule[nft.TABLE_NAME]))
+def _comparisons_by_table(
+    kernel: Netfilter,
+) -> dict[nft.Table, set[tuple[int, bytes | _SetLookup]]]:
+    comparisons = defaultdict[nft.Table, set[tuple[int, bytes | _SetLookup]]](set)
+    for reply in kernel.dump(nft.message(_GETRULE_OF_NFT, nft.DUMP, socket.AF_UNSPEC), skip=0):
+        if reply[0] in _FAMILIES and _MAY_LOAD_INTERFACE.search(reply):
+            rule = dict(attributes(reply[4:]))
+            table = nft.Table(reply[0], _text(rule[nft.TABLE_NAME]))
             if not table.name.startswith(_OUR_TABLES):
-                tests[table].update(_tests(rule.get(nft.RULE_EXPRESSIONS, b"")))
-    return tests
+                comparisons[table].update(_comparisons(rule.get(nft.RULE_EXPRESSIONS, b"")))
+    return comparisons
 
 
-def _tests(expressions: bytes) -> Iterator[tuple[int, bytes | _Lookup]]:
-    """The key of each interface that a rule loads, and what it is compared with. The comparison is the next one after the load."""
+def _comparisons(expressions: bytes) -> Iterator[tuple[int, bytes | _SetLookup]]:
+    """Yield the meta key of each interface that a rule loads, with what it is compared to.
+
+    The comparison is the first ``cmp`` or ``lookup`` expression after the load.
+    """
     loaded: dict[int, int] = {}
     for _, item in attributes(expressions):
         expression = dict(attributes(item))
-        name, data = expression[nft.EXPR_NAME], dict(attributes(expression.get(nft.EXPR_DATA, b"")))
-        if (
-            name == b"meta\0"
-            and nft.META_DREG in data
-            and _IIF <= (key := int.from_bytes(data[nft.META_KEY])) <= _OIFNAME
-        ):
-            loaded[key] = _position(data[nft.META_DREG])
+        name = expression[nft.EXPR_NAME]
+        data = dict(attributes(expression.get(nft.EXPR_DATA, b"")))
+        if name == b"meta\0" and nft.META_DREG in data:
+            key = int.from_bytes(data[nft.META_KEY])
+            if _IIF <= key <= _OIFNAME:
+                loaded[key] = _register_offset(data[nft.META_DREG])
         elif name == b"cmp\0":
             yield from ((key, _value(data[nft.CMP_DATA])) for key in loaded)
             loaded = {}
         elif name == b"lookup\0":
-            start = _position(data[nft.LOOKUP_SREG])
+            start = _register_offset(data[nft.LOOKUP_SREG])
             yield from (
-                (key, _Lookup(_text(data[nft.LOOKUP_SET]), position - start))
+                (key, _SetLookup(_text(data[nft.LOOKUP_SET]), position - start))
                 for key, position in loaded.items()
             )
             loaded = {}
 
 
-def _position(register: bytes) -> int:
-    """Registers of 16 bytes and of 4 bytes are two ways to count the same memory."""
+def _register_offset(register: bytes) -> int:
+    """Return the byte offset of a register.
+
+    The registers of 16 bytes and those of 4 bytes are two ways to address the same memory.
+    """
     number = int.from_bytes(register)
-    return (
-        16 * (number - nft.REGISTER)
-        if number < _FIRST_SMALL_REGISTER
-        else 4 * (number - _FIRST_SMALL_REGISTER)
-    )
+    if number < _FIRST_SMALL_REGISTER:
+        return 16 * (number - nft.REGISTER)
+    return 4 * (number - _FIRST_SMALL_REGISTER)
 
 
 def _rule_set(
-    kernel: Netfilter, table: nft.Table, tests: set[tuple[int, bytes | _Lookup]]
+    kernel: Netfilter, table: nft.Table, comparisons: set[tuple[int, bytes | _SetLookup]]
 ) -> RuleSet:
     family, versions = _FAMILIES[table.family]
     rules = RuleSet(f"the nftables table {family} {table.name}", versions)
-    for key, test in tests:
+    for key, operand in comparisons:
         patterns = rules.incoming if key in (_IIF, _IIFNAME) else rules.outgoing
-        size = _INDEX.size if key in (_IIF, _OIF) else _NAME_SIZE
-        for value in _keys(kernel, table, test, size) if isinstance(test, _Lookup) else [test]:
-            patterns.add(
-                _INDEX.unpack(value.ljust(size, b"\0")[:size])[0]
-                if key in (_IIF, _OIF)
-                else _name_pattern(value)
-            )
+        is_index = key in (_IIF, _OIF)
+        size = _INDEX.size if is_index else _NAME_SIZE
+        if isinstance(operand, _SetLookup):
+            values = list(_interfaces_in_set(kernel, table, operand, size))
+        else:
+            values = [operand]
+        for value in values:
+            if is_index:
+                patterns.add(_INDEX.unpack(value.ljust(size, b"\0")[:size])[0])
+            else:
+                patterns.add(_name_pattern(value))
     return rules
 
 
-def _keys(kernel: Netfilter, table: nft.Table, lookup: _Lookup, size: int) -> Iterator[bytes]:
-    """The interfaces in a set. It stores "eth*" as a range that begins at "eth", so in a set with ranges each name is a beginning."""
+def _interfaces_in_set(
+    kernel: Netfilter, table: nft.Table, lookup: _SetLookup, size: int
+) -> Iterator[bytes]:
+    """Yield the interface names or indices in a set.
+
+    A set stores "eth*" as a range that begins at "eth". So in a set with ranges, we treat each name
+    as a prefix.
+    """
     try:
-        answers = kernel.dump(table.list_elements(lookup.name))
-        lists = [
-            dict(attributes(answer)).get(nft.SET_ELEM_LIST_ELEMENTS, b"") for answer in answers
-        ]
-    except (
-        FileNotFoundError
-    ):  # Another program has just removed the set, so the next look reads everything again.
+        replies = kernel.dump(table.list_elements(lookup.name))
+        lists = [dict(attributes(reply)).get(nft.SET_ELEM_LIST_ELEMENTS, b"") for reply in replies]
+    except FileNotFoundError:
+        # Another program has just removed the set, so the next scan reads everything again.
         return
     elements = [dict(attributes(item)) for items in lists for _, item in attributes(items)]
-    # The end of a range is an element of its own, or, if the key has several parts, a second key in the element of its start.
+    # The end of a range is an element of its own. With a concatenated key, it is instead a second
+    # key in the element that starts the range.
     starts = [element for element in elements if not _is_end_of_range(element)]
     has_ranges = len(starts) < len(elements) or any(
         nft.SET_ELEM_KEY_END in element for element in starts
@@ -192,9 +227,8 @@ def _keys(kernel: Netfilter, table: nft.Table, lookup: _Lookup, size: int) -> It
     for element in starts:
         whole_key = _value(element.get(nft.SET_ELEM_KEY, b""))
         interface = whole_key[lookup.offset : lookup.offset + size]
-        yield (
-            interface.rstrip(b"\0") if has_ranges else interface
-        )  # Without its final zero byte, a ``Pattern`` is a beginning.
+        # Without its final NUL byte, a ``Pattern`` is a prefix.
+        yield (interface.rstrip(b"\0") if has_ranges else interface)
 
 
 def _is_end_of_range(element: dict[int, bytes]) -> bool:
@@ -210,13 +244,15 @@ def _text(value: bytes) -> str:
     return value.rstrip(b"\0").decode(errors="backslashreplace")
 
 
-# ---- iptables-legacy: linux/netfilter_ipv4/ip_tables.h, linux/netfilter_ipv6/ip6_tables.h ---------------------
+# ---- iptables-legacy (ip_tables.h and ip6_tables.h) ----
 
 
 class _Legacy(NamedTuple):
+    """The binary format of iptables-legacy in one address family."""
+
     program: str
     entry: struct.Struct
-    """Both names of a rule, their masks, and the size of the rule."""
+    """The input and output interface of a rule, their masks, and the size of the rule."""
 
 
 _LEGACY = {
@@ -224,11 +260,11 @@ _LEGACY = {
     socket.AF_INET6: _Legacy("ip6tables-legacy", struct.Struct("=64x 16s16s16s16s 14xH")),
 }
 _LARGEST_TABLE = 4 << 20
-"""Bytes. The kernel gives out a table only as a whole, and the table nat of kube-proxy grows with each Service."""
+"""In bytes. The kernel returns only whole tables, and kube-proxy's grows with each Service."""
 
 
 def legacy_iptables() -> list[RuleSet]:
-    """One for each table that exists."""
+    """Return the interfaces that each existing table of iptables-legacy refers to."""
     return [
         _legacy_rule_set(family, name) for family in _LEGACY for name in legacy_table_names(family)
     ]
@@ -237,12 +273,13 @@ def legacy_iptables() -> list[RuleSet]:
 def _legacy_rule_set(family: socket.AddressFamily, name: str) -> RuleSet:
     legacy = _LEGACY[family]
     rules = RuleSet(f"the table {name} of {legacy.program}", (_VERSIONS[family],))
-    table, place = legacy_table(family, name, _LARGEST_TABLE), 0
-    while place < len(table):
+    table = legacy_table(family, name, _LARGEST_TABLE)
+    offset = 0
+    while offset < len(table):
         incoming, outgoing, incoming_mask, outgoing_mask, length = legacy.entry.unpack_from(
-            table, place
+            table, offset
         )
         rules.incoming.add(incoming[: incoming_mask.count(0xFF)])
         rules.outgoing.add(outgoing[: outgoing_mask.count(0xFF)])
-        place += max(length, legacy.entry.size)
+        offset += max(length, legacy.entry.size)
     return rules

@@ -1,6 +1,8 @@
-"""Selects what a socket receives: filters that the kernel runs (classic BPF), and further MACs.
+"""Controls what a socket receives, with classic BPF filters and additional MAC addresses.
 
-A filter is a list of instructions. ``_when`` puts a condition before some of them, so that no jump has to be counted by hand.
+A filter is a list of encoded instructions that the kernel runs for each packet. Classic BPF has an
+accumulator A and an index register X. ``_when`` builds an if statement, so that no jump distance
+has to be counted by hand.
 """
 
 __all__ = [
@@ -32,25 +34,73 @@ _MEMBERSHIP = struct.Struct("=iHH8s")
 
 # linux/filter.h and linux/bpf_common.h
 _LOAD_NUMBER = 0x00
-_LOAD_WORD, _LOAD_HALF, _LOAD_BYTE = 0x20, 0x28, 0x30
+_LOAD_WORD = 0x20
+_LOAD_HALF = 0x28
+_LOAD_BYTE = 0x30
 _LOAD_WORD_AT_X = 0x40
-_X_LOAD_NUMBER, _X_LOAD_MEMORY, _STORE, _A_TO_X = 0x01, 0x61, 0x02, 0x07
-_JUMP, _IF_EQUAL, _IF_EQUAL_X, _IF_ANY_BIT, _RETURN = 0x05, 0x15, 0x1D, 0x45, 0x06
-_NETLINK_ATTRIBUTE = (
-    0xFFFFF000 + 12
-)  # SKF_AD_OFF + SKF_AD_NLATTR: A = offset of the attribute of type X at or after A
+_X_LOAD_NUMBER = 0x01
+_X_LOAD_MEMORY = 0x61
+_STORE = 0x02
+_A_TO_X = 0x07
+_JUMP = 0x05
+_IF_EQUAL = 0x15
+_IF_EQUAL_X = 0x1D
+_IF_ANY_BIT = 0x45
+_RETURN = 0x06
+# SKF_AD_OFF + SKF_AD_NLATTR. Loading it sets A to the offset of the first netlink attribute of type
+# X at or after A.
+_NETLINK_ATTRIBUTE = 0xFFFFF000 + 12
 _VLAN_TAG = 0xFFFFF000 + 44  # SKF_AD_OFF + SKF_AD_VLAN_TAG
 
-_REACH = 255  # instructions that a conditional jump passes at most
+_MAX_JUMP = 255  # A conditional jump skips at most this many instructions.
 _MOST_ADDRESSES = 32
-"""Before Linux 6.8, the kernel grants a socket 20 KB for the filter it has and the one that replaces it (net.core.optmem_max)."""
+"""A filter lists at most this many addresses.
+
+Before Linux 6.8, a socket has only 20 KB (net.core.optmem_max) for its current filter and the one
+that replaces it.
+"""
+
+# Offsets in an Ethernet frame. An IPv4 header is assumed to have no options.
+_DESTINATION_MAC_AT = 0
+_SOURCE_MAC_AT = 6
+_ETHERTYPE_AT = 12
+_LLC_AT = 14
+_IPV4_FRAGMENT_AT = 20
+_IPV4_PROTOCOL_AT = 23
+_UDP_DESTINATION_PORT_AT = 36
+_IPV6_NEXT_HEADER_AT = 20
+_ICMPV6_TYPE_AT = 54
+_NEIGHBOR_TARGET_AT = 62
+_ARP_OPERATION_AT = 20
+_ARP_SENDER_AT = 28
+_ARP_TARGET_AT = 38
+
+# The values that the filters look for.
+_ETH_P_IP = 0x0800
+_ETH_P_ARP = 0x0806
+_ETH_P_IPV6 = 0x86DD
+_LLC_SPANNING_TREE = 0x4242
+_PROTOCOL_CARP = 112
+_ARP_REPLY = 2
+_NEIGHBOR_SOLICITATION = 135
+_NEIGHBOR_ADVERTISEMENT = 136
+_FRAGMENT_OFFSET_BITS = 0x1FFF
+_VLAN_ID_BITS = 0x0FFF
+
+# linux/rtnetlink.h and linux/if_addr.h
+_RTM_NEWLINK = 16
+_RTM_DELLINK = 17
+_RTM_NEWADDR = 20
+_RTM_DELADDR = 21
+_RTM_NEWNETCONF = 80
+_IFA_CACHEINFO = 6
 
 _INSTRUCTION = struct.Struct("=HBBI")
 _Program = Sequence[bytes]
 
 
 def attach(target: socket.socket, program: _Program) -> None:
-    """Attach a filter, or replace the one that is there."""
+    """Attach a filter to a socket, replacing any previous one."""
     instructions = array.array("B", b"".join(program))
     address, _ = instructions.buffer_info()
     target.setsockopt(
@@ -70,189 +120,222 @@ def receive_mac(packets: socket.socket, index: int, mac: bytes) -> None:
     packets.setsockopt(_SOL_PACKET, _PACKET_ADD_MEMBERSHIP, request)
 
 
-def _do(code: int, operand: int = 0, if_true: int = 0, if_false: int = 0) -> bytes:
+def _instruction(code: int, operand: int = 0, if_true: int = 0, if_false: int = 0) -> bytes:
     return _INSTRUCTION.pack(code, if_true, if_false, operand)
 
 
-def _half(place: int) -> bytes:
-    return _do(_LOAD_HALF, place)
+def _load_half(offset: int) -> bytes:
+    return _instruction(_LOAD_HALF, offset)
 
 
-def _byte(place: int) -> bytes:
-    return _do(_LOAD_BYTE, place)
+def _load_byte(offset: int) -> bytes:
+    return _instruction(_LOAD_BYTE, offset)
 
 
-_KEEP, _DROP = _do(_RETURN, 0xFFFF), _do(_RETURN, 0)
+_KEEP = _instruction(_RETURN, 0xFFFF)
+_DROP = _instruction(_RETURN, 0)
 
 
 def _when(load: bytes, value: int, then: _Program, test: int = _IF_EQUAL) -> _Program:
-    """Carry out ``then`` if what ``load`` brings into the register passes the test. Otherwise go on behind it."""
-    if len(then) <= _REACH:
-        return [load, _do(test, value, 0, len(then)), *then]
-    return [load, _do(test, value, 1, 0), _do(_JUMP, len(then)), *then]
+    """Run ``then`` if the value that ``load`` puts into A passes the test, and otherwise skip
+    it.
+    """
+    if len(then) <= _MAX_JUMP:
+        return [load, _instruction(test, value, 0, len(then)), *then]
+    return [load, _instruction(test, value, 1, 0), _instruction(_JUMP, len(then)), *then]
 
 
-def _when_bytes(place: int, data: bytes, then: _Program) -> _Program:
-    """Carry out ``then`` if ``data``, of an even length, is at ``place`` of the packet."""
+def _when_bytes(offset: int, data: bytes, then: _Program) -> _Program:
+    """Run ``then`` if the packet has ``data``, whose length must be even, at ``offset``."""
     if not data:
         return then
     size, code = (4, _LOAD_WORD) if len(data) >= 4 else (2, _LOAD_HALF)
     return _when(
-        _do(code, place),
+        _instruction(code, offset),
         int.from_bytes(data[:size], "big"),
-        _when_bytes(place + size, data[size:], then),
+        _when_bytes(offset + size, data[size:], then),
     )
 
 
-def _any_of(place: int, version: int, addresses: Collection[str]) -> _Program:
-    """Keep the packet if the last four bytes of one of the addresses of this family are at their place.
+def _when_ethertype(ethertype: int, then: _Program) -> _Program:
+    return _when(_load_half(_ETHERTYPE_AT), ethertype, then)
 
-    ``Interface`` compares the rest. The kernel turns a load into a dozen instructions of its own, so there is one for all addresses.
+
+def _when_ipv4_protocol(protocol: int, then: _Program) -> _Program:
+    return _when(_load_byte(_IPV4_PROTOCOL_AT), protocol, then)
+
+
+def _when_ipv6_protocol(protocol: int, then: _Program) -> _Program:
+    return _when(_load_byte(_IPV6_NEXT_HEADER_AT), protocol, then)
+
+
+def _when_icmpv6(kind: int, then: _Program) -> _Program:
+    has_type = _when(_load_byte(_ICMPV6_TYPE_AT), kind, then)
+    return _when_ipv6_protocol(socket.IPPROTO_ICMPV6, has_type)
+
+
+def _keep_arp_reply_to(mac: bytes) -> _Program:
+    is_to_mac = _when_bytes(_DESTINATION_MAC_AT, mac, [_KEEP])
+    return _when(_load_half(_ARP_OPERATION_AT), _ARP_REPLY, is_to_mac)
+
+
+def _keep_any_of(offset: int, version: int, addresses: Collection[str]) -> _Program:
+    """Keep the packet if the address at ``offset`` ends like one of these, of this IP version.
+
+    We compare only the last four bytes, and the receiver of the packet compares the rest. The
+    kernel expands each load into a dozen instructions, so one load serves all addresses.
     """
-    packed = [
-        address.packed for address in map(ip_address, addresses) if address.version == version
-    ]
+    packed = [ip.packed for ip in map(ip_address, addresses) if ip.version == version]
     if not packed:
         return []
-    compare = [
-        step
-        for one in packed
-        for step in (_do(_IF_EQUAL, int.from_bytes(one[-4:], "big"), 0, 1), _KEEP)
-    ]
-    return [_do(_LOAD_WORD, place + len(packed[0]) - 4), *compare]
+    program = [_instruction(_LOAD_WORD, offset + len(packed[0]) - 4)]
+    for address in packed:
+        program += [_instruction(_IF_EQUAL, int.from_bytes(address[-4:], "big"), 0, 1), _KEEP]
+    return program
 
 
 def doctor_filter(port: int) -> _Program:
-    """Lets ARP, adverts, datagrams to ``port`` and the packets of spanning tree pass."""
+    """Return the filter for ``carp-sidecar doctor``, the test of the network.
+
+    It accepts ARP, CARP adverts, UDP datagrams to ``port`` and spanning tree frames.
+    """
+    to_port = _when(_load_half(_UDP_DESTINATION_PORT_AT), port, [_KEEP])
+    ipv4 = [
+        *_when_ipv4_protocol(_PROTOCOL_CARP, [_KEEP]),
+        *_when_ipv4_protocol(socket.IPPROTO_UDP, to_port),
+        _DROP,
+    ]
+    ipv6 = [*_when_ipv6_protocol(_PROTOCOL_CARP, [_KEEP]), _DROP]
     return [
-        *_when(_half(12), 0x0806, [_KEEP]),
-        *_when(
-            _half(12),
-            0x0800,
-            [
-                *_when(_byte(23), 112, [_KEEP]),
-                *_when(_byte(23), 17, _when(_half(36), port, [_KEEP])),
-                _DROP,
-            ],
-        ),
-        *_when(_half(12), 0x86DD, [*_when(_byte(20), 112, [_KEEP]), _DROP]),
-        *_when(_half(14), 0x4242, [_KEEP]),
+        *_when_ethertype(_ETH_P_ARP, [_KEEP]),
+        *_when_ethertype(_ETH_P_IP, ipv4),
+        *_when_ethertype(_ETH_P_IPV6, ipv6),
+        *_when(_load_half(_LLC_AT), _LLC_SPANNING_TREE, [_KEEP]),
         _DROP,
     ]
 
 
 def reply_filter(mac: bytes) -> _Program:
-    """Lets ARP replies to ``mac`` pass."""
-    return [*_when(_half(12), 0x0806, _when(_half(20), 2, _when_bytes(0, mac, [_KEEP]))), _DROP]
+    """Return a filter that accepts only ARP replies to ``mac``."""
+    return [*_when_ethertype(_ETH_P_ARP, _keep_arp_reply_to(mac)), _DROP]
 
 
 def frame_filter(mac: bytes, addresses: Collection[str]) -> _Program:
-    """Lets adverts pass, answers to questions of ``mac``, and claims of ``addresses``. Frames of VLANs are for other sockets.
+    """Return the filter for the main packet socket of an interface whose MAC is ``mac``.
 
-    A claim is an ARP packet whose sender has the address, or a neighbor advertisement of it. With more than _MOST_ADDRESSES, every
-    announcement passes, because the kernel limits the length of a filter.
+    It accepts CARP adverts, the replies to our ARP and neighbor probes, and each frame in which a
+    host claims one of ``addresses``. Such a claim is an ARP packet with the address as its sender,
+    or a neighbor advertisement for it. Frames of VLANs are left to the sockets of those VLANs.
+
+    The kernel limits the length of a filter. So with more than ``_MOST_ADDRESSES`` addresses, it
+    accepts every gratuitous ARP and every neighbor advertisement.
     """
-    few = len(addresses) <= _MOST_ADDRESSES
-    ipv4_advert = [
-        *_when(_half(20), 0x1FFF, [_DROP], _IF_ANY_BIT),
-        _KEEP,
-    ]  # a later fragment has no CARP header
-    reply = _when(_half(20), 2, _when_bytes(0, mac, [_KEEP]))
-    announcement = [
-        _do(_LOAD_WORD, 28),
-        _do(_A_TO_X),
-        _do(_LOAD_WORD, 38),
-        _do(_IF_EQUAL_X, 0, 0, 1),
-        _KEEP,
-    ]  # the sender asks for itself
-    neighbor_advert = (
-        [*_when_bytes(0, mac, [_KEEP]), *_any_of(62, 6, addresses), _DROP] if few else [_KEEP]
-    )
-    arp_probe = _when(_half(12), 0x0806, _when_bytes(28, bytes(4), [_KEEP]))
-    solicitation = _when(_half(12), 0x86DD, _when(_byte(20), 58, _when(_byte(54), 135, [_KEEP])))
+    if len(addresses) <= _MOST_ADDRESSES:
+        arp_claim = _keep_any_of(_ARP_SENDER_AT, 4, addresses)
+        neighbor_advert = [
+            *_when_bytes(_DESTINATION_MAC_AT, mac, [_KEEP]),
+            *_keep_any_of(_NEIGHBOR_TARGET_AT, 6, addresses),
+            _DROP,
+        ]
+    else:
+        # In a gratuitous ARP, the sender and the target are the same address.
+        arp_claim = [
+            _instruction(_LOAD_WORD, _ARP_SENDER_AT),
+            _instruction(_A_TO_X),
+            _instruction(_LOAD_WORD, _ARP_TARGET_AT),
+            _instruction(_IF_EQUAL_X, 0, 0, 1),
+            _KEEP,
+        ]
+        neighbor_advert = [_KEEP]
+
+    # Only the first fragment of a packet has a CARP header.
+    fragment = _load_half(_IPV4_FRAGMENT_AT)
+    ipv4_advert = [*_when(fragment, _FRAGMENT_OFFSET_BITS, [_DROP], _IF_ANY_BIT), _KEEP]
+    ipv4 = [*_when_ipv4_protocol(_PROTOCOL_CARP, ipv4_advert), _DROP]
+    arp = [*_keep_arp_reply_to(mac), *arp_claim, _DROP]
+    ipv6 = [
+        *_when_ipv6_protocol(_PROTOCOL_CARP, [_KEEP]),
+        *_when_icmpv6(_NEIGHBOR_ADVERTISEMENT, neighbor_advert),
+        _DROP,
+    ]
+    probes = [
+        *_when_ethertype(_ETH_P_ARP, _when_bytes(_ARP_SENDER_AT, bytes(4), [_KEEP])),
+        *_when_ethertype(_ETH_P_IPV6, _when_icmpv6(_NEIGHBOR_SOLICITATION, [_KEEP])),
+    ]
     return [
-        *_when(
-            _do(_LOAD_WORD, _VLAN_TAG), 0x0FFF, [_DROP], _IF_ANY_BIT
-        ),  # VLAN 0 only carries a priority
-        *_when_bytes(
-            6, mac, [*arp_probe, *solicitation]
-        ),  # our own questions, if the switch sends them back
-        *_when(_half(12), 0x0800, [*_when(_byte(23), 112, ipv4_advert), _DROP]),
-        *_when(
-            _half(12),
-            0x0806,
-            [*reply, *(_any_of(28, 4, addresses) if few else announcement), _DROP],
-        ),
-        *_when(
-            _half(12),
-            0x86DD,
-            [
-                *_when(_byte(20), 112, [_KEEP]),
-                *_when(_byte(20), 58, _when(_byte(54), 136, neighbor_advert)),
-                _DROP,
-            ],
-        ),
+        # A tag with VLAN ID 0 only carries a priority, so such a frame is ours.
+        *_when(_instruction(_LOAD_WORD, _VLAN_TAG), _VLAN_ID_BITS, [_DROP], _IF_ANY_BIT),
+        # Receiving our own probes shows that the switch reflects frames.
+        *_when_bytes(_SOURCE_MAC_AT, mac, probes),
+        *_when_ethertype(_ETH_P_IP, ipv4),
+        *_when_ethertype(_ETH_P_ARP, arp),
+        *_when_ethertype(_ETH_P_IPV6, ipv6),
         _DROP,
     ]
 
 
 def tunnel_filter() -> _Program:
-    """Lets adverts pass that come without an Ethernet header."""
-    version_6 = 0x20  # the bit of the first byte that IPv4 has not
+    """Return a filter that accepts CARP adverts on a device without Ethernet headers."""
+    version_6_bit = 0x20  # This bit of the first byte is set in IPv6, but not in IPv4.
+    ipv6_next_header = _load_byte(6)
+    ipv4_protocol = _load_byte(9)
+    ipv6 = [*_when(ipv6_next_header, _PROTOCOL_CARP, [_KEEP]), _DROP]
     return [
-        *_when(_byte(0), version_6, [*_when(_byte(6), 112, [_KEEP]), _DROP], _IF_ANY_BIT),
-        *_when(_byte(9), 112, [_KEEP]),
+        *_when(_load_byte(0), version_6_bit, ipv6, _IF_ANY_BIT),
+        *_when(ipv4_protocol, _PROTOCOL_CARP, [_KEEP]),
         _DROP,
     ]
 
 
 def _as_loaded(layout: str, value: int) -> int:
-    """The number that a load, which is always big-endian, makes of one in host order."""
+    """Return what a BPF load, which is always big-endian, reads for a value in host byte order."""
     return int.from_bytes(struct.pack(layout, value), "big")
 
 
 def kernel_change_filter(*lifetimes_s: int) -> _Program:
-    """Lets reports of rtnetlink pass, except those about ports of bridges and about renewals of addresses with these lifetimes.
+    """Return a filter for rtnetlink notifications about links, addresses and sysctls.
 
-    A renewed address was changed later than it was created. A sidecar renews hundreds of them twice a second.
+    It drops those about bridge ports, and those about the renewal of an address with one of these
+    lifetimes, because the daemon may renew hundreds of addresses twice a second. We recognise a
+    renewal by an update time that differs from the creation time.
     """
-    created, changed = _do(_LOAD_WORD_AT_X, 12), _do(_LOAD_WORD_AT_X, 16)
-    is_new = [
+    # These loads expect the offset of the attribute IFA_CACHEINFO in X.
+    valid_lifetime = _instruction(_LOAD_WORD_AT_X, 8)
+    created = _instruction(_LOAD_WORD_AT_X, 12)
+    updated = _instruction(_LOAD_WORD_AT_X, 16)
+    keep_if_new = [
         created,
-        _do(_STORE),
-        changed,
-        _do(_X_LOAD_MEMORY),
-        _do(_IF_EQUAL_X, 0, 0, 1),
+        _instruction(_STORE),
+        updated,
+        _instruction(_X_LOAD_MEMORY),
+        _instruction(_IF_EQUAL_X, 0, 0, 1),
         _KEEP,
         _DROP,
     ]
-    address = [
-        _do(_X_LOAD_NUMBER, 6),  # IFA_CACHEINFO: preferred, valid, created, changed
-        _do(_LOAD_NUMBER, 24),
-        *_when(_do(_LOAD_WORD, _NETLINK_ATTRIBUTE), 0, [_KEEP]),
-        _do(_A_TO_X),
-        *(
-            step
-            for one in lifetimes_s
-            for step in _when(_do(_LOAD_WORD_AT_X, 8), _as_loaded("=I", one), is_new)
-        ),
-        _KEEP,
+    new_address = [
+        _instruction(_X_LOAD_NUMBER, _IFA_CACHEINFO),
+        _instruction(_LOAD_NUMBER, 24),  # The attributes begin here.
+        *_when(_instruction(_LOAD_WORD, _NETLINK_ATTRIBUTE), 0, [_KEEP]),
+        _instruction(_A_TO_X),
     ]
-    link = [
-        *_when(_byte(16), socket.AF_UNSPEC, [_KEEP]),
-        _DROP,
-    ]  # AF_BRIDGE: a port joins or leaves a bridge
-    kind = _half(4)
+    for lifetime_s in lifetimes_s:
+        new_address += _when(valid_lifetime, _as_loaded("=I", lifetime_s), keep_if_new)
+    new_address.append(_KEEP)
+
+    # A link message has the family AF_BRIDGE when a port joins or leaves a bridge.
+    family = _load_byte(16)
+    link = [*_when(family, socket.AF_UNSPEC, [_KEEP]), _DROP]
+    message_type = _load_half(4)
     return [
-        *_when(kind, _as_loaded("=H", 20), address),  # RTM_NEWADDR
-        *_when(kind, _as_loaded("=H", 21), [_KEEP]),  # RTM_DELADDR
-        *_when(kind, _as_loaded("=H", 80), [_KEEP]),  # RTM_NEWNETCONF
-        *_when(kind, _as_loaded("=H", 16), link),  # RTM_NEWLINK
-        *_when(kind, _as_loaded("=H", 17), link),  # RTM_DELLINK
+        *_when(message_type, _as_loaded("=H", _RTM_NEWADDR), new_address),
+        *_when(message_type, _as_loaded("=H", _RTM_DELADDR), [_KEEP]),
+        *_when(message_type, _as_loaded("=H", _RTM_NEWNETCONF), [_KEEP]),
+        *_when(message_type, _as_loaded("=H", _RTM_NEWLINK), link),
+        *_when(message_type, _as_loaded("=H", _RTM_DELLINK), link),
         _DROP,
     ]
 
 
 def drop_all() -> _Program:
-    """Lets nothing pass, for sockets that only send."""
+    """Return a filter that accepts nothing, for sockets that only send."""
     return [_DROP]

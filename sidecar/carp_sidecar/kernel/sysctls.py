@@ -1,4 +1,7 @@
-"""Settings under /proc/sys/net. The kernel reports a change of hardly any of them, so they are read again now and then."""
+"""Reads numeric settings under /proc/sys/net.
+
+The kernel sends no notification when most of them change, so callers have to poll.
+"""
 
 __all__ = ["Sysctls", "read_sysctl"]
 
@@ -8,7 +11,7 @@ _LONGEST_NUMBER = 32  # bytes
 
 
 def read_sysctl(path: str) -> int | None:
-    """The value of a setting such as ``ipv4/conf/eth0/arp_ignore``; None if the kernel does not have it."""
+    """Return a setting such as ``ipv4/conf/eth0/arp_ignore``, or None if it cannot be read."""
     try:
         file = os.open(f"/proc/sys/net/{path}", os.O_RDONLY)
         try:
@@ -20,11 +23,12 @@ def read_sysctl(path: str) -> int | None:
 
 
 class Sysctls(dict[str, int | None]):
-    """A picture of the settings by path. Each is read when it is first looked up, so the picture has only those that matter."""
+    """A snapshot of settings by path. Each is read on its first lookup, and then cached."""
 
     def __missing__(self, path: str) -> int | None:
         self[path] = read_sysctl(path)
         return self[path]
 
     def is_outdated(self) -> bool:
+        """Return whether any setting that was looked up has changed since then."""
         return any(read_sysctl(path) != value for path, value in self.items())
