@@ -166,7 +166,7 @@ MOVED_NAMES = {
         "doom": "carp_detour.kernel.waiting_rules:mark_for_reset",
     },
     "carp_detour.loop": {
-        "Loop": "carp_detour.loop:DetourLoop",
+        "Loop": "carp_detour.adapters:Loop",
     },
     "carp_detour.older": {
         "PassingBack": "carp_detour.drainer:Drainer",
@@ -179,7 +179,9 @@ MOVED_NAMES = {
         "TRIAL": "carp_detour.plan.probe_tracker:PATH_PROBE",
     },
     "carp_detour.plan.hosts": {
-        "Hosts": "carp_detour.plan.hosts:HostMonitor",
+        "Findings": "carp_detour.adapters:Findings",
+        "HostState": "carp_detour.plan.snapshot:HostState",
+        "Hosts": "carp_detour.adapters:Hosts",
         "Questions": "carp_detour.plan.hosts:DueProbes",
     },
     "carp_detour.plan.ring": {
@@ -197,14 +199,16 @@ MOVED_NAMES = {
     },
     "carp_detour.plan.verdicts": {
         "Answers": "carp_detour.plan.snapshot:ProbeResults",
+        "Silences": "carp_detour.adapters:Silences",
         "Trials": "carp_detour.plan.snapshot:PathResults",
+        "Verdicts": "carp_detour.adapters:Verdicts",
     },
     "carp_detour.plan.view": {
         "Obstacle": "carp_common.detour_view:SkipReason",
         "size_of": "carp_common.detour_view:address_length",
     },
     "carp_detour.prober": {
-        "Prober": "carp_detour.prober:HostProber",
+        "Prober": "carp_detour.adapters:Prober",
     },
     "carp_operator.api.conditions": {
         "writable": "carp_operator.api.conditions:storable_text",

@@ -1,5 +1,8 @@
-"""Keeps the connections of Services alive: leads new ones around dead hosts, and passes older ones
-back after a handover.
+"""``carp-detour``, the program on each node that keeps the connections of Services working.
+
+It routes new connections around the pods of dead hosts, resets clients that wait for such pods, and
+forwards open connections to their old node after a virtual IP has moved. ``loop.py`` explains how
+the pieces fit together.
 """
 
 __all__ = ["STATUS_FILE"]

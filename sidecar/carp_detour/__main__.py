@@ -1,4 +1,4 @@
-"""Entry point of ``carp-detour`` and ``python -m carp_detour``."""
+"""The command line of ``carp-detour`` and ``python -m carp_detour``."""
 
 __all__ = ["build_parser", "main"]
 
@@ -22,25 +22,28 @@ from carp_detour.spreader import Spreader
 from carp_detour.translator import Translator
 from carp_protocol.durations import parse_duration_s
 
-_DESCRIPTION = """Leads new connections of Services around dead hosts, keeps open ones alive when an address moves, and spreads
-them over the nodes. It runs beside carp-agent on each node, and needs the capabilities NET_ADMIN and NET_RAW."""
-_SHORTEST_RESET_S = 1.0
-"""An idle client could not be told from a waiting one any sooner."""
-_SWITCH_S = 0.0005
-"""While the loop computes, the prober waits this long after each packet.
+_DESCRIPTION = (
+    "Routes new connections of Services around dead hosts, keeps open ones alive when an address "
+    "moves, and spreads them over the nodes. It runs beside carp-agent on each node, and needs "
+    "the capabilities NET_ADMIN and NET_RAW."
+)
+_MIN_RESET_AFTER_S = 1.0
+"""It takes this long to tell an idle client from one that waits for an answer."""
+_THREAD_SWITCH_S = 0.0005
+"""How long the prober thread waits for the interpreter lock while the main thread computes.
 
-Python's default is 5 ms.
+It waits once per packet, so Python's default of 5 ms is too long.
 """
 
 
 def _parts(folder: Path) -> list[Part]:
-    """The most urgent one comes first."""
+    """Create the parts of the detour, the most urgent one first."""
     translator = Translator()
     return [translator, Spreader(), Drainer(folder), Resetter(translator)]
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """The parser."""
+    """Return the parser of the command line."""
     parser = argparse.ArgumentParser("carp-detour", description=_DESCRIPTION)
     parser.add_argument("--version", action="version", version=f"carp-detour {__version__}")
     commands = parser.add_subparsers(
@@ -75,7 +78,7 @@ def _folder(text: str) -> Path:
 
 def _reset_after_s(text: str) -> float:
     with contextlib.suppress(ValueError):
-        if (seconds := parse_duration_s(text)) >= _SHORTEST_RESET_S:
+        if (seconds := parse_duration_s(text)) >= _MIN_RESET_AFTER_S:
             return seconds
     raise argparse.ArgumentTypeError(
         f"{printable(text)} is no duration of 1s or more; write a number with its unit, such as "
@@ -84,14 +87,14 @@ def _reset_after_s(text: str) -> float:
 
 
 def main() -> int:
-    """Run one command; the exit code."""
+    """Run the command, and return the exit code."""
     arguments = build_parser().parse_args()
     log = Log(arguments.log_level, name="carp_detour")
     loop = DetourLoop(arguments.folder, _parts(arguments.folder), log, arguments.reset_after)
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: loop.stop())
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(signal_number, lambda *_: loop.stop())
     os.umask(0o022)  # The agent reads the status as another user.
-    sys.setswitchinterval(_SWITCH_S)
+    sys.setswitchinterval(_THREAD_SWITCH_S)
     gc.freeze()
     return loop.run()
 

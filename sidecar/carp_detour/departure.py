@@ -1,5 +1,7 @@
-"""The file in which the agent reports, when the pod ends, whether another pod will take its
-place.
+"""Finds out at shutdown whether this pod is being replaced or removed for good.
+
+The agent, which is the other container of the pod, asks the API server and writes the answer to a
+file. The detour leaves its forwarding rules in the kernel only if another pod will follow.
 """
 
 __all__ = ["DEPARTURE_FILE", "REMOVED", "REPLACED", "is_replaced"]
@@ -14,7 +16,10 @@ _WAIT_S = 8.0
 
 
 def is_replaced(folder: Path) -> bool:
-    """Without a report, the answer is no, so that nothing stays behind."""
+    """Wait for the agent's file, and return whether another pod will replace this one.
+
+    If the file does not appear, the answer is no, so that no rules are left behind.
+    """
     deadline = time.monotonic() + _WAIT_S
     while time.monotonic() < deadline:
         try:

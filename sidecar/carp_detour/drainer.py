@@ -1,6 +1,9 @@
-"""Keeps *older connections* alive: those that were opened before their address moved.
+"""The part of the detour that keeps open connections alive after their virtual IP has moved.
 
-``kernel/ring_rules`` explains how.
+Only the node that accepted a connection has its conntrack entry. After a move, the new master
+therefore forwards the packets of such *draining* connections to the nodes that may know them. Those
+nodes form the *ring*, and each reports the addresses of which it has connections as its *claims*.
+``plan/ring.py`` computes the ring, and ``kernel/ring_rules.py`` explains the forwarding.
 """
 
 __all__ = ["Drainer"]
@@ -25,28 +28,30 @@ from carp_detour.part import RENEW_S
 from carp_detour.plan import claims
 from carp_detour.plan.ring import Ring, addresses_with_lost_connections, handover_warnings, ring_of
 from carp_detour.plan.slots import spread_candidates
-from carp_detour.plan.snapshot import Verdicts
+from carp_detour.plan.snapshot import HostSnapshot
 
 _LISTEN_S = 0.9
-"""The first rules wait this long for all claims and trials.
+"""The first rules wait this long for the claims and path probes of all nodes.
 
-Rules that skip a claimant would reset its older connections.
+Rules that skipped a node would reset the connections that it is draining.
 """
-_CLOSE_S = 5.0
+_JOIN_TIMEOUT_S = 5.0
 
 
 class Drainer:
-    """A ``Part``.
+    """The ``Part`` that forwards the packets of draining connections.
 
-    It works in a thread, because the translation must not wait for a count of connections.
+    It works in its own thread, because counting connections can take long, and the other parts must
+    not wait for that.
     """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._netfilter = Netfilter()
-        self._tables = {size: _Table(self._netfilter, size) for size in ring_rules.TABLES}
-        self._count = DrainingCounter(self._netfilter)
-        self._given = self._planned = View(""), Verdicts()
+        self._tables = {size: _RingTable(self._netfilter, size) for size in ring_rules.TABLES}
+        self._counter = DrainingCounter(self._netfilter)
+        self._inputs = View(""), HostSnapshot()
+        self._planned = self._inputs
         self._rings: dict[int, Ring] = {}
         self._services = frozenset[bytes]()
         self._with_slots = set[bytes]()
@@ -54,111 +59,128 @@ class Drainer:
         self._warnings: list[str] = []
         self._warned_for: tuple[object, ...] = ()
         self._is_closed = self._has_counted = False
-        self._due = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="older", daemon=True)
+        self._wakeup = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="drainer", daemon=True)
 
-    def update(self, view: View, verdicts: Verdicts) -> None:
-        self._given = view, verdicts
+    def update(self, view: View, verdicts: HostSnapshot) -> None:
+        """Pass a new view or new states of the hosts to the thread, and start it the first time."""
+        self._inputs = view, verdicts
         if self._thread.ident is None:
             self._thread.start()
-            threading.Thread(target=self._follow_addresses, name="addresses", daemon=True).start()
-        self._due.set()
+            threading.Thread(target=self._watch_addresses, name="addresses", daemon=True).start()
+        self._wakeup.set()
 
     def renew(self) -> None:
-        self._due.set()
+        """Wake the thread, which renews the rules."""
+        self._wakeup.set()
 
     def status(self) -> dict[str, Any]:
+        """Return the status from the thread's last run."""
         return dict(self._status)
 
     def close(self, view: View | None) -> None:
-        """If another pod follows, the rules stay.
+        """Stop the thread, and remove the rules unless another pod will replace this one.
 
-        This node has just handed its addresses over, and needs them most now.
+        During a replacement the rules are needed most, because this node has just handed its
+        addresses over.
         """
         del view
         self._is_closed = True
-        self._due.set()
+        self._wakeup.set()
         if self._thread.is_alive():
-            self._thread.join(_CLOSE_S)
+            self._thread.join(_JOIN_TIMEOUT_S)
         self._netfilter.close()
         with contextlib.closing(Netfilter()) as netfilter:
-            tables = [_Table(netfilter, size) for size in ring_rules.TABLES]
+            tables = [_RingTable(netfilter, size) for size in ring_rules.TABLES]
             if any(table.exists() for table in tables) and not is_replaced(self._folder):
                 for table in tables:
                     table.remove()
 
     def _run(self) -> None:
-        while self._due.wait() and not self._is_closed:
-            self._due.clear()
+        while self._wakeup.wait() and not self._is_closed:
+            self._wakeup.clear()
             try:
-                self._status = self._work(*self._given, time.monotonic())
-            except Exception as error:  # noqa: BLE001  the status shows a defect, and the next second brings another attempt
+                self._status = self._reconcile(*self._inputs, time.monotonic())
+            except Exception as error:  # noqa: BLE001
+                # The status shows the error, and the next renewal tries again.
                 self._status = {"problems": [f"open connections may break in a handover: {error}"]}
-        with contextlib.suppress(OSError):  # The rules that stand are nearly as good.
-            self._leave_rules()
+        # If this fails, the existing rules are nearly as good.
+        with contextlib.suppress(OSError):
+            self._write_final_rules()
 
-    def _follow_addresses(self) -> None:
-        """The other nodes need the claim of a new master before it can hand over or die."""
-        with contextlib.suppress(OSError):  # The renewal of each second finds the addresses too.
+    def _watch_addresses(self) -> None:
+        """Update the rules as soon as this node gains or loses an address.
+
+        The other nodes need the claim of a new master before that master can hand over or die.
+        """
+        # If this fails, the renewal in every second still finds the addresses.
+        with contextlib.suppress(OSError):
             for _ in address_changes():
-                self._due.set()
+                self._wakeup.set()
 
-    def _work(self, view: View, verdicts: Verdicts, now: float) -> dict[str, Any]:
-        self._plan(view, verdicts)
+    def _reconcile(self, view: View, snapshot: HostSnapshot, now: float) -> dict[str, Any]:
+        """Update the rules and the count of connections, and return the status."""
+        self._plan(view, snapshot)
         addresses = local_addresses() if self._rings else []
         held = self._services.intersection(address for _, address in addresses)
-        # Clients wait for the rules, and a count can take long. Until it is done, this node claims
-        # what it had before.
+        # The rules are written before the count, because clients are waiting and a count can take
+        # long. Until it has finished, this node keeps its previous claims.
         if self._has_counted:
-            self._keep_tables(addresses, held, now)
-        self._count.refresh(self._services, held, self._with_slots)
+            self._reconcile_tables(addresses, held, now)
+        self._counter.refresh(self._services, held, self._with_slots)
         self._has_counted = bool(self._services)
-        problems = self._keep_tables(addresses, held, now)
+        problems = self._reconcile_tables(addresses, held, now)
         rings = [table.ring for table in self._tables.values() if table.ring]
         status = {
-            "olderConnections": self._count.left,
-            "hasAddresses": self._count.has_addresses,
+            "olderConnections": self._counter.left,
+            "hasAddresses": self._counter.has_addresses,
             "neighbors": [str(ip_address(ring.neighbor)) for ring in rings if ring.neighbor],
             "problems": problems,
         }
         # The commands that move an address read only the warnings.
-        warnings = problems + self._handover_warnings(view, verdicts, rings, held)
+        warnings = problems + self._handover_warnings(view, snapshot, rings, held)
         return status | ({"handoverWarnings": warnings} if warnings else {})
 
     def _handover_warnings(
-        self, view: View, verdicts: Verdicts, rings: list[Ring], held: frozenset[bytes]
+        self, view: View, snapshot: HostSnapshot, rings: list[Ring], held: frozenset[bytes]
     ) -> list[str]:
-        """Finding them looks at every address and node, which is too much for each second."""
-        if (given := (view, verdicts, rings, held)) != self._warned_for:
-            found = (
+        """Return the warnings.
+
+        They are cached, because computing them visits every address and node.
+        """
+        inputs = view, snapshot, rings, held
+        if inputs != self._warned_for:
+            warnings = (
                 warning
                 for ring in rings
-                for warning in handover_warnings(view, verdicts, ring, held)
+                for warning in handover_warnings(view, snapshot, ring, held)
             )
-            self._warnings = list(dict.fromkeys(found))
-            self._warned_for = given
+            self._warnings = list(dict.fromkeys(warnings))
+            self._warned_for = inputs
         return self._warnings
 
-    def _plan(self, view: View, verdicts: Verdicts) -> None:
-        if view is self._planned[0] and verdicts is self._planned[1]:
+    def _plan(self, view: View, snapshot: HostSnapshot) -> None:
+        if view is self._planned[0] and snapshot is self._planned[1]:
             return
-        self._rings = _rings_of(view, verdicts)
+        self._rings = _rings_of(view, snapshot)
         self._services = frozenset().union(*(ring.services for ring in self._rings.values()))
         self._with_slots = _may_get_slots(view)
-        self._planned = view, verdicts
+        self._planned = view, snapshot
 
-    def _keep_tables(
+    def _reconcile_tables(
         self, addresses: list[tuple[int, bytes]], held: frozenset[bytes], now: float
     ) -> list[str]:
-        """Returns the problems."""
+        """Update the table of each address family, and return a message for each one that
+        failed.
+        """
         problems = []
         for size, table in self._tables.items():
-            in_use = (address for address in self._count.in_use | held if len(address) == size)
+            in_use = (address for address in self._counter.in_use | held if len(address) == size)
             claimed = claims.of_addresses(
                 in_use, (address for address in held if len(address) == size)
             )
             try:
-                table.keep(self._rings.get(size), claimed, addresses, now)
+                table.reconcile(self._rings.get(size), claimed, addresses, now)
             except OSError as error:
                 cause = table.features.explain(error, Feature.DUP, Feature.FIB)
                 version = 4 if size == 4 else 6
@@ -167,44 +189,52 @@ class Drainer:
                 )
         return problems
 
-    def _leave_rules(self) -> None:
-        """The last rules have to serve the claims that begin while no process runs here."""
-        view, verdicts = self._given
-        self._rings = _rings_of(view, verdicts, is_last=True)
+    def _write_final_rules(self) -> None:
+        """Write rules that also cover the claims that will begin while no detour runs on this
+        node.
+        """
+        view, snapshot = self._inputs
+        self._rings = _rings_of(view, snapshot, is_last=True)
         addresses = local_addresses()
         held = self._services.intersection(address for _, address in addresses)
-        self._keep_tables(addresses, held, time.monotonic())
+        self._reconcile_tables(addresses, held, time.monotonic())
 
 
-def _rings_of(view: View, verdicts: Verdicts, *, is_last: bool = False) -> dict[int, Ring]:
+def _rings_of(view: View, snapshot: HostSnapshot, *, is_last: bool = False) -> dict[int, Ring]:
     return {
         size: ring
         for size in view.sizes()
-        if (ring := ring_of(view, verdicts, size, is_last=is_last))
+        if (ring := ring_of(view, snapshot, size, is_last=is_last))
     }
 
 
 def _may_get_slots(view: View) -> set[bytes]:
-    """The spread addresses that this node may serve without having them."""
+    """Return the addresses that this node may serve without being their master
+    (``plan/slots.py``).
+    """
     if view.problem:  # Without the pods, this node cannot know whether the master gives it slots.
         return {packed(address) for spread in view.spread for address in spread.addresses}
-    return {packed(offer.address) for offer in spread_candidates(view) if view.node in offer.nodes}
+    return {
+        packed(candidates.address)
+        for candidates in spread_candidates(view)
+        if view.node in candidates.nodes
+    }
 
 
-class _Table:
-    """The rules of one IP version. The methods raise OSError."""
+class _RingTable:
+    """The nftables table of one address family. All methods can raise OSError."""
 
     def __init__(self, netfilter: Netfilter, size: int) -> None:
         self.ring: Ring | None = None
-        """As it is in the kernel."""
+        """The ring that is in the kernel."""
         self.features = Features(netfilter, size)
         self._written: tuple[Ring, Uplink, claims.Claims] | None = None
         self._netfilter = netfilter
-        self._size = size
+        self._address_length = size
         self._table = ring_rules.TABLES[size]
         self._fingerprint: list[bytes] = []
         self._begin_at = math.inf
-        self._rehearse_at = 0.0
+        self._test_firewall_at = 0.0
 
     def exists(self) -> bool:
         return self._netfilter.finds(self._table.find())
@@ -216,7 +246,7 @@ class _Table:
         if self.exists():
             self._netfilter.commit(self._table.remove())
 
-    def keep(
+    def reconcile(
         self,
         ring: Ring | None,
         claimed: claims.Claims,
@@ -225,12 +255,12 @@ class _Table:
     ) -> None:
         """Write the rules if they differ or are gone, and otherwise renew their leases.
 
-        Without a ring, remove them.
+        If ``ring`` is None, the rules are removed.
         """
         if ring is None:
             self.remove()
             return
-        # At first this node only listens, and the rules of the former pod go on working.
+        # At first this node only probes the others, and the rules of the previous pod keep working.
         if self._begin_at == math.inf:
             self._netfilter.commit(ring_rules.listen(ring))
             self._begin_at = now + _LISTEN_S
@@ -240,43 +270,51 @@ class _Table:
         self._write(ring, find_uplink(ring.own, addresses), claimed)
         if before:
             self._wake_clients(addresses_with_lost_connections(before, ring), addresses)
-        if ring.neighbor and now >= self._rehearse_at:
-            self._rehearse(ring, ring.neighbor, now)
+        if ring.neighbor and now >= self._test_firewall_at:
+            self._test_firewall(ring, ring.neighbor, now)
 
     def _write(self, ring: Ring, uplink: Uplink, claimed: claims.Claims) -> None:
-        wanted = ring, uplink, claimed
+        desired = ring, uplink, claimed
         if (
-            wanted == self._written
+            desired == self._written
             and fingerprint(self._netfilter, self._table) == self._fingerprint
         ):
-            ring_rules.LEASES[self._size].renew(self._netfilter, [self._size])
+            ring_rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
             if ring.awaited:
-                ring_rules.AWAITING[self._size].renew(self._netfilter, [self._size])
+                ring_rules.AWAITING[self._address_length].renew(
+                    self._netfilter, [self._address_length]
+                )
             return
         self._netfilter.commit(ring_rules.build(ring, uplink, claimed, self.features.copier()))
         self.ring = ring
-        self._written = wanted
+        self._written = desired
         self._fingerprint = fingerprint(self._netfilter, self._table)
 
-    def _wake_clients(self, cut: frozenset[bytes], addresses: list[tuple[int, bytes]]) -> None:
-        """Only the master wakes them.
+    def _wake_clients(
+        self, addresses_to_wake: frozenset[bytes], addresses: list[tuple[int, bytes]]
+    ) -> None:
+        """Make waiting clients send a packet, so that they get a reset (``kernel/tickles.py``).
 
-        It would take the reply to another node's tickle for the sign that a client has got its
-        answer.
+        Only the master of an address does this. If another node did, the master would mistake the
+        client's reply for a sign that the client has got its answer.
         """
-        held = cut.intersection(address for _, address in addresses)
+        held = addresses_to_wake.intersection(address for _, address in addresses)
         if held:
-            waiting = tickles.waiting_clients(self._netfilter, self._size)
+            waiting = tickles.waiting_clients(self._netfilter, self._address_length)
             tickles.wake(
-                self._size, [tickle for tickle in waiting.values() if tickle.source in held]
+                self._address_length,
+                [tickle for tickle in waiting.values() if tickle.source in held],
             )
 
-    def _rehearse(self, ring: Ring, neighbor: bytes, now: float) -> None:
-        """Shows the firewall of this node a packet like a copy (``call_rules``).
+    def _test_firewall(self, ring: Ring, neighbor: bytes, now: float) -> None:
+        """Test whether this node's firewall would drop forwarded packets
+        (``kernel/probe_rules.py``).
 
-        Any port of a Service does for that.
+        Any port of a Service will do for the test.
         """
-        self._rehearse_at = now + RENEW_S / 2
+        self._test_firewall_at = now + RENEW_S / 2
         without_ports = min(ring.services), 0, 0
         address, _, port = min(ring.ports, default=without_ports)
-        segments.send(self._size, [probe_rules.firewall_test_segment(address, port)], via=neighbor)
+        segments.send(
+            self._address_length, [probe_rules.firewall_test_segment(address, port)], via=neighbor
+        )

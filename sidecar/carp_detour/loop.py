@@ -1,7 +1,29 @@
-"""The loop of the detour. It never needs the API server, because the last view stays valid.
+"""The main loop of ``carp-detour``, which keeps the connections of Services working on one node.
 
-agent   view.json  ─┐               ┌─►  parts        rules in the kernel, under a lease
-prober  verdicts   ─┴─►  the loop  ─┴─►  status.json  which the agent reports
+Theory of operation
+===================
+
+When a node dies, Kubernetes needs tens of seconds to notice, and kube-proxy keeps sending
+connections to the pods on that node. The *detour* bridges that time. It pings the other nodes, and
+installs nftables rules that run before those of kube-proxy.
+
+    agent  ──► view.json ─┐                ┌─► parts ────────► nftables rules
+    prober ──► snapshot  ─┴─► this loop ───┴─► status.json ──► agent
+
+The loop has two inputs. The *view* lists the nodes, Services and pods of the cluster. The agent,
+another container of the same pod, watches the API server and writes the view to a file. The
+*snapshot* says which hosts answer pings, and comes from the prober thread. The detour never talks
+to the API server itself, so it keeps working with the last view while the control plane is down.
+
+Whenever an input changes, the loop passes both to each *part*. A part implements one feature and
+owns the rules for it: ``Translator`` routes new connections to living pods, ``Spreader`` lets
+several nodes serve one address, ``Drainer`` forwards open connections after an address has moved,
+and ``Resetter`` resets clients that wait for a dead pod.
+
+Once a second, the loop also renews the *leases* of the rules and writes the status. Rules whose
+lease has expired do nothing, so if this process hangs or is killed, the node falls back to plain
+kube-proxy. An error in one step is reported in the status and retried, and never stops the other
+steps.
 """
 
 __all__ = ["DetourLoop"]
@@ -24,29 +46,36 @@ from carp_detour import STATUS_FILE
 from carp_detour.kernel.proxy import unsupported_reason
 from carp_detour.kernel.uplink import own_subnets
 from carp_detour.part import RENEW_S, Part
-from carp_detour.plan.hosts import RESET_AFTER_S, Findings
+from carp_detour.plan.hosts import RESET_AFTER_S
 from carp_detour.plan.report import HostReport
-from carp_detour.plan.snapshot import Verdicts
+from carp_detour.plan.snapshot import HostSnapshot
 from carp_detour.prober import HostProber
 
-_LOOK_S = 0.1
-"""Between two looks at the agent's file."""
-_HUNG_S = 120
-"""If the loop has not turned for so long, the process ends, and its container starts again."""
+_POLL_S = 0.1
+"""How often the loop checks whether the agent has written a new view."""
+_WATCHDOG_S = 120
+"""If the loop hangs for this long, the process exits, and Kubernetes restarts the container."""
 _STALE_S = 4 * REWRITE_S
-"""Without its agent, the view would lead clients to addresses that other pods have by now, and by
-source ranges that have changed.
+"""A view that the agent has not rewritten for this long is no longer used for pods.
+
+Other pods may have their addresses by now, and the allowed source ranges may have changed.
 """
-_TRUST_PROXY_S = 5.0
-"""With iptables-legacy, each look at kube-proxy copies all its rules."""
+_PROXY_CHECK_S = 5.0
+"""How often a working kube-proxy is checked.
+
+With iptables-legacy, each check copies all its rules.
+"""
 _MAX_PROBLEMS = 8
-_SENTENCE = 1024
-"""Limits of the schema of CarpNode."""
+_MAX_MESSAGE_LENGTH = 1024
+"""The limits in the schema of CarpNode."""
 _NO_VIEW = "the agent has not listed the Services; if this lasts, look at its log"
 
 
 class DetourLoop:
-    """``run`` it in the main thread. A signal handler may call ``stop``."""
+    """Feeds the view and the states of the hosts to the parts, and reports their status.
+
+    Call ``run()`` in the main thread. A signal handler may call ``stop()``.
+    """
 
     def __init__(
         self, folder: Path, parts: Sequence[Part], log: Log, reset_after_s: float = RESET_AFTER_S
@@ -55,29 +84,33 @@ class DetourLoop:
         self._parts = parts
         self._log = log
         self._inbox = Inbox()
-        self._prober = HostProber(partial(self._inbox.put, "findings"), reset_after_s)
+        self._prober = HostProber(partial(self._inbox.put, "snapshot"), reset_after_s)
         self._netfilter = Netfilter()
         self._report = HostReport()
         self._view: View | None = None
-        self._completed: View | None = None
-        """The view with the subnets of this node."""
-        self._completed_from: View | None = None
+        self._full_view: View | None = None
+        """The view, completed with the subnets of this node."""
+        self._full_view_source: View | None = None
+        """The view from which ``_full_view`` was made."""
         self._service_addresses = frozenset[bytes]()
         self._frontends: dict[int, Frontend] = {}
+        """A cache for the decoder, so that only changed lines of the file are parsed."""
         self._file_version = (0, 0)
         self._stale_at = 0.0
-        self._obstacle = "it is not known whether kube-proxy runs on this node"
-        self._trust_proxy_until = 0.0
-        self._applied: tuple[View, Findings] | None = None
+        self._unsupported_reason = "it is not known whether kube-proxy runs on this node"
+        """Why the detour's rules cannot work on this node. It is empty if they can."""
+        self._check_proxy_at = 0.0
+        self._applied: tuple[View, HostSnapshot] | None = None
         self._problems: dict[object, str] = {}
-        """By the part or the step that has failed."""
+        """The last error message of each step or part that is failing."""
         self._is_stopping = False
 
     def stop(self) -> None:
+        """Make ``run()`` return."""
         self._is_stopping = True
 
     def run(self) -> int:
-        """Until ``stop``; the exit code."""
+        """Run until ``stop()`` is called or the prober crashes, and return the exit code."""
         start_thread("prober", self._prober.run, self._inbox, self._log)
         renew_at = 0.0
         has_crashed = False
@@ -85,23 +118,23 @@ class DetourLoop:
             is_due = time.monotonic() >= renew_at
             if is_due:
                 renew_at = time.monotonic() + RENEW_S
-                faulthandler.dump_traceback_later(_HUNG_S, exit=True)
-            self._turn(is_due=is_due)
-            # New findings end this wait early.
-            has_crashed = "crashed" in self._inbox.take(_LOOK_S)
+                faulthandler.dump_traceback_later(_WATCHDOG_S, exit=True)
+            self._run_once(is_due=is_due)
+            # A new snapshot ends this wait early.
+            has_crashed = "crashed" in self._inbox.take(_POLL_S)
         self._attempt("view", f"reading {VIEW_FILE}", self._read_view)
         for part in self._parts:
             self._attempt(part, "removing the rules", partial(part.close, self._view))
         return int(has_crashed)
 
-    def _turn(self, *, is_due: bool) -> None:
-        """A change is carried out at once. All else happens only when a renewal ``is_due``."""
+    def _run_once(self, *, is_due: bool) -> None:
+        """Apply any change at once. Do the periodic work only if it ``is_due``."""
         if is_due:
-            self._attempt("proxy", "looking for kube-proxy", self._find_obstacle)
-        # A bad file would be parsed again in every turn, so it waits for the renewal.
+            self._attempt("proxy", "looking for kube-proxy", self._check_proxy)
+        # A damaged file is retried only with the periodic work, not in every iteration.
         if is_due or "view" not in self._problems:
             self._attempt("view", f"reading {VIEW_FILE}", self._read_view)
-        if is_due or self._view is not self._completed_from:
+        if is_due or self._view is not self._full_view_source:
             self._attempt("subnets", "reading the addresses of this node", self._read_subnets)
         has_changed = self._apply()
         if is_due:
@@ -109,115 +142,126 @@ class DetourLoop:
         if is_due or has_changed:
             self._attempt("status", f"writing {STATUS_FILE}", self._write_status)
 
-    def _attempt(self, key: object, doing: str, step: Callable[[], None]) -> None:
-        """An error stops this step alone.
+    def _attempt(self, key: object, activity: str, step: Callable[[], None]) -> None:
+        """Run one step, and catch its errors.
 
-        It is logged once, and stands in the status until the step works.
+        An error is logged once, and stays in the status until the step succeeds. The process must
+        not exit instead, because a container that keeps failing would block the rolling update of
+        the whole DaemonSet.
         """
         try:
             step()
-        except Exception as error:  # noqa: BLE001  a container that keeps failing would hold up the upgrade of all sidecars
-            sentence = f"{doing} failed: {getattr(error, 'strerror', None) or error}"
-            if sentence == self._problems.get(key):
+        except Exception as error:  # noqa: BLE001
+            message = f"{activity} failed: {getattr(error, 'strerror', None) or error}"
+            if message == self._problems.get(key):
                 return
-            self._problems[key] = sentence
+            self._problems[key] = message
             if isinstance(error, OSError | ValueError):
-                self._log.warning(sentence)
+                self._log.warning(message)
             else:
-                self._log.crash(doing, error)
+                self._log.crash(activity, error)
         else:
             self._problems.pop(key, None)
 
-    def _find_obstacle(self) -> None:
-        if not self._obstacle and time.monotonic() < self._trust_proxy_until:
+    def _check_proxy(self) -> None:
+        if not self._unsupported_reason and time.monotonic() < self._check_proxy_at:
             return
-        self._trust_proxy_until = time.monotonic() + _TRUST_PROXY_S
-        before = self._obstacle
-        self._obstacle = unsupported_reason(self._netfilter)
-        if self._obstacle != before:
-            self._log.info(
-                f"the detour only reports dead hosts, because {self._obstacle}"
-                if self._obstacle
-                else "the detour is on"
-            )
+        self._check_proxy_at = time.monotonic() + _PROXY_CHECK_S
+        reason = unsupported_reason(self._netfilter)
+        if reason == self._unsupported_reason:
+            return
+        self._unsupported_reason = reason
+        if reason:
+            self._log.info(f"the detour only reports dead hosts, because {reason}")
+        else:
+            self._log.info("the detour is on")
 
     def _read_view(self) -> None:
         path = self._folder / VIEW_FILE
         try:
-            found = path.stat()
+            file_status = path.stat()
         except FileNotFoundError:
-            self._distrust(_NO_VIEW)  # The agent removes a file that it cannot bring up to date.
+            self._drop_frontends(
+                _NO_VIEW
+            )  # The agent removes a file that it cannot bring up to date.
             return
-        if (version := (found.st_ino, found.st_mtime_ns)) != self._file_version:
+        version = file_status.st_ino, file_status.st_mtime_ns
+        if version != self._file_version:
             view = decode_untrusted(path.read_bytes(), self._frontends)
             self._file_version = version
             self._stale_at = time.monotonic() + _STALE_S
             if view.problem and self._view is not None:
-                self._distrust(view.problem)
+                self._drop_frontends(view.problem)
             else:
                 self._view = view
         elif self._view is not None and self._view.frontends and time.monotonic() > self._stale_at:
-            self._distrust(_NO_VIEW)
+            self._drop_frontends(_NO_VIEW)
 
     def _read_subnets(self) -> None:
-        is_new = self._view is not self._completed_from
-        self._completed_from = self._view
+        is_new = self._view is not self._full_view_source
+        self._full_view_source = self._view
         if self._view is None:
             return
         if is_new:
             self._service_addresses = frozenset(map(packed, self._view.addresses))
-        completed = self._view._replace(subnets=own_subnets(self._service_addresses))
-        if completed != self._completed:
-            self._completed = completed
+        full_view = self._view._replace(subnets=own_subnets(self._service_addresses))
+        if full_view != self._full_view:
+            self._full_view = full_view
 
-    def _distrust(self, problem: str) -> None:
-        """Forget the pods.
+    def _drop_frontends(self, problem: str) -> None:
+        """Remove the Service ports and their pods from a view that is out of date.
 
-        The ring needs none and goes on, because the connections of a spread address depend on it.
+        The nodes and addresses stay. The forwarding between nodes needs no pods and has to go on,
+        because the connections of an address that several nodes serve depend on it.
         """
         if self._view is not None and self._view.problem != problem:
             self._view = self._view._replace(frontends=(), problem=problem)
 
     def _apply(self) -> bool:
-        """Give the parts what has changed. Whether anything has."""
-        if self._completed is None:
+        """Update the parts if an input has changed, and return whether one has."""
+        if self._full_view is None:
             return False
-        # Only the rules need kube-proxy. The verdicts also serve the operator, which marks the pods
-        # of dead hosts for every proxy.
-        self._prober.view = self._completed
-        view = View(self._completed.node) if self._obstacle else self._completed
-        findings = self._prober.findings
-        if findings is None or (view, findings) == self._applied:
+        # Only the rules need kube-proxy. The prober always runs, because the operator uses its
+        # results to mark the pods of dead hosts, which works with any proxy.
+        self._prober.view = self._full_view
+        view = View(self._full_view.node) if self._unsupported_reason else self._full_view
+        snapshot = self._prober.snapshot
+        if snapshot is None or (view, snapshot) == self._applied:
             return False
-        self._applied = view, findings
+        self._applied = view, snapshot
         for part in self._parts:
-            self._attempt(part, "changing the rules", partial(self._update, part, view, findings))
+            self._attempt(part, "changing the rules", partial(self._update, part, view, snapshot))
         changes = self._report.follow(
-            findings, write_time(time.time()), has_rules=not self._obstacle
+            snapshot, write_time(time.time()), has_rules=not self._unsupported_reason
         )
-        for host, sentence in changes.items():
-            self._log.info(sentence, event="host", host=host)
+        for host, message in changes.items():
+            self._log.info(message, event="host", host=host)
         return True
 
-    def _update(self, part: Part, view: View, findings: Findings) -> None:
-        part.update(view, Verdicts() if self._obstacle else findings.verdicts)
+    def _update(self, part: Part, view: View, snapshot: HostSnapshot) -> None:
+        self._update_part(part, view, HostSnapshot() if self._unsupported_reason else snapshot)
+
+    def _update_part(self, part: Part, view: View, snapshot: HostSnapshot) -> None:
+        """Pass the inputs to one part. The adapter for earlier releases overrides this."""
+        part.update(view, snapshot)
 
     def _renew(self) -> None:
         if self._applied is None:
             return
-        view, findings = self._applied
+        view, snapshot = self._applied
         for part in self._parts:
-            step = (
-                partial(self._update, part, view, findings)
-                if part in self._problems
-                else part.renew
-            )
+            retry = partial(self._update, part, view, snapshot)
+            step = retry if part in self._problems else part.renew
             self._attempt(part, "changing the rules", step)
 
     def _write_status(self) -> None:
-        """Also without a change, so that the agent sees that this process works."""
-        reason = self._obstacle or (self._applied[0].problem if self._applied else _NO_VIEW)
-        is_probing = bool(self._applied and self._completed and self._completed.hosts)
+        """Write the status file, even without a change, so that the agent sees that we are
+        alive.
+        """
+        reason = self._unsupported_reason or (
+            self._applied[0].problem if self._applied else _NO_VIEW
+        )
+        is_probing = bool(self._applied and self._full_view and self._full_view.hosts)
         status: dict[str, Any] = {
             "active": not reason,
             "probing": is_probing,
@@ -227,11 +271,10 @@ class DetourLoop:
             status |= part.status()
             problems += status.pop("problems", ())
         if reason:
-            status["reason"] = reason[:_SENTENCE]
+            status["reason"] = reason[:_MAX_MESSAGE_LENGTH]
         if any(problems):
-            status["problems"] = [
-                problem[:_SENTENCE] for problem in dict.fromkeys(problems) if problem
-            ][:_MAX_PROBLEMS]
+            distinct = [problem for problem in dict.fromkeys(problems) if problem][:_MAX_PROBLEMS]
+            status["problems"] = [problem[:_MAX_MESSAGE_LENGTH] for problem in distinct]
         replace_file(
             self._folder / STATUS_FILE, json.dumps(status).encode(), mode=0o644, durable=False
         )

@@ -1,33 +1,40 @@
-"""What the loop expects of each of its parts, which own the rules in the kernel."""
+"""The interface between the detour's main loop and its parts.
+
+A part implements one feature of the detour, and owns the nftables rules for it.
+"""
 
 __all__ = ["RENEW_S", "Part"]
 
 from typing import Any, Protocol
 
 from carp_common.detour_view import View
-from carp_detour.plan.snapshot import Verdicts
+from carp_detour.plan.snapshot import HostSnapshot
 
 RENEW_S = 1.0
+"""How often the loop calls ``Part.renew``."""
 
 
 class Part(Protocol):
-    """If a method raises, the status shows the error, and the loop calls ``update`` again after
-    ``RENEW_S``.
+    """One feature of the detour, driven by ``DetourLoop``.
 
-    Other parts go on.
+    If a method raises, the status shows the error, and the loop calls ``update`` again after
+    ``RENEW_S``. The other parts are not affected.
     """
 
-    def update(self, view: View, verdicts: Verdicts) -> None:
-        """One of the two has changed. A view that has not changed is the same object."""
+    def update(self, view: View, verdicts: HostSnapshot) -> None:
+        """Apply a change of the cluster's Services and nodes (``view``) or of the hosts' states.
 
-    def renew(self) -> None:
-        """Extend the lease of the rules. Called every ``RENEW_S`` once ``update`` has succeeded."""
-
-    def status(self) -> dict[str, Any]:
-        """Fields for ``status.detour`` of the CarpNode.
-
-        Each change costs a request to the API server.
+        If the view has not changed, it is the same object as in the last call.
         """
 
+    def renew(self) -> None:
+        """Extend the lease without which the rules stop working.
+
+        This is called every ``RENEW_S`` once ``update`` has succeeded.
+        """
+
+    def status(self) -> dict[str, Any]:
+        """Return fields for ``status.detour`` of the CarpNode. Each change costs an API request."""
+
     def close(self, view: View | None) -> None:
-        """The process ends. ``view`` is the newest one, if there is any."""
+        """Clean up before the process ends. ``view`` is the latest view, if there is one."""

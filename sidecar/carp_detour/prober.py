@@ -1,6 +1,8 @@
-"""The thread that probes the other hosts.
+"""The thread that pings the other hosts and publishes their state as a ``HostSnapshot``.
 
-It is not the loop's, because a change of rules has to wait for those of kube-proxy.
+It connects the sockets in ``kernel/probes.py`` to the logic in ``plan/hosts.py`` and
+``plan/probe_tracker.py``. It is separate from the main loop because a change of nftables rules may
+have to wait for kube-proxy, and pings must not wait.
 """
 
 __all__ = ["HostProber"]
@@ -10,96 +12,97 @@ from collections.abc import Callable
 
 from carp_common.detour_view import View
 from carp_detour.kernel.probes import NeighborProbes, Pings
-from carp_detour.plan.hosts import RESET_AFTER_S, DueProbes, Findings, HostMonitor, HostState
+from carp_detour.plan.hosts import RESET_AFTER_S, DueProbes, HostMonitor
 from carp_detour.plan.probe_tracker import RING_PROBE, Probe, ProbeTracker
+from carp_detour.plan.snapshot import HostSnapshot, HostState, Silence
 
-_ANSWER_S = 0.005
-"""We read all answers together after this time.
+_REPLY_WAIT_S = 0.005
+"""All replies are read together after this time.
 
-To wake up for each would cost more than the pings.
+Waking up for each would cost more than pinging.
 """
 
 
 class HostProber:
-    """``run`` it in a thread of its own.
+    """Probes the hosts of ``view``. Call ``run()`` in a thread of its own.
 
-    Another thread may set ``view``, and read ``findings`` after ``on_change``.
+    Another thread may set ``view`` at any time, and read ``snapshot`` after ``on_change`` has been
+    called.
     """
 
     def __init__(self, on_change: Callable[[], None], reset_after_s: float = RESET_AFTER_S) -> None:
         self._on_change = on_change
-        self._hosts = HostMonitor(reset_after_s)
-        self._calls = ProbeTracker()
+        self._monitor = HostMonitor(reset_after_s)
+        self._tracker = ProbeTracker()
         self._pings = Pings()
         self._neighbors = NeighborProbes()
         self.view: View | None = None
-        self.findings: Findings | None = None
+        self.snapshot: HostSnapshot | None = None
         """None until the hosts of the first view have had time to answer."""
 
     @property
     def problem(self) -> str:
+        """Why some host cannot be pinged. It is empty if all can."""
         return self._pings.problem
 
     def run(self) -> None:
-        hosts = self._hosts
-        calls = self._calls
-        followed = None
+        """Probe until the process ends."""
+        monitor = self._monitor
+        tracker = self._tracker
+        current_view = None
         while True:
-            view = self.view  # We read it once, because another thread may replace it.
-            if view is not None and view is not followed:
-                self._follow(view, followed)
-                followed = view
-            # The time is taken first, so a verdict has seen every answer that arrived before it,
-            # however long this thread was held up.
+            view = self.view  # Read it only once, because another thread may replace it.
+            if view is not None and view is not current_view:
+                self._apply_view(view, current_view)
+                current_view = view
+            # The clock is read before the sockets. A decision for the time ``now`` has then seen
+            # every reply that arrived until ``now``, however long this thread was held up.
             now = time.monotonic()
             self._receive(now)
-            questions = hosts.step(now)
-            further = calls.step(now, hosts.findings.silences.missing)
-            if followed is not None:
-                self._publish(hosts.findings._replace(answers=calls.answers))
-            self._ask(questions, further)
-            expects_answers = questions.pings or further
-            pause_s = _ANSWER_S if expects_answers else hosts.next_step - time.monotonic()
+            host_probes = monitor.step(now)
+            other_probes = tracker.step(now, monitor.snapshot.silent_at_least(Silence.MISSING))
+            if current_view is not None:
+                self._publish(monitor.snapshot._replace(probes=tracker.answers))
+            self._send(host_probes, other_probes)
+            expects_replies = host_probes.pings or other_probes
+            pause_s = _REPLY_WAIT_S if expects_replies else monitor.next_step - time.monotonic()
             time.sleep(max(0.0, pause_s))
 
-    def _follow(self, view: View, before: View | None) -> None:
-        if before is None or view.hosts != before.hosts:
-            self._greet(view)
-        self._hosts.follow(view, time.monotonic())
-        self._calls.follow(view)
+    def _apply_view(self, view: View, previous: View | None) -> None:
+        if previous is None or view.hosts != previous.hosts:
+            self._send_first_pings(view)
+        self._monitor.follow(view, time.monotonic())
+        self._tracker.follow(view)
 
-    def _ask(self, questions: DueProbes, further: list[Probe]) -> None:
-        self._pings.send(questions.pings)
-        for address, word, source in further:
-            self._pings.send([address], word, source)
-        for address in questions.neighbors:
+    def _send(self, host_probes: DueProbes, other_probes: list[Probe]) -> None:
+        self._pings.send(host_probes.pings)
+        for address, probe_type, source in other_probes:
+            self._pings.send([address], probe_type, source)
+        for address in host_probes.neighbors:
             if self._neighbors.ask(address):
-                self._hosts.asked_neighbor(address)
+                self._monitor.asked_neighbor(address)
 
-    def _publish(self, findings: Findings) -> None:
-        if findings != self.findings:
-            self.findings = findings
+    def _publish(self, snapshot: HostSnapshot) -> None:
+        if snapshot != self.snapshot:
+            self.snapshot = snapshot
             self._on_change()
-            self._calls.forget(findings.named(HostState.DEAD))
-            if not findings.named(HostState.SILENT, HostState.OUT_OF_REACH):
+            self._tracker.forget(snapshot.hosts_in(HostState.DEAD))
+            if not snapshot.hosts_in(HostState.SILENT, HostState.OUT_OF_REACH):
                 self._neighbors.close()
 
-    def _greet(self, view: View) -> None:
-        """Let new hosts answer before they are reported, or each would be unknown for a moment."""
-        others = [
-            host.addresses for host in view.hosts if host.addresses and host.name != view.node
-        ]
-        self._pings.send_from(
-            [own for size in (4, 16) if (own := view.node_addresses(size).get(view.node))]
-        )
-        self._pings.keep_only({address for addresses in others for address in addresses})
-        self._pings.send(addresses[0] for addresses in others)
-        time.sleep(_ANSWER_S)
+    def _send_first_pings(self, view: View) -> None:
+        """Let new hosts answer before they are reported, so that they are not briefly UNKNOWN."""
+        others = [host for host in view.hosts if host.addresses and host.name != view.node]
+        own_addresses = (view.node_addresses(length).get(view.node) for length in (4, 16))
+        self._pings.send_from([address for address in own_addresses if address])
+        self._pings.keep_only({address for host in others for address in host.addresses})
+        self._pings.send(host.addresses[0] for host in others)
+        time.sleep(_REPLY_WAIT_S)
 
     def _receive(self, now: float) -> None:
-        for call, is_answered, claims in self._pings.replies_untrusted():
-            self._calls.receive(call, is_answered=is_answered, claims=claims)
-            if call.word == RING_PROBE:
-                self._hosts.receive_echo(call.address, now, has_rules=is_answered)
+        for probe, is_acknowledged, claims in self._pings.replies_untrusted():
+            self._tracker.receive(probe, is_answered=is_acknowledged, claims=claims)
+            if probe.word == RING_PROBE:
+                self._monitor.receive_echo(probe.address, now, has_rules=is_acknowledged)
         for address in self._neighbors.answers_untrusted():
-            self._hosts.receive_neighbor_answer(address, now)
+            self._monitor.receive_neighbor_answer(address, now)

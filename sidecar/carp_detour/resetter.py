@@ -1,6 +1,8 @@
-"""The part that ends the TCP connections to dead pods, as far as their clients wait.
+"""The part of the detour that resets TCP clients which are waiting for a dead pod.
 
-``kernel/waiting_rules`` explains how.
+Without a reset, such a client would wait for its own timeout. Idle connections are left alone until
+their client sends something. ``kernel/waiting_rules.py`` explains how the kernel tells the two
+apart.
 """
 
 __all__ = ["Resetter"]
@@ -17,31 +19,39 @@ from carp_detour.kernel import tickles
 from carp_detour.kernel import waiting_rules as rules
 from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.leases import fingerprint
-from carp_detour.plan.snapshot import Verdicts
+from carp_detour.plan.snapshot import HostSnapshot
 from carp_detour.plan.translation import Target
 from carp_detour.translator import Translator, connections_to, target_of
 
-_LOOK_AGAIN_S = 60.0
-"""A host can be dead for days.
+_RESCAN_S = 60.0
+"""How often conntrack is scanned again while a host stays dead, which can be for days.
 
-When conntrack has dropped the last of its connections, the lease may end.
+Once the last of its connections has expired, the lease of the rules need not be renewed.
 """
 
 
 class Resetter:
-    """A ``Part`` that comes after the translator, so that a client which connects again gets a
-    living pod.
+    """The ``Part`` that resets waiting clients.
+
+    It runs after ``translator`` and uses its plan, so a client that reconnects gets a living pod.
     """
 
     def __init__(self, translator: Translator) -> None:
         self._translator = translator
         self._netfilter = Netfilter()
-        self._tables = {size: _Table(self._netfilter, size) for size in rules.TABLES}
+        self._tables = {
+            address_length: _ResetTable(self._netfilter, address_length)
+            for address_length in rules.TABLES
+        }
         self._view = View("")
         self._watched = frozenset[bytes]()
         self._problems: list[str] = []
 
-    def update(self, view: View, verdicts: Verdicts) -> None:  # noqa: ARG002  the plan of the translator follows from them
+    def update(self, view: View, verdicts: HostSnapshot) -> None:  # noqa: ARG002
+        """Watch the Service addresses of the view.
+
+        The dead pods come from the translator's plan.
+        """
         if view is not self._view:
             self._view = view
             self._watched = frozenset(
@@ -50,16 +60,19 @@ class Resetter:
         self.renew()
 
     def renew(self) -> None:
+        """Bring the rules of both address families up to date."""
         problems = []
-        for size, table in self._tables.items():
-            watched = frozenset(address for address in self._watched if len(address) == size)
+        for address_length, table in self._tables.items():
+            watched = frozenset(
+                address for address in self._watched if len(address) == address_length
+            )
             dead = frozenset(
                 target
                 for target in self._translator.plan.reset
-                if target.is_tcp and len(target.address) == size
+                if target.is_tcp and len(target.address) == address_length
             )
             try:
-                table.keep(watched, dead, self._translator.plan.watches)
+                table.reconcile(watched, dead, self._translator.plan.watches)
             except OSError as error:
                 cause = table.features.explain(error, Feature.REJECT)
                 problems.append(
@@ -68,94 +81,101 @@ class Resetter:
         self._problems = problems
 
     def status(self) -> dict[str, Any]:
+        """Return the errors of the last update."""
         return {"problems": self._problems}
 
-    def close(self, view: View | None) -> None:  # noqa: ARG002  these rules never outlast the process
+    def close(self, view: View | None) -> None:  # noqa: ARG002
+        """Remove the rules."""
         with contextlib.closing(self._netfilter):
             for table in self._tables.values():
-                table.keep(frozenset(), frozenset())
+                table.reconcile(frozenset(), frozenset())
 
 
-class _Table:
-    """The rules of one IP version. The methods raise OSError."""
+class _ResetTable:
+    """The nftables table of one address family. All methods can raise OSError."""
 
-    def __init__(self, netfilter: Netfilter, size: int) -> None:
-        self.features = Features(netfilter, size)
+    def __init__(self, netfilter: Netfilter, address_length: int) -> None:
+        self.features = Features(netfilter, address_length)
         self._netfilter = netfilter
-        self._size = size
-        self._table = rules.TABLES[size]
+        self._address_length = address_length
+        self._table = rules.TABLES[address_length]
         self._watched = frozenset[bytes]()
         self._dead: frozenset[Target] | None = None
-        """None if it is unknown which connections the table resets."""
-        self._doomed: dict[bytes, conntrack.Connection] = {}
-        """Those that have not been reset yet."""
-        self._look_at = 0.0
+        """The targets whose connections the table resets, or None if that is unknown."""
+        self._to_reset: dict[bytes, conntrack.Connection] = {}
+        """The connections that have not been reset yet, by their key in the table's sets."""
+        self._rescan_at = 0.0
         self._fingerprint: list[bytes] = []
 
-    def keep(
+    def reconcile(
         self,
         watched: frozenset[bytes],
         dead: frozenset[Target],
         watches: frozenset[Target] = frozenset(),
     ) -> None:
-        """``watches``: as in the ``Plan``."""
-        found = fingerprint(self._netfilter, self._table)
-        if found != self._fingerprint:
+        """Make the table track the clients of ``watched``, and reset those of the ``dead`` targets.
+
+        Clients of the targets in ``watches`` are reset even if they seem idle.
+        """
+        current_fingerprint = fingerprint(self._netfilter, self._table)
+        if current_fingerprint != self._fingerprint:
             self._watched = frozenset()
             self._dead = None
         if not watched:
-            if found:
+            if current_fingerprint:
                 self._netfilter.commit(self._table.remove())
             return
         if watched != self._watched:
-            self._netfilter.commit(rules.build(self._size, watched))
+            self._netfilter.commit(rules.build(self._address_length, watched))
             self._fingerprint = fingerprint(self._netfilter, self._table)
             self._watched = watched
-        if dead != self._dead or (self._doomed and time.monotonic() > self._look_at):
-            self._doom(dead, watches)
-        elif self._doomed:
-            rules.LEASES[self._size].renew(self._netfilter, [self._size])
-            self._forget(tickles.elements(self._netfilter, self._size, rules.ENDED))
+        if dead != self._dead or (self._to_reset and time.monotonic() > self._rescan_at):
+            self._mark_for_reset(dead, watches)
+        elif self._to_reset:
+            rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
+            self._delete_connections(
+                tickles.elements(self._netfilter, self._address_length, rules.ENDED)
+            )
 
-    def _doom(self, dead: frozenset[Target], watches: frozenset[Target]) -> None:
-        doomed = (
-            {
-                rules.key_of(connection): connection
-                for connection in connections_to(self._netfilter, dead)
-            }
-            if dead
-            else {}
-        )
-        if dead != self._dead or not doomed.keys() <= self._doomed.keys():
+    def _mark_for_reset(self, dead: frozenset[Target], watches: frozenset[Target]) -> None:
+        connections = connections_to(self._netfilter, dead) if dead else []
+        to_reset = {rules.key_of(connection): connection for connection in connections}
+        if dead != self._dead or not to_reset.keys() <= self._to_reset.keys():
             self._netfilter.commit(
-                [*rules.mark_for_reset(self._size, doomed), *rules.renew(self._size)]
+                [
+                    *rules.mark_for_reset(self._address_length, to_reset),
+                    *rules.renew(self._address_length),
+                ]
             )
         self._dead = dead
-        self._doomed = doomed
-        self._look_at = time.monotonic() + _LOOK_AGAIN_S
-        if doomed:
+        self._to_reset = to_reset
+        self._rescan_at = time.monotonic() + _RESCAN_S
+        if to_reset:
             self._count_as_waiting(
-                [key for key, connection in doomed.items() if target_of(connection) in watches]
+                [key for key, connection in to_reset.items() if target_of(connection) in watches]
             )
             waiting = {
                 key: tickle
-                for key, tickle in tickles.waiting_clients(self._netfilter, self._size).items()
-                if key in doomed
+                for key, tickle in tickles.waiting_clients(
+                    self._netfilter, self._address_length
+                ).items()
+                if key in to_reset
             }
-            self._forget(waiting)
-            tickles.wake(self._size, list(waiting.values()))
+            self._delete_connections(waiting)
+            tickles.wake(self._address_length, list(waiting.values()))
 
     def _count_as_waiting(self, keys: list[bytes]) -> None:
         if keys:
-            # The set may be full. Those that are in it still have to be woken.
+            # The set may be full. The clients that are already in it still have to be woken.
             with contextlib.suppress(OSError):
-                self._netfilter.commit(rules.count_as_waiting(self._size, keys))
+                self._netfilter.commit(rules.count_as_waiting(self._address_length, keys))
 
-    def _forget(self, keys: Iterable[bytes]) -> None:
-        """Some clients, such as that of NFS, connect again from the same port.
+    def _delete_connections(self, keys: Iterable[bytes]) -> None:
+        """Delete the conntrack entries of connections that have been reset.
 
-        The old entry would lead them to the dead pod.
+        Some clients, such as NFS, reconnect from the same port. The old entry would send them to
+        the dead pod again.
         """
         conntrack.delete_connections(
-            self._netfilter, [self._doomed.pop(key) for key in keys if key in self._doomed]
+            self._netfilter, [self._to_reset.pop(key) for key in keys if key in self._to_reset]
         )

@@ -1,6 +1,8 @@
-"""The part that lets several nodes serve one address.
+"""The part of the detour that lets several nodes serve one virtual IP, which is called *spread*.
 
-While no address is spread, it has nothing in the kernel.
+The master of the address divides the clients into *slots* by a hash, and forwards each packet to
+the node that owns its slot. ``plan/slots.py`` assigns the slots, and ``kernel/slot_rules.py``
+builds the rules. While no address is spread, the part has no rules in the kernel.
 """
 
 __all__ = ["Spreader"]
@@ -25,13 +27,13 @@ from carp_detour.plan.slots import (
     owners,
     spread_candidates,
 )
-from carp_detour.plan.snapshot import Verdicts
+from carp_detour.plan.snapshot import HostSnapshot
 
-_MOST_REPORTS = 256
-_MOST_ADDRESSES = 1024
-"""Limits of the schema of CarpNode."""
+_MAX_REPORTS = 256
+_MAX_ADDRESSES = 1024
+"""The limits in the schema of CarpNode."""
 
-_BRIDGE = (
+_BRIDGE_ERROR = (
     "the master has its InternalIP on a bridge, where the rules cannot tell clients from pods; "
     "switch spread off"
 )
@@ -39,119 +41,150 @@ _BRIDGE = (
 _Routes = dict[FrontendKey, rules.Route]
 
 
+class _CannotSpread(Exception):
+    """The rules of one address family cannot be installed. The message says why."""
+
+
 class Spreader:
-    """A ``Part``."""
+    """The ``Part`` that forwards the clients of spread addresses to the owners of their slots."""
 
     def __init__(self) -> None:
         self._netfilter = Netfilter()
-        self._tables = {size: _Table(self._netfilter, size) for size in rules.TABLES}
-        self._shares: dict[str, SlotAssignment] = {}
+        self._tables = {length: _SlotTable(self._netfilter, length) for length in rules.TABLES}
+        self._assignments: dict[str, SlotAssignment] = {}
         self._reports: list[dict[str, Any]] = []
 
-    def update(self, view: View, verdicts: Verdicts) -> None:
-        offers = list(spread_candidates(view))
-        self._shares = {}
-        for size, table in self._tables.items():
-            of_version = [offer for offer in offers if address_length(offer.address) == size]
-            addresses = view.node_addresses(size) if of_version else {}
+    def update(self, view: View, verdicts: HostSnapshot) -> None:
+        """Assign the slots of all spread addresses again, and write the rules that differ."""
+        all_candidates = list(spread_candidates(view))
+        self._assignments = {}
+        for length, table in self._tables.items():
+            of_family = [
+                candidates
+                for candidates in all_candidates
+                if address_length(candidates.address) == length
+            ]
+            addresses = view.node_addresses(length) if of_family else {}
             table.own = addresses.get(view.node, "")
-            table.wanted = {}
-            # Thousands of addresses may have the same nodes.
-            decide = cache(partial(_decide, view.node, addresses, verdicts))
-            for offer in of_version:
-                self._shares[offer.address], route = decide(
-                    offer._replace(address="", frontends=())
-                )
-                table.wanted |= dict.fromkeys(offer.frontends, route) if route else {}
+            table.desired = {}
+            # Thousands of addresses may have the same nodes, so the cache key leaves the address
+            # out.
+            plan_route = cache(partial(_plan_route, view.node, addresses, verdicts))
+            for candidates in of_family:
+                assignment, route = plan_route(candidates._replace(address="", frontends=()))
+                self._assignments[candidates.address] = assignment
+                if route:
+                    table.desired |= dict.fromkeys(candidates.frontends, route)
         self.renew()
 
     def renew(self) -> None:
-        shares = dict(self._shares)
-        addresses = local_addresses() if shares else []
-        for size, table in self._tables.items():
-            if problem := _keep(table, addresses):
-                shares |= {
-                    address: SlotAssignment(problem=problem)
-                    for address in shares
-                    if address_length(address) == size
-                }
+        """Bring the rules of both address families up to date, and renew their lease."""
+        assignments = dict(self._assignments)
+        addresses = local_addresses() if assignments else []
+        for length, table in self._tables.items():
+            try:
+                _apply(table, addresses)
+            except _CannotSpread as error:
+                for address in assignments:
+                    if address_length(address) == length:
+                        assignments[address] = SlotAssignment(problem=str(error))
         held = {address for _, address in addresses}
         self._reports = _reports(
-            {address: share for address, share in shares.items() if packed(address) in held}
+            {
+                address: assignment
+                for address, assignment in assignments.items()
+                if packed(address) in held
+            }
         )
 
     def status(self) -> dict[str, Any]:
-        """Only the master reports an address, so that a pod that starts changes one CarpNode."""
+        """Return the slots of the addresses of which this node is master.
+
+        Only the master reports an address, so that a new pod changes one CarpNode and not all.
+        """
         return {"spread": self._reports} if self._reports else {}
 
-    def close(self, view: View | None) -> None:  # noqa: ARG002  these rules never outlast the process
+    def close(self, view: View | None) -> None:  # noqa: ARG002
+        """Remove the rules."""
         with contextlib.closing(self._netfilter):
             for table in self._tables.values():
-                table.keep({})
+                table.reconcile({})
 
 
-def _keep(table: "_Table", addresses: list[tuple[int, bytes]]) -> str:
-    """Returns why the table cannot be as it is wanted."""
-    is_bridge = bool(table.wanted) and find_uplink(packed(table.own), addresses).is_bridge
+def _apply(table: "_SlotTable", addresses: list[tuple[int, bytes]]) -> None:
+    """Write the desired routes of the table to the kernel, or raise ``_CannotSpread``."""
+    is_bridge = bool(table.desired) and find_uplink(packed(table.own), addresses).is_bridge
     try:
-        table.keep({} if is_bridge else table.wanted)
+        table.reconcile({} if is_bridge else table.desired)
     except OSError as error:
-        return table.features.explain(error, Feature.DUP, Feature.FIB, Feature.HASH)
-    return _BRIDGE if is_bridge else ""
+        cause = table.features.explain(error, Feature.DUP, Feature.FIB, Feature.HASH)
+        raise _CannotSpread(cause) from error
+    if is_bridge:
+        raise _CannotSpread(_BRIDGE_ERROR)
 
 
-def _decide(
-    own: str, addresses: dict[str, str], verdicts: Verdicts, offer: SpreadCandidates
+def _plan_route(
+    own: str, addresses: dict[str, str], snapshot: HostSnapshot, candidates: SpreadCandidates
 ) -> tuple[SlotAssignment, rules.Route | None]:
-    """There is no route if this node would pass nothing on."""
-    share = assign_slots(offer, own, addresses, verdicts)
-    nodes = tuple(None if node == own else packed(addresses[node]) for node in share.nodes)
-    return share, rules.Route(nodes, owners(share.nodes), by_address=offer.has_affinity) if any(
-        nodes
-    ) else None
+    """Assign the slots of one address. The route is None if this node would forward nothing."""
+    assignment = assign_slots(candidates, own, addresses, snapshot)
+    nodes = tuple(None if node == own else packed(addresses[node]) for node in assignment.nodes)
+    if not any(nodes):
+        return assignment, None
+    return assignment, rules.Route(
+        nodes, owners(assignment.nodes), by_address=candidates.has_affinity
+    )
 
 
-def _reports(shares: dict[str, SlotAssignment]) -> list[dict[str, Any]]:
-    alike: defaultdict[SlotAssignment, list[str]] = defaultdict(list)
-    for address, share in sorted(shares.items()):
-        alike[share].append(address)
+def _reports(assignments: dict[str, SlotAssignment]) -> list[dict[str, Any]]:
+    """Return the entries of the status. Addresses with the same assignment share one entry."""
+    addresses_by_assignment: defaultdict[SlotAssignment, list[str]] = defaultdict(list)
+    for address, assignment in sorted(assignments.items()):
+        addresses_by_assignment[assignment].append(address)
     reports = []
-    for share, addresses in list(alike.items())[:_MOST_REPORTS]:
-        slots = Counter(owners(share.nodes))
-        nodes = [{"name": name, "slots": slots[place]} for place, name in enumerate(share.nodes)]
+    for assignment, addresses in list(addresses_by_assignment.items())[:_MAX_REPORTS]:
+        slots = Counter(owners(assignment.nodes))
+        nodes = [
+            {"name": name, "slots": slots[index]} for index, name in enumerate(assignment.nodes)
+        ]
         nodes += [
-            {"name": name, "slots": 0, "reason": reason.value} for name, reason in share.left_out
+            {"name": name, "slots": 0, "reason": reason.value}
+            for name, reason in assignment.left_out
         ]
         reports.append(
-            {"addresses": addresses[:_MOST_ADDRESSES], "nodes": nodes}
-            | ({"problem": share.problem} if share.problem else {})
+            {"addresses": addresses[:_MAX_ADDRESSES], "nodes": nodes}
+            | ({"problem": assignment.problem} if assignment.problem else {})
         )
     return reports
 
 
-class _Table:
-    """The rules of one IP version.
+class _SlotTable:
+    """The nftables table of one address family."""
 
-    ``own`` is the address of this node, and ``wanted`` what the plan has for the table.
-    """
-
-    def __init__(self, netfilter: Netfilter, size: int) -> None:
+    def __init__(self, netfilter: Netfilter, length: int) -> None:
         self.own = ""
-        self.wanted: _Routes = {}
-        self.features = Features(netfilter, size)
+        """The InternalIP of this node in this family, if any address is spread."""
+        self.desired: _Routes = {}
+        self.features = Features(netfilter, length)
         self._netfilter = netfilter
-        self._size = size
-        self._table = rules.TABLES[size]
+        self._address_length = length
+        self._table = rules.TABLES[length]
         self._in_kernel: _Routes | None = None
-        """None if that is unknown: at the start, and after an error."""
+        """The routes in the kernel's table.
+
+        None if they are unknown, at the start or after an error.
+        """
         self._fingerprint: list[bytes] = []
         self._chains: dict[rules.Route, str] = {}
         self._gateways = set[bytes]()
-        """The nodes that have a chain for ``TEE``."""
-        self._numbers = count(1)
+        """The nodes that already have a chain for the ``TEE`` target."""
+        self._chain_numbers = count(1)
 
-    def keep(self, routes: _Routes) -> None:
-        """Write what differs, and renew the lease. Raises OSError."""
+    def reconcile(self, routes: _Routes) -> None:
+        """Write the routes that differ from those in the kernel, and renew the lease.
+
+        Raises OSError.
+        """
         before = self._in_kernel
         self._in_kernel = None
         if routes:
@@ -161,17 +194,20 @@ class _Table:
             if not has_table or routes != before:
                 self._write(routes, has_table=has_table)
                 self._fingerprint = fingerprint(self._netfilter, self._table)
-            rules.LEASES[self._size].renew(self._netfilter, [self._size])
+            rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
         elif before != {} and self._netfilter.finds(self._table.find()):
             self._netfilter.commit(self._table.remove())
         self._in_kernel = routes
 
     def _write(self, routes: _Routes, *, has_table: bool) -> None:
-        """A table of slots that has not changed stays, because there may be hundreds."""
+        """Change the table in one transaction.
+
+        Unchanged chains stay, because there may be hundreds.
+        """
         copier = self.features.copier()
         messages = []
         if not has_table:
-            messages += rules.create_table(self._size)
+            messages += rules.create_table(self._address_length)
             self._chains = {}
             self._gateways = set()
         distinct_routes = dict.fromkeys(routes.values())
@@ -186,10 +222,12 @@ class _Table:
             if route in unused:
                 self._chains[route] = unused.pop(route)
             else:
-                self._chains[route] = f"slots-{next(self._numbers)}"
-                messages += rules.add_chain(self._size, self._chains[route], route, copier)
+                self._chains[route] = f"slots-{next(self._chain_numbers)}"
+                messages += rules.add_chain(
+                    self._address_length, self._chains[route], route, copier
+                )
         messages += rules.set_frontends(
-            self._size, {key: self._chains[route] for key, route in routes.items()}
+            self._address_length, {key: self._chains[route] for key, route in routes.items()}
         )
         messages += map(self._table.remove_chain, unused.values())
         self._netfilter.commit(messages)

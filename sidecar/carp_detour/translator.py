@@ -1,6 +1,9 @@
-"""The part that leads new connections to living pods.
+"""The part of the detour that routes new connections to living pods.
 
-While no host is avoided, it has nothing in the kernel.
+While a host does not answer pings, this part translates the affected Service ports before
+kube-proxy can choose a pod on that host. ``plan/translation.py`` decides what to translate, and
+``kernel/translation_rules.py`` builds the rules. While all hosts answer, the part has no rules in
+the kernel.
 """
 
 __all__ = ["Translator", "connections_to", "target_of"]
@@ -18,73 +21,89 @@ from carp_detour.kernel.forward_mark import forward_mark
 from carp_detour.kernel.leases import fingerprint
 from carp_detour.kernel.proxy_pods import pods_in_rules
 from carp_detour.kernel.uplink import local_addresses
-from carp_detour.plan.snapshot import Verdicts
+from carp_detour.plan.snapshot import HostSnapshot, Silence
 from carp_detour.plan.translation import PROXY_LAG_S, Plan, Planner, Target, stale_flows
 
-_MOST_SKIPPED = 16
+_MAX_REPORTED_SKIPPED = 16
 _NO_FIB = (
     "connections to ClusterIPs do not avoid dead hosts, because the kernel refuses the rules; "
     "use one that has CONFIG_NFT_FIB_INET"
 )
 _READ_PROXY_S = PROXY_LAG_S / 3
-"""Between two readings of the rules of kube-proxy. One may fail, or take long."""
+"""How often the rules of kube-proxy are searched.
+
+This leaves time for a search to fail or be slow.
+"""
 
 
 class Translator:
-    """A ``Part``. It leaves open TCP connections to the ``Resetter``."""
+    """The ``Part`` that translates new connections.
+
+    Open TCP connections are left to ``Resetter``.
+    """
 
     def __init__(self) -> None:
         self._netfilter = Netfilter()
         self._planner = Planner()
         self._proxy = _ProxyReader()
         self._view = View("")
-        self._verdicts = Verdicts()
-        self._done = Plan()
+        self._snapshot = HostSnapshot()
+        self._applied = Plan()
         self._in_kernel: tuple[Frontend, ...] | None = None
-        """None if that is unknown: at the start, and after an error."""
+        """The frontends in the kernel's table.
+
+        None if they are unknown, at the start or after an error.
+        """
         self._fingerprint: list[bytes] = []
         self._lacks_fib = False
 
     @property
     def plan(self) -> Plan:
-        """As it was last carried out."""
-        return self._done
+        """The plan that was last carried out."""
+        return self._applied
 
-    def update(self, view: View, verdicts: Verdicts) -> None:
+    def update(self, view: View, verdicts: HostSnapshot) -> None:
+        """Apply a new view or new states of the hosts."""
         self._view = view
-        self._verdicts = verdicts
+        self._snapshot = verdicts
         self.renew()
 
     def renew(self) -> None:
+        """Plan again, update or renew the rules, and delete the conntrack entries that the plan
+        names.
+        """
         now = time.monotonic()
-        if pods := self._proxy.poll(self._done.dropped, now):
+        if pods := self._proxy.poll(self._applied.dropped, now):
             self._planner.proxy_still_uses(pods, now)
-        may_have_taken_over = self._view.spread and self._verdicts.silences.overdue
-        held = frozenset(
-            address for _, address in (local_addresses() if may_have_taken_over else ())
-        )
-        plan = self._planner.plan(self._view, self._verdicts, now, held)
-        # The rules come first, or kube-proxy could give a forgotten connection the same pod again.
+        may_have_taken_over = self._view.spread and self._snapshot.silent_at_least(Silence.OVERDUE)
+        addresses = local_addresses() if may_have_taken_over else []
+        held = frozenset(address for _, address in addresses)
+        plan = self._planner.plan(self._view, self._snapshot, now, held)
+        # The rules are written first. Otherwise kube-proxy could give a deleted connection the same
+        # pod again.
         self._write(plan.translated)
-        self._forget(plan.retried - self._done.retried, unless=conntrack.SEEN_REPLY)
-        self._forget(
-            frozenset(target for target in plan.reset - self._done.reset if not target.is_tcp)
+        self._delete_connections(plan.retried - self._applied.retried, unless=conntrack.SEEN_REPLY)
+        self._delete_connections(
+            frozenset(target for target in plan.reset - self._applied.reset if not target.is_tcp)
         )
-        self._forget(plan.lost - self._done.lost)
-        if plan.translated != self._done.translated:
-            self._forget(stale_flows(self._done.translated, self._view))
-        self._done = plan
+        self._delete_connections(plan.lost - self._applied.lost)
+        if plan.translated != self._applied.translated:
+            self._delete_connections(stale_flows(self._applied.translated, self._view))
+        self._applied = plan
 
     def status(self) -> dict[str, Any]:
-        skipped = list(dict(self._done.skipped).items())[:_MOST_SKIPPED]
-        return {
+        """Return how many Services are translated, and which ones cannot be."""
+        skipped = list(dict(self._applied.skipped).items())[:_MAX_REPORTED_SKIPPED]
+        status: dict[str, Any] = {
             "translatedServices": len({frontend.service for frontend in self._in_kernel or ()}),
-            "skippedServices": [
-                {"name": name, "reason": obstacle.value} for name, obstacle in skipped
-            ],
-        } | ({"problems": [_NO_FIB]} if self._lacks_fib and self._in_kernel else {})
+            "skippedServices": [{"name": name, "reason": reason.value} for name, reason in skipped],
+        }
+        if self._lacks_fib and self._in_kernel:
+            status["problems"] = [_NO_FIB]
+        return status
 
-    def close(self, view: View | None) -> None:  # noqa: ARG002  these rules never outlast the process
+    def close(self, view: View | None) -> None:  # noqa: ARG002
+        """Remove the rules."""
         with contextlib.closing(self._netfilter):
             self._write(())
 
@@ -96,23 +115,25 @@ class Translator:
             and frontends == before
             and fingerprint(self._netfilter, rules.TABLE) == self._fingerprint
         ):
-            sizes = {len(frontend.address) for frontend in frontends}
+            address_lengths = {len(frontend.address) for frontend in frontends}
             for lease in rules.leases():
-                lease.renew(self._netfilter, sizes)
+                lease.renew(self._netfilter, address_lengths)
         elif frontends:
             self._build(frontends)
             self._fingerprint = fingerprint(self._netfilter, rules.TABLE)
         elif before != ():
-            # In two steps, so that a packet that has just been translated is still masqueraded.
+            # The table is removed in two steps, so that a packet that has just been translated is
+            # still masqueraded.
             with contextlib.suppress(FileNotFoundError):
                 self._netfilter.commit(rules.end_lease())
             self._netfilter.commit(rules.TABLE.remove())
         self._in_kernel = frontends
 
     def _build(self, frontends: tuple[Frontend, ...]) -> None:
-        """ClusterIPs need one more option of the kernel.
+        """Write the table.
 
-        If it is missing, the addresses of kubecarp are still translated.
+        ClusterIPs need the kernel's ``fib`` expression. Without it, only the virtual IPs are
+        translated.
         """
         mark = forward_mark(self._netfilter)
         try:
@@ -124,8 +145,10 @@ class Translator:
         else:
             self._lacks_fib = False
 
-    def _forget(self, targets: frozenset[Target], *, unless: int = 0) -> None:
-        """Connections with the status bit ``unless`` are kept."""
+    def _delete_connections(self, targets: frozenset[Target], *, unless: int = 0) -> None:
+        """Delete the conntrack entries of the targets, except those with the status bit
+        ``unless``.
+        """
         if not targets:
             return
         conntrack.delete_connections(
@@ -134,9 +157,9 @@ class Translator:
 
 
 class _ProxyReader:
-    """Searches the rules of kube-proxy now and then.
+    """Periodically searches the rules of kube-proxy for pods that should be gone.
 
-    It uses a thread, because a lease could end during the search.
+    It uses a thread, because the lease of our own rules could expire during a search.
     """
 
     def __init__(self) -> None:
@@ -145,9 +168,9 @@ class _ProxyReader:
         self._found = frozenset[bytes]()
 
     def poll(self, pods: frozenset[bytes], now: float) -> frozenset[bytes]:
-        """Starts a search for these pods if one is due.
+        """Start a search for these pods if one is due.
 
-        Returns the pods that the last one has found, once.
+        Return the result of a finished search, once.
         """
         if self._thread and self._thread.is_alive():
             return frozenset()
@@ -172,7 +195,10 @@ class _ProxyReader:
 def connections_to(
     netfilter: Netfilter, targets: frozenset[Target], *, unless: int = 0
 ) -> list[conntrack.Connection]:
-    """Without those that have the status bit ``unless``. Raises OSError."""
+    """Return the connections of the targets, except those with the conntrack status bit ``unless``.
+
+    Raises OSError.
+    """
     pods = {target.address for target in targets}
     found = conntrack.connections(
         netfilter, status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED | unless, hints=pods
@@ -181,7 +207,7 @@ def connections_to(
 
 
 def target_of(connection: conntrack.Connection) -> Target:
-    """Returns the frontend and the pod of a connection."""
+    """Return the frontend and the pod of a connection."""
     original = connection.original
     reply = connection.reply
     return Target(

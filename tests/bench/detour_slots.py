@@ -1,6 +1,7 @@
 """How long a member takes to bring its tables of slots up to date, in a real kernel, among 100 nodes.
 
-A network has room for 255 Services with the policy Local, and each has its own table. Services with the policy Cluster share one.
+A network has room for 255 Services with the policy Local, and each has its own table. Services with the policy Cluster
+share one.
 """
 
 import random
@@ -10,7 +11,7 @@ from ipaddress import ip_address
 
 from bench.hosts import show
 from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
-from carp_detour.plan.snapshot import ProbeResults, Verdicts
+from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
 from carp_detour.spreader import Spreader
 from lab.namespace import become_root
 from lab.network import Lab
@@ -18,7 +19,7 @@ from lab.network import Lab
 HOSTS = tuple(Host(f"node-{number}", (f"10.77.0.{number}",)) for number in range(1, 101))
 NAMES = tuple(sorted(host.name for host in HOSTS))
 ANSWERING = frozenset(host.addresses[0] for host in HOSTS[1:])
-ALIVE = Verdicts(frozenset(NAMES), answers=ProbeResults(ANSWERING, ANSWERING))
+ALIVE = HostSnapshot(dict.fromkeys(NAMES, HostStatus(HostState.ALIVE)), probes=ProbeResults(ANSWERING, ANSWERING))
 
 
 def view_of(services, *, policy_local):
@@ -42,7 +43,8 @@ def measure(title, view):
     spreader = Spreader()
     show(f"{title}: switch on", update_ms(ALIVE), "ms")
     show(f"{title}: a change of the view that moves no slot", update_ms(ALIVE), "ms")
-    deaths = [update_ms(ALIVE._replace(dead=frozenset(NAMES[1:last]))) for last in range(2, 7)]
+    silent = [dict.fromkeys(NAMES[1:last], HostStatus(HostState.SILENT)) for last in range(2, 7)]
+    deaths = [update_ms(ALIVE._replace(hosts=ALIVE.hosts | hosts)) for hosts in silent]
     show(f"{title}: a node dies, median of five", statistics.median(deaths), "ms")
     netfilter, table = spreader._netfilter, spreader._tables[4]._table
     assert netfilter.finds(table.find()), "the kernel has refused the rules"

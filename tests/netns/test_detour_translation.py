@@ -1,4 +1,7 @@
-"""The translation to living pods, in the kernel of node a. The stand-in for kube-proxy always chooses the pod on b, the dead host."""
+"""The translation to living pods, in the kernel of node a.
+
+The stand-in for kube-proxy always chooses the pod on b, the dead host.
+"""
 
 import contextlib
 import select
@@ -15,7 +18,7 @@ from carp_detour import translator
 from carp_detour.kernel import ip_rules, translation_rules
 from carp_detour.kernel.proxy_pods import pods_in_rules
 from carp_detour.plan import translation
-from carp_detour.plan.snapshot import Silences, Verdicts
+from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, Silence
 from carp_detour.resetter import Resetter
 from carp_detour.translator import Translator
 from lab.namespace import wait_until
@@ -26,8 +29,9 @@ TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
 VIP, CLUSTER_IP = {4: "10.77.0.100", 6: "fd77::100"}, {4: "10.96.0.9", 6: "fd96::9"}
 PODS = {"a": {4: "10.244.0.2", 6: "fd44::2"}, "b": {4: "10.77.0.2", 6: "fd77::2"}, "c": {4: "10.77.0.3", 6: "fd77::3"}}
 PORTS = {"a": 8081, "b": 8080, "c": 8083}
-DEAD = Verdicts(dead=frozenset("b"))
-OVERDUE = DEAD._replace(silences=Silences(DEAD.dead, DEAD.dead))
+SILENT = HostSnapshot({"b": HostStatus(HostState.SILENT, Silence.MISSING)})
+OVERDUE = HostSnapshot({"b": HostStatus(HostState.SILENT, Silence.OVERDUE)})
+DEAD = HostSnapshot({"b": HostStatus(HostState.DEAD, Silence.EXPIRED)})
 WAIT_S = 10
 PROXY = """table inet proxy {
     chain services {
@@ -79,8 +83,8 @@ class Node:
         self.translator = Translator()
         stack.callback(self.namespace.call, self.translator.close, None)
 
-    def update(self, listed, verdicts=DEAD):
-        self.namespace.call(self.translator.update, View("a", frontends=tuple(listed)), verdicts)
+    def update(self, listed, snapshot=SILENT):
+        self.namespace.call(self.translator.update, View("a", frontends=tuple(listed)), snapshot)
 
     def dial(self, address, kind=TCP, origin="client", port=80):
         client = self.keep(
@@ -92,7 +96,10 @@ class Node:
         return client
 
     def answer(self, client):
-        """The host of the pod that answers, and the source that it sees. Its end of a TCP connection is ``accepted`` then."""
+        """The host of the pod that answers, and the source that it sees.
+
+        Its end of a TCP connection is ``accepted`` then.
+        """
         if client.type == UDP:
             client.send(b"?")
         (server,), _, _ = select.select(self.servers, [], [], WAIT_S)
@@ -127,7 +134,7 @@ def works(client, server):
 
 
 def test_new_connections_go_to_living_pods_and_outlast_the_rules(node):
-    node.update(frontends(), Verdicts())
+    node.update(frontends(), HostSnapshot())
     assert not node.has_table()
     node.update(frontends())
     assert node.translator.status() == {"translatedServices": 1, "skippedServices": []}
@@ -142,7 +149,7 @@ def test_new_connections_go_to_living_pods_and_outlast_the_rules(node):
     node.update([*frontends({4: VIP[4]}, "abc"), *frontends({4: CLUSTER_IP[4]})])
     assert {node.ask(CLUSTER_IP[4])[0] for _ in range(10)} == {"c"}
     assert {node.ask(VIP[4])[0] for _ in range(40)} == {"a", "c"}
-    node.update(frontends(), Verdicts())
+    node.update(frontends(), HostSnapshot())
     assert not node.has_table()
     assert all(works(*ends) for ends in opened)
     assert node.ask(VIP[4])[0] == "b"
@@ -196,9 +203,9 @@ def test_unanswered_connections_are_retried_and_others_reset_only_after_a_certai
     assert works(*ends[80]), "a false alarm breaks nothing"
     assert node.answer(flow)[0] == "b"
 
-    certain, resetter = OVERDUE._replace(certain=DEAD.dead), Resetter(node.translator)
-    node.update(frontends(), certain)
-    node.namespace.call(resetter.update, View("a", frontends=tuple(frontends())), certain)
+    dead, resetter = DEAD, Resetter(node.translator)
+    node.update(frontends(), dead)
+    node.namespace.call(resetter.update, View("a", frontends=tuple(frontends())), dead)
     node.lab["c"].namespace.run("nft", "--check", "-f", "-", stdin=node.namespace.run("nft", "list", "ruleset"))
     ends[80][0].send(b"x")
     with pytest.raises(ConnectionResetError):
@@ -218,7 +225,7 @@ def test_a_udp_flow_leaves_a_pod_that_is_deleted_while_we_translate(node):
     node.update(frontends(hosts="ab"))
     assert {node.answer(flow)[0] for flow in flows} == {"a"}
     assert works(connection, node.accepted), "a pod that terminates may finish its TCP connections"
-    node.update(frontends(hosts="ab"), Verdicts())
+    node.update(frontends(hosts="ab"), HostSnapshot())
     assert {node.answer(flow)[0] for flow in flows} == {"a"}
 
 
@@ -257,7 +264,7 @@ COMMIT
 @pytest.mark.slow
 def test_silent_clients_of_the_kubernetes_api_are_reset_in_pods_and_on_the_node(node):
     listed = tuple(frontend._replace(service=API_SERVICE) for frontend in frontends(CLUSTER_IP, "bc", external=False))
-    view, certain = View("a", frontends=listed), OVERDUE._replace(certain=DEAD.dead)
+    view, dead = View("a", frontends=listed), DEAD
     resetter = Resetter(node.translator)
     watches = []
     for origin in ("pod", "a"):
@@ -265,8 +272,8 @@ def test_silent_clients_of_the_kubernetes_api_are_reset_in_pods_and_on_the_node(
             watches.append(node.dial(address, origin=origin))
             assert node.answer(watches[-1])[0] == "b"
     node.lab.cut(node.lab["b"])
-    node.update(listed, certain)
-    node.namespace.call(resetter.update, view, certain)
+    node.update(listed, dead)
+    node.namespace.call(resetter.update, view, dead)
     for watch in watches:
         with pytest.raises(ConnectionResetError):
             watch.recv(1)

@@ -1,8 +1,8 @@
-"""Finds out which optional parts of nftables this kernel has.
+"""Finds out which optional nftables features this kernel has.
 
-The kernel refuses a whole transaction with one error number, whichever part it lacks. So we try
-each part alone, in a table that the same transaction removes again. A message then names only what
-is really missing.
+The kernel refuses a whole transaction with one error code, whichever feature is missing. Each
+feature is therefore tested alone, in a table that the same transaction removes again. An error
+message can then name exactly what is missing.
 """
 
 __all__ = ["Feature", "Features"]
@@ -14,14 +14,16 @@ from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import ip_rules as ip
 
-_TRY_AGAIN_S = 30.0
-"""A user may install a module meanwhile.
+_RETEST_S = 30.0
+"""A missing feature is tested again after this time, because the user may install a module.
 
-But for each trial that fails, the kernel starts modprobe.
+It is not tested more often, because the kernel runs modprobe for each failed test.
 """
 
 
 class Feature(Enum):
+    """The optional expressions and targets that the detour's rules use."""
+
     DUP = auto()
     TEE = auto()
     FIB = auto()
@@ -30,44 +32,46 @@ class Feature(Enum):
 
 
 class Features:
-    """Those of one IP version. ``size`` is that of its addresses."""
+    """Tests and caches the features for the family whose addresses have ``size`` bytes."""
 
     def __init__(self, netfilter: Netfilter, size: int) -> None:
         self._netfilter = netfilter
         self._size = size
         self._table = nft.Table(ip.VERSIONS[size].family, "kubecarp-trial")
-        self._found = set[Feature]()
+        self._available = set[Feature]()
         self._missing_until: dict[Feature, float] = {}
 
     def copier(self) -> ip.Copier:
-        """How the rules can copy a packet. Raises OSError if they cannot."""
-        if Feature.TEE not in self._found and self._has(Feature.DUP):
+        """Return how rules can copy a packet to another host. Raises OSError if they cannot."""
+        if Feature.TEE not in self._available and self._has(Feature.DUP):
             return ip.Copier.DUP
         if self._has(Feature.TEE):
             return ip.Copier.TEE
         raise OSError("it cannot copy packets")
 
     def explain(self, error: OSError, *needed: Feature) -> str:
-        """Why the kernel has refused rules that need these features.
+        """Return a message that says why the kernel has refused rules that need these features.
 
-        Where ``DUP`` is needed, ``TEE`` does as well.
+        ``TEE`` counts as a substitute for ``DUP``.
         """
-        refusal = f"the kernel refuses the rules ({error.strerror or error})"
+        message = f"the kernel refuses the rules ({error.strerror or error})"
         try:
             missing = [feature for feature in needed if not self._has(feature)]
             if Feature.DUP in missing and self._has(Feature.TEE):
                 missing.remove(Feature.DUP)
         except OSError:
-            # The trials fail for another reason, such as a missing capability, so no option would
-            # help.
-            return refusal
+            # The tests fail for another reason, such as a missing capability, so no kernel option
+            # would help.
+            return message
         if not missing:
-            return refusal
-        return f"{refusal}; use a kernel that has {' and '.join(map(self._options, missing))}"
+            return message
+        return (
+            f"{message}; use a kernel that has {' and '.join(map(self._kernel_options, missing))}"
+        )
 
     def _has(self, feature: Feature) -> bool:
-        """Raises OSError if that is not known."""
-        if feature in self._found:
+        """Return whether the kernel has the feature. Raises OSError if the test fails otherwise."""
+        if feature in self._available:
             return True
         now = time.monotonic()
         if now < self._missing_until.get(feature, now):
@@ -78,18 +82,18 @@ class Features:
                 [
                     table.create(),
                     table.chain("trial"),
-                    table.rule("trial", self._sample(feature)),
+                    table.rule("trial", self._test_rule(feature)),
                     *table.remove(),
                 ]
             )
         except FileNotFoundError:
-            self._missing_until[feature] = now + _TRY_AGAIN_S
+            self._missing_until[feature] = now + _RETEST_S
             return False
-        self._found.add(feature)
+        self._available.add(feature)
         return True
 
-    def _sample(self, feature: Feature) -> bytes:
-        """A rule that needs the feature and no other one. No packet ever meets it."""
+    def _test_rule(self, feature: Feature) -> bytes:
+        """Return a rule that needs only this feature. No packet ever reaches it."""
         any_gateway = bytes([1]) * self._size
         samples = {
             Feature.DUP: ip.copy_to(any_gateway, ip.Copier.DUP),
@@ -100,10 +104,10 @@ class Features:
         }
         return samples[feature]
 
-    def _options(self, feature: Feature) -> str:
-        """The names in the configuration of the kernel.
+    def _kernel_options(self, feature: Feature) -> str:
+        """Return the feature's options in the kernel configuration.
 
-        Those of modules would mislead where the kernel was built without them.
+        Module names would mislead where the kernel was built without the modules.
         """
         version = "IPV4" if self._size == 4 else "IPV6"
         options = {

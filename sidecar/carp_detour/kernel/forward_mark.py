@@ -1,8 +1,8 @@
-"""Finds the packet mark by which kube-proxy in the mode iptables lets its connections through a
-FORWARD chain that drops all others.
+"""Finds the packet mark with which kube-proxy gets its connections through the FORWARD chain.
 
-Docker and ufw set up such a chain. An administrator can change the mark, so we read it from
-kube-proxy's rule.
+Docker and ufw make that chain drop all other packets, so connections that the detour translates
+need the same mark. This concerns only kube-proxy's iptables mode. An administrator can change the
+mark, so it is read from kube-proxy's rule.
 """
 
 __all__ = ["forward_mark"]
@@ -17,9 +17,10 @@ from carp_common.kernel.netlink import attributes
 
 _COMMENT = b"kubernetes forwarding rules\0"
 _LEGACY_RULE = re.compile(_COMMENT + rb".{230}mark\0.{25}(.{4})", re.DOTALL)
-"""The comment has 256 bytes.
+"""Finds the mark in a table of iptables-legacy.
 
-The next match has 2 for its size, 29 for its name and 1 for its revision, and then the mark.
+The comment has 256 bytes. The match after it has 2 bytes for its size, 29 for its name and 1 for
+its revision, and then comes the mark.
 """
 _GETRULE = 7
 # linux/netfilter/nf_tables_compat.h
@@ -29,14 +30,14 @@ _MARK_BYTES = 4
 
 
 def forward_mark(netfilter: Netfilter) -> int:
-    """0 if there is no such rule. Raises OSError."""
+    """Return the mark, or 0 if kube-proxy has no such rule. Raises OSError."""
     for family in (nft.IPV4, nft.IPV6):
         if mark := _in_nftables(netfilter, family) or _in_legacy_iptables(family):
             return int.from_bytes(mark, sys.byteorder)
     return 0
 
 
-def _in_nftables(netfilter: Netfilter, family: int) -> bytes:
+def _in_nftables(netfilter: Netfilter, family: int) -> bytes | None:
     request = nft.message(
         _GETRULE,
         nft.DUMP,
@@ -51,14 +52,14 @@ def _in_nftables(netfilter: Netfilter, family: int) -> bytes:
             expression = dict(attributes(encoded))
             name = expression[nft.EXPR_NAME]
             fields = dict(attributes(expression.get(nft.EXPR_DATA, b"")))
-            # It depends on the version of iptables which of the two it writes.
+            # The version of iptables decides which of these two expressions it writes.
             if name == b"cmp\0":
                 return dict(attributes(fields[nft.CMP_DATA]))[nft.DATA_VALUE]
             if name == b"match\0" and fields[_MATCH_NAME] == b"mark\0":
                 return fields[_MATCH_INFO][:_MARK_BYTES]
-    return b""
+    return None
 
 
-def _in_legacy_iptables(family: int) -> bytes:
-    found = _LEGACY_RULE.search(legacy_table(family, "filter"))
-    return found[1] if found else b""
+def _in_legacy_iptables(family: int) -> bytes | None:
+    match = _LEGACY_RULE.search(legacy_table(family, "filter"))
+    return match[1] if match else None

@@ -1,6 +1,8 @@
-"""The pieces of which the rules for the ring, the calls and the slots are made.
+"""Building blocks for the detour's nftables rules, for tables of the families ``ip`` and ``ip6``.
 
-They have a table for each IP version. No IO.
+Each function returns encoded nftables expressions as bytes, and a rule is their concatenation.
+Expressions pass values to each other in a register: one loads a value, and the next compares or
+stores it. This module does no input or output.
 """
 
 __all__ = [
@@ -46,7 +48,7 @@ __all__ = [
     "load_port",
     "set_meta",
     "store",
-]  # fmt: skip
+]
 
 import struct
 from enum import Enum, auto
@@ -54,8 +56,7 @@ from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
 
-# Attributes in linux/netfilter/nf_tables.h and nf_tables_compat.h. Each name has NFTA_ before it
-# there.
+# Attributes from linux/netfilter/nf_tables.h and nf_tables_compat.h, without the prefix NFTA_.
 _DUP_SREG_ADDR = 1
 _DYNSET_SET_NAME = 1
 _DYNSET_OP = 3
@@ -79,7 +80,7 @@ _TARGET_NAME = 1
 _TARGET_REV = 2
 _TARGET_INFO = 3
 
-# Their values, from there and from linux/netfilter/nf_conntrack_common.h.
+# Values of these attributes, from the same headers and linux/netfilter/nf_conntrack_common.h.
 LESS = 2
 AT_MOST = 3
 GREATER = 4
@@ -107,7 +108,7 @@ _TEE_REVISION = 1
 _TEE_INFO_BYTES = 40
 """The size of ``struct xt_tee_tginfo``.
 
-It begins with the gateway, and zeros in the rest leave the device to the routes.
+It begins with the gateway. Zeros in the rest let the routing table choose the device.
 """
 
 SOURCE_PORT_AT = 0
@@ -123,39 +124,43 @@ DROP = nft.verdict(nft.DROP)
 RETURN = nft.verdict(_VERDICT_RETURN)
 RESET = nft.expression("reject", nft.number(_REJECT_TYPE, _REJECT_TCP_RST))
 SEND_COPY = nft.expression("dup", nft.number(_DUP_SREG_ADDR, nft.REGISTER))
-"""To the neighbor whose address is in the register.
+"""Sends a copy of the packet to the neighbor whose address is in the register.
 
-This lowers the TTL by one, and conntrack ignores the copy.
+The copy's TTL is lower by one, and conntrack ignores the copy.
 """
 LOAD_ETHER_TYPE = nft.meta(_META_PROTOCOL)
 ETHER_TYPE = nft.Type(code=10, size=2)
-"""All packets of a table have the same one.
+"""The key type of a set that works as a switch.
 
-So a set with this key is a switch, which a timeout can turn off.
+All packets of a table have the same EtherType, so the set matches either all or none of them, and a
+timeout can turn it off.
 """
 
 
 class Copier(Enum):
-    """Two ways to the same function of the kernel, so a copy looks the same with both."""
+    """The two ways to copy a packet.
+
+    They call the same kernel function and give the same result.
+    """
 
     DUP = auto()
-    """The expression of nftables.
+    """The nftables expression.
 
-    It takes its gateway from the register, so one rule serves many.
+    It takes its gateway from the register, so one rule serves many gateways.
     """
     TEE = auto()
-    """The target of iptables, which Talos has instead. Its gateway stands in the rule."""
+    """The iptables target, which Talos has instead. Its gateway is fixed in the rule."""
 
 
 class Version(NamedTuple):
-    """What differs between IPv4 and IPv6."""
+    """The header offsets and ICMP types of IPv4 or IPv6, and expressions that depend on them."""
 
     family: int
     address: nft.Type
     source_at: int
     ttl_at: int
     checksum_at: int
-    """0 if the header has none."""
+    """0 if the header has no checksum."""
     icmp: int
     echo_request: int
     echo_reply: int
@@ -163,15 +168,17 @@ class Version(NamedTuple):
     """The ICMP types that concern a connection, such as the one that reports a smaller path MTU."""
 
     def source(self) -> bytes:
+        """Load the source address."""
         return nft.payload(nft.NETWORK_HEADER, self.source_at, self.address.size)
 
     def destination(self) -> bytes:
+        """Load the destination address."""
         return nft.payload(
             nft.NETWORK_HEADER, self.source_at + self.address.size, self.address.size
         )
 
     def frontend(self) -> bytes:
-        """Load destination . protocol . port."""
+        """Load the destination address, the protocol and the destination port as one key."""
         _, protocol, port = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
         return (
             self.destination()
@@ -180,24 +187,28 @@ class Version(NamedTuple):
         )
 
     def is_icmp(self, kind: int) -> bytes:
+        """Match ICMP packets of this type."""
         return is_protocol(self.icmp) + nft.match(
             nft.payload(nft.TRANSPORT_HEADER, 0, 1), bytes([kind])
         )
 
     def has_ttl(self, ttl: int, comparison: int = nft.EQUAL) -> bytes:
+        """Compare the TTL or hop limit."""
         return nft.match(nft.payload(nft.NETWORK_HEADER, self.ttl_at, 1), bytes([ttl]), comparison)
 
     def set_ttl(self, ttl: int) -> bytes:
+        """Set the TTL or hop limit."""
         if not self.checksum_at:
             return constant(bytes([ttl])) + store(nft.NETWORK_HEADER, self.ttl_at, 1)
-        # The checksum is made of pairs of bytes, so the protocol is written again together with the
-        # TTL.
+        # The checksum is computed over pairs of bytes, so the protocol is rewritten together with
+        # the TTL.
         pair = nft.masked(
             nft.payload(nft.NETWORK_HEADER, self.ttl_at, 2), b"\0\xff", bytes([ttl, 0])
         )
         return pair + store(nft.NETWORK_HEADER, self.ttl_at, 2, checksum_at=self.checksum_at)
 
     def store_source(self) -> bytes:
+        """Write the register into the source address."""
         return store(
             nft.NETWORK_HEADER,
             self.source_at,
@@ -231,51 +242,62 @@ VERSIONS = {
         errors=(1, 2, 3, 4),
     ),
 }
-"""By the size of an address. The family ``inet`` cannot copy packets."""
+"""By the length of an address in bytes.
+
+Each needs its own table, because the family ``inet`` cannot copy packets.
+"""
 
 
 def is_protocol(protocol: int) -> bytes:
+    """Match this transport protocol."""
     return nft.match(nft.meta(nft.META_L4PROTO), bytes([protocol]))
 
 
 def load_port(offset: int, register: int = nft.REGISTER) -> bytes:
+    """Load the port at this offset of the transport header."""
     return nft.payload(nft.TRANSPORT_HEADER, offset, nft.PORT.size, register)
 
 
 def arrives_on_kind(kind: bytes) -> bytes:
-    """The packet has arrived at a device of this kind, such as ``veth``."""
+    """Match packets that have arrived on a device of this kind, such as ``veth``."""
     return nft.match(nft.meta(_META_IIFKIND), kind.ljust(_KIND_BYTES, b"\0"))
 
 
 def set_meta(key: int) -> bytes:
-    """Give the packet the mark or the priority that is in the register."""
+    """Set the packet's mark or priority to the value in the register."""
     return nft.expression(
         "meta", nft.number(nft.META_KEY, key), nft.number(nft.META_SREG, nft.REGISTER)
     )
 
 
 def is_new_or_invalid() -> bytes:
+    """Match packets that belong to no established connection in conntrack."""
     return _has_bit(_CT_STATE, _INVALID | _NEW)
 
 
 def is_invalid() -> bytes:
+    """Match packets that conntrack considers invalid."""
     return _has_bit(_CT_STATE, _INVALID)
 
 
 def has_tcp_flags(flags: int, *, any_of_them: bool = True) -> bytes:
-    """For a rule that has matched TCP."""
+    """Match if any of the flags is set, or with ``any_of_them=False`` if none is.
+
+    The rule has to match TCP first.
+    """
     masked = nft.masked(nft.payload(nft.TRANSPORT_HEADER, _TCP_FLAGS_AT, 1), bytes([flags]))
     return nft.match(masked, b"\0", nft.NOT_EQUAL if any_of_them else nft.EQUAL)
 
 
 def jump(chain: str) -> bytes:
+    """Jump to a chain, and come back if it returns."""
     return nft.verdict(nft.JUMP, chain)
 
 
 def add_to_set(name: str, lasts_s: float, *, value_in: int | None = None) -> bytes:
-    """Add the key in the register to a dynamic set, or give it this new lifetime.
+    """Add the key in the register to a dynamic set, or restart its timeout of ``lasts_s``.
 
-    A map keeps the value that the key came with first.
+    For a map, ``value_in`` is the register with the value. An existing key keeps its first value.
     """
     lasts = nft.attribute(_DYNSET_TIMEOUT, struct.pack("!Q", round(1000 * lasts_s)))
     value = b"" if value_in is None else nft.number(_DYNSET_SREG_DATA, value_in)
@@ -295,12 +317,12 @@ def _change_set(name: str, operation: int, *more: bytes) -> bytes:
 
 
 def is_confirmed() -> bytes:
-    """A connection that is new and confirmed is known, but not answered yet."""
+    """Match connections that are in the conntrack table. A new one of these is still unanswered."""
     return _has_bit(_CT_STATUS, _CONFIRMED)
 
 
 def is_untranslated() -> bytes:
-    """The connection still has its first destination."""
+    """Match connections that have had no destination NAT."""
     return nft.match(_load_bits(_CT_STATUS, _DESTINATION_NAT), bytes(4))
 
 
@@ -313,23 +335,23 @@ def _load_bits(key: int, bits: int) -> bytes:
 
 
 def has_route(flags: int, *, exists: bool = True) -> bytes:
-    """To ``FIB_SOURCE`` or ``FIB_DESTINATION``.
+    """Match if there is a route to the packet's ``FIB_SOURCE`` or ``FIB_DESTINATION``.
 
-    With ``FIB_IIF``, by the device at which the packet has arrived.
+    With ``FIB_IIF``, the route has to use the device on which the packet has arrived.
     """
     return nft.match(_fib(_FIB_OIF, flags), bytes(4), nft.NOT_EQUAL if exists else nft.EQUAL)
 
 
 def is_local(flags: int = 0) -> bytes:
-    """This host has the destination.
+    """Match if this host has the destination address.
 
-    With ``FIB_IIF``, the device at which the packet has arrived has it.
+    With ``FIB_IIF``, the input device must have it.
     """
     return nft.match(_fib(_FIB_ADDRESS_TYPE, FIB_DESTINATION | flags), _LOCAL)
 
 
 def is_from_local() -> bytes:
-    """This host has the source."""
+    """Match if this host has the source address."""
     return nft.match(_fib(_FIB_ADDRESS_TYPE, FIB_SOURCE), _LOCAL)
 
 
@@ -343,7 +365,7 @@ def _fib(result: int, flags: int) -> bytes:
 
 
 def copy_to(gateway: bytes, copier: Copier) -> bytes:
-    """``nft`` prints both as ``dup to GATEWAY``."""
+    """Send a copy of the packet to the gateway. ``nft`` prints both ways as ``dup to GATEWAY``."""
     if copier is Copier.DUP:
         return constant(gateway) + SEND_COPY
     info = nft.attribute(_TARGET_INFO, gateway.ljust(_TEE_INFO_BYTES, b"\0"))
@@ -365,6 +387,7 @@ def hashed(size: int, *, modulus: int, seed: int) -> bytes:
 
 
 def constant(value: bytes) -> bytes:
+    """Load a constant into the register."""
     data = nft.nested(nft.IMMEDIATE_DATA, nft.attribute(nft.DATA_VALUE, value))
     return nft.expression("immediate", nft.number(nft.IMMEDIATE_DREG, nft.REGISTER), data)
 

@@ -1,25 +1,32 @@
-"""The nftables rules for the calls in pings. They are in the table of the ring, so an answer proves
-that it stands. No IO.
+"""Builds the nftables rules that send and answer the detour's probes.
 
-The data of a call, from the beginning of ICMP:
+A probe is a ping with extra data, and ``plan/probe_tracker.py`` explains its two types. The rules
+are in the same table as those that forward packets between nodes (``ring_rules.py``), so an
+acknowledged probe proves that the forwarding is in place. This module only builds netlink messages.
+
+The data of a probe is at these byte offsets from the start of the ICMP header:
 
      8  room for the real source address
-    24  the word, which the rules of the other node replace with the answer
-    28  a token
-    36  a mark: ``BOTH_WAYS`` in a trial, and ``HAS_CLAIMS`` in a reply that has them. A call of version 0.2.0 ends before it
-    40  room for the claims
+    24  the probe type, which the rules of the receiver replace with PROBE_ACK
+    28  a random token
+    36  a tag: BOTH_WAYS in a path probe, HAS_CLAIMS in a reply with claims
+    40  room for the claims (``plan/claims.py``)
 
-``nft`` counts in bits, so it shows these places as ``@th,64``, ``@th,192``, ``@th,288`` and
-``@th,320``.
+A probe of version 0.2.0 ends before the tag. ``nft`` counts in bits, so it shows the offsets as
+``@th,64``, ``@th,192``, ``@th,288`` and ``@th,320``.
 
-A trial leaves its node with a foreign source, and carries the real one in its data. The other node
-puts the real one back before its conntrack sees the packet. So both firewalls see a usual ping, and
-only the network in between sees what it will see of a client. The reply travels the same way, and
-through the network of the clients, because the trial was sent from our address there.
+A *path probe* tests whether the network delivers packets that have a client's source address. It
+leaves this node with a foreign source address, and carries the real one in its data. The receiver
+restores the real source before conntrack sees the packet. Both firewalls therefore see an ordinary
+ping, and only the network in between sees what it will see of a client. The reply is treated in the
+same way. It travels through the network of the clients, because the probe was sent from this node's
+address there.
 
-That leaves the firewall of the node itself, which may drop the copies of the ring. So the node
-shows it a ``rehearsal`` every second. Our first chain notes that segment in the set ``stuck``, and
-our last chain takes the note back. While a note stays, all trials fail.
+That does not test the firewall of this node, which may drop forwarded packets. Once a second, the
+node therefore sends itself through that firewall a TCP segment that looks like a forwarded packet
+(``firewall_test_segment``). Our first chain adds an entry to the set ``stuck``, and our last chain
+removes it. If the firewall drops the segment in between, the entry stays, and all path probes are
+made to fail.
 """
 
 __all__ = [
@@ -46,27 +53,30 @@ from carp_detour.plan.claims import EVERYTHING, Claims, encode
 from carp_detour.plan.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE
 
 ON_LINK_TTL = 255
-"""A call that has passed a router has less, and gets no answer, because a packet cannot be passed
-through a router.
+"""The TTL of a probe.
+
+One that arrives with less has passed a router and is not acknowledged, because packets cannot be
+forwarded through a router.
 """
 BOTH_WAYS = b"both"
 HAS_CLAIMS = b"mine"
 _FOREIGN = {4: ip_address("192.0.0.8").packed, 16: ip_address("100::1").packed}
-"""No host has these addresses (RFC 7600, RFC 6666)."""
+"""The foreign source addresses. No host has them (RFC 7600, RFC 6666)."""
 _SOURCE_AT = 8
-_WORD_AT = 24
-_MARK_AT = 36
+_TYPE_AT = 24
+_TAG_AT = 36
 _CLAIMS_AT = 40
 _CHECKSUM_AT = 2
 _REGISTER_BYTES = 16
 _AFTER_TRANSLATION = 200
 _STUCK_S = 3.0
-_MOST_HEARD = 16_384
+_MAX_HEARD = 16_384
 _DISCARD_PORT = 9
-_CONTROL = struct.pack("=I", 7)  # TC_PRIO_CONTROL
+_HIGH_PRIORITY = struct.pack("=I", 7)  # TC_PRIO_CONTROL
 
 
 def hooks(table: nft.Table) -> list[bytes]:
+    """Return the messages that create the base chains for the rules of this module."""
     return [
         table.base_chain("called", nft.PRE_ROUTING, segments.BEFORE_CONNTRACK),
         table.base_chain("replied", nft.PRE_ROUTING, segments.BEFORE_CONNTRACK + 1),
@@ -78,24 +88,25 @@ def hooks(table: nft.Table) -> list[bytes]:
 def send_probes(
     table: nft.Table, own: bytes, sources: Iterable[bytes], heard_s: float
 ) -> Iterator[bytes]:
-    """Replaces the rules that this node needs to ask others.
+    """Yield the messages that replace the rules with which this node probes the others.
 
-    The table needs the ``hooks``, and the sets ``own`` and ``sources``.
+    The table needs the ``hooks`` and the sets ``own`` and ``sources``. A node that acknowledges a
+    probe stays in the set ``heard`` for ``heard_s``.
     """
     size = len(own)
     sources = sorted(sources)
     yield table.set(
-        "heard", ip.VERSIONS[size].address, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_HEARD
+        "heard", ip.VERSIONS[size].address, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_HEARD
     )
     yield table.set("stuck", ip.ETHER_TYPE, flags=nft.TIMEOUT | nft.DYNAMIC, size=16)
     yield from map(table.flush_chain, ("replied", "rehearsing", "calling"))
-    yield from _rehearse(table)
-    yield from _send(table, own, sources)
-    yield from _receive(table, size, sources, heard_s)
+    yield from _firewall_test_rules(table)
+    yield from _sending_rules(table, own, sources)
+    yield from _receiving_rules(table, size, sources, heard_s)
 
 
-def _rehearse(table: nft.Table) -> Iterator[bytes]:
-    is_rehearsal = (
+def _firewall_test_rules(table: nft.Table) -> Iterator[bytes]:
+    is_test_segment = (
         segments.is_ours()
         + ip.is_protocol(socket.IPPROTO_TCP)
         + _has(ip.SOURCE_PORT_AT, _DISCARD_PORT.to_bytes(2))
@@ -104,34 +115,36 @@ def _rehearse(table: nft.Table) -> Iterator[bytes]:
     yield table.rule("rehearsing", segments.untrack())
     # nft: meta priority ca7b:0 tcp sport 9 update @stuck { meta protocol timeout 3s }
     yield table.rule(
-        "rehearsing", is_rehearsal, ip.LOAD_ETHER_TYPE, ip.add_to_set("stuck", _STUCK_S)
+        "rehearsing", is_test_segment, ip.LOAD_ETHER_TYPE, ip.add_to_set("stuck", _STUCK_S)
     )
     # nft: meta priority ca7b:0 tcp sport 9 delete @stuck { meta protocol }
-    yield table.rule("calling", is_rehearsal, ip.LOAD_ETHER_TYPE, ip.delete_from_set("stuck"))
+    yield table.rule("calling", is_test_segment, ip.LOAD_ETHER_TYPE, ip.delete_from_set("stuck"))
     # nft: meta priority ca7b:0 tcp sport 9 drop
-    yield table.rule("calling", is_rehearsal, ip.DROP)
+    yield table.rule("calling", is_test_segment, ip.DROP)
 
 
 def firewall_test_segment(address: bytes, port: int) -> segments.Segment:
-    """To a firewall, it looks like the copy of a client's packet for this Service.
+    """Return a segment that looks like a client's forwarded packet for this Service.
 
-    It never leaves the node.
+    Our rules drop it before it leaves the node.
     """
     return segments.Segment(_FOREIGN[len(address)], _DISCARD_PORT, address, port or _DISCARD_PORT)
 
 
-def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[bytes]:
+def _sending_rules(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[bytes]:
     version = ip.VERSIONS[len(own)]
     is_request = version.is_icmp(version.echo_request)
     is_reply = version.is_icmp(version.echo_reply)
     is_from_us = version.source() + nft.lookup("own")
-    is_trial = is_request + _has(_WORD_AT, PATH_PROBE) + version.source() + nft.lookup("sources")
-    is_reply_to_trial = (
-        is_reply + _has(_WORD_AT, PROBE_ACK) + _has(_MARK_AT, BOTH_WAYS) + is_from_us
+    is_path_probe = (
+        is_request + _has(_TYPE_AT, PATH_PROBE) + version.source() + nft.lookup("sources")
+    )
+    is_path_probe_reply = (
+        is_reply + _has(_TYPE_AT, PROBE_ACK) + _has(_TAG_AT, BOTH_WAYS) + is_from_us
     )
     is_stuck = ip.LOAD_ETHER_TYPE + nft.lookup("stuck")
-    # Behind the downloads of a full uplink, a living host would seem dead.
-    go_first = ip.constant(_CONTROL) + ip.set_meta(ip.META_PRIORITY)
+    # If probes had to queue behind the traffic of a saturated link, a living host would seem dead.
+    set_high_priority = ip.constant(_HIGH_PRIORITY) + ip.set_meta(ip.META_PRIORITY)
 
     # nft: meta l4proto != icmp accept
     yield table.rule(
@@ -141,32 +154,34 @@ def _send(table: nft.Table, own: bytes, sources: Iterable[bytes]) -> Iterator[by
     )
     # nft: icmp type echo-request @th,192,32 RING ip saddr @own meta priority set 0:7 accept
     yield table.rule(
-        "calling", is_request, _has(_WORD_AT, RING_PROBE), is_from_us, go_first, ip.ACCEPT
+        "calling", is_request, _has(_TYPE_AT, RING_PROBE), is_from_us, set_high_priority, ip.ACCEPT
     )
     # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources meta protocol @stuck drop
-    yield table.rule("calling", is_trial, is_stuck, ip.DROP)
+    yield table.rule("calling", is_path_probe, is_stuck, ip.DROP)
     # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own meta protocol
     #      @stuck drop
-    yield table.rule("calling", is_reply_to_trial, is_stuck, ip.DROP)
+    yield table.rule("calling", is_path_probe_reply, is_stuck, ip.DROP)
     for source in sources:
         # nft: icmp type echo-request @th,192,32 TRIAL ip saddr @sources ip saddr SOURCE
         #      meta priority set 0:7 @th,64,32 set SOURCE ip saddr set 192.0.0.8 accept
         yield table.rule(
             "calling",
-            is_trial,
+            is_path_probe,
             nft.match(version.source(), source),
-            go_first,
+            set_high_priority,
             _hide_source(source),
             ip.ACCEPT,
         )
     # nft: icmp type echo-reply @th,192,32 ANSWER @th,288,32 BOTH_WAYS ip saddr @own
     #      meta priority set 0:7 @th,64,32 set OWN ip saddr set 192.0.0.8 accept
-    yield table.rule("calling", is_reply_to_trial, go_first, _hide_source(own), ip.ACCEPT)
+    yield table.rule(
+        "calling", is_path_probe_reply, set_high_priority, _hide_source(own), ip.ACCEPT
+    )
     # nft: icmp type echo-reply @th,192,32 ANSWER ip saddr @own meta priority set 0:7
-    yield table.rule("calling", is_reply, _has(_WORD_AT, PROBE_ACK), is_from_us, go_first)
+    yield table.rule("calling", is_reply, _has(_TYPE_AT, PROBE_ACK), is_from_us, set_high_priority)
 
 
-def _receive(
+def _receiving_rules(
     table: nft.Table, size: int, sources: Iterable[bytes], heard_s: float
 ) -> Iterator[bytes]:
     version = ip.VERSIONS[size]
@@ -180,22 +195,23 @@ def _receive(
             nft.match(version.destination(), source),
             _restore_source(source),
         )
-    # A call that our rules have just answered has the answer too. So a node is heard while either
-    # of the two detours runs.
-    is_answered = (
+    # This also matches a request that our rules have just acknowledged. A node therefore counts as
+    # heard while the detour runs on either of the two nodes.
+    is_acknowledged = (
         ip.is_protocol(version.icmp)
-        + _has(_WORD_AT, PROBE_ACK)
+        + _has(_TYPE_AT, PROBE_ACK)
         + version.destination()
         + nft.lookup("own")
     )
     # nft: meta l4proto icmp @th,192,32 ANSWER ip daddr @own update @heard { ip saddr timeout TIME }
-    yield table.rule("replied", is_answered, version.source(), ip.add_to_set("heard", heard_s))
+    yield table.rule("replied", is_acknowledged, version.source(), ip.add_to_set("heard", heard_s))
 
 
 def has_answered_recently(node: bytes, *, inverted: bool = False) -> bytes:
-    """The beginning of a rule.
+    """Return a match that tests whether the node is in the set ``heard``.
 
-    ``nft`` cannot list the lookup of a constant, so this makes the constant from the packet.
+    ``nft`` cannot list the lookup of a constant, so the match computes the constant from the
+    packet.
     """
     return nft.masked(ip.VERSIONS[len(node)].destination(), bytes(len(node)), node) + nft.lookup(
         "heard", inverted=inverted
@@ -205,47 +221,49 @@ def has_answered_recently(node: bytes, *, inverted: bool = False) -> bytes:
 def answer_probes(
     table: nft.Table, own: bytes, *, is_strict: bool, claims: Claims = EVERYTHING
 ) -> Iterator[bytes]:
-    """The table needs the ``hooks``, and a set ``own`` with the address of this node.
+    """Yield the rules that acknowledge the probes of other nodes, and add this node's claims.
 
-    ``is_strict``: as in ``Uplink``.
+    The table needs the ``hooks``, and a set ``own`` with the address of this node. ``is_strict``
+    says whether the uplink has a strict ``rp_filter``.
     """
     size = len(own)
     version = ip.VERSIONS[size]
-    is_call = (
+    is_probe = (
         version.is_icmp(version.echo_request)
         + version.has_ttl(ON_LINK_TTL)
         + version.destination()
         + nft.lookup("own")
     )
-    is_trial = is_call + _has(_WORD_AT, PATH_PROBE) + _is_foreign(size)
-    answer = _write(_WORD_AT, PROBE_ACK)
+    is_path_probe = is_probe + _has(_TYPE_AT, PATH_PROBE) + _is_foreign(size)
+    acknowledge = _write(_TYPE_AT, PROBE_ACK)
 
-    # The answer comes first, because the rule ends where a call of version 0.2.0 does.
+    # The acknowledgement is written first, because the rule stops at the end of a shorter probe of
+    # version 0.2.0.
     # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 RING
     #      @th,192,32 set ANSWER @th,288,32 set HAS_CLAIMS @th,PLACE,128 set CLAIMS ...
     yield table.rule(
         "called",
-        is_call,
-        _has(_WORD_AT, RING_PROBE),
-        answer,
-        _write(_MARK_AT, HAS_CLAIMS),
+        is_probe,
+        _has(_TYPE_AT, RING_PROBE),
+        acknowledge,
+        _write(_TAG_AT, HAS_CLAIMS),
         _write(_CLAIMS_AT, encode(claims)),
     )
     if is_strict:
-        # The kernel checks only the restored source, but would drop the packets of all distant
-        # clients.
+        # The kernel would check only the restored source of the probe, but would drop the packets
+        # of all remote clients. This rule makes the probe fail as they would.
         # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
         #      fib saddr oif != 0 fib saddr . iif oif 0 drop
         yield table.rule(
             "called",
-            is_trial,
+            is_path_probe,
             ip.has_route(ip.FIB_SOURCE),
             ip.has_route(ip.FIB_SOURCE | ip.FIB_IIF, exists=False),
             ip.DROP,
         )
     # nft: icmp type echo-request ip ttl 255 ip daddr @own @th,192,32 TRIAL ip saddr 192.0.0.8
     #      @nh,96,64 set @th,64,64 ip daddr set OWN @th,192,32 set ANSWER
-    yield table.rule("called", is_trial, _restore_source(own), answer)
+    yield table.rule("called", is_path_probe, _restore_source(own), acknowledge)
 
 
 def _has(offset: int, data: bytes) -> bytes:
@@ -267,11 +285,11 @@ def _hide_source(source: bytes) -> bytes:
 
 
 def _restore_source(destination: bytes) -> bytes:
-    """Copies the real source from the data to the header of a packet that has this destination.
+    """Return expressions that copy the real source address from the data into the IP header.
 
     ``nft`` 1.1 refuses a saved rule that assigns raw bytes to exactly one address, and new kernels
-    do not write half of an address. So the copy is four bytes too long, and the destination that
-    follows in the header is written again.
+    do not write half of an address. The copy is therefore four bytes too long, and the
+    ``destination`` that follows in the header is written again.
     """
     size = len(destination)
     version = ip.VERSIONS[size]
@@ -285,14 +303,17 @@ def _restore_source(destination: bytes) -> bytes:
 
 
 def _write(offset: int, data: bytes) -> bytes:
-    """The room in a call is filled with zeros, so those need not be written."""
+    """Return expressions that write data into a probe.
+
+    Zeros are skipped, as the probe has them already.
+    """
     pieces = {
         offset + start: data[start : start + _REGISTER_BYTES]
         for start in range(0, len(data), _REGISTER_BYTES)
     }
     return b"".join(
-        ip.constant(piece) + _store(place, len(piece))
-        for place, piece in pieces.items()
+        ip.constant(piece) + _store(piece_offset, len(piece))
+        for piece_offset, piece in pieces.items()
         if any(piece)
     )
 

@@ -1,6 +1,7 @@
-"""Sends pings and the second kind of question to a silent host, and collects the answers.
+"""The sockets with which the detour probes other hosts. No call in this module blocks.
 
-Nothing here waits.
+``Pings`` sends the regular pings. ``NeighborProbes`` checks by other means whether a host that
+ignores pings is still alive.
 """
 
 __all__ = ["NeighborProbes", "Pings", "Reply"]
@@ -11,247 +12,273 @@ import os
 import socket
 import struct
 from collections.abc import Iterable, Iterator
+from ipaddress import IPv6Address
 from pathlib import Path
 from typing import NamedTuple
 
+from carp_common import frames
 from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_detour.kernel.probe_rules import BOTH_WAYS, HAS_CLAIMS, ON_LINK_TTL
 from carp_detour.plan import claims
 from carp_detour.plan.probe_tracker import PATH_PROBE, PROBE_ACK, RING_PROBE, Probe
+from carp_protocol.errors import BadPacket
 from carp_protocol.packet import checksum
 
 _ECHO = struct.Struct(f"!BxH4s16x4s8s4s{claims.CLAIMS_BYTES}s")
-"""The type, the checksum, the identifier with the sequence number, and the data that ``call_rules``
-describes.
+"""The layout of a ping: type, checksum, identifier and sequence number, and then the data that
+``probe_rules.py`` describes.
 """
 _TOKEN_BYTES = 8
 _KUBELET_PORT = 10250
-_REQUEST4 = 8
-_REPLY4 = 0
-_REQUEST6 = 128
-_REPLY6 = 129
-_SOLICITATION = 135
-_ADVERTISEMENT = 136
+_ECHO_REQUEST4 = 8
+_ECHO_REPLY4 = 0
+_ECHO_REQUEST6 = 128
+_ECHO_REPLY6 = 129
+_NEIGHBOR_ADVERTISEMENT = 136
+_ADVERTISED_TARGET = slice(8, 24)
+"""Where a neighbor advertisement has its target address (RFC 4861, 4.4)."""
 _SOL_RAW = 255
 _ICMP_FILTER = 1
 _ETH_P_ARP = 0x0806
-_ARP_REQUEST, _ARP_REPLY = (
-    struct.pack("!HHBBH", 1, 0x0800, 6, 4, operation) for operation in (1, 2)
-)
 _BUFFER_BYTES = 4 << 20
-"""Pings for a dead host wait in the send buffer for 3 s.
-
-They must leave room for those to the living.
-"""
-_READ_AT_ONCE = 8192
+"""Pings to a dead host stay in the send buffer for 3 s, and must leave room for the others."""
+_MAX_PACKETS_PER_READ = 8192
 
 
 class Reply(NamedTuple):
+    """The reply to a ping."""
+
     call: Probe
+    """The probe that it answers."""
     is_answered: bool
+    """Whether the nftables rules of a detour have acknowledged the probe."""
     claims: claims.Claims
 
 
 class Pings:
-    """Each call gets a random token, by which we recognise its replies."""
+    """Sends pings, and matches the replies to them by a random token."""
 
     def __init__(self) -> None:
         self._sockets: dict[tuple[socket.AddressFamily, str], socket.socket] = {}
-        """By the source of their calls."""
+        """By address family and source address."""
         self._requests: dict[Probe, tuple[socket.socket, bytes]] = {}
-        self._calls: dict[bytes, Probe] = {}
-        """By token."""
+        self._probes_by_token: dict[bytes, Probe] = {}
         self._sources: list[str] = []
         self.problem = ""
+        """Why some host cannot be pinged. It is empty if all can."""
 
     def send_from(self, sources: list[str]) -> None:
-        """The rules know this node by these addresses. The kernel might prefer a temporary one."""
+        """Use these source addresses, by which the rules of all detours know this node.
+
+        The kernel might otherwise choose a temporary address.
+        """
         if sources != self._sources:
-            for channel in self._sockets.values():
-                channel.close()
+            for sock in self._sockets.values():
+                sock.close()
             self._sources = sources
             self._sockets = {}
             self._requests = {}
-            self._calls = {}
+            self._probes_by_token = {}
 
     def send(self, addresses: Iterable[str], word: bytes = RING_PROBE, source: str = "") -> None:
+        """Send each address a ping of the probe type ``word``, from ``source`` if that is given."""
         for address in addresses:
-            call = Probe(address, word, source)
+            probe = Probe(address, word, source)
             try:
-                channel, request = self._requests.get(call) or self._prepare(call)
-                channel.sendto(request, (address, 0))
-            except OSError as error:  # A missing route is the same as no answer.
-                if call not in self._requests and not source:
+                sock, request = self._requests.get(probe) or self._prepare(probe)
+                sock.sendto(request, (address, 0))
+            # A missing route is treated as a missing reply.
+            except OSError as error:
+                if probe not in self._requests and not source:
                     self.problem = (
                         f"{address} cannot be pinged: {error.strerror or error}; check the "
                         "address and the capability NET_RAW"
                     )
 
     def replies_untrusted(self) -> list[Reply]:
-        """To the calls that have come back since the last time."""
-        packets = (
-            packet
-            for channel in self._sockets.values()
-            for packet in _waiting(channel)
-            if len(packet) >= _ECHO.size
-        )
+        """Return the replies that have arrived since the last call."""
         replies = []
-        for packet in packets:
-            # IPv4 has its header in front.
-            *_, word, token, mark, claimed = _ECHO.unpack(packet[-_ECHO.size :])
-            if call := self._calls.get(token):
-                replies.append(
-                    Reply(
-                        call,
-                        word == PROBE_ACK,
-                        claims.decode_untrusted(claimed)
-                        if mark == HAS_CLAIMS
-                        else claims.EVERYTHING,
-                    )
+        for sock in self._sockets.values():
+            for packet in _read_pending(sock):
+                if len(packet) < _ECHO.size:
+                    continue
+                # An IPv4 socket delivers the IP header too, so the ping is read from the end.
+                *_, probe_type, token, tag, encoded_claims = _ECHO.unpack(packet[-_ECHO.size :])
+                probe = self._probes_by_token.get(token)
+                if probe is None:
+                    continue
+                has_claims = tag == HAS_CLAIMS
+                claimed = (
+                    claims.decode_untrusted(encoded_claims) if has_claims else claims.EVERYTHING
                 )
+                replies.append(Reply(probe, probe_type == PROBE_ACK, claimed))
         return replies
 
     def keep_only(self, addresses: set[str]) -> None:
+        """Forget the probes to all other addresses."""
         self._requests = {
-            call: request for call, request in self._requests.items() if call.address in addresses
+            probe: request
+            for probe, request in self._requests.items()
+            if probe.address in addresses
         }
-        self._calls = {
-            token: call for token, call in self._calls.items() if call.address in addresses
+        self._probes_by_token = {
+            token: probe
+            for token, probe in self._probes_by_token.items()
+            if probe.address in addresses
         }
         self.problem = ""
 
-    def _prepare(self, call: Probe) -> tuple[socket.socket, bytes]:
-        family = _family(call.address)
-        # A Node may have any text as its address, and sendto would ask DNS for it.
-        socket.inet_pton(family, call.address)
-        if (family, call.source) not in self._sockets:
-            self._sockets[family, call.source] = self._open(family, call.source)
-        kind = _REQUEST6 if family == socket.AF_INET6 else _REQUEST4
+    def _prepare(self, probe: Probe) -> tuple[socket.socket, bytes]:
+        family = _family(probe.address)
+        # This validates the address. A Node may have any text there, and sendto would look it up in
+        # DNS.
+        socket.inet_pton(family, probe.address)
+        if (family, probe.source) not in self._sockets:
+            self._sockets[family, probe.source] = self._open(family, probe.source)
+        kind = _ECHO_REQUEST6 if family == socket.AF_INET6 else _ECHO_REQUEST4
         token = os.urandom(_TOKEN_BYTES)
-        data = token, call.word, token, BOTH_WAYS if call.word == PATH_PROBE else b"", b""
-        echo_checksum = checksum(_ECHO.pack(kind, 0, *data))  # The kernel corrects that of IPv6.
-        self._calls[token] = call
-        self._requests[call] = (
-            self._sockets[family, call.source],
+        data = token, probe.word, token, BOTH_WAYS if probe.word == PATH_PROBE else b"", b""
+        # For IPv6, the kernel replaces this checksum with one that covers the pseudo header.
+        echo_checksum = checksum(_ECHO.pack(kind, 0, *data))
+        self._probes_by_token[token] = probe
+        self._requests[probe] = (
+            self._sockets[family, probe.source],
             _ECHO.pack(kind, echo_checksum, *data),
         )
-        return self._requests[call]
+        return self._requests[probe]
 
     def _open(self, family: socket.AddressFamily, source: str) -> socket.socket:
         with contextlib.ExitStack() as on_error:
-            channel = on_error.enter_context(
-                _icmp_socket(family, _REPLY6 if family == socket.AF_INET6 else _REPLY4)
+            sock = on_error.enter_context(
+                _icmp_socket(family, _ECHO_REPLY6 if family == socket.AF_INET6 else _ECHO_REPLY4)
             )
             if source:
-                channel.bind((source, 0))
+                sock.bind((source, 0))
             for own in () if source else self._sources:
-                # It is of the other IP version, or a router translates it.
+                # This fails for an address of the other family, and for one that only a NAT router
+                # has.
                 with contextlib.suppress(OSError):
                     socket.inet_pton(family, own)
-                    channel.bind((own, 0))
+                    sock.bind((own, 0))
             on_error.pop_all()
-        return channel
+        return sock
 
 
 class NeighborProbes:
-    """Some switches shut down a port that sends many ARP requests, so these questions are only for
-    hosts that ignore pings.
+    """Checks whether hosts that ignore pings are alive.
 
-    ARP and neighbor discovery pass every firewall, but no router. A host behind one is asked at the
-    port of its kubelet instead.
+    ARP and neighbor discovery pass every firewall, but no router. A host behind a router gets a TCP
+    connection attempt at the port of its kubelet instead. Some switches shut down a port that sends
+    many ARP requests, so these probes are not sent to hosts that answer pings.
     """
 
     def __init__(self) -> None:
-        self._by_device: dict[str, socket.socket] = {}
-        self._discovery: socket.socket | None = None
-        self._asked: dict[bytes, str] = {}
-        self._knocks: dict[str, socket.socket] = {}
+        self._arp_sockets: dict[str, socket.socket] = {}
+        self._discovery_socket: socket.socket | None = None
+        self._targets: dict[bytes, str] = {}
+        """The addresses that have been probed, by their packed form."""
+        self._connections: dict[str, socket.socket] = {}
 
     def ask(self, address: str) -> bool:
-        """Whether the question has left."""
+        """Send a probe, and return whether that was possible."""
+        send_on_link = self._send_solicitation if ":" in address else self._send_arp_request
         try:
-            is_neighbor = self._solicit(address) if ":" in address else self._request(address)
-            return is_neighbor or self._knock(address)
+            return send_on_link(address) or self._connect_to_kubelet(address)
         except OSError:
             return False
 
     def answers_untrusted(self) -> list[str]:
-        """The addresses that have answered since the last call."""
+        """Return the addresses that have answered since the last call."""
         senders = [
-            packet[14:18]
-            for channel in self._by_device.values()
-            for packet in _waiting(channel)
-            if packet.startswith(_ARP_REPLY)
+            sender for sock in self._arp_sockets.values() for sender in _arp_senders_untrusted(sock)
         ]
-        if self._discovery:
-            senders += [packet[8:24] for packet in _waiting(self._discovery)]
-        neighbors = [self._asked[sender] for sender in senders if sender in self._asked]
-        return neighbors + [
-            address for address, channel in self._knocks.items() if _has_answer(channel)
-        ]
+        if self._discovery_socket:
+            senders += [
+                packet[_ADVERTISED_TARGET] for packet in _read_pending(self._discovery_socket)
+            ]
+        neighbors = [self._targets[sender] for sender in senders if sender in self._targets]
+        routed = [address for address, sock in self._connections.items() if _has_answer(sock)]
+        return neighbors + routed
 
     def close(self) -> None:
-        """The next question opens the sockets again."""
-        for channel in filter(
-            None, [*self._by_device.values(), *self._knocks.values(), self._discovery]
+        """Close all sockets. The next probe opens them again."""
+        for sock in filter(
+            None, [*self._arp_sockets.values(), *self._connections.values(), self._discovery_socket]
         ):
-            channel.close()
-        self._by_device = {}
-        self._discovery = None
-        self._asked = {}
-        self._knocks = {}
+            sock.close()
+        self._arp_sockets = {}
+        self._discovery_socket = None
+        self._targets = {}
+        self._connections = {}
 
-    def _knock(self, address: str) -> bool:
-        if address in self._knocks:
-            self._knocks.pop(address).close()
-        channel = self._knocks[address] = socket.socket(
+    def _connect_to_kubelet(self, address: str) -> bool:
+        if address in self._connections:
+            self._connections.pop(address).close()
+        sock = self._connections[address] = socket.socket(
             _family(address), socket.SOCK_STREAM | socket.SOCK_NONBLOCK
         )
-        return channel.connect_ex((address, _KUBELET_PORT)) == errno.EINPROGRESS
+        return sock.connect_ex((address, _KUBELET_PORT)) == errno.EINPROGRESS
 
-    def _request(self, address: str) -> bool:
-        # Our pings keep an entry for each neighbor in this table. 0x1 is Ethernet.
-        devices = [row[5] for row in _rows("/proc/net/arp") if row[:2] == [address, "0x1"]]
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as unused:
-            unused.connect((address, 9))  # This sends nothing, but the kernel chooses our address.
-            source = socket.inet_aton(unused.getsockname()[0])
-            target = socket.inet_aton(address)
-        self._asked[target] = address
-        # The devices of groups are left out, because a frame from a virtual MAC would draw the
-        # group's traffic here.
+    def _send_arp_request(self, address: str) -> bool:
+        """Broadcast an ARP request, and return whether the host is on a local link."""
+        # Our pings keep an entry for each neighbor in this table. The hardware type 0x1 is
+        # Ethernet.
+        devices = [row[5] for row in _read_table("/proc/net/arp") if row[:2] == [address, "0x1"]]
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as route_lookup:
+            # This sends nothing, but makes the kernel choose our source address.
+            route_lookup.connect((address, 9))
+            source = route_lookup.getsockname()[0]
+        self._targets[socket.inet_aton(address)] = address
+        # The devices of CARP groups are left out, because a frame from a virtual MAC would make the
+        # switches send that group's traffic here.
         devices = [device for device in devices if not device.startswith("carp")]
         for device in devices:
-            if device not in self._by_device:
-                self._by_device[device] = socket.socket(
-                    socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
+            if device not in self._arp_sockets:
+                self._arp_sockets[device] = socket.socket(
+                    socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK
                 )
-            channel = self._by_device[device]
-            channel.bind((device, _ETH_P_ARP))
-            own_mac = channel.getsockname()[4]
-            channel.sendto(
-                _ARP_REQUEST + own_mac + source + bytes(6) + target,
-                (device, _ETH_P_ARP, 0, 0, b"\xff" * 6),
-            )
+            sock = self._arp_sockets[device]
+            sock.bind((device, _ETH_P_ARP))
+            own_mac = frames.mac_from_bytes(sock.getsockname()[4])
+            sock.send(frames.arp_request(own_mac, source, address))
         return bool(devices)
 
-    def _solicit(self, address: str) -> bool:
+    def _send_solicitation(self, address: str) -> bool:
+        """Send a neighbor solicitation if the host is in a local subnet, and return whether it
+        is.
+        """
         target = socket.inet_pton(socket.AF_INET6, address)
-        subnets = ((int(row[0], 16), int(row[2], 16)) for row in _rows("/proc/net/if_inet6"))
+        subnets = ((int(row[0], 16), int(row[2], 16)) for row in _read_table("/proc/net/if_inet6"))
         if all((own ^ int.from_bytes(target)) >> (128 - length) for own, length in subnets):
             return False
-        if self._discovery is None:
-            self._discovery = _icmp_socket(socket.AF_INET6, _ADVERTISEMENT)
-        self._asked[target] = address
-        self._discovery.sendto(struct.pack("!B7x16s", _SOLICITATION, target), (address, 0))
+        if self._discovery_socket is None:
+            self._discovery_socket = _icmp_socket(socket.AF_INET6, _NEIGHBOR_ADVERTISEMENT)
+        self._targets[target] = address
+        solicitation = frames.neighbor_solicitation_message(IPv6Address(target))
+        self._discovery_socket.sendto(solicitation, (address, 0))
         return True
 
 
-def _has_answer(channel: socket.socket) -> bool:
-    """A host that refuses the connection lives too."""
-    if error := channel.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+def _arp_senders_untrusted(sock: socket.socket) -> Iterator[bytes]:
+    """Yield the packed sender address of each ARP reply that is waiting in the socket."""
+    for packet in _read_pending(sock):
+        try:
+            frame = frames.decode_frame_untrusted(packet)
+        except BadPacket:
+            continue
+        if isinstance(frame, frames.ArpReply):
+            yield socket.inet_aton(frame.address)
+
+
+def _has_answer(sock: socket.socket) -> bool:
+    """Return whether the connection was accepted or refused.
+
+    Either shows that the host is alive.
+    """
+    if error := sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
         return error == errno.ECONNREFUSED
     try:
-        return bool(channel.getpeername())
+        return bool(sock.getpeername())
     except OSError:
         return False
 
@@ -261,31 +288,32 @@ def _family(address: str) -> socket.AddressFamily:
 
 
 def _icmp_socket(family: socket.AddressFamily, received: int) -> socket.socket:
-    """A socket that receives one type of message. Its filter has a bit for each other type."""
+    """Open a raw socket that receives only the ICMP type ``received``.
+
+    The socket's filter has a bit set for each type that it blocks.
+    """
     words = [0xFFFFFFFF] * 8
     words[received // 32] ^= 1 << received % 32
     if family == socket.AF_INET:
-        channel = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMP)
-        channel.setsockopt(_SOL_RAW, _ICMP_FILTER, struct.pack("=I", words[0]))
-        channel.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, ON_LINK_TTL)
+        sock = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMP)
+        sock.setsockopt(_SOL_RAW, _ICMP_FILTER, struct.pack("=I", words[0]))
+        sock.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, ON_LINK_TTL)
     else:
-        channel = socket.socket(
-            family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6
-        )
-        channel.setsockopt(socket.IPPROTO_ICMPV6, _ICMP_FILTER, struct.pack("=8I", *words))
-        # Neighbor discovery needs it too.
-        channel.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, ON_LINK_TTL)
-    enlarge_buffers(channel, receive=_BUFFER_BYTES, send=_BUFFER_BYTES)
-    return channel
+        sock = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6)
+        sock.setsockopt(socket.IPPROTO_ICMPV6, _ICMP_FILTER, struct.pack("=8I", *words))
+        # Neighbor discovery requires this hop limit too.
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, ON_LINK_TTL)
+    enlarge_buffers(sock, receive=_BUFFER_BYTES, send=_BUFFER_BYTES)
+    return sock
 
 
-def _waiting(channel: socket.socket) -> Iterator[bytes]:
-    for _ in range(_READ_AT_ONCE):
+def _read_pending(sock: socket.socket) -> Iterator[bytes]:
+    for _ in range(_MAX_PACKETS_PER_READ):
         try:
-            yield channel.recv(256)
+            yield sock.recv(256)
         except OSError:
             return
 
 
-def _rows(path: str) -> list[list[str]]:
+def _read_table(path: str) -> list[list[str]]:
     return [line.split() for line in os.fsdecode(Path(path).read_bytes()).splitlines()]

@@ -1,5 +1,7 @@
-"""Finds out whether kube-proxy translates the Services of this node with conntrack, on which all
-rules of the detour rely.
+"""Checks whether kube-proxy runs on this node in a mode that the detour supports.
+
+All rules of the detour rely on Services being translated by NAT with conntrack, which kube-proxy
+does in its modes nftables and iptables.
 """
 
 __all__ = ["unsupported_reason"]
@@ -16,10 +18,14 @@ _NEEDED = "the detour needs kube-proxy in the mode nftables or iptables"
 
 
 def unsupported_reason(netfilter: Netfilter) -> str:
-    """Why the detour cannot work here; empty if it can. Raises OSError if that is not known."""
+    """Return why the detour cannot work on this node, or an empty string if it can.
+
+    Raises OSError if the rules cannot be read.
+    """
     if _exists(netfilter, _GETTABLE, text(TABLE_NAME, "kube-proxy")):
         return ""
-    if _has_device("kube-ipvs0"):  # This mode has the chain of the mode iptables too.
+    # The mode IPVS also has the chain KUBE-SERVICES, so it is checked first.
+    if _has_device("kube-ipvs0"):
         return f"kube-proxy uses IPVS on this node; {_NEEDED}"
     if (
         _exists(netfilter, _GETCHAIN, text(TABLE_NAME, "nat"), text(CHAIN_NAME, "KUBE-SERVICES"))
@@ -43,5 +49,5 @@ def _has_device(name: str) -> bool:
 
 
 def _uses_legacy_iptables() -> bool:
-    """The rules stay while kube-proxy restarts, so they are a better sign than its process."""
+    """Look for kube-proxy's rules, which unlike its process stay while it restarts."""
     return any(b"KUBE-SERVICES\0" in legacy_table(family, "nat") for family in (IPV4, IPV6))

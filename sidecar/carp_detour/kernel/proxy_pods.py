@@ -1,8 +1,9 @@
-"""Finds out whether the rules of kube-proxy still lead to certain pods.
+"""Finds out whether the rules of kube-proxy still send connections to certain pods.
 
-The form of the rules depends on the mode and the version of kube-proxy. But each form has the
-address of a pod as raw bytes, at a multiple of four. So we search for these bytes and parse
-nothing. A match by chance only lets the detour translate for longer.
+The layout of the rules depends on the mode and the version of kube-proxy. But in every layout, the
+address of a pod appears as raw bytes at an offset that is a multiple of four. This module therefore
+searches for those bytes and parses nothing. An accidental match only makes the detour translate for
+longer than necessary.
 """
 
 __all__ = ["pods_in_rules"]
@@ -18,26 +19,26 @@ from carp_common.kernel.netlink import attributes
 _GETRULE = 7
 _GETSET = 10
 _TABLES = ("kube-proxy", "nat")
-"""Those of the modes nftables and iptables."""
-_PIECE_BYTES = 1 << 16
-"""The prober cannot run while Python searches one piece."""
+"""The tables of kube-proxy's modes nftables and iptables."""
+_CHUNK_BYTES = 1 << 16
+"""The prober thread cannot run while Python searches one chunk, so chunks are kept small."""
 
 
 def pods_in_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> frozenset[bytes]:
-    """Returns those of the addresses that occur.
+    """Return those of the packed addresses that occur in the rules of kube-proxy.
 
-    It can take seconds in a large cluster. Raises OSError.
+    This can take seconds in a large cluster. Raises OSError.
     """
     found = set[bytes]()
     for size, family in ((4, nft.IPV4), (16, nft.IPV6)):
         endings = {int.from_bytes(pod[-4:], sys.byteorder) for pod in pods if len(pod) == size}
-        for piece in _pieces(netfilter, family) if endings else ():
-            if not endings.isdisjoint(memoryview(piece).cast("I")):
-                found.update(pod for pod in pods if len(pod) == size and pod in piece)
+        for chunk in _rule_chunks(netfilter, family) if endings else ():
+            if not endings.isdisjoint(memoryview(chunk).cast("I")):
+                found.update(pod for pod in pods if len(pod) == size and pod in chunk)
     return frozenset(found)
 
 
-def _pieces(netfilter: Netfilter, family: int) -> Iterator[bytes]:
+def _rule_chunks(netfilter: Netfilter, family: int) -> Iterator[bytes]:
     for name in _TABLES:
         table = nft.Table(family, name)
         if not netfilter.finds(table.find()):
@@ -48,16 +49,16 @@ def _pieces(netfilter: Netfilter, family: int) -> Iterator[bytes]:
         for map_name in _maps_with_values(netfilter, table):
             yield from netfilter.dump(table.list_elements(map_name))
     legacy = legacy_table(family, "nat")
-    for start in range(0, len(legacy), _PIECE_BYTES):
-        yield legacy[start : start + _PIECE_BYTES + 16]  # An address may lie across the border.
+    for start in range(0, len(legacy), _CHUNK_BYTES):
+        yield legacy[start : start + _CHUNK_BYTES + 16]  # An address may lie across the border.
 
 
 def _maps_with_values(netfilter: Netfilter, table: nft.Table) -> Iterator[str]:
-    """Yields the names of the maps that lead to something other than a chain."""
-    verdicts = nft.VERDICT.code.to_bytes(4)
+    """Yield the names of the maps whose values are data rather than chains."""
+    verdict_type = nft.VERDICT.code.to_bytes(4)
     for answer in netfilter.ask(
         nft.message(_GETSET, nft.DUMP, table.family, nft.text(nft.TABLE_NAME, table.name))
     ):
         fields = dict(attributes(answer))
-        if fields.get(nft.SET_DATA_TYPE, verdicts) != verdicts:
+        if fields.get(nft.SET_DATA_TYPE, verdict_type) != verdict_type:
             yield fields[nft.SET_NAME].rstrip(b"\0").decode(errors="replace")

@@ -1,29 +1,32 @@
-"""The nftables rules that pass the packets of older connections back to the node that has their
-state. No IO.
+"""Builds the nftables rules that forward a packet to the node that knows its connection.
 
-Only the node that received the SYN of a connection knows its pod. So a node that receives a later
-packet, and has no conntrack entry for it, begins a *round*: the packet visits the claimants of its
-address (``plan/ring``) from the lowest InternalIP to the highest. The node with the entry treats
-the packet as if it still had the address, and answers the client directly. If none has it, the
-packet returns to the master, which does what it would have done without the detour. The rules stand
-before a move, so a handover needs no preparation.
+Only the node that received the SYN of a connection knows its pod. After a virtual IP has moved,
+another node receives the later packets, and has no conntrack entry for them. It then starts a
+*round*: the packet visits the *claimants* of its address, the nodes that report connections of it
+(``plan/ring.py``), from the lowest InternalIP to the highest. The node with the entry treats the
+packet as if it still had the address, and answers the client directly. If no node has an entry, the
+packet returns to the master, which does what it would have done without these rules. The rules are
+in place before any move, so a handover needs no preparation.
 
-Each node passes a packet only upwards. So a round ends, and misses no claimant that all agree on,
-even while nodes disagree about others.
+Each node forwards a packet only to a higher address. A round therefore always ends, and it misses
+no claimant that all nodes agree on, even while they disagree about others.
 
-The TTL says where a packet is on its way. Clients start with 64, 128 or 255, so their packets
-arrive outside the ranges that we use.
+The TTL records how far a packet has got. Clients start with 64, 128 or 255, so their packets arrive
+outside the ranges that are used here:
 
     234 and more, 33 to 128   from a client
-    233                       passed to the owner of its slot (``slot_rules``), where a round may begin
+    233                       forwarded by ``slot_rules.py``; a round may begin here
     232                       in a round
-    129 to 231                in a round that has met version 0.2.0. It wraps around, and counts down to 132
-    25 to 32                  unknown to all, and on its way back to the master
-    24 and less               sent by version 0.2.0 in case that we know it, and never to be reset
+    129 to 231                in a round that has met version 0.2.0; it wraps around, and
+                              counts down to 132
+    25 to 32                  unknown to all nodes, and on its way back to the master
+    24 and less               sent by version 0.2.0 in case we know it; never reset
 
-A copy leaves the node, and enters the next one through its network card. So it passes every filter
-there, and a SYN is never copied. Nor is a packet of one of our pods, because its copy would pass by
-the pod's NetworkPolicies.
+A packet is forwarded by sending a copy and dropping the original. The copy enters the next node
+through its NIC, so it passes every filter there. A SYN is never forwarded. Nor is a packet from a
+local pod, because its copy would bypass the pod's NetworkPolicies.
+
+This module only builds netlink messages.
 """
 
 __all__ = ["AWAITING", "LEASES", "LEASE_S", "RETURN_TTL", "ROUND_TTLS", "TABLES", "build", "listen"]
@@ -46,30 +49,34 @@ TABLES = {
     size: nft.Table(version.family, "kubecarp-older") for size, version in ip.VERSIONS.items()
 }
 LEASE_S = 600
-"""The rules work this long without the process, because the next pod may have to pull its image."""
-LEASES = {size: Lease(table, "lease", LEASE_S, b"carp-rng") for size, table in TABLES.items()}
-_SHORTEST_HEARD_S = 2.0
-_HEARD_S_PER_NODE = 0.1
-"""Meanwhile the kernel skips a claimant by itself that it has not heard for so long.
-
-In a larger cluster, calls are rarer.
+"""The rules keep working for this long without the process, because the next pod may have to pull
+its image.
 """
-_FALLBACKS = 3
-"""It can skip so many in a row."""
+LEASES = {size: Lease(table, "lease", LEASE_S, b"carp-rng") for size, table in TABLES.items()}
+_MIN_HEARD_S = 2.0
+_HEARD_S_PER_NODE = 0.1
+"""The kernel skips a claimant that has not acknowledged a probe for this long, even while no detour
+runs here.
+
+The time grows with the cluster, because each node is then probed less often.
+"""
+_MAX_SKIPPED_CLAIMANTS = 3
+"""How many claimants in each direction the rules try."""
 AWAITING = {size: Lease(table, "awaiting", 2.5, b"carp-awt") for size, table in TABLES.items()}
-"""This lease is short, so that the packets of an awaited address are not dropped for long if the
-process hangs.
+"""The lease of the rule that drops unknown packets while a silent node may still return.
+
+It is short, so that packets are not dropped for long if the process hangs.
 """
 
 _ROUND_TTL = 232
 _LAST_COUNTED_TTL = 132
 ROUND_TTLS = range(_LAST_COUNTED_TTL - 3, _ROUND_TTL + 1)
-"""At the low end is room for a neighbor that has just lost its rules, and routes the packet."""
+"""The low end leaves room for a neighbor that has just lost its rules, and routes the packet."""
 _OWNER_TTL = _ROUND_TTL + 1
 _CLIENT_TTL = _ROUND_TTL + 2
 RETURN_TTL = 32
 _QUIET_TTL = 24
-_AFTER_CONNTRACK = -160  # and before all translations
+_AFTER_CONNTRACK = -160  # This is still before all NAT chains.
 
 # linux/netfilter/nf_tables.h
 _META_IIF = 4
@@ -77,28 +84,25 @@ _META_PKTTYPE = 19
 _LOOPBACK_INDEX = 1
 
 
-class _Way(NamedTuple):
-    """The first claimants of an address below and above this node.
-
-    Addresses with the same way share a chain.
-    """
+class _Path(NamedTuple):
+    """The first claimants of an address below and above this node. Equal paths share a chain."""
 
     lowest: tuple[bytes, ...]
     following: tuple[bytes, ...]
 
 
 def listen(ring: Ring) -> list[bytes]:
-    """The messages that let this node make calls.
+    """Return the messages that let this node send probes.
 
-    Other rules, such as those of the former pod, stay as they are.
+    All other rules, such as those of the previous pod, stay as they are.
     """
     size = len(ring.own)
     table = TABLES[size]
     messages = [table.create(), *probe_rules.hooks(table)]
-    messages += _addresses(table, size, "own", [ring.own])
-    messages += _addresses(table, size, "sources", ring.sources)
+    messages += _address_set(table, size, "own", [ring.own])
+    messages += _address_set(table, size, "sources", ring.sources)
     messages += probe_rules.send_probes(
-        table, ring.own, ring.sources, max(_SHORTEST_HEARD_S, _HEARD_S_PER_NODE * ring.nodes)
+        table, ring.own, ring.sources, max(_MIN_HEARD_S, _HEARD_S_PER_NODE * ring.nodes)
     )
     return messages
 
@@ -106,9 +110,10 @@ def listen(ring: Ring) -> list[bytes]:
 def build(
     ring: Ring, uplink: Uplink, claims: Claims = EVERYTHING, copier: ip.Copier = ip.Copier.DUP
 ) -> list[bytes]:
-    """The messages that write the table, with a new lease.
+    """Return the messages that write the whole table, with a new lease.
 
-    The hook stays in place, or a packet could slip between the old and the new.
+    The base chain is flushed and not deleted, so that no packet can slip through between the old
+    rules and the new ones.
     """
     size = len(ring.own)
     table = TABLES[size]
@@ -120,9 +125,9 @@ def build(
         table.base_chain("received", nft.PRE_ROUTING, _AFTER_CONNTRACK),
     ]
     messages += map(table.chain, ("service", "unknown", "virtual", "nowhere", "given-up"))
-    messages += _addresses(table, size, "services", ring.services)
-    messages += _addresses(table, size, "routed", ring.routed)
-    messages += _addresses(table, size, "awaited", ring.awaited)
+    messages += _address_set(table, size, "services", ring.services)
+    messages += _address_set(table, size, "routed", ring.routed)
+    messages += _address_set(table, size, "awaited", ring.awaited)
     for lease in (LEASES[size], AWAITING[size]):
         messages += lease.create() + lease.grant([size])
     # nft: meta protocol != @lease accept
@@ -130,28 +135,26 @@ def build(
     messages += probe_rules.answer_probes(
         table, ring.own, is_strict=uplink.is_strict, claims=claims
     )
-    messages += _ways(table, version, ring, copier)
-    messages += _recognize(table, version, ring)
-    messages += _leave_pods(table, uplink.indexes)
-    messages += _go_round(table, version, picks_up=uplink.picks_up)
+    messages += _path_rules(table, version, ring, copier)
+    messages += _select_unknown_packets(table, version, ring)
+    messages += _exempt_pods(table, uplink.indexes)
+    messages += _continue_round(table, version, picks_up=uplink.picks_up)
     messages += _end_round(table, version, ring, copier)
     return messages
 
 
-def _addresses(
+def _address_set(
     table: nft.Table, size: int, name: str, addresses: Iterable[bytes]
 ) -> Iterator[bytes]:
-    # No element has a timeout. But the set outlasts an upgrade, and a rollback too, so its flags
-    # cannot change.
+    # No element has a timeout. But the set survives upgrades and rollbacks, so its flags cannot
+    # change.
     yield table.set(name, ip.VERSIONS[size].address, flags=nft.TIMEOUT)
     yield table.flush_set(name)
     yield from table.elements(name, [nft.element(address) for address in sorted(addresses)])
 
 
-def _recognize(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[bytes]:
-    """Sends packets from the middle of a connection that this node does not know to the chain
-    ``unknown``.
-    """
+def _select_unknown_packets(table: nft.Table, version: ip.Version, ring: Ring) -> Iterator[bytes]:
+    """Send packets from the middle of an unknown connection to the chain ``unknown``."""
     yield table.set("ports", version.address.then(nft.PROTOCOL).then(nft.PORT))
     yield table.flush_set("ports")
     yield from table.elements("ports", [nft.element(encode_key(key)) for key in sorted(ring.ports)])
@@ -191,9 +194,11 @@ def _arrives_on(index: int) -> bytes:
     return nft.match(nft.meta(_META_IIF), struct.pack("=I", index))
 
 
-def _leave_pods(table: nft.Table, own_links: Iterable[int]) -> Iterator[bytes]:
-    """A virtual link leads to pods, unless it has the address of this node, or has that of the
-    Service or the route to it.
+def _exempt_pods(table: nft.Table, own_links: Iterable[int]) -> Iterator[bytes]:
+    """Keep the packets of local pods out of the ring.
+
+    A virtual link counts as a pod's link, unless it has the address of this node, the address of
+    the Service, or the route to the Service.
     """
     for kind in POD_LINKS:
         # nft: meta iifkind "KIND" jump virtual
@@ -209,8 +214,8 @@ def _leave_pods(table: nft.Table, own_links: Iterable[int]) -> Iterator[bytes]:
     yield table.rule("virtual", ip.ACCEPT)
 
 
-def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Iterator[bytes]:
-    """Begins a round, or goes on with it."""
+def _continue_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Iterator[bytes]:
+    """Begin a round for the packet, or continue its round."""
     # nft: ip ttl <= 24 fib daddr type local accept
     yield table.rule("unknown", version.has_ttl(_QUIET_TTL, ip.AT_MOST), ip.is_local(), ip.ACCEPT)
     # nft: ip ttl <= 24 drop
@@ -218,8 +223,8 @@ def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Itera
     # nft: ip ttl <= 32 goto given-up
     yield table.rule("unknown", version.has_ttl(RETURN_TTL, ip.AT_MOST), nft.goto("given-up"))
     if picks_up:
-        # Such a packet would be new if its connection were unknown. So it is a bad packet of a
-        # known one, which the master would reset.
+        # With ``nf_conntrack_tcp_loose``, a data packet of an unknown connection counts as new. An
+        # invalid one is therefore a bad packet of a known connection, which the master would reset.
         is_data = ip.is_protocol(socket.IPPROTO_TCP) + ip.has_tcp_flags(
             ip.FIN | ip.RST, any_of_them=False
         )
@@ -229,9 +234,9 @@ def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Itera
     yield table.rule(
         "unknown", version.has_ttl(ROUND_TTLS.start, ip.LESS), version.set_ttl(_CLIENT_TTL)
     )
-    follow_way = version.destination() + nft.lookup("ways", into=nft.VERDICT_REGISTER)
+    follow_path = version.destination() + nft.lookup("ways", into=nft.VERDICT_REGISTER)
     # nft: ip ttl > 132 ip daddr vmap @ways
-    yield table.rule("unknown", version.has_ttl(_LAST_COUNTED_TTL, ip.GREATER), follow_way)
+    yield table.rule("unknown", version.has_ttl(_LAST_COUNTED_TTL, ip.GREATER), follow_path)
     # nft: goto nowhere
     yield table.rule("unknown", nft.goto("nowhere"))
 
@@ -239,8 +244,9 @@ def _go_round(table: nft.Table, version: ip.Version, *, picks_up: bool) -> Itera
 def _end_round(
     table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier
 ) -> Iterator[bytes]:
-    """The packet returns to the master if it came from another node, and if no router lies on that
-    way.
+    """Handle a packet that no claimant knows.
+
+    It is returned to the master if it came from another node and the master is on a local link.
     """
     # nft: fib daddr type local goto given-up
     yield table.rule("nowhere", ip.is_local(), nft.goto("given-up"))
@@ -279,34 +285,36 @@ def _end_round(
     yield table.rule("given-up", version.set_ttl(RETURN_TTL), ip.ACCEPT)
 
 
-def _ways(table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier) -> Iterator[bytes]:
-    """The map from an address to the chain of its way.
+def _path_rules(
+    table: nft.Table, version: ip.Version, ring: Ring, copier: ip.Copier
+) -> Iterator[bytes]:
+    """Build the map from each address to the chain of its path.
 
-    Chains that are no longer needed stay, empty, and are used again.
+    Chains that are no longer needed stay empty, and are reused later.
     """
-    ways = {address: _way(ring.own, claimants) for address, claimants in ring.claimants.items()}
-    chains = {way: f"way-{number}" for number, way in enumerate(dict.fromkeys(ways.values()), 1)}
-    nodes = sorted({node for way in chains for node in (*way.lowest, *way.following)})
+    paths = {address: _path(ring.own, claimants) for address, claimants in ring.claimants.items()}
+    chains = {path: f"way-{number}" for number, path in enumerate(dict.fromkeys(paths.values()), 1)}
+    nodes = sorted({node for path in chains for node in (*path.lowest, *path.following)})
     hops = {node: f"hop-{number}" for number, node in enumerate(nodes, 1)}
     for node, chain in hops.items():
         yield from _hop(table, chain, node, copier)
-    for way, chain in chains.items():
-        yield from _try_hops(table, version, chain, way, hops)
+    for path, chain in chains.items():
+        yield from _try_hops(table, version, chain, path, hops)
     yield table.set("ways", version.address, nft.VERDICT)
     yield table.flush_set("ways")
     yield from table.elements(
-        "ways", [nft.element(address, chain=chains[way]) for address, way in ways.items()]
+        "ways", [nft.element(address, chain=chains[path]) for address, path in paths.items()]
     )
 
 
 def _hop(table: nft.Table, chain: str, node: bytes, copier: ip.Copier) -> Iterator[bytes]:
-    """Passes the packet to this node, or returns if the kernel has not heard it lately."""
+    """Build a chain that forwards the packet to ``node``, or returns if that node is silent."""
     version = ip.VERSIONS[len(node)]
     yield table.chain(chain)
     # nft: ip daddr & NODE | NODE != @heard return
     yield table.rule(chain, probe_rules.has_answered_recently(node, inverted=True), ip.RETURN)
-    # The copy lowers the TTL by one, so it arrives with that of a round. A lower one is counting
-    # down, and stays as it is.
+    # Copying lowers the TTL by one, so the packet arrives with the TTL of a round. A lower TTL is
+    # counting down, and is left alone.
     # nft: ip ttl > 231 ip ttl set 233
     yield table.rule(
         chain, version.has_ttl(_ROUND_TTL - 1, ip.GREATER), version.set_ttl(_ROUND_TTL + 1)
@@ -316,27 +324,27 @@ def _hop(table: nft.Table, chain: str, node: bytes, copier: ip.Copier) -> Iterat
 
 
 def _try_hops(
-    table: nft.Table, version: ip.Version, chain: str, way: _Way, hops: Mapping[bytes, str]
+    table: nft.Table, version: ip.Version, chain: str, path: _Path, hops: Mapping[bytes, str]
 ) -> Iterator[bytes]:
-    """The first hop that does not return takes the packet. ``hops``: the chain of each node."""
+    """Build a chain that tries the claimants in turn. ``hops`` has the chain of each node."""
     yield table.chain(chain)
-    # A round begins at the lowest claimant. So only a packet that is not in a round yet may go
-    # down.
-    for node in way.lowest:
+    # A round begins at the lowest claimant, so only a packet that is not yet in a round may go to a
+    # lower address.
+    for node in path.lowest:
         # nft: ip ttl > 232 jump hop-N
         yield table.rule(chain, version.has_ttl(_ROUND_TTL, ip.GREATER), ip.jump(hops[node]))
-    for node in way.following:
+    for node in path.following:
         # nft: jump hop-N
         yield table.rule(chain, ip.jump(hops[node]))
     # A round that has met version 0.2.0 may have begun anywhere, so it wraps around.
-    for node in way.lowest:
+    for node in path.lowest:
         # nft: ip ttl < 232 jump hop-N
         yield table.rule(chain, version.has_ttl(_ROUND_TTL, ip.LESS), ip.jump(hops[node]))
     # nft: goto nowhere
     yield table.rule(chain, nft.goto("nowhere"))
 
 
-def _way(own: bytes, claimants: tuple[bytes, ...]) -> _Way:
+def _path(own: bytes, claimants: tuple[bytes, ...]) -> _Path:
     below = tuple(node for node in claimants if node < own)
     above = tuple(node for node in claimants if node > own)
-    return _Way(below[:_FALLBACKS], above[:_FALLBACKS])
+    return _Path(below[:_MAX_SKIPPED_CLAIMANTS], above[:_MAX_SKIPPED_CLAIMANTS])

@@ -1,4 +1,8 @@
-"""Sends single TCP segments that belong to no socket of this node."""
+"""Sends single TCP segments through a raw socket, outside of any connection of this node.
+
+The detour uses them to wake waiting clients (``tickles.py``) and to test the node's firewall
+(``probe_rules.py``).
+"""
 
 __all__ = ["BEFORE_CONNTRACK", "Segment", "is_ours", "send", "untrack"]
 
@@ -16,20 +20,23 @@ from carp_protocol.packet import checksum
 
 BEFORE_CONNTRACK = -310
 _PRIORITY = struct.pack("=I", 0xCA7B0000)
-"""Our rules recognise the segments by this. Unlike a mark, it changes no route."""
+"""Our rules recognize the segments by this socket priority.
+
+Unlike a mark, it does not affect routing.
+"""
 _BUFFER_BYTES = 16 << 20
-"""Thousands of segments may wait for the network card at once."""
+"""Thousands of segments may be queued for the NIC at once."""
 _TCP = struct.Struct("!HHIIBBHH2x")  # ports, sequence numbers, length, flags, window, checksum
 _IPV4 = struct.Struct("!B7xBB2x4s4s")  # The kernel fills in the length and the checksum.
 _IPV6 = struct.Struct("!B3xHBB16s16s")
-_FIVE_WORDS = 0x50
+_DATA_OFFSET = 0x50
 _ACK = 0x10
 _WINDOW = 0xFFFF
 _TTL = 64
 
 
 class Segment(NamedTuple):
-    """It has no data, and only the flag ACK."""
+    """A TCP segment that has no data and only the flag ACK. The addresses are packed."""
 
     source: bytes
     source_port: int
@@ -40,38 +47,37 @@ class Segment(NamedTuple):
 
 
 def is_ours() -> bytes:
-    """The beginning of a rule."""
+    """Return a match for the segments that ``send`` has sent."""
     return nft.match(nft.meta(ip.META_PRIORITY), _PRIORITY)
 
 
 def untrack() -> bytes:
-    """A rule for ``BEFORE_CONNTRACK``.
+    """Return a rule that hides our segments from conntrack. It needs the priority
+    ``BEFORE_CONNTRACK``.
 
-    Conntrack would take a segment for a new connection, and give it another port.
+    Conntrack would take a segment for a new connection, and change its port.
     """
     return is_ours() + nft.expression("notrack")
 
 
 def send(size: int, segments: Iterable[Segment], *, via: bytes = b"") -> None:
-    """All have addresses of this size.
+    """Send segments whose addresses have ``size`` bytes. Raises OSError.
 
-    They leave by the route to ``via``, or else to their destination. Raises OSError.
+    They take the route to ``via`` if that is given, and otherwise the route to their destination.
     """
     family = socket.AF_INET if size == 4 else socket.AF_INET6
-    with socket.socket(
-        family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW
-    ) as channel:
-        channel.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, _PRIORITY)
-        enlarge_buffers(channel, send=_BUFFER_BYTES)
+    with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW) as sock:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, _PRIORITY)
+        enlarge_buffers(sock, send=_BUFFER_BYTES)
         for segment in segments:
-            # A firewall or a missing route is the same as a loss on the way.
+            # A firewall or a missing route is treated like a packet that is lost on the way.
             with contextlib.suppress(OSError):
-                channel.sendto(_encode(segment), (str(ip_address(via or segment.destination)), 0))
+                sock.sendto(_encode(segment), (str(ip_address(via or segment.destination)), 0))
 
 
 def _encode(segment: Segment) -> bytes:
     source, source_port, destination, destination_port, sequence, acknowledged = segment
-    fields = source_port, destination_port, sequence, acknowledged, _FIVE_WORDS, _ACK, _WINDOW
+    fields = source_port, destination_port, sequence, acknowledged, _DATA_OFFSET, _ACK, _WINDOW
     pseudo_header = source + destination + struct.pack("!HH", socket.IPPROTO_TCP, _TCP.size)
     tcp_checksum = checksum(pseudo_header + _TCP.pack(*fields, 0))
     if len(source) == 4:

@@ -1,21 +1,25 @@
-"""The nftables rules by which a master passes a client's packets to the node that owns the client's
-slot. No IO.
+"""Builds the nftables rules with which a master distributes its clients over several nodes.
 
-The owner receives the packet with all its addresses unchanged, so its kube-proxy, its
-NetworkPolicies and its firewall treat it as if that node were master. It answers the client
-directly. The rules stand on every member, but work only where the device that receives a packet has
-the address. So a failover needs no change, and the packets of pods and of the node itself are never
-passed on.
+The rules hash each client to a *slot*, and forward its packets to the node that owns the slot
+(``plan/slots.py``). The owner receives a packet with unchanged addresses, so its kube-proxy, its
+NetworkPolicies and its firewall treat the packet as if that node were master. It answers the client
+directly.
 
-The rules come after conntrack, which solves three problems. Fragments are one packet again, so all
-have a port. A connection that the master knows stays with it. And a packet whose owner does not
-know its connection, because the slot has moved, goes on into the ring. So does an ICMP error. A
-packet that was passed on has a TTL by which no second master passes it back, whatever its own table
-says.
+Every member has the rules, but they match only if the device on which a packet arrives has the
+destination address. A failover therefore needs no change of rules, and packets from pods or from
+the node itself are never forwarded.
 
-All addresses with the same owners share a chain. It has the table of slots, without those of this
-node. Where the kernel copies with ``TEE``, that table leads to a chain for each owner instead of to
-its address.
+The rules run after conntrack, which solves three problems. Fragments have been reassembled, so
+every packet has a port. A connection that the master knows stays on the master. And if a slot has
+moved, so that its owner does not know a connection, the packet goes on to the rules in
+``ring_rules.py``, which find the right node. The same happens to ICMP errors. A forwarded packet
+has a special TTL, so a second master never forwards it back, whatever its own table says.
+
+All addresses with the same owners share a chain. The chain has a map from slots to nodes, without
+the slots of this node. If the kernel has to copy with ``TEE``, the map leads to one chain for each
+owner instead.
+
+This module only builds netlink messages.
 """
 
 __all__ = [
@@ -47,29 +51,32 @@ TABLES = {
     size: nft.Table(version.family, "kubecarp-slots") for size, version in ip.VERSIONS.items()
 }
 LEASE_S = 5.0
-"""Without the process, a dead owner would keep its slots, so the master serves alone then."""
+"""If the process hung, a dead node would keep its slots.
+
+After this time the master serves alone.
+"""
 RENEWAL = b"kubecarp"
 LEASES = {size: Lease(table, "lease", LEASE_S, RENEWAL) for size, table in TABLES.items()}
 
-_PASSED_TTL = ROUND_TTLS.stop
+_FORWARDED_TTL = ROUND_TTLS.stop
 _BEFORE_RING = -165
 _SEED = 0xCA7B
-"""Without a seed, each kernel would choose its own."""
+"""A fixed seed, so that all nodes hash a client to the same slot."""
 
 
 class Route(NamedTuple):
-    """Where the clients of an address go."""
+    """The nodes to which the clients of an address are forwarded."""
 
     nodes: tuple[bytes | None, ...]
-    """The address of each node that serves, and None for this one."""
+    """The packed address of each serving node. None stands for this node."""
     owners: bytes
-    """For each slot, the place of its owner in ``nodes``."""
+    """For each slot, the index of its owner in ``nodes``."""
     by_address: bool
-    """All connections of a client have the same slot."""
+    """Whether the hash ignores the port, so that all connections of a client get the same slot."""
 
 
 def create_table(size: int) -> list[bytes]:
-    """Replaces the table with one that has no frontend and no lease."""
+    """Return the messages that replace the table with one that has no frontends and no lease."""
     table = TABLES[size]
     version = ip.VERSIONS[size]
     return [
@@ -97,7 +104,7 @@ def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     yield table.rule(
         "unknown",
         version.has_ttl(ROUND_TTLS.start - 1, ip.GREATER),
-        version.has_ttl(_PASSED_TTL, ip.AT_MOST),
+        version.has_ttl(_FORWARDED_TTL, ip.AT_MOST),
         ip.ACCEPT,
     )
     # nft: ip daddr . meta l4proto . th dport vmap @frontends
@@ -109,39 +116,40 @@ def _received(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
 def add_chain(
     size: int, chain: str, route: Route, copier: ip.Copier = ip.Copier.DUP
 ) -> Iterator[bytes]:
-    """The table of slots belongs to its rule, and is removed with the chain.
+    """Yield the messages that add the chain for a route.
 
-    ``TEE`` needs ``add_gateway`` for each node first.
+    The map of slots is anonymous, so it is removed with the chain. With ``TEE``, call
+    ``add_gateway`` for each node first.
     """
     table = TABLES[size]
     version = ip.VERSIONS[size]
     yield table.chain(chain)
     # The copy lowers the TTL by one.
     # nft: ip ttl set 234
-    yield table.rule(chain, version.set_ttl(_PASSED_TTL + 1))
-    passed_on = {
+    yield table.rule(chain, version.set_ttl(_FORWARDED_TTL + 1))
+    forwarded = {
         slot: node for slot, owner in enumerate(route.owners) if (node := route.nodes[owner])
     }
     if copier is ip.Copier.DUP:
         starts = _element_starts(size)
-        elements = [starts[slot] + node for slot, node in passed_on.items()]
+        elements = [starts[slot] + node for slot, node in forwarded.items()]
         value_type = version.address
-        pass_on = nft.lookup(chain, into=nft.REGISTER) + ip.SEND_COPY + ip.DROP
+        forward = nft.lookup(chain, into=nft.REGISTER) + ip.SEND_COPY + ip.DROP
     else:
-        elements = [_element_to_gateway(slot, node) for slot, node in passed_on.items()]
+        elements = [_element_to_gateway(slot, node) for slot, node in forwarded.items()]
         value_type = nft.VERDICT
-        pass_on = nft.lookup(chain, into=nft.VERDICT_REGISTER)
+        forward = nft.lookup(chain, into=nft.VERDICT_REGISTER)
     yield table.set(chain, nft.MARK, value_type, flags=nft.ANONYMOUS | nft.CONSTANT, size=SLOTS)
     yield from table.elements(chain, elements)
     # nft: dup to jhash CLIENT mod 512 seed 0xca7b map { SLOT : NODE, ... } drop
     # nft: jhash CLIENT mod 512 seed 0xca7b vmap { SLOT : goto to-NODE, ... }
-    yield table.rule(chain, _slot(version, by_address=route.by_address), pass_on)
+    yield table.rule(chain, _hash_to_slot(version, by_address=route.by_address), forward)
 
 
 def add_gateway(node: bytes) -> list[bytes]:
-    """The chain that passes a packet to this node with ``TEE``.
+    """Return the messages that add a chain which forwards to ``node`` with ``TEE``.
 
-    All tables of slots share it, and it stays as long as the table.
+    All routes share this chain, and it stays as long as the table does.
     """
     table = TABLES[len(node)]
     chain = _gateway_chain(node)
@@ -160,14 +168,14 @@ def _element_to_gateway(slot: int, node: bytes) -> bytes:
 
 @cache
 def _element_starts(size: int) -> list[bytes]:
-    """The element of each slot, without the address at its end.
+    """Return the encoded element of each slot, without the node's address at its end.
 
-    A death can change hundreds of tables.
+    This is cached, because the death of one node can change hundreds of maps.
     """
     return [nft.element(struct.pack("=I", slot), bytes(size))[:-size] for slot in range(SLOTS)]
 
 
-def _slot(version: ip.Version, *, by_address: bool) -> bytes:
+def _hash_to_slot(version: ip.Version, *, by_address: bool) -> bytes:
     client = version.source()
     size = version.address.size
     if not by_address:
@@ -178,6 +186,6 @@ def _slot(version: ip.Version, *, by_address: bool) -> bytes:
 
 
 def set_frontends(size: int, chains: Mapping[FrontendKey, str]) -> list[bytes]:
-    """From now on, these frontends and no others are spread, each by its chain."""
+    """Return the messages that map exactly these Service ports to their chains."""
     elements = [nft.element(encode_key(key), chain=chain) for key, chain in chains.items()]
     return [TABLES[size].flush_set("frontends"), *TABLES[size].elements("frontends", elements)]

@@ -1,9 +1,9 @@
-"""Wakes clients that wait for an answer which will never come.
+"""Wakes TCP clients that are waiting for an answer which will never come.
 
-A client learns of a reset only when it sends. One that has sent its request repeats it after ever
-longer pauses, or not at all if it was acknowledged. So we send it a *tickle*: an empty segment with
-an old sequence number, like a keep-alive. TCP replies to that at once, and the reply gets the
-reset. A healthy connection takes no harm from it.
+A client gets a reset only in reply to a packet of its own. A client that has sent its request
+retransmits it after ever longer pauses, or not at all if the request was acknowledged. We therefore
+send it a *tickle*: an empty segment with an old sequence number, like a keep-alive. TCP replies to
+that at once, and the reply gets the reset. A tickle does no harm to a healthy connection.
 """
 
 __all__ = ["elements", "waiting_clients", "wake"]
@@ -19,18 +19,19 @@ from carp_detour.kernel import segments, waiting_rules
 from carp_detour.kernel.segments import Segment
 
 _REPEAT_S = 0.6
-"""A tickle may be lost, or come before another node is ready to reset.
+"""Each tickle is repeated after this time.
 
-Linux replies to only one in half a second.
+The first one may be lost, or come before another node is ready to reset. Linux replies to only one
+such segment in half a second.
 """
 
 _PORTS = struct.Struct("!H2xH2x")
 
 
 def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
-    """The tickle for each client with an address of this size, by ``waiting_rules.key_of``.
+    """Return a tickle for each waiting client whose address has ``size`` bytes.
 
-    Raises OSError.
+    The keys are those of ``waiting_rules.key_of``. Raises OSError.
     """
     waiting = elements(netfilter, size, waiting_rules.WAITING)
     sequence_numbers = elements(netfilter, size, waiting_rules.NUMBERS)
@@ -41,8 +42,7 @@ def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
         map_key = key if size == 4 else _PORTS.pack(client_port, port)
         sent = int.from_bytes(sequence_numbers.get(map_key, b""))
         received = int.from_bytes(ack_numbers.get(map_key, b""))
-        # With numbers that the client has used, the tickle passes the firewalls that follow the
-        # connection.
+        # With sequence numbers that the client has used, the tickle passes stateful firewalls.
         tickles[key] = Segment(
             service, port, client, client_port, sequence=(received - 1) % 2**32, acknowledged=sent
         )
@@ -50,7 +50,7 @@ def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
 
 
 def wake(size: int, tickles: list[Segment]) -> None:
-    """Raises OSError."""
+    """Send the tickles now, and once more a little later. Raises OSError."""
     if not tickles:
         return
     segments.send(size, tickles)
@@ -60,24 +60,28 @@ def wake(size: int, tickles: list[Segment]) -> None:
 
 
 def _repeat(size: int, tickles: list[Segment]) -> None:
-    # The first ones have left, and an error would have shown there.
+    # The first tickles have been sent, so a lasting error has been reported already.
     with contextlib.suppress(OSError):
         segments.send(size, tickles)
 
 
 def elements(netfilter: Netfilter, size: int, name: str) -> dict[bytes, bytes]:
-    """Of a set or map of ``waiting_rules``. There are none without the table. Raises OSError."""
+    """Return the keys and values of a set or map of ``waiting_rules.py``.
+
+    The result is empty if the table does not exist. Raises OSError.
+    """
     try:
         answers = netfilter.ask(waiting_rules.TABLES[size].list_elements(name))
     except FileNotFoundError:
         return {}
-    found = (
+    encoded_elements = (
         element
         for answer in answers
         for _, element in attributes(_field(answer, nft.SET_ELEM_LIST_ELEMENTS))
     )
     return {
-        _value(element, nft.SET_ELEM_KEY): _value(element, nft.SET_ELEM_DATA) for element in found
+        _value(element, nft.SET_ELEM_KEY): _value(element, nft.SET_ELEM_DATA)
+        for element in encoded_elements
     }
 
 

@@ -1,23 +1,24 @@
-"""The nftables table that translates new connections to living pods, as netlink messages. No IO.
+"""Builds the nftables table that translates (DNAT) new connections of Services to living pods.
 
-Its nat chains run just before those of kube-proxy. The kernel stops at the first chain that
-translates, so kube-proxy gets whatever we do not match, such as a client outside the source ranges.
-Either way the packet then passes the same filters, so NetworkPolicies hold. Only the first packet
-of a connection sees a nat chain. The others follow conntrack, so they need neither the lease nor
-the table.
+The table's nat chains run just before those of kube-proxy. The kernel stops at the first chain that
+translates, so kube-proxy gets whatever we do not match, such as a client outside the allowed source
+ranges. In both cases the packet then passes the same filters, so NetworkPolicies still apply. Only
+the first packet of a connection traverses a nat chain. The others follow conntrack, so open
+connections need neither the table nor its lease (``leases.py``).
 
-The key of a frontend is address . protocol . port. IPv4 has these sets and maps of keys, and IPv6
-the like:
+A *frontend* is one port at one address of a Service, and its key is ``address . protocol . port``.
+IPv4 has these sets and maps of keys, and IPv6 has their counterparts:
 
-    external4, internal4    the frontends that we translate: at addresses of kubecarp, and at ClusterIPs
-    restricted4             leads to a chain that checks the source ranges
-    pod4-1, pod4-2, ...     the first pod of each frontend, the second one, and so on
+    external4, internal4    the frontends to translate, at virtual IPs and at ClusterIPs
+    restricted4             maps a frontend to the chain that checks its source ranges
+    pod4-1, pod4-2, ...     map each frontend to its first pod, its second pod, and so on
 
-All frontends share the maps, because the kernel takes quadratic time to create one for each. A
-single map would need the pod's number in its key, and ``nft`` could not load a ruleset again that
-somebody has saved with it.
+All frontends share the maps, because the kernel needs quadratic time to create a map for each. A
+single map would need the number of the pod in its key, and ``nft`` could not load a saved ruleset
+that has such a map.
 
-In the rules below, KEY is ``ip daddr . meta l4proto . th dport``.
+In the comments below, KEY stands for ``ip daddr . meta l4proto . th dport``. This module only
+builds netlink messages.
 """
 
 __all__ = ["LEASE_S", "POD_LINKS", "TABLE", "build", "encode_key", "end_lease", "leases", "renew"]
@@ -41,7 +42,7 @@ POD_LINKS = (b"veth", b"bridge", b"netkit", b"openvswitch")
 _PORT = struct.Struct("!H2x")
 _NUMBER = struct.Struct("=I")
 
-# Attributes in linux/netfilter/nf_tables.h. Each name has NFTA_ before it there.
+# Attributes from linux/netfilter/nf_tables.h, without the prefix NFTA_.
 _NAT_TYPE = 1
 _NAT_FAMILY = 2
 _NAT_REG_ADDR_MIN = 3
@@ -51,7 +52,7 @@ _NG_MODULUS = 2
 _NG_TYPE = 3
 _MASQ_FLAGS = 1
 
-# Their values.
+# Values of these attributes.
 _CT_DESTINATION_PORT = 12
 _NG_RANDOM = 1
 _DNAT = 1
@@ -59,6 +60,8 @@ _FULLY_RANDOM = 0x10
 
 
 class _Family(NamedTuple):
+    """The constants of IPv4 or IPv6, and the expressions that depend on them."""
+
     version: int
     code: int
     address: nft.Type
@@ -70,7 +73,7 @@ class _Family(NamedTuple):
     def key(self) -> nft.Type:
         return self.address.then(nft.PROTOCOL).then(nft.PORT)
 
-    def only(self) -> bytes:
+    def is_family(self) -> bytes:
         return match(nft.meta(nft.META_NFPROTO), bytes([self.code]))
 
     def load_address(self, offset: int, register: int = nft.REGISTER) -> bytes:
@@ -81,19 +84,20 @@ class _Family(NamedTuple):
         transport = nft.meta(nft.META_L4PROTO, protocol) + ip.load_port(
             ip.DESTINATION_PORT_AT, port
         )
-        return self.only() + self.load_address(self.destination_at) + transport
+        return self.is_family() + self.load_address(self.destination_at) + transport
 
     def load_original_key(self, protocol: int) -> bytes:
-        """The key before the translation.
+        """Load the key that the connection had before its translation.
 
-        ``nft`` can read its own listing only if the rule is for one protocol.
+        The rule is limited to one protocol, because ``nft`` could not read its own listing
+        otherwise.
         """
         _, second, third = nft.registers(self.address, nft.PROTOCOL, nft.PORT)
-        only = self.only() + match(nft.meta(nft.META_L4PROTO), bytes([protocol]))
+        is_family = self.is_family() + match(nft.meta(nft.META_L4PROTO), bytes([protocol]))
         transport = nft.meta(nft.META_L4PROTO, second) + nft.ct(
             _CT_DESTINATION_PORT, third, original=True
         )
-        return only + nft.ct(self.ct_destination, original=True) + transport
+        return is_family + nft.ct(self.ct_destination, original=True) + transport
 
 
 _FAMILIES = (
@@ -103,9 +107,10 @@ _FAMILIES = (
 
 
 def build(frontends: Sequence[Frontend], node: str, forward_mark: int) -> list[bytes]:
-    """Replaces the table.
+    """Return the messages that replace the table. ``node`` is the name of this node.
 
-    ``forward_mark`` lets connections from outside pass the firewall of the host; 0: there is none.
+    ``forward_mark`` is the packet mark that lets external connections pass the host's firewall, or
+    0 if none is needed.
     """
     has_cluster_ips = not all(frontend.external for frontend in frontends)
     messages = [*TABLE.remove(), TABLE.create(), *_hooks(cluster_ips=has_cluster_ips)]
@@ -123,37 +128,38 @@ def _translate(
 ) -> Iterator[bytes]:
     external = [frontend for frontend in frontends if frontend.external]
     internal = [frontend for frontend in frontends if not frontend.external]
-    yield from _pods(family, frontends)
+    yield from _pod_selection(family, frontends)
     if external:
         # The source ranges come first, so that no forbidden client reaches the rule that
         # translates.
         yield from _source_ranges(family, external)
-        yield from _take(family, "external", external, forward_mark)
-        # The pod may be on another node, and its answer has to come back through this one. So every
-        # client is masqueraded.
-        yield from _masquerade(family, "external", external, cases=[b""])
+        yield from _select_frontends(family, "external", external, forward_mark)
+        # The pod may be on another node, and its replies have to come back through this one. Every
+        # client is therefore masqueraded.
+        yield from _masquerade(family, "external", external, conditions=[b""])
     if internal:
-        yield from _take(family, "internal", internal, mark=0)
+        yield from _select_frontends(family, "internal", internal, mark=0)
         yield from _masquerade_internal(family, internal, node)
 
 
 def leases() -> tuple[Lease, Lease]:
-    """Returns the leases for translating and for masquerading.
+    """Return the leases for translating and for masquerading.
 
-    The second one is longer, so that a packet that was translated in the last moment is still
+    The second one is longer, so that a packet that was translated at the last moment is still
     masqueraded.
     """
-    return Lease(TABLE, "lease", LEASE_S, b"carp-pod"), Lease(
-        TABLE, "masquerade-lease", LEASE_S + 1, b"carp-msq"
-    )
+    translating = Lease(TABLE, "lease", LEASE_S, b"carp-pod")
+    masquerading = Lease(TABLE, "masquerade-lease", LEASE_S + 1, b"carp-msq")
+    return translating, masquerading
 
 
 def renew() -> list[bytes]:
-    """Returns the messages that start both leases."""
+    """Return the messages that start both leases."""
     return [message for lease in leases() for message in lease.grant(ip.VERSIONS)]
 
 
 def end_lease() -> list[bytes]:
+    """Return the messages that stop the translation of new connections."""
     translating, _ = leases()
     return translating.grant([])
 
@@ -181,8 +187,8 @@ def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
         # nft: goto internal
         yield TABLE.rule("sent", goto("internal"))
         # Only kube-proxy knows whether to masquerade a client that another host has routed to a
-        # ClusterIP. So we take only packets of our pods, which arrive on a virtual link that is not
-        # the uplink.
+        # ClusterIP. We therefore translate only the packets of local pods, which arrive on a
+        # virtual link other than the uplink.
         # nft: fib daddr . iif oif != 0 accept
         yield TABLE.rule("received", ip.has_route(ip.FIB_DESTINATION | ip.FIB_IIF), ip.ACCEPT)
         for kind in POD_LINKS:
@@ -190,40 +196,41 @@ def _hooks(*, cluster_ips: bool) -> Iterator[bytes]:
             yield TABLE.rule("received", ip.arrives_on_kind(kind), goto("internal"))
 
 
-def _pods(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
-    """The chain that draws a pod.
+def _pod_selection(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
+    """Build the maps of pods, and the chain that picks one at random.
 
-    From the highest N down, it takes pod N with the chance 1/N if there is one, which is fair to
-    all.
+    Starting with the highest N, the chain picks pod N with the probability 1/N if the frontend has
+    such a pod. That gives all pods of a frontend the same probability.
     """
     chain = f"draw{family.version}"
     value = family.address.then(nft.PORT)
-    # The pods of a frontend share the beginning of their elements. We encode it once, because there
-    # may be 10 000.
-    waiting = [
+    # The elements of a frontend all begin with the same bytes. Those are encoded only once, because
+    # there may be 10 000 pods.
+    remaining = [
         (element(encode_key(frontend.key), bytes(value.size))[: -value.size], frontend.endpoints)
         for frontend in frontends
     ]
-    most = 0
-    while waiting:
+    pod_count = 0
+    while remaining:
         elements = [
-            start + pods[most].address + _PORT.pack(pods[most].port) for start, pods in waiting
+            start + pods[pod_count].address + _PORT.pack(pods[pod_count].port)
+            for start, pods in remaining
         ]
-        most += 1
-        yield TABLE.set(f"pod{family.version}-{most}", family.key, value, size=len(elements))
-        yield from TABLE.elements(f"pod{family.version}-{most}", elements)
-        waiting = [(start, pods) for start, pods in waiting if len(pods) > most]
+        pod_count += 1
+        yield TABLE.set(f"pod{family.version}-{pod_count}", family.key, value, size=len(elements))
+        yield from TABLE.elements(f"pod{family.version}-{pod_count}", elements)
+        remaining = [(start, pods) for start, pods in remaining if len(pods) > pod_count]
     load_key = family.load_key()
     dnat = _dnat(family)
     yield TABLE.chain(chain)
-    for place in range(most, 0, -1):
-        name = f"pod{family.version}-{place}"
+    for position in range(pod_count, 0, -1):
+        name = f"pod{family.version}-{position}"
         # nft: numgen random mod N 0 dnat ip to KEY map @pod4-N
-        yield TABLE.rule(chain, _once_in(place), load_key, lookup(name, into=nft.REGISTER), dnat)
+        yield TABLE.rule(chain, _once_in(position), load_key, lookup(name, into=nft.REGISTER), dnat)
 
 
 def _once_in(times: int) -> bytes:
-    """Go on with the rule by chance."""
+    """Return a match that succeeds with the probability 1 / ``times``."""
     draw = expression(
         "numgen",
         number(_NG_DREG, nft.REGISTER),
@@ -234,16 +241,16 @@ def _once_in(times: int) -> bytes:
 
 
 def _dnat(family: _Family) -> bytes:
-    """To the address . port in the register."""
+    """Translate the destination to the address and port in the register."""
     _, port = nft.registers(family.address, nft.PORT)
     target = number(_NAT_REG_ADDR_MIN, nft.REGISTER) + number(_NAT_REG_PROTO_MIN, port)
     return expression("nat", number(_NAT_TYPE, _DNAT), number(_NAT_FAMILY, family.code), target)
 
 
 def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[bytes]:
-    """Only allowed clients return from these chains.
+    """Build the chains that check the source ranges.
 
-    The others leave our table, and kube-proxy drops them.
+    Only allowed clients return from them. The others leave our table, and kube-proxy drops them.
     """
     name = f"restricted{family.version}"
     restricted = [frontend for frontend in frontends if frontend.sources]
@@ -270,7 +277,9 @@ def _source_ranges(family: _Family, frontends: Sequence[Frontend]) -> Iterator[b
     yield TABLE.rule("external", ip.jump(name))
 
 
-def _take(family: _Family, side: str, frontends: Sequence[Frontend], mark: int) -> Iterator[bytes]:
+def _select_frontends(
+    family: _Family, side: str, frontends: Sequence[Frontend], mark: int
+) -> Iterator[bytes]:
     name = f"{side}{family.version}"
     yield TABLE.set(name, family.key, size=len(frontends))
     yield from TABLE.elements(name, [element(encode_key(frontend.key)) for frontend in frontends])
@@ -282,25 +291,25 @@ def _take(family: _Family, side: str, frontends: Sequence[Frontend], mark: int) 
 
 
 def _masquerade(
-    family: _Family, side: str, frontends: Sequence[Frontend], cases: Sequence[bytes]
+    family: _Family, side: str, frontends: Sequence[Frontend], conditions: Sequence[bytes]
 ) -> Iterator[bytes]:
-    """``cases``: each is a further condition, and gets its own rule."""
+    """Masquerade the connections of these frontends that meet any of the ``conditions``."""
     name = f"{side}{family.version}"
     masquerade = expression("masq", number(_MASQ_FLAGS, _FULLY_RANDOM))
     for protocol in sorted({frontend.protocol for frontend in frontends}):
-        for case in cases:
+        for condition in conditions:
             # nft: ... meta l4proto PROTOCOL ct original ip daddr . meta l4proto . ct original
             #      proto-dst @NAME ... masquerade fully-random
             yield TABLE.rule(
-                "leaving", family.load_original_key(protocol), lookup(name), case, masquerade
+                "leaving", family.load_original_key(protocol), lookup(name), condition, masquerade
             )
 
 
 def _masquerade_internal(
     family: _Family, frontends: Sequence[Frontend], node: str
 ) -> Iterator[bytes]:
-    """As kube-proxy does at a ClusterIP: if the client is this host, or a pod that has drawn
-    itself.
+    """Masquerade at a ClusterIP as kube-proxy does: if the client is this host, or the chosen
+    pod.
     """
     name = f"hairpins{family.version}"
     own_pods = {
@@ -319,12 +328,13 @@ def _masquerade_internal(
 
 
 def encode_key(key: FrontendKey) -> bytes:
+    """Return the key of a frontend as it appears in the sets."""
     address, protocol, port = key
     return address + struct.pack("!B3xH2x", protocol, port)
 
 
 def _is_from(family: _Family, network: IPv4Network | IPv6Network) -> bytes:
-    return family.only() + match(
+    return family.is_family() + match(
         nft.masked(family.load_address(family.source_at), network.netmask.packed),
         network.network_address.packed,
     )

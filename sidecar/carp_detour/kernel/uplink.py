@@ -1,5 +1,6 @@
-"""Reads the addresses of this node, and what the rules have to know of the device that has its
-InternalIP.
+"""Reads the addresses of this node, and the properties of its *uplink* from the kernel.
+
+The uplink is the network device that has the node's InternalIP.
 """
 
 __all__ = ["Uplink", "address_changes", "find_uplink", "local_addresses", "own_subnets"]
@@ -25,62 +26,75 @@ _INFO_KIND = 1
 _ADDRESS_GROUPS = 0x10 | 0x100  # of IPv4 and IPv6
 _ADDRESS = struct.Struct("=xBxxI")  # the prefix length and the device
 _LINK = struct.Struct("=4xi8x")
-_STRICT = 1
+_STRICT_RP_FILTER = 1
 _LINK_LOCAL = Subnet(b"\xfe\x80".ljust(16, b"\0"), 10)
-_PICKS_UP = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_loose")
+_TCP_LOOSE = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_loose")
 
 
 class Uplink(NamedTuple):
-    """Usually one device, but several can have the same address."""
+    """The properties of the uplink on which the detour's rules depend."""
 
     indexes: tuple[int, ...] = ()
+    """The interface indexes.
+
+    There is usually one, but several devices can have the same address.
+    """
     is_bridge: bool = False
     is_strict: bool = False
-    """Its ``rp_filter`` drops a packet whose reply would leave by another device."""
+    """Whether ``rp_filter`` drops a packet whose reply would leave through another device."""
     picks_up: bool = False
-    """Conntrack takes a packet from the middle of an unknown connection for a new one."""
+    """Whether conntrack treats a packet from the middle of an unknown connection as a new
+    connection.
+    """
 
 
 def local_addresses() -> list[tuple[int, bytes]]:
-    """Each with the index of its device. Raises OSError."""
+    """Return the interface index and the packed address of each local address. Raises OSError."""
     return [(index, subnet.address) for index, subnet in _addresses()]
 
 
 def own_subnets(services: frozenset[bytes]) -> tuple[Subnet, ...]:
-    """The addresses of this node that are not those of ``services``. Raises OSError."""
+    """Return the subnets in which this node has an address that is not in ``services``.
+
+    Raises OSError.
+    """
     subnets = (subnet for _, subnet in _addresses() if subnet.address not in services)
-    # Each pod brings a link-local address, and no client is in the subnet of a single address.
+    # Link-local addresses are left out, because each pod adds one. So are /32 and /128 addresses,
+    # whose subnets contain no client.
     return tuple(
-        one
-        for one in subnets
-        if one.prefix_length < 8 * len(one.address) and not _LINK_LOCAL.has(one.address)
+        subnet
+        for subnet in subnets
+        if subnet.prefix_length < 8 * len(subnet.address) and not _LINK_LOCAL.has(subnet.address)
     )
 
 
 def _addresses() -> Iterator[tuple[int, Subnet]]:
-    for answer in _ask(_GETADDR, DUMP, bytes(_ADDRESS.size)):
+    for answer in _query(_GETADDR, DUMP, bytes(_ADDRESS.size)):
         prefix_length, index = _ADDRESS.unpack_from(answer)
         yield index, Subnet(_attribute(answer[_ADDRESS.size :], _IFA_ADDRESS), prefix_length)
 
 
 def address_changes() -> Iterator[None]:
-    """Waits, and yields whenever this node has got or lost an address. Raises OSError."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as reports:
-        reports.bind((0, _ADDRESS_GROUPS))
+    """Block, and yield whenever this node has gained or lost an address. Raises OSError."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as notifications:
+        notifications.bind((0, _ADDRESS_GROUPS))
         while True:
-            # Reports were lost, which also means that something has changed.
+            # An error means that notifications were lost, so something has changed too.
             with contextlib.suppress(OSError):
-                reports.recv(1)
+                notifications.recv(1)
             yield
 
 
 def find_uplink(own: bytes, addresses: Iterable[tuple[int, bytes]]) -> Uplink:
-    """``addresses``: those of ``local_addresses``. Raises OSError."""
+    """Describe the devices that have the address ``own``.
+
+    ``addresses`` is the result of ``local_addresses()``. Raises OSError.
+    """
     indexes = tuple(index for index, address in addresses if address == own)
     links = [
         answer[_LINK.size :]
         for index in indexes
-        for answer in _ask(_GETLINK, ACK, _LINK.pack(index))
+        for answer in _query(_GETLINK, ACK, _LINK.pack(index))
     ]
     kinds = {_attribute(_attribute(link, _IFLA_INFO), _INFO_KIND) for link in links}
     names = [
@@ -88,21 +102,20 @@ def find_uplink(own: bytes, addresses: Iterable[tuple[int, bytes]]) -> Uplink:
         for link in links
     ]
     is_strict = len(own) == 4 and any(
-        max(_rp_filter("all"), _rp_filter(name)) == _STRICT for name in names
+        max(_rp_filter("all"), _rp_filter(name)) == _STRICT_RP_FILTER for name in names
     )
-    picks_up = _PICKS_UP.exists() and bool(int(_PICKS_UP.read_bytes()))
-    return Uplink(
-        indexes, not kinds.isdisjoint([b"bridge\0", b"openvswitch\0"]), is_strict, picks_up
-    )
+    picks_up = _TCP_LOOSE.exists() and bool(int(_TCP_LOOSE.read_bytes()))
+    is_bridge = not kinds.isdisjoint([b"bridge\0", b"openvswitch\0"])
+    return Uplink(indexes, is_bridge, is_strict, picks_up)
 
 
-def _ask(kind: int, flags: int, body: bytes) -> list[bytes]:
+def _query(kind: int, flags: int, body: bytes) -> list[bytes]:
     with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
         return list(kernel.dump(request(kind, flags, body), skip=0))
 
 
-def _attribute(data: bytes, wanted: int) -> bytes:
-    return next((value for kind, value in attributes(data) if kind == wanted), b"")
+def _attribute(data: bytes, wanted_kind: int) -> bytes:
+    return next((value for kind, value in attributes(data) if kind == wanted_kind), b"")
 
 
 def _rp_filter(device: str) -> int:

@@ -1,35 +1,38 @@
-"""The nftables rules that know which clients wait for an answer, and reset those that wait for a
-dead pod. No IO.
+"""Builds the nftables rules that track which TCP clients are waiting, and reset those of dead pods.
 
-A client *waits* from its request until the answer. A master does not see the answers of connections
-that it passes on. There it takes the client's acknowledgement for the sign, unless that replies to
-a tickle (``tickles``).
+A client is *waiting* from its request until the answer. A master does not see the answers of the
+connections that it forwards to other nodes. For those, it takes the client's acknowledgement as the
+sign of an answer, unless that acknowledgement replies to a *tickle*, the empty segment with which
+``tickles.py`` wakes a client.
 
-A client also waits while it *downloads*: it acknowledges twice within two seconds, more than a
-second after its last request.
+A client also counts as waiting while it *downloads*. That is assumed if it acknowledges twice
+within two seconds, more than a second after its last request.
 
-    unanswered         the connections whose clients wait
-    sequence-numbers   the sequence number of a packet of each of them
-    ack-numbers        the number that the same packet acknowledged
-    asked              the connections that had a request, or began or ended, within the last second
-    acked              those whose client has acknowledged something else within the last two seconds
-    tickled            the connections that this node has just sent a tickle
-    doomed             the connections to dead pods. If their client waits, its next packet gets a reset. An idle one is left alone
-    ended              those that have just got their reset
+The rules keep their state in these sets and maps of connections:
 
-An idle connection leaves ``unanswered`` by a short timeout. To delete and add it for each request
-would fill one bucket of the kernel's hash table with dead entries, which are collected only once a
-second.
+    unanswered         the client is waiting
+    sequence-numbers   the sequence number of one packet of each waiting client
+    ack-numbers        the acknowledgement number of the same packet
+    asked              there was a request, a SYN or a FIN within the last second
+    acked              the client has acknowledged other data within the last two seconds
+    tickled            this node has just sent the client a tickle
+    doomed             the pod is dead, so the next packet of a waiting client gets a reset
+    ended              the client has just got its reset
+
+A connection that becomes idle leaves ``unanswered`` through a short timeout. Deleting and adding it
+for each request would fill one bucket of the kernel's hash table with dead entries, which are
+collected only once a second.
 
 One map could replace the first three, but old kernels and saved rulesets rule that out. Before
 Linux 6.5, a rule cannot test whether a map has a key. ``nft`` 1.1 loads a rule that stores a
 sequence number only if the map has the type ``mark``, which has room for one number. ``nft`` 1.0.6
-cannot load a rule that fills a map whose key has IPv6 addresses, so there the key has only the two
-ports.
+cannot load a rule that fills a map whose key has IPv6 addresses, so for IPv6 the key has only the
+two ports.
 
-In the rules below, CLIENT is ``ip saddr . tcp sport . ip daddr . tcp
-dport``, and TRACKED the same from ``ct original``. WAIT(KEY, TIME) stands for ``update @unanswered
-{ KEY timeout TIME }`` and the same for both maps.
+In the comments below, CLIENT stands for ``ip saddr . tcp sport . ip daddr . tcp
+dport``, and TRACKED for the same key from ``ct original``. WAIT(KEY, TIME) stands for ``update
+@unanswered { KEY timeout TIME }`` and the same update of both maps. This module only builds netlink
+messages.
 """
 
 __all__ = [
@@ -45,7 +48,7 @@ __all__ = [
     "key_of",
     "mark_for_reset",
     "renew",
-]  # fmt: skip
+]
 
 import socket
 import struct
@@ -61,45 +64,48 @@ from carp_detour.kernel.leases import Lease
 TABLES = {
     size: nft.Table(version.family, "kubecarp-waiting") for size, version in ip.VERSIONS.items()
 }
-# A table outlasts a process that is killed, and the kernel refuses to give a set another type.
-# So the names "waiting", "numbers" and "lease" of version 0.3.0 are not used again.
+# The table survives a process that is killed, and the kernel refuses to change the type of a set.
+# The names "waiting", "numbers" and "lease" of version 0.3.0 therefore cannot be reused.
 WAITING = "unanswered"
 NUMBERS = "sequence-numbers"
 ACK_NUMBERS = "ack-numbers"
 ENDED = "ended"
 LEASE_S = 5.0
-"""Without the process, nothing would end the resets when the host is back."""
+"""If the process hung, nothing else would stop the resets when the host is back."""
 LEASES = {size: Lease(table, "resetting", LEASE_S, b"carp-rst") for size, table in TABLES.items()}
-_LONGEST_WAIT_S = 600.0
+_MAX_WAIT_S = 600.0
 _IDLE_S = 0.7
-"""Shorter than the shortest ``resetAfter``."""
+"""How long a client stays in ``unanswered`` after its answer.
+
+This is below the minimum of ``resetAfter``.
+"""
 _TICKLED_S = 1.0
 _ASKED_S = 1.0
-"""Acknowledgements in this time belong to a short answer, after which the client is idle."""
+"""Acknowledgements within this time of a request belong to a short answer, not to a download."""
 _ACKED_S = 2.0
-"""Keep-alives are rarer."""
-_MOST_WAITING = 1 << 16
-_MOST_DOOMED = 1 << 20
+"""Keep-alives are further apart than this, so they do not look like a download."""
+_MAX_WAITING = 1 << 16
+_MAX_TO_RESET = 1 << 20
 _BEFORE_SLOTS = -170
 _PORT = struct.Struct("!H2x")
 _IS_TCP = ip.is_protocol(socket.IPPROTO_TCP)
 _LONGEST_HEADERS = {4: (2, 20 + 60), 16: (4, 60)}
-"""Where the IP header has its length, and what that is at most for a segment without data."""
+"""The offset of the length in the IP header, and its maximum for a segment without data."""
 _NUMBERS_AT = {NUMBERS: 4, ACK_NUMBERS: 8}
-"""Where the TCP header has the value of each map."""
+"""The offset of each map's value in the TCP header."""
 _CT_DIRECTION = 1
 _CT_SOURCE_PORT = 11
 _CT_DESTINATION_PORT = 12
 _CT_SOURCE = {4: 19, 16: 21}
 _CT_DESTINATION = {4: 20, 16: 22}
 _FREE_REGISTER = 2
-"""The key of a map fits into the one before it."""
+"""The register for the value of a map. The key fits into the register before it."""
 
 
 def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
-    """The messages that watch the clients of these addresses.
+    """Return the messages that track the clients of these addresses, which have ``size`` bytes.
 
-    What the table knows of them stays.
+    The clients that an existing table knows are kept.
     """
     table = TABLES[size]
     version = ip.VERSIONS[size]
@@ -128,7 +134,7 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
         messages.append(table.rule(chain, _IS_TCP, is_from_client, nft.goto("client")))
         # nft: tcp flags fin,rst,psh ct direction reply TRACKED @unanswered WAIT(TRACKED, 700ms)
         messages.append(
-            table.rule(chain, _IS_TCP, is_answer, _note(size, _IDLE_S, is_tracked=True))
+            table.rule(chain, _IS_TCP, is_answer, _mark_waiting(size, _IDLE_S, is_tracked=True))
         )
         # nft: tcp flags fin ct direction reply TRACKED @acked update @asked { TRACKED timeout 1s }
         messages.append(
@@ -149,15 +155,15 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
             ip.add_to_set("tickled", _TICKLED_S),
         )
     )
-    return [*messages, *_watch_client(table, size), *_judge(table, size)]
+    return [*messages, *_watch_client(table, size), *_reset_rules(table, size)]
 
 
 def _sets(table: nft.Table, size: int) -> Iterator[bytes]:
     address = ip.VERSIONS[size].address
     connection = address.then(nft.PORT).then(address).then(nft.PORT)
-    dynamic = partial(table.set, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MOST_WAITING)
+    dynamic = partial(table.set, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_WAITING)
     yield table.set("watched", address)
-    yield dynamic("doomed", connection, size=_MOST_DOOMED)
+    yield dynamic("doomed", connection, size=_MAX_TO_RESET)
     yield from (dynamic(name, connection) for name in (WAITING, "asked", "acked", "tickled", ENDED))
     yield from (
         dynamic(name, connection if size == 4 else nft.PORT.then(nft.PORT), nft.MARK)
@@ -170,24 +176,25 @@ def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
     is_long = nft.match(
         nft.payload(nft.NETWORK_HEADER, length_at, 2), longest.to_bytes(2), ip.GREATER
     )
-    has_asked = _key(size) + ip.add_to_set("asked", _ASKED_S)
-    # A client may use its port again for a living pod.
+    mark_asked = _key(size) + ip.add_to_set("asked", _ASKED_S)
+    # A client may reuse its port for a new connection to a living pod.
     # nft: tcp flags syn delete @doomed { CLIENT }
     yield table.rule(
         "client", _IS_TCP, ip.has_tcp_flags(ip.SYN), _key(size), ip.delete_from_set("doomed")
     )
     # nft: tcp flags fin,syn update @asked { CLIENT timeout 1s }
-    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.SYN | ip.FIN), has_asked)
+    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.SYN | ip.FIN), mark_asked)
     # nft: tcp flags psh goto request
     yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.PSH), nft.goto("request"))
     # nft: ip length > 80 goto request
     yield table.rule("client", is_long, nft.goto("request"))
     # nft: WAIT(CLIENT, 10m)
-    yield table.rule("request", _IS_TCP, _note(size, _LONGEST_WAIT_S))
+    yield table.rule("request", _IS_TCP, _mark_waiting(size, _MAX_WAIT_S))
     # nft: update @asked { CLIENT timeout 1s }
-    yield table.rule("request", _IS_TCP, has_asked)
+    yield table.rule("request", _IS_TCP, mark_asked)
+    # This is a separate rule, so that it also runs if the set is full.
     # nft: goto judge
-    yield table.rule("request", nft.goto("judge"))  # also if the set is full
+    yield table.rule("request", nft.goto("judge"))
 
     # The rest concerns packets without data.
     is_unasked = (
@@ -199,59 +206,63 @@ def _watch_client(table: nft.Table, size: int) -> Iterator[bytes]:
     yield table.rule(
         "client", _IS_TCP, is_unasked, nft.lookup("tickled", inverted=True), ip.jump("download")
     )
-    has_acked = _key(size) + ip.add_to_set("acked", _ACKED_S)
+    mark_acked = _key(size) + ip.add_to_set("acked", _ACKED_S)
     # nft: CLIENT @acked update @acked { CLIENT timeout 2s } WAIT(CLIENT, 10m) goto judge
     yield table.rule(
         "download",
         _IS_TCP,
         _key(size),
         nft.lookup("acked"),
-        has_acked,
-        _note(size, _LONGEST_WAIT_S),
+        mark_acked,
+        _mark_waiting(size, _MAX_WAIT_S),
         nft.goto("judge"),
     )
     # nft: update @acked { CLIENT timeout 2s }
-    yield table.rule("download", _IS_TCP, has_acked)
+    yield table.rule("download", _IS_TCP, mark_acked)
     # nft: CLIENT != @unanswered accept
     yield table.rule("client", _IS_TCP, _key(size), nft.lookup(WAITING, inverted=True), ip.ACCEPT)
     # nft: tcp flags rst WAIT(CLIENT, 700ms)
-    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.RST), _note(size, _IDLE_S))
+    yield table.rule("client", _IS_TCP, ip.has_tcp_flags(ip.RST), _mark_waiting(size, _IDLE_S))
     is_no_reply_to_tickle = _key(size) + nft.lookup("tickled", inverted=True)
     # nft: ct state invalid,new CLIENT != @tickled WAIT(CLIENT, 700ms)
     yield table.rule(
-        "client", _IS_TCP, ip.is_new_or_invalid(), is_no_reply_to_tickle, _note(size, _IDLE_S)
+        "client",
+        _IS_TCP,
+        ip.is_new_or_invalid(),
+        is_no_reply_to_tickle,
+        _mark_waiting(size, _IDLE_S),
     )
     # nft: goto judge
     yield table.rule("client", nft.goto("judge"))
 
 
-def _judge(table: nft.Table, size: int) -> Iterator[bytes]:
-    is_doomed = LEASES[size].holds() + _IS_TCP + _key(size) + nft.lookup("doomed")
+def _reset_rules(table: nft.Table, size: int) -> Iterator[bytes]:
+    is_to_reset = LEASES[size].holds() + _IS_TCP + _key(size) + nft.lookup("doomed")
     # nft: meta protocol @resetting CLIENT @doomed update @ended { CLIENT timeout 5s }
-    yield table.rule("judge", is_doomed, _key(size), ip.add_to_set(ENDED, LEASE_S))
+    yield table.rule("judge", is_to_reset, _key(size), ip.add_to_set(ENDED, LEASE_S))
     # nft: meta protocol @resetting CLIENT @doomed reject with tcp reset
-    yield table.rule("judge", is_doomed, ip.RESET)
+    yield table.rule("judge", is_to_reset, ip.RESET)
     # nft: accept
     yield table.rule("judge", ip.ACCEPT)
 
 
-def _note(size: int, lasts_s: float, *, is_tracked: bool = False) -> bytes:
-    """The client waits for so long.
+def _mark_waiting(size: int, lasts_s: float, *, is_tracked: bool = False) -> bytes:
+    """Return expressions that count the client as waiting for ``lasts_s``.
 
-    ``is_tracked``: the packet is the pod's, so only conntrack knows the client.
+    Pass ``is_tracked`` for a packet from the pod, for which only conntrack knows the client.
     """
     key = _tracked_key(size) if is_tracked else _key(size)
-    note = key + ip.add_to_set(WAITING, lasts_s)
+    expressions = key + ip.add_to_set(WAITING, lasts_s)
     if size != 4:
-        note += _ports(is_tracked=is_tracked)
+        expressions += _ports(is_tracked=is_tracked)
     for name, offset in _NUMBERS_AT.items():
-        note += nft.payload(nft.TRANSPORT_HEADER, offset, nft.MARK.size, _FREE_REGISTER)
-        note += ip.add_to_set(name, lasts_s, value_in=_FREE_REGISTER)
-    return note
+        expressions += nft.payload(nft.TRANSPORT_HEADER, offset, nft.MARK.size, _FREE_REGISTER)
+        expressions += ip.add_to_set(name, lasts_s, value_in=_FREE_REGISTER)
+    return expressions
 
 
 def _ports(*, is_tracked: bool) -> bytes:
-    """Load the port of the client . that of the Service."""
+    """Load the ports of the client and of the Service as one key."""
     first, last = nft.registers(nft.PORT, nft.PORT)
     if is_tracked:
         return nft.ct(_CT_SOURCE_PORT, first, original=True) + nft.ct(
@@ -261,9 +272,7 @@ def _ports(*, is_tracked: bool) -> bytes:
 
 
 def _key(size: int, *, is_reversed: bool = False) -> bytes:
-    """Load client . port . Service . port from a packet of the client, or from one that goes to
-    it.
-    """
+    """Load the key of the connection from a client's packet, or if reversed from a packet to it."""
     version = ip.VERSIONS[size]
     registers = nft.registers(version.address, nft.PORT, version.address, nft.PORT)
     ends = [
@@ -289,31 +298,32 @@ def _tracked_key(size: int) -> bytes:
 
 
 def key_of(connection: Connection) -> bytes:
-    """In all sets of connections."""
+    """Return the key of a connection in the sets."""
     _, client, client_port, service, port = connection.original
     return client + _PORT.pack(client_port) + service + _PORT.pack(port)
 
 
 def mark_for_reset(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> list[bytes]:
-    """From now on, these connections and no others are reset, by default as long as the lease
-    holds.
+    """Return the messages that mark exactly these connections to be reset.
+
+    By default the marks have no timeout, and work for as long as the lease holds.
     """
     elements = [nft.element(key, lasts_ms=round(1000 * lasts_s)) for key in keys]
     return [TABLES[size].flush_set("doomed"), *TABLES[size].elements("doomed", elements)]
 
 
 def count_as_waiting(size: int, keys: Iterable[bytes]) -> list[bytes]:
-    """Returns the messages after which these clients wait, although they have asked nothing.
+    """Return the messages that count these clients as waiting although they have sent no request.
 
-    Their sequence numbers are unknown.
+    Their sequence numbers stay unknown.
     """
     return list(
         TABLES[size].elements(
-            WAITING, [nft.element(key, lasts_ms=round(1000 * _LONGEST_WAIT_S)) for key in keys]
+            WAITING, [nft.element(key, lasts_ms=round(1000 * _MAX_WAIT_S)) for key in keys]
         )
     )
 
 
 def renew(size: int) -> list[bytes]:
-    """Returns the messages that start the lease."""
+    """Return the messages that start the lease."""
     return LEASES[size].grant([size])

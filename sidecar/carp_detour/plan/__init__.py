@@ -1,1 +1,1 @@
-"""The decisions: no IO and no clock."""
+"""The decisions of the detour. These modules do no input or output, and read no clock."""

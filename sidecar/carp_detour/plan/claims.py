@@ -1,9 +1,9 @@
-"""What a node reports about itself in its reply to a call: for which addresses it wants the packets
-of unknown connections.
+"""Encodes a node's *claims*: the Service addresses for which it wants to get forwarded packets.
 
-A reply has no room for a list, so each address has one bit. The addresses of a pool follow each
-other, and so have different bits. If two addresses share one, a packet visits a node in vain, and
-no node counts as their master.
+A node claims an address while it has connections of it. It reports its claims in the reply to each
+ping. A reply has no room for a list, so each address is represented by one of 512 bits. The
+addresses of a pool are consecutive, and therefore get different bits. If two addresses do share a
+bit, a packet may visit a node needlessly, and no node counts as the master of either address.
 """
 
 __all__ = [
@@ -27,24 +27,25 @@ CLAIMS_BYTES = 2 * _FIELD_BYTES
 
 
 class Claims(NamedTuple):
-    """Both fields have the ``bit_of`` each address."""
+    """The claims of one node. Both fields are bit masks, with ``bit_of`` each address."""
 
     connections: int = 0
-    """The node has connections of these addresses, or gets new ones."""
+    """The addresses of which the node has connections, or accepts new ones."""
     master: int = 0
-    """The node is their master."""
+    """The addresses of which the node is the CARP master."""
 
 
 EVERYTHING = Claims(connections=(1 << _BITS) - 1)
-"""Version 0.2.0 reports no claims, and may have connections of any address."""
+"""Stands in for version 0.2.0, which reports no claims and may have connections of any address."""
 
 
 def bit_of(address: bytes) -> int:
+    """Return the bit that represents a packed IP address."""
     return 1 << int.from_bytes(address[-2:]) % _BITS
 
 
 def unambiguous_bits(addresses: Iterable[bytes]) -> int:
-    """Returns the bits that belong to only one of the addresses.
+    """Return the mask of the bits that represent exactly one of the addresses.
 
     Only such a bit shows of which address a node is master.
     """
@@ -53,15 +54,17 @@ def unambiguous_bits(addresses: Iterable[bytes]) -> int:
 
 
 def of_addresses(connections: Iterable[bytes], master: Iterable[bytes]) -> Claims:
+    """Return the claims for these packed addresses."""
     return Claims(sum(set(map(bit_of, connections))), sum(set(map(bit_of, master))))
 
 
 def encode(claims: Claims) -> bytes:
+    """Return the claims as they appear in the reply to a ping."""
     return claims.connections.to_bytes(_FIELD_BYTES) + claims.master.to_bytes(_FIELD_BYTES)
 
 
 def decode_untrusted(data: bytes) -> Claims:
-    """All bytes are valid claims."""
+    """Decode claims. This cannot fail, because all bytes are valid."""
     return Claims(
         int.from_bytes(data[:_FIELD_BYTES]), int.from_bytes(data[_FIELD_BYTES:CLAIMS_BYTES])
     )

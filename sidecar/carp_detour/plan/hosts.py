@@ -1,404 +1,351 @@
-"""Decides which hosts are dead, from their answers to pings.
+"""Decides from the replies to pings which hosts of the cluster are dead.
 
-The kernel answers a ping, so a host whose sidecar or kubelet is dead still counts as alive. Each
-answer is an advert to the failure detector of the election, which asks four more times if one is
-missing.
+This module does no input or output. ``prober.py`` sends the probes that it requests, and passes in
+the replies. The kernel of a host answers pings, so a host whose kubelet or kubecarp pod has died
+still counts as alive. Each reply is fed to the failure detector of the CARP election as if it were
+an advert. When a reply is missing, the detector requests four more pings in quick succession.
 
-A verdict comes in two steps. Avoiding a living host breaks nothing, so that begins at once.
-Resetting its connections would, so for that the host has to stay silent for ``resetAfter``, and to
-ignore a second kind of question, which firewalls let pass (``kernel/probes``).
+A host is declared dead in two steps. It becomes SILENT at once, and new connections then avoid its
+pods, which does no harm if the host is in fact alive. It becomes DEAD, and its connections are
+reset, only if it stays silent for the setting ``resetAfter`` and also ignores a *neighbor probe*.
+That is an ARP request or a similar packet that firewalls let through (``kernel/probes.py``).
 """
 
-__all__ = ["RESET_AFTER_S", "DueProbes", "Findings", "HostMonitor", "HostState"]
+__all__ = ["RESET_AFTER_S", "DueProbes", "HostMonitor"]
 
 import math
 from collections.abc import Iterator
-from enum import Enum
 from typing import NamedTuple
 
 from carp_common.detour_view import Host, View
-from carp_detour.plan.snapshot import ProbeResults, Silences, Verdicts
+from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, Silence
 from carp_protocol.failure_detector import FailureDetector
 
 RESET_AFTER_S = 3.0
 """The default of ``resetAfter``."""
-_SHORTEST_INTERVAL_S = 0.1
-_PINGS_PER_S = 400
-"""This limits the processor time. With more than 40 hosts, each is asked less often."""
+_MIN_INTERVAL_S = 0.1
+_MAX_PINGS_PER_S = 400
+"""This limits the processor time. With more than 40 hosts, each is pinged less often."""
 _STALL_S = 0.5
-"""From the fifth missed ping.
+"""A shorter silence, counted from the fifth missed ping, may be only a stall.
 
-A virtual machine pauses for less in a snapshot, and TCP repeats its first packet only after a
+A virtual machine pauses for less during a snapshot, and TCP retransmits its SYN only after a
 second.
 """
-_NOTICED_S = 2.0
-"""By then every node has had a reply of a host that was overdue.
+_RETURN_NOTICED_S = 2.0
+"""After this time, all nodes have noticed that an overdue host is back.
 
 Linux repeats an ARP request only once a second.
 """
-_NEIGHBOR_QUESTIONS = 3
-"""At least so many fit into ``resetAfter``."""
-_OUT_OF_REACH_PAUSE_S = 0.5
-"""Only one host that is out of reach gets the second kind of question in this time, because each is
-a broadcast.
-"""
-_REBOOT_S = 1.0
-"""No host starts again in less time, so after a shorter silence it still has its pods."""
-_STEADY_S = 0.3
-"""A host that still has its pods is used again when it has answered for so long."""
-_SETTLE_S = 1.0
+_MIN_NEIGHBOR_PROBES = 3
+"""A silent host gets at least this many neighbor probes within ``resetAfter``."""
+_OUT_OF_REACH_PROBE_GAP_S = 0.5
+"""Hosts that are out of reach share one neighbor probe in this time, as each is a broadcast."""
+_MIN_REBOOT_S = 1.0
+"""No host reboots faster, so after a shorter silence it still has its pods."""
+_STABLE_S = 0.3
+"""A host that still has its pods is used again after it has answered for this long."""
+_PROXY_SYNC_S = 1.0
 """kube-proxy writes its rules at most once a second."""
-_LONGEST_RETURN_S = 60.0
-"""By then either the kubelet has reported its pods, or Kubernetes has given the node up."""
-_FALSE_ALARMS = 3
-_REMEMBER_S = 600.0
-_PATIENCE_S = 2.0
-"""After three short silences in ten minutes, only one of two seconds counts.
+_MAX_RETURNING_S = 60.0
+"""By then the kubelet has reported its pods, or Kubernetes has given up on the node."""
 
-Some firewalls let only a few pings a second pass.
-"""
-
-
-class HostState(Enum):
-    """The values are the words of the status."""
-
-    UNKNOWN = "Unknown"
-    """It has never answered, or it lives and ignores pings."""
-    ALIVE = "Alive"
-    SILENT = "Silent"
-    DEAD = "Dead"
-    RETURNING = "Returning"
-    OUT_OF_REACH = "OutOfReach"
-    """It fell silent together with most others, so the fault is probably here."""
-
-
-class Findings(NamedTuple):
-    """The state of each other host."""
-
-    states: dict[str, HostState]
-    isolated: bool = False
-    answers: ProbeResults = ProbeResults()
-    silences: Silences = Silences()
-    booted: frozenset[str] = frozenset()
-    given_up: frozenset[str] = frozenset()
-
-    def named(self, *wanted: HostState) -> frozenset[str]:
-        return frozenset(name for name, state in self.states.items() if state in wanted)
-
-    @property
-    def verdicts(self) -> Verdicts:
-        return Verdicts(
-            alive=self.named(HostState.ALIVE, HostState.RETURNING),
-            dead=self.named(HostState.SILENT, HostState.DEAD),
-            certain=self.named(HostState.DEAD),
-            returning=self.named(HostState.RETURNING),
-            answers=self.answers,
-            silences=self.silences,
-            booted=self.booted,
-            out_of_reach=self.named(HostState.OUT_OF_REACH),
-            given_up=self.given_up,
-        )
+# Some firewalls rate-limit pings, so a host that flaps gets a longer timeout.
+_FLAP_THRESHOLD = 3
+_FLAP_WINDOW_S = 600.0
+_FLAPPING_TIMEOUT_S = 2.0
 
 
 class DueProbes(NamedTuple):
-    """Addresses to ask now."""
+    """The IP addresses to probe now."""
 
     pings: list[str]
     neighbors: list[str]
-    """By a second kind of question."""
+    """These get a neighbor probe."""
 
 
-class _Silence:
-    """What has happened since a host stopped answering."""
+class _Outage:
+    """What has happened since a host last became SILENT."""
 
-    def __init__(self, began: float, pods: frozenset[bytes]) -> None:
-        self.began = self.ask_at = began
-        self.judge_at = began + _STALL_S
-        self.neighbor_questions = 0
+    def __init__(self, began_at: float, pods: frozenset[bytes]) -> None:
+        self.began_at = began_at
+        self.probe_at = began_at
+        """When the next neighbor probe is due."""
+        self.evaluate_at = began_at + _STALL_S
+        self.neighbor_probes_sent = 0
         self.neighbor_answered = False
         self.is_given_up = False
         self.old_pods = pods
-        """They may have died with the host, and Kubernetes still lists them."""
-        self.has_booted = False
-        self.use_at = math.inf
+        """The pods that may have died with the host, but that Kubernetes still lists."""
+        self.has_rebooted = False
+        self.use_again_at = math.inf
 
 
-class _Watched:
-    """One host."""
+class _MonitoredHost:
+    """The timers and the history of one host."""
 
-    def __init__(self, host: Host) -> None:
-        self.host = host
-        self.address = host.addresses[0]
+    def __init__(self, node: Host) -> None:
+        self.node = node
+        self.address = node.addresses[0]
         self.state = HostState.UNKNOWN
+        self.silence = Silence.NONE
         self.detector = FailureDetector(self.address)
         self.avoid_at = math.inf
-        self.silence = _Silence(0.0, frozenset())
+        self.outage = _Outage(0.0, frozenset())
         self.false_alarms: list[float] = []
         self.had_rules = False
-        """Its last reply came from the rules of a detour."""
+        """Whether its last reply came from the nftables rules of a detour."""
         self.missing_s: float | None = None
-        """Since its fifth missed ping. None while it answers."""
-        self.noticed_at = 0.0
+        """The time since its fifth missed ping, or None while it answers."""
+        self.return_noticed_at = 0.0
+
+    def status(self) -> HostStatus:
+        return HostStatus(
+            self.state,
+            self.silence,
+            has_rebooted=self.state is HostState.RETURNING and self.outage.has_rebooted,
+            is_given_up=self.state is HostState.OUT_OF_REACH and self.outage.is_given_up,
+        )
+
+    def note_false_alarm(self, now: float) -> None:
+        self.false_alarms = [*self.false_alarms, now][-_FLAP_THRESHOLD:]
+
+    def is_flapping(self, now: float) -> bool:
+        return sum(now - at < _FLAP_WINDOW_S for at in self.false_alarms) >= _FLAP_THRESHOLD
 
 
 class HostMonitor:
-    """Give it all answers that have arrived, then call ``step``, and do so again at
+    """Tracks the state of all other hosts, and publishes it in ``snapshot``.
+
+    Pass in all replies that have arrived, and then call ``step()``. Do so again at the time
     ``next_step``.
     """
 
     def __init__(self, reset_after_s: float = RESET_AFTER_S) -> None:
         self._reset_after_s = reset_after_s
         self._view = View("")
-        self._watched: dict[str, _Watched] = {}
-        self._interval_s = _SHORTEST_INTERVAL_S
-        self._ping_at = self._stepped_at = 0.0
-        self._ask_out_of_reach_at = 0.0
+        self._hosts: dict[str, _MonitoredHost] = {}
+        """By IP address."""
+        self._interval_s = _MIN_INTERVAL_S
+        self._ping_at = 0.0
+        self._stepped_at = 0.0
+        self._probe_out_of_reach_at = 0.0
         self._has_changed = False
         self.next_step = 0.0
-        self.findings = Findings({})
+        self.snapshot = HostSnapshot()
+        """Its field ``probes`` stays empty. The prober fills that in from ``ProbeTracker``."""
 
     def follow(self, view: View, now: float) -> None:
-        """Watch the hosts of this view from now on."""
+        """Monitor the hosts of this view from now on."""
         self._view = view
         self._has_changed = True
-        known = self._watched
-        self._watched = {}
-        # If a new node has got the address of a lost one, the new one comes last and wins.
-        for host in sorted(view.hosts, key=lambda host: host.ready):
-            if host.name == view.node or not host.addresses:
+        previous = self._hosts
+        self._hosts = {}
+        # A new node may have the address of a lost one. Ready nodes come last, so the new one wins.
+        for node in sorted(view.hosts, key=lambda node: node.ready):
+            if node.name == view.node or not node.addresses:
                 continue
-            watched = known.get(host.addresses[0])
-            if watched is None or watched.host.name != host.name:
-                watched = _Watched(host)
-            watched.host = host
-            self._watched[watched.address] = watched
-            silence = watched.silence
-            if silence.old_pods:
-                silence.old_pods &= view.pods_on(host.name)
-                if not silence.old_pods:
-                    silence.use_at = min(silence.use_at, now + _SETTLE_S)
-        self._interval_s = max(_SHORTEST_INTERVAL_S, len(self._watched) / _PINGS_PER_S)
+            host = previous.get(node.addresses[0])
+            if host is None or host.node.name != node.name:
+                host = _MonitoredHost(node)
+            host.node = node
+            self._hosts[host.address] = host
+            outage = host.outage
+            if outage.old_pods:
+                outage.old_pods &= view.pods_on(node.name)
+                if not outage.old_pods:
+                    outage.use_again_at = min(outage.use_again_at, now + _PROXY_SYNC_S)
+        self._interval_s = max(_MIN_INTERVAL_S, len(self._hosts) / _MAX_PINGS_PER_S)
 
     def receive_echo(self, address: str, now: float, *, has_rules: bool = False) -> None:
-        """``has_rules``: the reply came from the rules of a detour."""
-        if (watched := self._watched.get(address)) is None:
+        """Record a reply to a ping. ``has_rules`` says whether a detour's rules have marked it."""
+        host = self._hosts.get(address)
+        if host is None:
             return
-        watched.detector.receive_advert(self._interval_s, now)
-        watched.detector.host_answers = True
-        if watched.avoid_at < now + _PATIENCE_S:
-            self._note_false_alarm(watched, now)
-        watched.avoid_at = math.inf
-        if watched.missing_s is not None:
-            watched.noticed_at = now + (_NOTICED_S if watched.missing_s >= _STALL_S else _STEADY_S)
-            watched.missing_s = None
-        if watched.state in (HostState.SILENT, HostState.DEAD):
-            self._return(watched, now, has_lost_rules=watched.had_rules and not has_rules)
-        elif watched.state is not HostState.ALIVE and (
-            watched.state is not HostState.RETURNING or now >= watched.silence.use_at
-        ):
-            watched.silence.old_pods = frozenset()
-            self._set(watched, HostState.ALIVE)
-        watched.had_rules = has_rules
-
-    def _return(self, watched: _Watched, now: float, *, has_lost_rules: bool) -> None:
-        """Only lost rules show a boot.
-
-        Without that proof we use the pods again, as kube-proxy would.
-        """
-        silence = watched.silence
-        is_false_alarm = now - silence.began < _REBOOT_S
-        if is_false_alarm:
-            self._note_false_alarm(watched, now)
-        silence.has_booted |= has_lost_rules and not is_false_alarm
-        if silence.has_booted:
-            silence.use_at = now + (_LONGEST_RETURN_S if silence.old_pods else _SETTLE_S)
-        else:
-            silence.old_pods = frozenset()
-            silence.use_at = now + _STEADY_S
-        self._set(watched, HostState.RETURNING)
+        host.detector.receive_advert(self._interval_s, now)
+        host.detector.host_answers = True
+        if host.avoid_at < now + _FLAPPING_TIMEOUT_S:
+            host.note_false_alarm(now)
+        host.avoid_at = math.inf
+        if host.missing_s is not None:
+            was_overdue = host.missing_s >= _STALL_S
+            host.return_noticed_at = now + (_RETURN_NOTICED_S if was_overdue else _STABLE_S)
+            host.missing_s = None
+        if host.state in (HostState.SILENT, HostState.DEAD):
+            self._handle_return(host, now, has_lost_rules=host.had_rules and not has_rules)
+        elif host.state is not HostState.ALIVE:
+            must_wait = host.state is HostState.RETURNING and now < host.outage.use_again_at
+            if not must_wait:
+                host.outage.old_pods = frozenset()
+                self._set_state(host, HostState.ALIVE)
+        host.had_rules = has_rules
 
     def asked_neighbor(self, address: str) -> None:
-        """The question has left. It cannot if this node has no route to the host."""
-        self._watched[address].silence.neighbor_questions += 1
+        """Record that a neighbor probe was sent. None can be sent without a route to the host."""
+        self._hosts[address].outage.neighbor_probes_sent += 1
 
     def receive_neighbor_answer(self, address: str, now: float) -> None:
-        if (watched := self._watched.get(address)) and watched.state in (
-            HostState.SILENT,
-            HostState.OUT_OF_REACH,
-        ):
-            watched.silence.neighbor_answered = True
-            if now - watched.silence.began < _REBOOT_S:
-                watched.silence.old_pods = frozenset()
+        """Record a reply to a neighbor probe."""
+        host = self._hosts.get(address)
+        if host and host.state in (HostState.SILENT, HostState.OUT_OF_REACH):
+            host.outage.neighbor_answered = True
+            if now - host.outage.began_at < _MIN_REBOOT_S:
+                host.outage.old_pods = frozenset()
 
     def step(self, now: float) -> DueProbes:
-        """Bring ``findings`` up to date."""
-        questions = DueProbes([], [])
-        asks_all = now >= self._ping_at
-        if asks_all:
+        """Update ``snapshot`` and ``next_step``, and return the probes to send now."""
+        probes = DueProbes([], [])
+        pings_all = now >= self._ping_at
+        if pings_all:
             self._ping_at = now + self._interval_s
         self.next_step = self._ping_at
-        # Time in which this process did not run proves nothing.
+        # Time in which this process was paused does not count as silence.
         elapsed_s = min(now - self._stepped_at, 2 * self._interval_s)
         self._stepped_at = now
-        for address, watched in self._watched.items():
-            if watched.missing_s is not None:
-                watched.missing_s += elapsed_s
-            if self._is_late(watched, now) or asks_all:
-                questions.pings.append(address)
-            if now >= watched.avoid_at:
-                self._fall_silent(watched, now)
-        # First, so that a node that is cut off does not ask for all others by broadcast.
-        self._conclude()
-        silences = self._silences(now)
-        questions.neighbors.extend(self._examine_silent_hosts(silences.expired, now))
-        questions.neighbors.extend(self._examine_hosts_out_of_reach(silences, now))
-        self._conclude()
-        if silences != self.findings.silences:
-            self.findings = self.findings._replace(silences=silences)
-        return questions
-
-    def _examine_silent_hosts(self, expired: frozenset[str], now: float) -> Iterator[str]:
-        """Yields the addresses that are due for the second kind of question."""
-        for address, watched in self._watched.items():
-            if watched.state is not HostState.SILENT:
-                continue
-            if now >= watched.silence.ask_at:
-                watched.silence.ask_at = now + min(1.0, self._reset_after_s / _NEIGHBOR_QUESTIONS)
-                yield address
-            # A host that often loses pings is avoided late, and still needs time to answer.
-            if watched.host.name in expired and now >= watched.silence.judge_at:
-                self._judge(watched)
-
-    def _examine_hosts_out_of_reach(self, silences: Silences, now: float) -> Iterator[str]:
-        """Yields at most one address for the second kind of question.
-
-        An answer shows that only pings are dropped.
-        """
-        doubtful = []
-        # One answer is enough for all. One by one, the first hosts would get the connections of the
-        # whole cluster.
-        only_pings_are_lost = any(
-            watched.state is HostState.OUT_OF_REACH
-            and watched.silence.neighbor_answered
-            and watched.host.name in silences.expired
-            for watched in self._watched.values()
-            if not watched.silence.is_given_up
-        )
-        for watched in self._watched.values():
-            silence = watched.silence
-            if watched.state is not HostState.OUT_OF_REACH or silence.is_given_up:
-                continue
-            has_expired = watched.host.name in silences.expired
-            if only_pings_are_lost:
-                self._set(watched, HostState.UNKNOWN)
-            elif has_expired and silence.neighbor_questions > 1:
-                # The last question may have left just now.
-                silence.is_given_up = True
+        for address, host in self._hosts.items():
+            if host.missing_s is not None:
+                host.missing_s += elapsed_s
+            if self._run_detector(host, now) or pings_all:
+                probes.pings.append(address)
+            if now >= host.avoid_at:
+                self._begin_outage(host, now)
+            silence = self._silence_of(host, now)
+            if silence is not host.silence:
+                host.silence = silence
                 self._has_changed = True
-            elif watched.host.name in silences.overdue and not silence.neighbor_answered:
-                doubtful.append(watched)
-        if doubtful and now >= self._ask_out_of_reach_at:
-            self._ask_out_of_reach_at = now + _OUT_OF_REACH_PAUSE_S
-            chosen = min(doubtful, key=lambda watched: watched.silence.ask_at)
-            chosen.silence.ask_at = now
-            yield chosen.address
+        # Isolation is checked first, so that a node that is cut off does not broadcast a neighbor
+        # probe for every host.
+        self._update_snapshot()
+        probes.neighbors.extend(self._examine_silent_hosts(now))
+        probes.neighbors.extend(self._examine_hosts_out_of_reach(now))
+        self._update_snapshot()
+        return probes
 
-    def _is_late(self, watched: _Watched, now: float) -> bool:
-        """Whether the failure detector wants another ping now."""
-        asks = False
-        due = watched.detector.next_timer()
+    def _run_detector(self, host: _MonitoredHost, now: float) -> bool:
+        """Run the host's failure detector if it is due, and return whether it requests a ping."""
+        should_ping = False
+        due = host.detector.next_timer()
         if due is not None and due <= now:
-            asks, verdict = watched.detector.handle_timer(now)
-            due = watched.detector.next_timer()
-            if verdict:
-                watched.missing_s = 0.0
-                is_unreliable = (
-                    sum(now - at < _REMEMBER_S for at in watched.false_alarms) >= _FALSE_ALARMS
-                )
-                watched.avoid_at = now + _PATIENCE_S if is_unreliable else now
+            should_ping, failure = host.detector.handle_timer(now)
+            due = host.detector.next_timer()
+            if failure:
+                host.missing_s = 0.0
+                host.avoid_at = now + _FLAPPING_TIMEOUT_S if host.is_flapping(now) else now
         if due is not None and due < self.next_step:
             self.next_step = due
-        return asks
+        return should_ping
 
-    def _note_false_alarm(self, watched: _Watched, now: float) -> None:
-        watched.false_alarms = [*watched.false_alarms, now][-_FALSE_ALARMS:]
+    def _silence_of(self, host: _MonitoredHost, now: float) -> Silence:
+        if host.missing_s is None:
+            return Silence.ENDED if now < host.return_noticed_at else Silence.NONE
+        if host.missing_s >= self._reset_after_s:
+            return Silence.EXPIRED
+        return Silence.OVERDUE if host.missing_s >= _STALL_S else Silence.MISSING
 
-    def _fall_silent(self, watched: _Watched, now: float) -> None:
-        before = watched.silence
-        watched.silence = _Silence(now, self._view.pods_on(watched.host.name))
-        if before.old_pods:  # The link of a host that is starting may go down once more.
-            watched.silence.began = before.began
-            watched.silence.has_booted = before.has_booted
-        watched.avoid_at = math.inf
-        self._set(watched, HostState.SILENT)
+    def _begin_outage(self, host: _MonitoredHost, now: float) -> None:
+        previous = host.outage
+        host.outage = _Outage(now, self._view.pods_on(host.node.name))
+        if previous.old_pods:
+            # The link of a booting host may go down once more. That is still the same outage.
+            host.outage.began_at = previous.began_at
+            host.outage.has_rebooted = previous.has_rebooted
+        host.avoid_at = math.inf
+        self._set_state(host, HostState.SILENT)
 
-    def _judge(self, watched: _Watched) -> None:
-        """Decides what a silence of ``resetAfter`` means.
+    def _handle_return(self, host: _MonitoredHost, now: float, *, has_lost_rules: bool) -> None:
+        """Decide for how long a host that answers again is still avoided.
 
-        If no question could leave this node, only Kubernetes can confirm a death.
+        The only proof of a reboot is that the host has lost its nftables rules. Without that proof,
+        its pods are soon used again, as kube-proxy would use them.
         """
-        if watched.silence.neighbor_answered:
-            self._set(watched, HostState.UNKNOWN)
-        elif watched.silence.neighbor_questions or not watched.host.ready:
-            self._set(watched, HostState.DEAD)
+        outage = host.outage
+        if now - outage.began_at < _MIN_REBOOT_S:
+            host.note_false_alarm(now)
+        elif has_lost_rules:
+            outage.has_rebooted = True
+        if outage.has_rebooted:
+            outage.use_again_at = now + (_MAX_RETURNING_S if outage.old_pods else _PROXY_SYNC_S)
+        else:
+            outage.old_pods = frozenset()
+            outage.use_again_at = now + _STABLE_S
+        self._set_state(host, HostState.RETURNING)
 
-    def _silences(self, now: float) -> Silences:
-        hosts = self._watched.values()
-        lengths = {
-            watched.host.name: watched.missing_s
-            for watched in hosts
-            if watched.missing_s is not None
-        }
-        return Silences(
-            missing=frozenset(lengths),
-            overdue=frozenset(name for name, length_s in lengths.items() if length_s >= _STALL_S),
-            expired=frozenset(
-                name for name, length_s in lengths.items() if length_s >= self._reset_after_s
-            ),
-            ended=frozenset(
-                watched.host.name
-                for watched in hosts
-                if watched.missing_s is None and now < watched.noticed_at
-            ),
+    def _examine_silent_hosts(self, now: float) -> Iterator[str]:
+        """Yield the addresses that are due for a neighbor probe, and evaluate expired silences."""
+        for address, host in self._hosts.items():
+            if host.state is not HostState.SILENT:
+                continue
+            if now >= host.outage.probe_at:
+                host.outage.probe_at = now + min(1.0, self._reset_after_s / _MIN_NEIGHBOR_PROBES)
+                yield address
+            # A flapping host becomes SILENT late, and still needs time to answer a neighbor probe.
+            if host.silence is Silence.EXPIRED and now >= host.outage.evaluate_at:
+                self._evaluate_expired(host)
+
+    def _evaluate_expired(self, host: _MonitoredHost) -> None:
+        """Decide whether a host that has been silent for ``resetAfter`` is dead.
+
+        If no neighbor probe could be sent, only Kubernetes can confirm that.
+        """
+        if host.outage.neighbor_answered:
+            self._set_state(host, HostState.UNKNOWN)
+        elif host.outage.neighbor_probes_sent or not host.node.ready:
+            self._set_state(host, HostState.DEAD)
+
+    def _examine_hosts_out_of_reach(self, now: float) -> Iterator[str]:
+        """Yield at most one address for a neighbor probe, to learn whether only pings are lost."""
+        hosts = [
+            host
+            for host in self._hosts.values()
+            if host.state is HostState.OUT_OF_REACH and not host.outage.is_given_up
+        ]
+        # One answer clears all hosts. If they were cleared one by one, the first ones would get the
+        # connections of the whole cluster.
+        only_pings_are_lost = any(
+            host.outage.neighbor_answered and host.silence is Silence.EXPIRED for host in hosts
         )
+        candidates = []
+        for host in hosts:
+            outage = host.outage
+            if only_pings_are_lost:
+                self._set_state(host, HostState.UNKNOWN)
+            elif host.silence is Silence.EXPIRED and outage.neighbor_probes_sent > 1:
+                # One probe is not enough, because it may have been sent only just now.
+                outage.is_given_up = True
+                self._has_changed = True
+            elif host.silence >= Silence.OVERDUE and not outage.neighbor_answered:
+                candidates.append(host)
+        if candidates and now >= self._probe_out_of_reach_at:
+            self._probe_out_of_reach_at = now + _OUT_OF_REACH_PROBE_GAP_S
+            chosen = min(candidates, key=lambda host: host.outage.probe_at)
+            chosen.outage.probe_at = now
+            yield chosen.address
 
-    def _set(self, watched: _Watched, state: HostState) -> None:
-        watched.state = state
+    def _set_state(self, host: _MonitoredHost, state: HostState) -> None:
+        host.state = state
         self._has_changed = True
 
-    def _conclude(self) -> None:
-        """A node to which most others are silent suspects itself.
+    def _update_snapshot(self) -> None:
+        """Check whether this node is cut off, and publish the result if anything has changed.
 
-        One silent host is never most, or two nodes could not help each other.
+        If most hosts are silent, the fault is probably here. A single silent host never counts as
+        most, or the nodes of a two-node cluster could never declare each other dead.
         """
         if not self._has_changed:
             return
         self._has_changed = False
-        hosts = self._watched.values()
-        answering = sum(
-            watched.state in (HostState.ALIVE, HostState.RETURNING) for watched in hosts
-        )
+        hosts = self._hosts.values()
+        responsive = sum(host.state in (HostState.ALIVE, HostState.RETURNING) for host in hosts)
         # If Kubernetes has lost a host too, its silence is no sign of a fault here.
         silent = [
-            watched
-            for watched in hosts
-            if watched.state in (HostState.SILENT, HostState.OUT_OF_REACH) and watched.host.ready
+            host
+            for host in hosts
+            if host.state in (HostState.SILENT, HostState.OUT_OF_REACH) and host.node.ready
         ]
-        is_isolated = len(silent) > max(1, answering)
+        is_isolated = len(silent) > max(1, responsive)
         if is_isolated:
-            for watched in silent:
-                watched.state = HostState.OUT_OF_REACH
-        returning = [watched for watched in hosts if watched.state is HostState.RETURNING]
-        booted = frozenset(watched.host.name for watched in returning if watched.silence.has_booted)
-        out_of_reach = [watched for watched in hosts if watched.state is HostState.OUT_OF_REACH]
-        given_up = frozenset(
-            watched.host.name for watched in out_of_reach if watched.silence.is_given_up
-        )
-        states = {watched.host.name: watched.state for watched in hosts}
-        # ``step`` keeps the silences up to date. The answers stay empty here, because the prober
-        # adds those of ``plan/calls`` to a copy.
-        findings = Findings(
-            states, is_isolated, silences=self.findings.silences, booted=booted, given_up=given_up
-        )
-        if findings != self.findings:
-            self.findings = findings
+            for host in silent:
+                host.state = HostState.OUT_OF_REACH
+        snapshot = HostSnapshot({host.node.name: host.status() for host in hosts}, is_isolated)
+        if snapshot != self.snapshot:
+            self.snapshot = snapshot

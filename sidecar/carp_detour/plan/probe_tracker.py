@@ -1,11 +1,19 @@
-"""Decides which hosts can take packets from this node, from the replies to its pings.
+"""Tracks to which hosts this node can forward the packets of clients.
 
-Each ping carries a word, its *call*. The rules of a detour replace that word before the kernel
-replies (``kernel/call_rules``). So a reply with the answer proves more than that the host lives. A
-host that has just booted, or runs no detour, returns the call as it was.
+Each ping of the detour carries a four-byte probe type. If the receiving host runs a detour, its
+nftables rules replace the type with ``PROBE_ACK`` before the kernel replies
+(``kernel/probe_rules.py``). An acknowledged reply therefore proves that the forwarding rules are in
+place. A host that has just booted, or runs no detour, returns the type unchanged.
 
-    RING    every ping of the prober: do you pass packets on, and which addresses do you claim?
-    TRIAL   only to hosts that may get packets: does one with a foreign source reach you, and can you answer in the network of the clients?
+There are two types of probe:
+
+- A *ring probe* asks whether the host takes part in the forwarding between nodes (the *ring*, see
+  ``ring.py``), and which addresses it *claims*, that is, has connections of. Every ordinary ping is
+  one.
+- A *path probe* tests whether a packet with a client's source address reaches the host, and whether
+  the host can reply in the network of the clients. It goes only to hosts that may get such packets.
+
+This module only decides which probes to send, and evaluates the replies.
 """
 
 __all__ = ["PATH_PROBE", "PROBE_ACK", "RING_PROBE", "Probe", "ProbeTracker"]
@@ -22,71 +30,81 @@ RING_PROBE = b"ring"
 PATH_PROBE = b"slot"
 PROBE_ACK = b"here"
 
-_SHORTEST_INTERVAL_S = 0.1
-_CALLS_PER_S = 100
-_ATTEMPTS_ON_ONE_CARD = 15
-"""Here the other pings notice a lost cable, and a trial only finds filters.
+_MIN_INTERVAL_S = 0.1
+_MAX_PROBES_PER_S = 100
+_ATTEMPTS_ON_SAME_NIC = 15
+"""How many path probes may be lost if the clients are on the NIC that has the InternalIP.
 
-A few lost packets must not cost a node its connections.
+The ordinary pings notice a lost link there, so a path probe only has to find filters. A few lost
+packets must not cost a node its connections.
 """
-_ATTEMPTS_ON_TWO_CARDS = 3
-"""Here only a trial notices that a host has lost its cable to the clients, who wait meanwhile."""
-_FILTERED_EVERY = 10
-"""Switches log what they filter, so a call that has failed is repeated only in every tenth
-round.
-"""
+_ATTEMPTS_ON_OTHER_NIC = 3
+"""On another NIC, only the path probe notices a lost link, and clients are waiting meanwhile."""
+_FAILED_RETRY_ROUNDS = 10
+"""Switches log what they filter, so a failed probe is repeated only in every tenth round."""
 
 
 class Probe(NamedTuple):
+    """One kind of ping to one IP address."""
+
     address: str
     word: bytes
+    """The probe type, ``RING_PROBE`` or ``PATH_PROBE``."""
     source: str = ""
-    """Where the reply should go, as in ``View.sources``."""
+    """The address of this node to which the reply should go. It is empty for the InternalIP."""
 
 
 class ProbeTracker:
-    """Give it all replies. It asks only what the pings that search for dead hosts do not."""
+    """Evaluates the replies to all probes, and publishes the results in ``answers``.
+
+    It requests only those probes that ``HostMonitor`` does not send anyway.
+    """
 
     def __init__(self) -> None:
         self._nodes: dict[str, str] = {}
-        """By address."""
-        self._further_addresses: list[str] = []
+        """The name of each other node, by IP address."""
+        self._secondary_addresses: list[str] = []
         self._networks: dict[tuple[int, str], int] = {}
-        """The bits of the addresses of Services, by their size and our source in their network."""
-        self._spread_sizes: set[int] = set()
+        """The claim bits of the Service addresses in each network.
+
+        A network is identified by the length of its addresses and this node's address in it.
+        """
+        self._spread_lengths: set[int] = set()
         self._claims: dict[str, Claims] = {}
-        """Of each address that is in the ring."""
+        """The claims of each host that is in the ring, by IP address."""
         self._reached: set[Probe] = set()
         self._missed: dict[Probe, int] = {}
-        """The rounds since the last reply to each call."""
-        self._ask_at = 0.0
+        """For each probe, the number of rounds since its last reply."""
+        self._probe_at = 0.0
         self._has_changed = False
         self.answers = ProbeResults()
 
     def follow(self, view: View) -> None:
+        """Track the nodes and addresses of this view from now on."""
         self._nodes = {}
-        for size in view.sizes():
+        for length in view.sizes():
             self._nodes |= {
                 address: node
-                for node, address in view.node_addresses(size).items()
+                for node, address in view.node_addresses(length).items()
                 if node != view.node
             }
-        # The search for dead hosts already calls the first address of each. The ring of the other
-        # IP version needs calls of its own.
+        # ``HostMonitor`` already pings the first address of each host. The ring of the other
+        # address family needs its own probes.
         probed = {host.addresses[0] for host in view.hosts if host.addresses}
-        self._further_addresses = [address for address in self._nodes if address not in probed]
+        self._secondary_addresses = [address for address in self._nodes if address not in probed]
         self._networks = defaultdict(int)
         for address, source in view.sources().items():
             self._networks[len(address), source] |= bit_of(address)
-        self._spread_sizes = {
+        self._spread_lengths = {
             len(packed(address)) for spread in view.spread for address in spread.addresses
         }
         self.forget(frozenset())  # This drops the claims of nodes that have left the view.
 
     def forget(self, dead: frozenset[str]) -> None:
-        """A dead host may come back without rules.
+        """Drop the claims of the hosts with these names.
 
-        Its first address shows that at once, but its second one is asked less often.
+        A dead host may come back without its rules. The pings to its first address show that at
+        once, but its second address is probed less often.
         """
         living = {address for address, node in self._nodes.items() if node not in dead}
         self._claims = {
@@ -95,10 +113,10 @@ class ProbeTracker:
         self._has_changed = True
 
     def receive(self, call: Probe, *, is_answered: bool, claims: Claims = EVERYTHING) -> None:
-        """A trial without the answer has left with its real source, because our own rules are
-        missing.
+        """Record the reply to the probe ``call``. ``is_answered`` says whether it was acknowledged.
 
-        It proves nothing.
+        A path probe without an acknowledgement proves nothing. It has left with its real source
+        address, because this node's own rules are missing.
         """
         self._missed.pop(call, None)
         if call.word == PATH_PROBE:
@@ -109,66 +127,69 @@ class ProbeTracker:
             self._has_changed |= self._claims.pop(call.address, None) is not None
         elif call.address in self._nodes and self._claims.get(call.address) != claims:
             self._claims[call.address] = claims
-            self._ask_at = 0.0  # A new master needs its trial before it can hand over again.
+            # Probe the path at once, because a new master may hand over again at any moment.
+            self._probe_at = 0.0
             self._has_changed = True
 
     def step(self, now: float, missing: frozenset[str] = frozenset()) -> list[Probe]:
-        """Bring ``answers`` up to date.
+        """Update ``answers``, and return the probes to send now.
 
-        Returns the calls to send now. The ``missing`` hosts reply to nothing, so they fail no
-        trial.
+        ``missing`` are the names of hosts that reply to nothing at the moment. Their path probes do
+        not count as failed.
         """
         due = []
-        if now >= self._ask_at:
-            wanted = list(self._wanted())
-            self._ask_at = now + max(_SHORTEST_INTERVAL_S, len(wanted) / _CALLS_PER_S)
-            # What is known from a call that is no longer sent would become out of date, so it is
-            # forgotten.
-            self._reached.intersection_update(wanted)
+        if now >= self._probe_at:
+            needed = list(self._needed_probes())
+            self._probe_at = now + max(_MIN_INTERVAL_S, len(needed) / _MAX_PROBES_PER_S)
+            # The result of a probe that is no longer sent would become outdated, so it is dropped.
+            self._reached.intersection_update(needed)
             self._missed = {
-                call: self._missed.get(call, 0) + 1
-                for call in wanted
-                if self._nodes[call.address] not in missing
+                probe: self._missed.get(probe, 0) + 1
+                for probe in needed
+                if self._nodes[probe.address] not in missing
             }
             due = [
-                call
-                for call, rounds in self._missed.items()
-                if not self._has_failed(call) or rounds % _FILTERED_EVERY == 0
+                probe
+                for probe, rounds in self._missed.items()
+                if not self._has_failed(probe) or rounds % _FAILED_RETRY_ROUNDS == 0
             ]
             self._has_changed = True
         if self._has_changed:
-            self._conclude()
+            self._update_results()
         return due
 
-    def _wanted(self) -> Iterator[Probe]:
-        """A host without the rules would reply to the foreign source, so only those of the ring get
-        a trial.
+    def _needed_probes(self) -> Iterator[Probe]:
+        """Yield the probes that should be sent regularly.
+
+        Only hosts in the ring get a path probe. A host without the rules would reply to its fake
+        source address.
         """
-        yield from (Probe(address, RING_PROBE) for address in self._further_addresses)
+        yield from (Probe(address, RING_PROBE) for address in self._secondary_addresses)
         for address, claims in self._claims.items():
-            for (size, source), bits in self._networks.items():
-                may_get_slots = not source and size in self._spread_sizes
-                if size == address_length(address) and (claims.connections & bits or may_get_slots):
+            for (length, source), bits in self._networks.items():
+                may_get_slots = not source and length in self._spread_lengths
+                if length == address_length(address) and (
+                    claims.connections & bits or may_get_slots
+                ):
                     yield Probe(address, PATH_PROBE, source)
 
-    def _has_failed(self, call: Probe) -> bool:
-        return self._missed[call] > (
-            _ATTEMPTS_ON_TWO_CARDS if call.source else _ATTEMPTS_ON_ONE_CARD
-        )
+    def _has_failed(self, probe: Probe) -> bool:
+        attempts = _ATTEMPTS_ON_OTHER_NIC if probe.source else _ATTEMPTS_ON_SAME_NIC
+        return self._missed[probe] > attempts
 
-    def _conclude(self) -> None:
+    def _update_results(self) -> None:
         failed = set(filter(self._has_failed, self._missed))
         self._reached -= failed
 
-        def trials(source: str) -> PathResults:
-            reached = frozenset(call.address for call in self._reached if call.source == source)
+        def path_results(source: str) -> PathResults:
+            reached = frozenset(probe.address for probe in self._reached if probe.source == source)
             return PathResults(
-                reached, frozenset(call.address for call in failed if call.source == source)
+                reached, frozenset(probe.address for probe in failed if probe.source == source)
             )
 
-        other_networks = {source: trials(source) for _, source in self._networks if source}
+        other_networks = {source: path_results(source) for _, source in self._networks if source}
         answers = ProbeResults(
-            frozenset(self._claims), *trials(""), other_networks, dict(self._claims)
+            frozenset(self._claims), *path_results(""), other_networks, dict(self._claims)
         )
         if answers != self.answers:
             self.answers = answers

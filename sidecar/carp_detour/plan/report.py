@@ -1,17 +1,14 @@
-"""What users learn about the other hosts: the fields of the status, and a sentence for each
-change.
-"""
+"""Turns changes in the state of the other hosts into log messages and status fields."""
 
 __all__ = ["HostReport"]
 
 from typing import Any
 
-from carp_detour.plan.hosts import Findings, HostState
+from carp_detour.plan.snapshot import HostSnapshot, HostState
 
 _MAX_HOSTS = 64
-"""A limit of the schema of CarpNode."""
-_AVOIDED = (HostState.SILENT, HostState.DEAD, HostState.RETURNING)
-_SENTENCES = {
+"""The longest list that the schema of CarpNode allows."""
+_MESSAGES = {
     HostState.SILENT: "{} does not answer, so new connections avoid its pods",
     HostState.DEAD: "{} is dead, so clients that wait for its pods are reset",
     HostState.RETURNING: "{} answers again, and stays avoided until its pods can be trusted",
@@ -25,7 +22,7 @@ _SENTENCES = {
         "network of this node"
     ),
 }
-_SENTENCES_WITHOUT_RULES = {
+_MESSAGES_WITHOUT_RULES = {
     HostState.SILENT: "{} does not answer",
     HostState.DEAD: "{} is dead",
     HostState.RETURNING: "{} answers again",
@@ -39,42 +36,46 @@ _SENTENCES_WITHOUT_RULES = {
 
 
 class HostReport:
-    """Remembers since when each host is avoided."""
+    """Reports which hosts this node avoids, and since when."""
 
     def __init__(self) -> None:
-        self._findings = Findings({})
-        self._since: dict[str, str] = {}
+        self._snapshot = HostSnapshot()
+        self._avoided_since: dict[str, str] = {}
 
-    def follow(self, findings: Findings, time: str, *, has_rules: bool = True) -> dict[str, str]:
-        """What has changed, by host.
+    def follow(
+        self, findings: HostSnapshot, time: str, *, has_rules: bool = True
+    ) -> dict[str, str]:
+        """Record a new snapshot, and return a log message for each host that has changed.
 
-        Without rules this node avoids no host, so its sentences promise nothing.
+        ``time`` is the current time as the status shows it. Pass ``has_rules=False`` if the detour
+        cannot redirect connections on this node, so that the messages do not claim that it does.
         """
-        before = self._findings
-        self._findings = findings
-        avoided = findings.named(*_AVOIDED)
-        changed = [
-            name
-            for name in sorted(avoided.union(self._since))
-            if findings.states.get(name) is not before.states.get(name)
-        ]
-        self._since = {name: self._since.get(name, time) for name in sorted(avoided)}
-        sentences = _SENTENCES if has_rules else _SENTENCES_WITHOUT_RULES
-        return {
-            name: sentences[findings.states.get(name, HostState.ALIVE)].format(name)
-            for name in changed
+        before = self._snapshot
+        self._snapshot = findings
+        avoided = findings.hosts_where(lambda host: host.is_avoided)
+        templates = _MESSAGES if has_rules else _MESSAGES_WITHOUT_RULES
+        messages = {}
+        for name in sorted(avoided.union(self._avoided_since)):
+            # A host that has left the cluster is reported as no longer avoided.
+            state = findings.hosts[name].state if name in findings.hosts else HostState.ALIVE
+            if state is not before.status_of(name).state:
+                messages[name] = templates[state].format(name)
+        self._avoided_since = {
+            name: self._avoided_since.get(name, time) for name in sorted(avoided)
         }
+        return messages
 
     def status(self) -> dict[str, Any]:
-        findings = self._findings
+        """Return the fields about hosts for ``status.detour`` of the CarpNode."""
+        snapshot = self._snapshot
         avoided = [
-            {"name": name, "state": findings.states[name].value, "since": since}
-            for name, since in self._since.items()
+            {"name": name, "state": snapshot.hosts[name].state.value, "since": since}
+            for name, since in self._avoided_since.items()
         ]
-        unknown = sorted(findings.named(HostState.UNKNOWN, HostState.OUT_OF_REACH))
+        unknown = sorted(snapshot.hosts_in(HostState.UNKNOWN, HostState.OUT_OF_REACH))
         fields = {
             "avoidedHosts": avoided[:_MAX_HOSTS],
             "unknownHosts": unknown[:_MAX_HOSTS],
-            "isolated": findings.isolated,
+            "isolated": snapshot.isolated,
         }
         return {name: value for name, value in fields.items() if value}

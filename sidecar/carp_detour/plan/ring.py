@@ -1,14 +1,21 @@
-"""Decides to which nodes a packet of an unknown connection is passed. Each IP version has its own
-ring.
+"""Decides to which nodes this node forwards a packet whose connection it does not know.
 
-A node is a *claimant* of an address while it claims it (``plan/claims``), passes the trial
-(``plan/calls``), and answers. Without a claimant, the packet stays here and its client is reset, as
-it would be without the detour. So doubt about a node costs no client any time, with two exceptions
-that have a limit:
+After a virtual IP has moved, the packets of open connections arrive at the new master, but only the
+old node has their conntrack entries. Such a packet is therefore forwarded from node to node until
+one recognizes it. The nodes that do this form the *ring*, and each address family has its own. This
+module computes the ring, and ``kernel/ring_rules.py`` turns it into nftables rules.
 
-    a stall      A node that is not the master stays a claimant until it is overdue.
-    slots        Without the detour, the connections of a spread address would not depend on the owner of their slot. So while an owner
-                 is silent, for at most ``resetAfter``, the address is *awaited*: unknown packets are dropped, and their clients try again.
+A packet visits only the *claimants* of its address. A node is a claimant if it reports connections
+of the address (``claims.py``), has passed the path probe (``probe_tracker.py``), and answers pings.
+If there is no claimant, the packet stays here and its client is reset, as it would be without the
+ring. Uncertainty about a node therefore costs clients no time, with two limited exceptions:
+
+- A silent node that is not the master stays a claimant for half a second, in case it has only
+  stalled.
+- The clients of a *spread* address are divided among several nodes (``slots.py``). Without that
+  feature, their connections would not depend on those nodes. While one of the nodes is silent, for
+  at most ``resetAfter``, the address is therefore *awaited*: unknown packets are dropped instead of
+  reset, and the clients retransmit them.
 """
 
 __all__ = ["Ring", "addresses_with_lost_connections", "handover_warnings", "ring_of"]
@@ -22,35 +29,38 @@ from typing import NamedTuple
 from carp_common.detour_view import PROTOCOLS, FrontendKey, View, address_length, packed
 from carp_detour.plan.claims import Claims, bit_of, unambiguous_bits
 from carp_detour.plan.slots import spread_candidates
-from carp_detour.plan.snapshot import Verdicts
+from carp_detour.plan.snapshot import HostSnapshot, Silence
 
-_MOST_NAMED = 5
+_MAX_NAMES_IN_MESSAGE = 5
 
 
 class Ring(NamedTuple):
-    """As one node sees it. All addresses are packed."""
+    """The ring of one address family, as one node sees it. All IP addresses are packed."""
 
     own: bytes
+    """The InternalIP of this node."""
     services: frozenset[bytes]
+    """The virtual IPs of Services."""
     claimants: Mapping[bytes, tuple[bytes, ...]] = MappingProxyType({})
-    """For each address that has any, in ascending order."""
+    """The claimants of each Service address that has any, in ascending order."""
     lost: frozenset[tuple[bytes, bytes]] = frozenset()
-    """An address, and a node that claims it in vain."""
+    """Pairs of a Service address and a node that claims it, but cannot get its packets."""
     awaited: frozenset[bytes] = frozenset()
+    """The Service addresses whose unknown packets are dropped for now, instead of being reset."""
     routed: frozenset[bytes] = frozenset()
-    """The addresses that are in no subnet of this node."""
+    """The Service addresses that are in no subnet of this node."""
     ports: frozenset[FrontendKey] = frozenset()
-    """Those of TCP. If the view lists none, any port may belong to a Service."""
+    """The TCP ports of Services. If this is empty, any port may belong to a Service."""
     sources: frozenset[bytes] = frozenset()
-    """From where this node sends trials."""
+    """The addresses from which this node sends path probes."""
     nodes: int = 1
-    """How many the cluster has."""
+    """The number of nodes in the cluster."""
     neighbor: bytes | None = None
-    """The next node by address that runs a detour. It is only for the status."""
+    """The next node, in the order of addresses, that runs a detour. The status shows it."""
 
 
-class _Node(NamedTuple):
-    """Another node whose rules have answered."""
+class _RingNode(NamedTuple):
+    """Another node whose detour has acknowledged our pings."""
 
     packed: bytes
     address: str
@@ -58,11 +68,12 @@ class _Node(NamedTuple):
     claims: Claims
 
 
-def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False) -> Ring | None:
-    """For addresses of this size.
+def ring_of(view: View, verdicts: HostSnapshot, size: int, *, is_last: bool = False) -> Ring | None:
+    """Compute the ring for the addresses of ``size`` bytes (4 or 16).
 
-    The ``is_last`` ring stays while this pod is replaced, so it includes nodes that may claim
-    later.
+    Returns None if there is no Service address or no InternalIP of that family. Pass ``is_last``
+    for the rules that stay in the kernel while this pod is replaced. They include all nodes,
+    because any of them may claim an address in the meantime.
     """
     services = frozenset(
         packed(address) for address in view.addresses if address_length(address) == size
@@ -70,15 +81,15 @@ def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False)
     own = view.node_addresses(size).get(view.node)
     if not services or own is None:
         return None
-    nodes = _nodes(view, verdicts, size)
+    nodes = _ring_nodes(view, verdicts, size)
     sources = {address: source for address, source in view.sources().items() if address in services}
 
     @cache  # Many addresses may have the same bit.
     def split(bit: int, source: str) -> tuple[tuple[bytes, ...], list[bytes]]:
         return _split_claiming(nodes, verdicts, bit, source, is_last=is_last)
 
-    # An address without a source is in no subnet of this node. No trial can prove its way, so it
-    # gets no claimants.
+    # An address without a source is in no subnet of this node. No path probe can be sent for it, so
+    # it gets no claimants.
     claimants = {}
     lost = set[tuple[bytes, bytes]]()
     for address, source in sources.items():
@@ -87,38 +98,37 @@ def ring_of(view: View, verdicts: Verdicts, size: int, *, is_last: bool = False)
             claimants[address] = usable
         lost.update((address, node) for node in unusable)
     # An empty source stands for the InternalIP.
+    probe_sources = frozenset(packed(source or own) for source in sources.values())
     return Ring(
         own=packed(own),
         services=services,
         claimants=claimants,
         lost=frozenset(lost),
-        awaited=services.intersection(_awaited(view, verdicts, nodes)),
+        awaited=services.intersection(_awaited_addresses(view, verdicts, nodes)),
         routed=_outside_subnets(view, services),
         ports=_tcp_ports(view, services),
-        sources=frozenset(packed(source or own) for source in sources.values()),
+        sources=probe_sources,
         nodes=len(view.hosts),
         neighbor=_neighbor(packed(own), nodes, verdicts),
     )
 
 
 def _split_claiming(
-    nodes: list[_Node], verdicts: Verdicts, bit: int, source: str, *, is_last: bool
+    nodes: list[_RingNode], snapshot: HostSnapshot, bit: int, source: str, *, is_last: bool
 ) -> tuple[tuple[bytes, ...], list[bytes]]:
-    """Of the nodes that claim the address with this bit: those that can get its packets, and those
-    that claim it in vain.
-    """
-    reached, filtered = verdicts.answers.trials(source)
+    """Split the nodes that claim an address into those that can get its packets, and the rest."""
+    reached, filtered = snapshot.probes.trials(source)
     if is_last and not source:
-        # A node without a claim has had no trial. It is in our own subnet, so it most likely passes
-        # one.
-        reached = verdicts.answers.in_ring - filtered
+        # A node without a claim has had no path probe. It is in our own subnet, so it would most
+        # likely pass one.
+        reached = snapshot.probes.in_ring - filtered
     usable = []
     unusable = []
     for node in nodes:
         is_claiming = is_last or node.claims.connections & bit
         if not is_claiming:
             continue
-        if node.address in reached and not _has_lapsed(node, bit, verdicts):
+        if node.address in reached and not _has_lapsed(node, bit, snapshot):
             usable.append(node.packed)
         else:
             unusable.append(node.packed)
@@ -133,15 +143,15 @@ def _outside_subnets(view: View, services: frozenset[bytes]) -> frozenset[bytes]
 
 def _tcp_ports(view: View, services: frozenset[bytes]) -> frozenset[FrontendKey]:
     return frozenset(
-        one.key
-        for one in view.frontends
-        if one.protocol == PROTOCOLS["TCP"] and one.address in services
+        frontend.key
+        for frontend in view.frontends
+        if frontend.protocol == PROTOCOLS["TCP"] and frontend.address in services
     )
 
 
-def _nodes(view: View, verdicts: Verdicts, size: int) -> list[_Node]:
-    """In ascending order of their addresses."""
-    claims = verdicts.answers.claims
+def _ring_nodes(view: View, snapshot: HostSnapshot, size: int) -> list[_RingNode]:
+    """Return the other nodes in the ring, in ascending order of their addresses."""
+    claims = snapshot.probes.claims
     unambiguous = unambiguous_bits(
         packed(address) for address in view.addresses if address_length(address) == size
     )
@@ -153,59 +163,63 @@ def _nodes(view: View, verdicts: Verdicts, size: int) -> list[_Node]:
     nodes = []
     for address, name in others.items():
         trusted = claims[address]._replace(master=claims[address].master & unambiguous)
-        nodes.append(_Node(packed(address), address, name, trusted))
+        nodes.append(_RingNode(packed(address), address, name, trusted))
     return sorted(nodes)
 
 
-def _has_lapsed(node: _Node, bit: int, verdicts: Verdicts) -> bool:
-    """A silent master is replaced at once, and its clients should connect again at once."""
-    silences = verdicts.silences
-    return node.name in (silences.missing if node.claims.master & bit else silences.overdue)
+def _has_lapsed(node: _RingNode, bit: int, snapshot: HostSnapshot) -> bool:
+    """Return whether the node has been silent for too long to stay a claimant.
 
-
-def _awaited(view: View, verdicts: Verdicts, nodes: list[_Node]) -> Iterator[bytes]:
-    """The spread addresses whose unknown packets are dropped for now, instead of being answered
-    with a reset.
+    A silent master is replaced at once, so its clients should reconnect at once too.
     """
-    silences = verdicts.silences
-    if not (silences.missing or silences.ended):
+    limit = Silence.MISSING if node.claims.master & bit else Silence.OVERDUE
+    return snapshot.status_of(node.name).silence >= limit
+
+
+def _awaited_addresses(
+    view: View, snapshot: HostSnapshot, nodes: list[_RingNode]
+) -> Iterator[bytes]:
+    """Yield the spread addresses whose unknown packets are dropped for now, instead of reset."""
+    if not snapshot.silent_at_least(Silence.ENDED):
         return
-    reached = {node.name: node for node in nodes if node.address in verdicts.answers.reached}
-    unfiltered = {node.name for node in nodes if node.address not in verdicts.answers.filtered}
-    returned = silences.ended & unfiltered
-    may_return = (silences.missing - silences.expired).intersection(reached)
-    with_living_pod = _with_living_pod(view, verdicts)
-    for offer in spread_candidates(view):
-        address = packed(offer.address)
-        # A silent owner may come back with its connections. We do not wait for a master, because it
+    reached = {node.name: node for node in nodes if node.address in snapshot.probes.reached}
+    unfiltered = {node.name for node in nodes if node.address not in snapshot.probes.filtered}
+    returned = snapshot.hosts_where(lambda host: host.silence is Silence.ENDED) & unfiltered
+    briefly_silent = snapshot.hosts_where(
+        lambda host: Silence.MISSING <= host.silence < Silence.EXPIRED
+    )
+    may_return = briefly_silent.intersection(reached)
+    unresponsive = snapshot.hosts_where(lambda host: host.is_unresponsive)
+    with_living_pod = {
+        frontend.address
+        for frontend in view.frontends
+        if any(pod.host not in unresponsive for pod in frontend.endpoints)
+    }
+    for candidates in spread_candidates(view):
+        address = packed(candidates.address)
+        # A silent node may come back with its connections. We do not wait for a master, because it
         # is replaced at once.
-        silent_owners = [reached[name] for name in may_return.intersection(offer.nodes)]
-        is_in_doubt = any(not owner.claims.master & bit_of(address) for owner in silent_owners)
-        # Until every node has the returned one as a claimant again, a packet may pass it by.
-        is_settling = not returned.isdisjoint(offer.nodes)
-        # A client that is reset connects again, which helps only if a pod is left.
-        has_dead_owner = not verdicts.dead.isdisjoint(offer.nodes)
-        is_reset_useless = has_dead_owner and address not in with_living_pod
+        silent_nodes = [reached[name] for name in may_return.intersection(candidates.nodes)]
+        is_in_doubt = any(not node.claims.master & bit_of(address) for node in silent_nodes)
+        # Until all nodes count a returned node as a claimant again, a packet may skip it.
+        is_settling = not returned.isdisjoint(candidates.nodes)
+        # A client that is reset reconnects, which helps only if a pod is left.
+        has_unresponsive_node = not unresponsive.isdisjoint(candidates.nodes)
+        is_reset_useless = has_unresponsive_node and address not in with_living_pod
         if is_in_doubt or is_settling or is_reset_useless:
             yield address
 
 
-def _with_living_pod(view: View, verdicts: Verdicts) -> set[bytes]:
-    return {
-        frontend.address
-        for frontend in view.frontends
-        if any(pod.host not in verdicts.dead for pod in frontend.endpoints)
-    }
-
-
-def _neighbor(own: bytes, nodes: list[_Node], verdicts: Verdicts) -> bytes | None:
-    answering = [node.packed for node in nodes if node.name not in verdicts.silences.missing]
+def _neighbor(own: bytes, nodes: list[_RingNode], snapshot: HostSnapshot) -> bytes | None:
+    missing = snapshot.silent_at_least(Silence.MISSING)
+    answering = [node.packed for node in nodes if node.name not in missing]
     return min(answering, key=lambda address: (address < own, address), default=None)
 
 
 def addresses_with_lost_connections(before: Ring, now: Ring) -> frozenset[bytes]:
-    """The addresses of which some clients have just lost their connection, and do not know it
-    yet.
+    """Return the addresses whose clients may have lost their connection between two rings.
+
+    Those clients do not know yet, and have to be woken.
     """
     abandoned = {
         address
@@ -216,20 +230,18 @@ def addresses_with_lost_connections(before: Ring, now: Ring) -> frozenset[bytes]
 
 
 def handover_warnings(
-    view: View, verdicts: Verdicts, ring: Ring, held: frozenset[bytes]
+    view: View, verdicts: HostSnapshot, ring: Ring, held: frozenset[bytes]
 ) -> Iterator[str]:
-    """Why a planned move would reset open connections.
+    """Yield a warning for each reason why a planned move would reset open connections.
 
-    ``held``: the addresses of which this node is master.
+    ``held`` are the addresses of which this node is master.
     """
     sources = view.sources()
     held &= ring.services
-    filtered = {
-        source: verdicts.answers.trials(source).filtered for source in set(sources.values())
-    }
-    nodes = {node.packed: node for node in _nodes(view, verdicts, len(ring.own))}
-    # A claim is also lost while its node is silent. That is temporary, so only a failed trial is
-    # worth a warning.
+    filtered = {source: verdicts.probes.trials(source).filtered for source in set(sources.values())}
+    nodes = {node.packed: node for node in _ring_nodes(view, verdicts, len(ring.own))}
+    # A claim is also lost while its node is silent. That is temporary, so only a failed path probe
+    # is worth a warning.
     unreached = {
         nodes[node].name
         for address, node in ring.lost
@@ -237,19 +249,19 @@ def handover_warnings(
     }
     if unreached:
         yield (
-            f"open connections of {_listed(unreached)} are reset if an address moves from there "
-            "to this node, because packets with the source address of a client do not get there "
-            "and back; check source filters, and the firewall and rp_filter of both nodes "
+            f"open connections of {_format_names(unreached)} are reset if an address moves from "
+            "there to this node, because packets with the source address of a client do not get "
+            "there and back; check source filters, and the firewall and rp_filter of both nodes "
             "(docs/explanation/detour.md)"
         )
     # Only the master of an address reports the next two faults, or every node would repeat them.
     if outside := held - sources.keys():
-        addresses = _listed(str(ip_address(address)) for address in outside)
+        addresses = _format_names(str(ip_address(address)) for address in outside)
         yield (
             f"open connections to {addresses} are reset in a move, because this node has no "
             "address in that subnet; give the nodes one"
         )
-    elif held and verdicts.alive and not nodes:
+    elif held and not nodes and verdicts.hosts_where(lambda host: host.is_responsive):
         version = ip_address(ring.own).version
         yield (
             f"open connections over IPv{version} are reset if an address leaves this node, "
@@ -257,6 +269,8 @@ def handover_warnings(
         )
 
 
-def _listed(words: Iterable[str]) -> str:
-    ordered = sorted(words)
-    return ", ".join(ordered[:_MOST_NAMED]) + (" and others" if len(ordered) > _MOST_NAMED else "")
+def _format_names(names: Iterable[str]) -> str:
+    ordered = sorted(names)
+    return ", ".join(ordered[:_MAX_NAMES_IN_MESSAGE]) + (
+        " and others" if len(ordered) > _MAX_NAMES_IN_MESSAGE else ""
+    )

@@ -1,9 +1,11 @@
-"""Decides which node serves which clients of a spread address.
+"""Decides which node serves which clients of a *spread* address, one that several nodes serve.
 
-The kernel hashes each client to one of ``SLOTS`` slots. Each node bids for each slot with a number
-that follows from its name alone, and the highest bid wins (rendezvous hashing). So all members
-compute the same table without a word between them, and a node that comes or goes moves only its own
-slots.
+The master of the address receives all packets. Its kernel hashes each client to one of 512 *slots*,
+and forwards the packet to the node that owns that slot (``kernel/slot_rules.py``).
+
+The owners are chosen by rendezvous hashing: each node has a pseudo-random score for each slot,
+which depends only on the node's name, and the highest score wins. All nodes therefore compute the
+same table without communicating, and a node that joins or leaves moves only its own slots.
 """
 
 __all__ = [
@@ -33,18 +35,20 @@ from carp_common.detour_view import (
     View,
     packed,
 )
-from carp_detour.plan.snapshot import Verdicts
+from carp_detour.plan.snapshot import HostSnapshot
 
 MAX_HOPS = 100
-"""The connection of a slot that has moved may be on any node, and its packets visit one after the
-other.
+"""The most other nodes with which an address can be spread.
+
+After a slot has moved, its connections may be on any node, and their packets visit one node after
+the other.
 """
 _PRIME = (1 << 61) - 1
-_WORD = (1 << 64) - 1
+_MASK_64 = (1 << 64) - 1
 
 
 class ExclusionReason(StrEnum):
-    """Why a node that could serve has no slots. The values are the words of the status."""
+    """Why a candidate node has no slots. The values appear in the status."""
 
     AVOIDED = "Avoided"
     NO_DETOUR = "NoDetour"
@@ -59,31 +63,41 @@ class SpreadCandidates(NamedTuple):
     nodes: tuple[str, ...] = ()
     has_affinity: bool = False
     problem: str = ""
+    """Why the address cannot be spread. It is empty if it can."""
 
 
 class SlotAssignment(NamedTuple):
-    """Who serves an address."""
+    """The nodes that serve a spread address."""
 
     nodes: tuple[str, ...] = ()
-    """They own the slots. Without any, the master serves alone."""
+    """The nodes that own slots. If there are none, the master serves alone."""
     left_out: tuple[tuple[str, ExclusionReason], ...] = ()
+    """The candidates that have no slots, each with the reason."""
     problem: str = ""
+    """Why the address is not spread. It is empty if it is."""
 
 
 def spread_candidates(view: View) -> Iterator[SpreadCandidates]:
+    """Yield the candidates of each spread address that a Service uses."""
     spread = {
-        packed(address): (address, one.nodes) for one in view.spread for address in one.addresses
+        packed(address): (address, group.nodes)
+        for group in view.spread
+        for address in group.addresses
     }
-    found: defaultdict[bytes, list[Frontend]] = defaultdict(list)
+    frontends_by_address: defaultdict[bytes, list[Frontend]] = defaultdict(list)
     for frontend in view.frontends if spread else ():
         if frontend.address in spread:
-            found[frontend.address].append(frontend)
-    for key, frontends in found.items():
-        yield _offer(*spread[key], frontends)
+            frontends_by_address[frontend.address].append(frontend)
+    for key, frontends in frontends_by_address.items():
+        yield _candidates_of(*spread[key], frontends)
 
 
-def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> SpreadCandidates:
-    """SCTP stays with the master, because the ring could not follow its connections when a slot
+def _candidates_of(
+    address: str, nodes: tuple[str, ...], frontends: list[Frontend]
+) -> SpreadCandidates:
+    """Return the candidates of one address.
+
+    SCTP ports stay with the master, because their connections could not be forwarded when a slot
     moves.
     """
     frontends = [frontend for frontend in frontends if frontend.protocol != PROTOCOLS["SCTP"]]
@@ -104,15 +118,16 @@ def _offer(address: str, nodes: tuple[str, ...], frontends: list[Frontend]) -> S
     return SpreadCandidates(
         address,
         keys,
-        _with_pods(nodes, frontends),
+        _nodes_with_pods(nodes, frontends),
         any(frontend.has_affinity for frontend in frontends),
     )
 
 
-def _with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, ...]:
-    """A pod that terminates still serves, so its node gives up its slots in time.
+def _nodes_with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, ...]:
+    """Return the nodes that may serve. With the traffic policy Local, they need a ready pod.
 
-    A port that no pod offers excludes no node.
+    A terminating pod does not count. It still serves, so its node gives up its slots in time. A
+    port that no pod offers excludes no node.
     """
     if not any(frontend.policy_local for frontend in frontends):
         return nodes
@@ -125,21 +140,24 @@ def _with_pods(nodes: tuple[str, ...], frontends: list[Frontend]) -> tuple[str, 
 
 
 def assign_slots(
-    offer: SpreadCandidates, node: str, addresses: Mapping[str, str], verdicts: Verdicts
+    offer: SpreadCandidates, node: str, addresses: Mapping[str, str], verdicts: HostSnapshot
 ) -> SlotAssignment:
-    """As ``node`` sees it. ``addresses``: that of each node, in the IP version of the offer."""
-    answers = verdicts.answers
-    avoided = verdicts.avoided
+    """Choose the candidates that get slots, from the point of view of ``node``.
+
+    ``addresses`` maps the name of each node to its InternalIP in the family of the spread address.
+    """
+    probes = verdicts.probes
     if offer.problem:
         return SlotAssignment(problem=offer.problem)
     if node not in addresses:
         return SlotAssignment(
             problem=f"{node} has no InternalIP in the IP version of the address; give the nodes one"
         )
-    # Only the nodes of the ring count. The first test spares small clusters the work of the second.
+    # Only nodes that forward packets count. The first test spares small clusters the work of the
+    # second.
     if (
         len(addresses) > MAX_HOPS
-        and len(answers.in_ring.intersection(addresses.values())) > MAX_HOPS
+        and len(probes.in_ring.intersection(addresses.values())) > MAX_HOPS
     ):
         return SlotAssignment(
             problem=(
@@ -151,40 +169,41 @@ def assign_slots(
     left_out = []
     for name in offer.nodes:
         address = addresses.get(name)
-        # A host that has answered and is no longer alive need not be avoided: it may ignore pings,
-        # or this node may be cut off.
-        has_stopped_answering = address in answers.in_ring and name not in verdicts.alive
+        host = verdicts.status_of(name)
+        # A host can stop answering without being avoided, because it may ignore pings, or this node
+        # may be cut off. It gets no slots either way.
+        has_stopped_answering = address in probes.in_ring and not host.is_responsive
         if name == node:
             serving.append(name)
-        elif name in avoided or has_stopped_answering:
+        elif host.is_avoided or has_stopped_answering:
             left_out.append((name, ExclusionReason.AVOIDED))
-        elif address not in answers.in_ring:
+        elif address not in probes.in_ring:
             left_out.append((name, ExclusionReason.NO_DETOUR))
-        elif address in answers.filtered:
+        elif address in probes.filtered:
             left_out.append((name, ExclusionReason.FILTERED))
-        elif address in answers.reached:
-            # Until its first trial has ended, a node is in neither list.
+        elif address in probes.reached:
+            # A node is in neither list until its first path probe has ended.
             serving.append(name)
     return SlotAssignment(tuple(serving), tuple(left_out))
 
 
 @lru_cache(1024)
 def owners(nodes: tuple[str, ...]) -> bytes:
-    """For each slot, the place of its owner in ``nodes``."""
-    return bytes(bids.index(max(bids)) for bids in zip(*map(_bids, nodes), strict=True))
+    """Return for each slot the index of its owner in ``nodes``."""
+    return bytes(scores.index(max(scores)) for scores in zip(*map(_scores, nodes), strict=True))
 
 
 @lru_cache(256)
-def _bids(node: str) -> "array[int]":
-    """The generator SplitMix64.
+def _scores(node: str) -> "array[int]":
+    """Return the node's score for each slot, from the generator SplitMix64.
 
     Nodes with different versions of kubecarp or Python have to get the same numbers.
     """
     state = int.from_bytes(node.encode()) % _PRIME
-    bids = array("Q")
+    scores = array("Q")
     for _ in range(SLOTS):
-        state = bid = state + 0x9E3779B97F4A7C15 & _WORD
-        bid = (bid ^ bid >> 30) * 0xBF58476D1CE4E5B9 & _WORD
-        bid = (bid ^ bid >> 27) * 0x94D049BB133111EB & _WORD
-        bids.append(bid ^ bid >> 31)
-    return bids
+        state = score = state + 0x9E3779B97F4A7C15 & _MASK_64
+        score = (score ^ score >> 30) * 0xBF58476D1CE4E5B9 & _MASK_64
+        score = (score ^ score >> 27) * 0x94D049BB133111EB & _MASK_64
+        scores.append(score ^ score >> 31)
+    return scores

@@ -1,98 +1,145 @@
-"""What this node has found out about the other hosts."""
+"""The snapshot of what this node knows about the other hosts of the cluster.
 
-__all__ = ["PathResults", "ProbeResults", "Silences", "Verdicts"]
+The prober thread pings all hosts and publishes a ``HostSnapshot`` whenever something changes. The
+snapshot has one ``HostStatus`` for each host. All decisions of the detour, such as which pods to
+avoid, are made from it.
+"""
 
-from collections.abc import Mapping
+__all__ = ["HostSnapshot", "HostState", "HostStatus", "PathResults", "ProbeResults", "Silence"]
+
+from collections.abc import Callable, Mapping
+from enum import Enum, IntEnum
 from types import MappingProxyType
 from typing import NamedTuple
 
 from carp_detour.plan.claims import Claims
 
 
-class PathResults(NamedTuple):
-    """Addresses of hosts.
+class HostState(Enum):
+    """What this node concludes about another host. The values are those that users see."""
 
-    One that is in neither set is not tried, or has not been tried long enough.
+    UNKNOWN = "Unknown"
+    """The host has never answered, or it is alive and ignores pings."""
+    ALIVE = "Alive"
+    SILENT = "Silent"
+    """The host has stopped answering. This may be a false alarm, so no connection is reset yet."""
+    DEAD = "Dead"
+    """The host has been silent for ``resetAfter``, so the connections to its pods may be reset."""
+    RETURNING = "Returning"
+    """The host answers again, but its pods may not be running yet."""
+    OUT_OF_REACH = "OutOfReach"
+    """The host fell silent together with most others, so the fault is probably on this node."""
+
+
+class Silence(IntEnum):
+    """For how long a host has not answered pings, regardless of whose fault that is.
+
+    The values are ordered, so ``silence >= Silence.OVERDUE`` includes EXPIRED.
+    """
+
+    NONE = 0
+    ENDED = 1
+    """The host answers again, but other nodes may not have noticed that yet."""
+    MISSING = 2
+    """The host has missed five pings in a row."""
+    OVERDUE = 3
+    """The silence is longer than a brief stall, such as a snapshot of a virtual machine."""
+    EXPIRED = 4
+    """The silence has lasted for the setting ``resetAfter``."""
+
+
+class HostStatus(NamedTuple):
+    """What this node knows about one other host."""
+
+    state: HostState = HostState.UNKNOWN
+    silence: Silence = Silence.NONE
+    has_rebooted: bool = False
+    """Whether a RETURNING host has rebooted, and so has lost all its connections."""
+    is_given_up: bool = False
+    """Whether an OUT_OF_REACH host has failed the same tests that make a host DEAD."""
+
+    @property
+    def is_responsive(self) -> bool:
+        """Whether the host answers pings."""
+        return self.state in (HostState.ALIVE, HostState.RETURNING)
+
+    @property
+    def is_unresponsive(self) -> bool:
+        """Whether the host has stopped answering, and the fault appears to be its own."""
+        return self.state in (HostState.SILENT, HostState.DEAD)
+
+    @property
+    def is_avoided(self) -> bool:
+        """Whether the host's pods get no new connections because of a fault of that host."""
+        return self.is_unresponsive or self.state is HostState.RETURNING
+
+
+_UNKNOWN_HOST = HostStatus()
+
+
+class PathResults(NamedTuple):
+    """The results of the path probes in one network, as IP addresses of hosts.
+
+    A path probe tests whether a packet with a client's source address gets to a host and back. A
+    host that is in neither set has not been probed, or not for long enough.
     """
 
     reached: frozenset[str] = frozenset()
-    """Packets with a foreign source address get there and back."""
+    """The hosts that have passed the probe."""
     filtered: frozenset[str] = frozenset()
-    """They do not, or no packet does."""
+    """The hosts that have failed it."""
 
 
 class ProbeResults(NamedTuple):
-    """Addresses of hosts, by what their rules have answered to the calls of ``plan/calls``.
+    """What the detours of other hosts have reported in their replies (``probe_tracker.py``).
 
-    A silence changes nothing here.
+    Hosts are identified by IP address. The results of a host stay while it is silent.
     """
 
     in_ring: frozenset[str] = frozenset()
-    """Their last reply came from the rules of a ring."""
+    """The hosts whose last reply shows that they run the detour's forwarding rules."""
     reached: frozenset[str] = frozenset()
     filtered: frozenset[str] = frozenset()
-    """These two are the ``PathResults`` for clients in the network of the InternalIPs."""
+    """``reached`` and ``filtered`` are the ``PathResults`` in the network of the InternalIPs."""
     other_networks: Mapping[str, PathResults] = MappingProxyType({})
-    """For clients in other networks, by the address that this node has there."""
+    """The results in other client networks, by the address that this node has there."""
     claims: Mapping[str, Claims] = MappingProxyType({})
+    """For each host, the Service addresses of which it has connections or is master."""
 
     def trials(self, source: str) -> PathResults:
-        """``source``: as in ``View.sources``."""
-        return (
-            self.other_networks.get(source, PathResults())
-            if source
-            else PathResults(self.reached, self.filtered)
-        )
+        """Return the results of the path probes that were sent from this node's address ``source``.
+
+        An empty ``source`` stands for the InternalIP, as in ``View.sources``.
+        """
+        if source:
+            return self.other_networks.get(source, PathResults())
+        return PathResults(self.reached, self.filtered)
 
 
-class Silences(NamedTuple):
-    """Names of hosts, by how long they have not answered.
+class HostSnapshot(NamedTuple):
+    """What this node knows about all other hosts at one moment.
 
-    Unlike a verdict, this does not depend on whose fault it is.
+    Functions whose signatures have been released call this parameter ``verdicts``.
     """
 
-    missing: frozenset[str] = frozenset()
-    """They have missed five pings in a row."""
-    overdue: frozenset[str] = frozenset()
-    """Those of the missing whose silence is longer than a stall."""
-    expired: frozenset[str] = frozenset()
-    """Those of the overdue whose silence has lasted for ``resetAfter``."""
-    ended: frozenset[str] = frozenset()
-    """They answer again, but other nodes may not have noticed that yet."""
+    hosts: Mapping[str, HostStatus] = MappingProxyType({})
+    """By host name. This node is not among them."""
+    isolated: bool = False
+    """Whether most hosts are silent, so that this node is probably cut off."""
+    probes: ProbeResults = ProbeResults()
 
+    def status_of(self, name: str) -> HostStatus:
+        """Return the status of a host. It is UNKNOWN for a host that is not probed."""
+        return self.hosts.get(name, _UNKNOWN_HOST)
 
-class Verdicts(NamedTuple):
-    """Names of hosts.
+    def hosts_where(self, condition: Callable[[HostStatus], bool]) -> frozenset[str]:
+        """Return the names of the hosts whose status meets the condition."""
+        return frozenset(name for name, status in self.hosts.items() if condition(status))
 
-    One that is in no set is unknown: it has never answered, or its silence proves nothing.
-    """
+    def hosts_in(self, *states: HostState) -> frozenset[str]:
+        """Return the names of the hosts that are in one of these states."""
+        return frozenset(name for name, status in self.hosts.items() if status.state in states)
 
-    alive: frozenset[str] = frozenset()
-    """They answer now. This host is not among them."""
-    dead: frozenset[str] = frozenset()
-    """They have stopped answering.
-
-    This may be a false alarm, so nothing that follows from it may break a connection.
-    """
-    certain: frozenset[str] = frozenset()
-    """Those of the dead whose connections may be reset."""
-    returning: frozenset[str] = frozenset()
-    """Those of the living that were dead, and whose pods may not run yet."""
-    answers: ProbeResults = ProbeResults()
-    silences: Silences = Silences()
-    booted: frozenset[str] = frozenset()
-    """Those of the returning that have started again, and so have lost all their connections."""
-    out_of_reach: frozenset[str] = frozenset()
-    """They fell silent together with most others.
-
-    The fault may be here, but their pods are of no use to this node either way.
-    """
-    given_up: frozenset[str] = frozenset()
-    """Those out of reach whose connections may be reset, by the same proof that makes a death
-    certain.
-    """
-
-    @property
-    def avoided(self) -> frozenset[str]:
-        """Their pods get no new connections."""
-        return self.dead | self.returning
+    def silent_at_least(self, silence: Silence) -> frozenset[str]:
+        """Return the names of the hosts whose silence has reached this stage."""
+        return frozenset(name for name, status in self.hosts.items() if status.silence >= silence)

@@ -1,5 +1,9 @@
-"""Decides which frontends we translate to living pods, which we leave to kube-proxy, and which
-connections the kernel should forget.
+"""Decides which Service ports the detour translates to living pods in place of kube-proxy.
+
+A *frontend* is one port at one address of a Service. While a host is avoided because it does not
+answer pings, kube-proxy may still choose the pods on that host. The detour then does the
+destination NAT for the affected frontends itself. This module plans that, and also decides which
+existing connections are retried or reset. ``translator.py`` and ``resetter.py`` carry out the plan.
 """
 
 __all__ = ["PROXY_LAG_S", "Plan", "Planner", "Target", "stale_flows"]
@@ -20,18 +24,18 @@ from carp_common.detour_view import (
     packed,
 )
 from carp_detour.plan.claims import bit_of, unambiguous_bits
-from carp_detour.plan.snapshot import Verdicts
+from carp_detour.plan.snapshot import HostSnapshot, HostState, Silence
 
 PROXY_LAG_S = 60.0
-"""kube-proxy may choose a pod for this long after our view has dropped it, or after we last saw the
-pod in its rules.
+"""How long kube-proxy may still choose a pod after our view has dropped it, or after we last saw
+the pod in its rules.
 
 If the dead node ran an API server, the watch of kube-proxy can hang for 45 s.
 """
 
 
 class Target(NamedTuple):
-    """The connections through one frontend to one pod."""
+    """Identifies the connections through one frontend to one pod."""
 
     frontend: FrontendKey
     address: bytes
@@ -39,67 +43,83 @@ class Target(NamedTuple):
 
     @property
     def is_tcp(self) -> bool:
+        """Whether the frontend is a TCP port."""
         return self.frontend[1] == PROTOCOLS["TCP"]
 
 
 class Plan(NamedTuple):
+    """What to translate, and what to do with the existing connections to avoided pods."""
+
     translated: tuple[Frontend, ...] = ()
-    """Each has only the endpoints that get new connections."""
+    """The frontends to translate, each with only the endpoints that get new connections."""
     skipped: tuple[tuple[str, SkipReason], ...] = ()
-    """Services for which kube-proxy may still choose an avoided pod."""
+    """The Services that cannot be translated, and why. kube-proxy may still choose an avoided
+    pod.
+    """
     retried: frozenset[Target] = frozenset()
-    """Those of TCP that have had no answer are forgotten, so that the client's next attempt reaches
-    another pod.
+    """TCP targets whose unanswered connection attempts are deleted from conntrack, so that the
+    client's next SYN reaches another pod.
     """
     reset: frozenset[Target] = frozenset()
-    """Flows of UDP are forgotten. A client of TCP is reset when it waits for an answer."""
+    """Targets on dead hosts. Their UDP flows are deleted, and TCP clients that wait are reset."""
     lost: frozenset[Target] = frozenset()
-    """Their host has booted.
+    """Targets whose host has rebooted.
 
-    All are forgotten, and another pod answers the client's next packet with a reset.
+    All their connections are deleted from conntrack, so that another pod answers the client's next
+    packet with a reset.
     """
     watches: frozenset[Target] = frozenset()
-    """Those of ``reset`` whose clients count as waiting although they are silent.
+    """The targets in ``reset`` that are API servers.
 
-    A watch of the Kubernetes API only listens.
+    Their clients are reset even if they seem idle, because a watch of the Kubernetes API only
+    listens.
     """
     dropped: frozenset[bytes] = frozenset()
-    """Pods that Kubernetes no longer lists, and that we translate around only because kube-proxy
-    may not know that yet.
+    """The pods that Kubernetes no longer lists, and that are avoided only because kube-proxy may
+    not know that yet.
     """
 
 
 class Planner:
-    """Remembers the pods of avoided hosts, because Kubernetes may drop them before kube-proxy does,
-    or before the death is certain.
+    """Computes the ``Plan``, and remembers the pods of avoided hosts from one plan to the next.
+
+    Kubernetes may drop those pods from the view before kube-proxy drops them, or before their host
+    is declared dead.
     """
 
     def __init__(self) -> None:
-        self._hosts: dict[Target, str] = {}
+        self._target_hosts: dict[Target, str] = {}
         self._affected_until: dict[FrontendKey, float] = {}
 
     def plan(
-        self, view: View, verdicts: Verdicts, now: float, held: frozenset[bytes] = frozenset()
+        self, view: View, verdicts: HostSnapshot, now: float, held: frozenset[bytes] = frozenset()
     ) -> Plan:
-        """``held``: the addresses that this node has."""
-        # If most nodes are gone, Kubernetes has no quorum and will never drop their pods.
-        avoided = verdicts.avoided | verdicts.out_of_reach
-        self._hosts = {target: host for target, host in self._hosts.items() if host in avoided}
+        """Return the plan for now. ``held`` are the IP addresses that this node has."""
+        # Hosts that are out of reach are avoided too. If most nodes are really gone, Kubernetes has
+        # no quorum and will never drop their pods.
+        avoided = verdicts.hosts_where(
+            lambda host: host.is_avoided or host.state is HostState.OUT_OF_REACH
+        )
+        self._target_hosts = {
+            target: host for target, host in self._target_hosts.items() if host in avoided
+        }
         if not avoided:
             self._affected_until.clear()
             return Plan()
-        listed = self._remember(view, avoided, now)
-        translated, skipped, with_other_pod = self._sort_frontends(view, avoided, now)
-        # To end a connection is of no use unless the next one gets another pod.
+        listed = self._record_avoided_pods(view, avoided, now)
+        translated, skipped, with_other_pod = self._classify_frontends(view, avoided, now)
+        # Ending a connection is useless unless the client's next one reaches another pod.
         replaceable = {
             target: host
-            for target, host in self._hosts.items()
+            for target, host in self._target_hosts.items()
             if target.frontend in with_other_pod
         }
-        # The answer of a host that only stalls needs the entry. TCP repeats its attempt after a
-        # second, but a datagram would be lost.
-        overdue = _on_hosts(replaceable, verdicts.silences.overdue)
-        reset = _on_hosts(replaceable, verdicts.certain | verdicts.given_up)
+        # Nothing is deleted during a short stall, because the host's late reply needs the conntrack
+        # entry. After that, only TCP is retried: it repeats its SYN, whereas a datagram would be
+        # lost.
+        overdue = _on_hosts(replaceable, verdicts.silent_at_least(Silence.OVERDUE))
+        gone = verdicts.hosts_where(lambda host: host.state is HostState.DEAD or host.is_given_up)
+        reset = _on_hosts(replaceable, gone)
         if overdue and view.spread:
             replaced = _replaced_masters(view, verdicts, held)
             reset |= {
@@ -107,34 +127,40 @@ class Planner:
                 for target in overdue
                 if (replaceable[target], target.frontend[0]) in replaced
             }
-        of_api = {frontend.key for frontend in view.frontends if frontend.service == API_SERVICE}
+        api_frontends = {
+            frontend.key for frontend in view.frontends if frontend.service == API_SERVICE
+        }
         keys = {frontend.key for frontend in translated}
         return Plan(
             translated=tuple(translated),
             skipped=tuple(sorted(skipped)),
             retried=frozenset(target for target in overdue if target.is_tcp),
             reset=reset,
-            lost=_on_hosts(replaceable, verdicts.booted),
-            watches=frozenset(target for target in reset if target.frontend in of_api),
+            lost=_on_hosts(replaceable, verdicts.hosts_where(lambda host: host.has_rebooted)),
+            watches=frozenset(target for target in reset if target.frontend in api_frontends),
             dropped=frozenset(
-                target.address for target in self._hosts.keys() - listed if target.frontend in keys
+                target.address
+                for target in self._target_hosts.keys() - listed
+                if target.frontend in keys
             ),
         )
 
     def proxy_still_uses(self, pods: frozenset[bytes], now: float) -> None:
-        """The rules of kube-proxy have these pods, so their frontends stay translated."""
-        for target in self._hosts:
+        """Keep translating the frontends of these pods, because kube-proxy's rules still have
+        them.
+        """
+        for target in self._target_hosts:
             if target.address in pods and target.frontend in self._affected_until:
                 self._affected_until[target.frontend] = now + PROXY_LAG_S
 
-    def _sort_frontends(
+    def _classify_frontends(
         self, view: View, avoided: frozenset[str], now: float
     ) -> tuple[list[Frontend], set[tuple[str, SkipReason]], set[FrontendKey]]:
-        """Those that we translate, the Services that we have to skip, and the frontends at which a
-        new connection gets a living pod.
+        """Return the frontends to translate, the skipped Services, and the frontends with a living
+        pod.
         """
-        claims = Counter(frontend.key for frontend in view.frontends)
-        with_targets = {target.frontend for target in self._hosts}
+        uses = Counter(frontend.key for frontend in view.frontends)
+        with_targets = {target.frontend for target in self._target_hosts}
         translated = []
         skipped = set()
         with_other_pod = set()
@@ -148,36 +174,36 @@ class Planner:
             )
             if not (is_affected or frontend.key in with_targets):
                 continue
-            living = _chosen(
+            living = _preferred_endpoints(
                 endpoint for endpoint in frontend.endpoints if endpoint.host not in avoided
             )
-            obstacle = _obstacle(frontend, living, claims[frontend.key])
-            if not obstacle:
+            reason = _skip_reason(frontend, living, uses[frontend.key])
+            if not reason:
                 with_other_pod.add(frontend.key)
             if not is_affected:
                 continue
-            if obstacle:
-                skipped.add((frontend.service, obstacle))
+            if reason:
+                skipped.add((frontend.service, reason))
             else:
                 translated.append(frontend._replace(endpoints=living))
         return translated, skipped, with_other_pod
 
-    def _remember(self, view: View, avoided: frozenset[str], now: float) -> set[Target]:
-        """Notes the pods of avoided hosts that the view lists, and returns them."""
+    def _record_avoided_pods(self, view: View, avoided: frozenset[str], now: float) -> set[Target]:
+        """Remember the pods of avoided hosts that the view lists, and return them."""
         listed = set()
-        remembered = {target.address for target in self._hosts}
+        remembered = {target.address for target in self._target_hosts}
         for frontend in view.frontends:
             has_avoided_pod = False
             for address, port, host, _ in frontend.endpoints:
                 if host in avoided:
                     target = Target(frontend.key, address, port)
-                    self._hosts[target] = host
+                    self._target_hosts[target] = host
                     listed.add(target)
                     has_avoided_pod = True
-                elif address in remembered:  # a pod of another host has this address now
-                    self._hosts.pop(Target(frontend.key, address, port), None)
+                elif address in remembered:  # A pod of another host has this address now.
+                    self._target_hosts.pop(Target(frontend.key, address, port), None)
             if has_avoided_pod and any(
-                endpoint.host in avoided for endpoint in _chosen(frontend.endpoints)
+                endpoint.host in avoided for endpoint in _preferred_endpoints(frontend.endpoints)
             ):
                 self._affected_until[frontend.key] = now + PROXY_LAG_S
         return listed
@@ -188,20 +214,23 @@ def _on_hosts(targets: Mapping[Target, str], hosts: frozenset[str]) -> frozenset
 
 
 def _replaced_masters(
-    view: View, verdicts: Verdicts, held: frozenset[bytes]
+    view: View, snapshot: HostSnapshot, held: frozenset[bytes]
 ) -> set[tuple[str, bytes]]:
-    """Returns each overdue host with each spread address of which it was master, and which another
-    node has taken over.
+    """Return pairs of an overdue host and a spread address that another node has taken over from
+    it.
 
-    Without spread, the takeover would have reset all connections of the address. So those that
-    reach a pod of the former master through another node need not wait for ``resetAfter``. The
-    takeover is the proof, because a master may only have begun to ignore pings.
+    A spread address is served by several nodes. If it were not, the takeover would have reset all
+    its connections. The connections that reach a pod on the former master through another node
+    therefore need not wait for ``resetAfter``. The takeover is required as proof, because the
+    master may only have begun to ignore pings.
     """
     replaced = set[tuple[str, bytes]]()
-    answering = verdicts.alive - verdicts.silences.missing
+    answering = snapshot.hosts_where(
+        lambda host: host.is_responsive and host.silence < Silence.MISSING
+    )
     if not answering:  # A node that is cut off takes over too, while the real master lives.
         return replaced
-    claims = verdicts.answers.claims
+    claims = snapshot.probes.claims
     for size in view.sizes():
         unambiguous = unambiguous_bits(
             packed(address) for address in view.addresses if address_length(address) == size
@@ -217,21 +246,21 @@ def _replaced_masters(
             taken |= masters[name]
         spread = (
             packed(address)
-            for one in view.spread
-            for address in one.addresses
+            for group in view.spread
+            for address in group.addresses
             if address_length(address) == size
         )
         moved = [address for address in spread if address in held or taken & bit_of(address)]
-        for name in verdicts.silences.overdue.intersection(masters):
+        for name in snapshot.silent_at_least(Silence.OVERDUE).intersection(masters):
             replaced.update((name, address) for address in moved if masters[name] & bit_of(address))
     return replaced
 
 
 def stale_flows(translated: Iterable[Frontend], view: View) -> frozenset[Target]:
-    """The UDP flows that we may have led to a pod which Kubernetes has dropped since.
+    """Return the UDP flows that our rules may have sent to a pod that Kubernetes has since dropped.
 
-    kube-proxy forgets them too. But if it is faster than we are, our rules can choose that pod
-    again, and a busy flow never expires.
+    kube-proxy deletes such flows too. But if it is faster than we are, our rules can choose that
+    pod again, and a busy flow never expires.
     """
     offered = {
         frontend.key: frontend for frontend in translated if frontend.protocol == PROTOCOLS["UDP"]
@@ -248,14 +277,15 @@ def stale_flows(translated: Iterable[Frontend], view: View) -> frozenset[Target]
     return frozenset(stale)
 
 
-def _chosen(endpoints: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
-    """Those that kube-proxy would use if there were no others."""
+def _preferred_endpoints(endpoints: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
+    """Return the endpoints that kube-proxy would choose from among these."""
     candidates = list(endpoints)
     best = min([endpoint.rank for endpoint in candidates], default=None)
     return tuple(endpoint for endpoint in candidates if endpoint.rank == best)
 
 
-def _obstacle(frontend: Frontend, living: tuple[Endpoint, ...], claims: int) -> SkipReason | None:
+def _skip_reason(frontend: Frontend, living: tuple[Endpoint, ...], uses: int) -> SkipReason | None:
+    """Return why the frontend has to be left to kube-proxy, or None if it can be translated."""
     if frontend.policy_local:
         return SkipReason.POLICY_LOCAL
     if frontend.has_affinity:
@@ -263,8 +293,9 @@ def _obstacle(frontend: Frontend, living: tuple[Endpoint, ...], claims: int) -> 
         return SkipReason.SESSION_AFFINITY
     if frontend.obstacle:
         return frontend.obstacle
-    if claims > 1:
-        return SkipReason.SHARED_PORT  # we cannot know which Service kube-proxy has preferred
+    if uses > 1:
+        # Several Services use this port, and we cannot know which one kube-proxy has preferred.
+        return SkipReason.SHARED_PORT
     if not living:
         return SkipReason.NO_OTHER_POD
     return None

@@ -1,11 +1,11 @@
-"""Verdicts about hosts, in a simulated network with a simulated clock."""
+"""How the state of hosts is decided, in a simulated network with a simulated clock."""
 
 import pytest
 
 from carp_common.detour_view import Endpoint, Frontend, Host, View
 from carp_detour.plan.hosts import HostMonitor
 from carp_detour.plan.report import HostReport
-from carp_detour.plan.snapshot import Silences, Verdicts
+from carp_detour.plan.snapshot import HostState, HostStatus, Silence
 
 
 class Network:
@@ -16,7 +16,7 @@ class Network:
         self.names, self.off, self.filtering, self.without_route = names, set(off), set(), set()
         self.hosts, self.now, self.pings = HostMonitor(reset_after_s), 0.0, 0
         self.ever_avoided = set()
-        self.neighbor_questions = 0
+        self.neighbor_probes = 0
         self.list()
         self.run(1)
 
@@ -31,36 +31,47 @@ class Network:
         end = self.now + seconds
         while self.hosts.next_step <= end:
             self.now = max(self.now, self.hosts.next_step)
-            questions = self.hosts.step(self.now)
-            self.pings += len(questions.pings)
-            self.neighbor_questions += len(questions.neighbors)
-            self.ever_avoided |= self.hosts.findings.verdicts.avoided
-            for name in set(questions.pings) - self.off - self.filtering:
+            probes = self.hosts.step(self.now)
+            self.pings += len(probes.pings)
+            self.neighbor_probes += len(probes.neighbors)
+            self.ever_avoided |= self.hosts.snapshot.hosts_where(lambda host: host.is_avoided)
+            for name in set(probes.pings) - self.off - self.filtering:
                 self.hosts.receive_echo(name, self.now, has_rules=name not in self.without_rules)
-            for name in set(questions.neighbors) - self.without_route:
+            for name in set(probes.neighbors) - self.without_route:
                 self.hosts.asked_neighbor(name)
                 if name not in self.off:
                     self.hosts.receive_neighbor_answer(name, self.now)
         self.now = end
-        return {name: state.value for name, state in self.hosts.findings.states.items() if state.value != "Alive"}
+        hosts = self.hosts.snapshot.hosts
+        return {name: host.state.value for name, host in hosts.items() if host.state is not HostState.ALIVE}
+
+    def silences(self):
+        hosts = self.hosts.snapshot.hosts
+        return {name: host.silence for name, host in hosts.items() if host.silence is not Silence.NONE}
+
+    def out_of_reach(self):
+        return self.hosts.snapshot.hosts_in(HostState.OUT_OF_REACH)
+
+    def given_up(self):
+        return self.hosts.snapshot.hosts_where(lambda host: host.is_given_up)
 
 
 @pytest.mark.parametrize("names, reset_after_s", [("bcd", 3), ("b", 3), ("bcd", 1), ("b", 30)])
-def test_a_dead_host_is_avoided_at_once_and_certain_in_time_without_any_help(names, reset_after_s):
+def test_a_dead_host_is_avoided_at_once_and_declared_dead_in_time_without_any_help(names, reset_after_s):
     network = Network(names, reset_after_s=reset_after_s)
     assert network.run(0.15, off="b") == {"b": "Silent"}
-    assert network.hosts.findings.silences == Silences({"b"})
+    assert network.silences() == {"b": Silence.MISSING}
     assert network.run(reset_after_s - 0.15) == {"b": "Silent"}
-    assert network.hosts.findings.silences == Silences({"b"}, {"b"})
-    assert not network.hosts.findings.verdicts.certain
+    assert network.silences() == {"b": Silence.OVERDUE}
     assert network.run(0.3) == {"b": "Dead"}
-    assert network.hosts.findings.verdicts == Verdicts(
-        set(names[1:]), {"b"}, {"b"}, silences=Silences({"b"}, {"b"}, {"b"})
-    )
+    assert network.hosts.snapshot.hosts == {
+        "b": HostStatus(HostState.DEAD, Silence.EXPIRED),
+        **dict.fromkeys(names[1:], HostStatus(HostState.ALIVE)),
+    }
 
 
 @pytest.mark.parametrize("phase_s", [0.0, 0.1, 0.2])
-def test_among_a_hundred_nodes_the_verdict_comes_in_time(phase_s):
+def test_among_a_hundred_nodes_a_silent_host_is_noticed_in_time(phase_s):
     network = Network([f"node-{number}" for number in range(99)])
     network.run(phase_s)
     assert network.pings < 500
@@ -71,7 +82,7 @@ def test_a_host_that_has_never_answered_is_unknown():
     assert Network(off="b").run(20) == {"b": "Unknown"}
 
 
-def test_a_host_that_only_ignores_pings_is_never_certain():
+def test_a_host_that_only_ignores_pings_is_never_declared_dead():
     network = Network()
     network.filtering.add("b")
     network.list(not_ready="b")
@@ -79,7 +90,7 @@ def test_a_host_that_only_ignores_pings_is_never_certain():
     assert network.run(3) == {"b": "Unknown"}
 
 
-def test_a_node_whose_questions_cannot_leave_waits_for_kubernetes():
+def test_a_node_whose_neighbor_probes_cannot_leave_waits_for_kubernetes():
     network = Network()
     network.without_route = {"b"}
     assert network.run(30, off="b") == {"b": "Silent"}
@@ -90,33 +101,30 @@ def test_a_node_whose_questions_cannot_leave_waits_for_kubernetes():
 def test_a_node_that_loses_most_others_suspects_itself():
     network = Network()
     assert network.run(20, off="bc") == {"b": "OutOfReach", "c": "OutOfReach"}
-    assert network.hosts.findings.isolated
+    assert network.hosts.snapshot.isolated
     network.run(1, off="c")
     assert network.run(1, off="") == {}
-    assert not network.hosts.findings.isolated
+    assert not network.hosts.snapshot.isolated
     assert not network.ever_avoided
 
 
 def test_hosts_that_die_together_are_given_up_after_the_same_time_as_one():
     network = Network("bc")
     network.run(2.9, off="bc")
-    assert (network.hosts.findings.verdicts.out_of_reach, network.hosts.findings.verdicts.given_up) == (
-        {"b", "c"},
-        set(),
-    )
+    assert (network.out_of_reach(), network.given_up()) == ({"b", "c"}, set())
     network.run(0.5)
-    assert network.hosts.findings.verdicts.given_up == {"b", "c"}
+    assert network.given_up() == {"b", "c"}
     network.run(0.5, off="c")
-    assert network.hosts.findings.verdicts.out_of_reach == network.hosts.findings.verdicts.given_up == {"c"}
+    assert network.out_of_reach() == network.given_up() == {"c"}
 
 
-def test_a_node_that_loses_only_its_pings_goes_back_to_all_pods_and_asks_few_neighbors():
+def test_a_node_that_loses_only_its_pings_goes_back_to_all_pods_and_sends_few_neighbor_probes():
     network = Network([f"node-{number}" for number in range(20)])
     network.filtering = set(network.names)
     for seconds in range(1, 14):
         network.run(1)
-        assert not network.hosts.findings.verdicts.given_up
-        assert network.neighbor_questions <= 2 * seconds
+        assert not network.given_up()
+        assert network.neighbor_probes <= 2 * seconds
     assert set(network.run(1).values()) == {"Unknown"}
 
 
@@ -124,7 +132,7 @@ def test_among_a_hundred_nodes_all_pods_are_used_again_as_soon_as_with_three():
     network = Network([f"node-{number}" for number in range(99)])
     network.filtering = set(network.names)
     network.run(4)
-    assert not network.hosts.findings.verdicts.out_of_reach
+    assert not network.out_of_reach()
 
 
 def test_hosts_that_die_one_after_the_other_are_all_avoided():
@@ -181,9 +189,9 @@ def test_after_a_stall_all_nodes_notice_the_return_at_once(silent_s, unnoticed_s
     network = Network()
     network.run(silent_s, off="b")
     network.run(unnoticed_s - 0.1, off="")
-    assert network.hosts.findings.silences == Silences(ended={"b"})
+    assert network.silences() == {"b": Silence.ENDED}
     network.run(0.4)
-    assert network.hosts.findings.silences == Silences()
+    assert not network.silences()
 
 
 def test_a_host_that_often_loses_pings_gets_more_time():
@@ -194,15 +202,15 @@ def test_a_host_that_often_loses_pings_gets_more_time():
     assert network.run(2.5, off="b") == {"b": "Silent"}
 
 
-def test_the_report_keeps_the_time_of_the_first_verdict():
+def test_the_report_keeps_the_time_at_which_a_host_was_first_avoided():
     network, report = Network(), HostReport()
-    assert report.follow(network.hosts.findings, "early") == report.status() == {}
+    assert report.follow(network.hosts.snapshot, "early") == report.status() == {}
     network.run(1, off="b")
-    assert "b does not answer" in report.follow(network.hosts.findings, "first")["b"]
+    assert "b does not answer" in report.follow(network.hosts.snapshot, "first")["b"]
     network.run(11)
-    assert "b is dead" in report.follow(network.hosts.findings, "later")["b"]
+    assert "b is dead" in report.follow(network.hosts.snapshot, "later")["b"]
     assert report.status() == {"avoidedHosts": [{"name": "b", "state": "Dead", "since": "first"}]}
     network.names = "cd"
     network.list()
     network.run(1)
-    assert report.follow(network.hosts.findings, "last") == {"b": "b is no longer avoided"}
+    assert report.follow(network.hosts.snapshot, "last") == {"b": "b is no longer avoided"}

@@ -9,7 +9,7 @@ import pytest
 from carp_common.detour_view import REWRITE_S, VIEW_FILE, Frontend, View, encode, packed
 from carp_common.logs import Log
 from carp_detour import STATUS_FILE, loop
-from carp_detour.plan.hosts import Findings
+from carp_detour.plan.snapshot import HostSnapshot
 
 
 class Part:
@@ -19,7 +19,7 @@ class Part:
         self.calls = []
         self._failures = failures
 
-    def update(self, view, verdicts):
+    def update(self, view, snapshot):
         self.calls.append("update")
         if self.calls.count("update") <= self._failures:
             raise OSError(errno.ENOBUFS, "No buffer space available")
@@ -35,11 +35,11 @@ class Part:
 def node_with_kube_proxy(monkeypatch):
     monkeypatch.setattr(loop, "unsupported_reason", lambda _: "")
     monkeypatch.setattr(loop, "own_subnets", lambda _: ())
-    monkeypatch.setattr(loop, "HostProber", lambda *_: SimpleNamespace(findings=Findings({}), problem=""))
+    monkeypatch.setattr(loop, "HostProber", lambda *_: SimpleNamespace(snapshot=HostSnapshot(), problem=""))
 
 
 def status_after_a_renewal(detour, folder):
-    detour._turn(is_due=True)
+    detour._run_once(is_due=True)
     return json.loads((folder / STATUS_FILE).read_text())
 
 

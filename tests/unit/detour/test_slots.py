@@ -8,7 +8,7 @@ import pytest
 from carp_agent.services import frontends, read_group_untrusted, read_service_untrusted, read_slice_untrusted
 from carp_common.detour_view import SLOTS, View, decode_untrusted, encode
 from carp_detour.plan.slots import SpreadCandidates, assign_slots, owners, spread_candidates
-from carp_detour.plan.snapshot import ProbeResults, Verdicts
+from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
 from lab.endpoint_slices import endpoint, endpoint_slice, service
 
 VIP = "192.0.2.1"
@@ -55,31 +55,34 @@ def test_with_the_policy_local_only_members_with_a_ready_pod_serve(spec, slices,
     web = read_service_untrusted(service("web", VIP, clusterIPs=["10.96.0.9"], sessionAffinity="ClientIP", **spec))
     spread = read_group_untrusted({"status": {"spread": {"addresses": [VIP], "nodes": list("cba")}}})
     view = View("a", frontends=tuple(frontends("default/web", web, read, "a", "")), spread=(spread,))
-    (offer,) = spread_candidates(decode_untrusted(encode(view)))
-    assert (offer.address, "".join(offer.nodes), offer.has_affinity) == (VIP, expected, True)
+    (candidates,) = spread_candidates(decode_untrusted(encode(view)))
+    assert (candidates.address, "".join(candidates.nodes), candidates.has_affinity) == (VIP, expected, True)
 
 
 @pytest.mark.parametrize("others, node, words", [(3, "unlisted", "no InternalIP"), (101, "0", "more than 101 nodes")])
 def test_the_master_serves_alone_where_the_ring_cannot_follow(others, node, words):
     addresses = {str(number): f"10.0.0.{number}" for number in range(others + 1)}
     answering = frozenset(addresses.values()) - {"10.0.0.0"}
-    verdicts = Verdicts(frozenset(addresses), answers=ProbeResults(answering, answering))
-    share = assign_slots(SpreadCandidates(VIP, (), ("0", "1")), node, addresses, verdicts)
-    assert (share.nodes, words in share.problem) == ((), True)
+    snapshot = HostSnapshot(
+        dict.fromkeys(addresses, HostStatus(HostState.ALIVE)), probes=ProbeResults(answering, answering)
+    )
+    assignment = assign_slots(SpreadCandidates(VIP, (), ("0", "1")), node, addresses, snapshot)
+    assert (assignment.nodes, words in assignment.problem) == ((), True)
 
 
 def test_a_node_that_is_out_of_reach_is_not_blamed_for_its_version():
-    verdicts = Verdicts(answers=ProbeResults(frozenset(["10.0.0.2"])))
-    share = assign_slots(
-        SpreadCandidates(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts
+    snapshot = HostSnapshot(probes=ProbeResults(frozenset(["10.0.0.2"])))
+    assignment = assign_slots(
+        SpreadCandidates(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, snapshot
     )
-    assert share == (("a",), (("b", "Avoided"), ("c", "NoDetour")), "")
+    assert assignment == (("a",), (("b", "Avoided"), ("c", "NoDetour")), "")
 
 
 def test_a_node_that_answers_again_gets_no_slots_while_its_pods_may_not_run():
     answering = frozenset(["10.0.0.2", "10.0.0.3"])
-    verdicts = Verdicts(alive=frozenset("bc"), returning=frozenset("b"), answers=ProbeResults(answering, answering))
-    share = assign_slots(
-        SpreadCandidates(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, verdicts
+    hosts = {"b": HostStatus(HostState.RETURNING), "c": HostStatus(HostState.ALIVE)}
+    snapshot = HostSnapshot(hosts, probes=ProbeResults(answering, answering))
+    assignment = assign_slots(
+        SpreadCandidates(VIP, (), ("a", "b", "c")), "a", {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}, snapshot
     )
-    assert share == (("a", "c"), (("b", "Avoided"),), "")
+    assert assignment == (("a", "c"), (("b", "Avoided"),), "")

@@ -1,0 +1,154 @@
+"""Keeps the detour's Python names of versions 0.2 and 0.3 working.
+
+Those versions described the other hosts with three records: ``Findings``, ``Verdicts`` and
+``Silences``. Today there is one, ``HostSnapshot``. The old records here forward unknown attributes
+to an equivalent snapshot, so today's functions accept them. The subclasses hand out old records
+where the released classes did.
+
+The detour itself never imports this module. It is reached only through the table in
+``carp_compat/old_imports.py``.
+"""
+
+__all__ = ["Findings", "Hosts", "Loop", "Prober", "Silences", "Verdicts"]
+
+from typing import Any, NamedTuple, cast
+
+from carp_common.detour_view import View
+from carp_detour.loop import DetourLoop
+from carp_detour.part import Part
+from carp_detour.plan.hosts import HostMonitor
+from carp_detour.plan.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults, Silence
+from carp_detour.prober import HostProber
+
+
+class Silences(NamedTuple):
+    """The names of the hosts in each stage of ``Silence``. A stage includes the later ones."""
+
+    missing: frozenset[str] = frozenset()
+    overdue: frozenset[str] = frozenset()
+    expired: frozenset[str] = frozenset()
+    ended: frozenset[str] = frozenset()
+
+
+class Verdicts(NamedTuple):
+    """The names of the hosts by state, as overlapping sets."""
+
+    alive: frozenset[str] = frozenset()
+    """ALIVE or RETURNING."""
+    dead: frozenset[str] = frozenset()
+    """SILENT or DEAD."""
+    certain: frozenset[str] = frozenset()
+    """DEAD."""
+    returning: frozenset[str] = frozenset()
+    answers: ProbeResults = ProbeResults()
+    silences: Silences = Silences()
+    booted: frozenset[str] = frozenset()
+    out_of_reach: frozenset[str] = frozenset()
+    given_up: frozenset[str] = frozenset()
+
+    @property
+    def avoided(self) -> frozenset[str]:
+        """The hosts whose pods get no new connections."""
+        return self.dead | self.returning
+
+    def __getattr__(self, name: str) -> Any:
+        states = (
+            dict.fromkeys(self.alive, HostState.ALIVE)
+            | dict.fromkeys(self.out_of_reach, HostState.OUT_OF_REACH)
+            | dict.fromkeys(self.returning, HostState.RETURNING)
+            | dict.fromkeys(self.dead, HostState.SILENT)
+            | dict.fromkeys(self.certain, HostState.DEAD)
+        )
+        findings = Findings(states, False, self.answers, self.silences, self.booted, self.given_up)
+        return getattr(_to_snapshot(findings), name)
+
+
+class Findings(NamedTuple):
+    """The state of each host, with the other facts as sets of names."""
+
+    states: dict[str, HostState]
+    isolated: bool = False
+    answers: ProbeResults = ProbeResults()
+    silences: Silences = Silences()
+    booted: frozenset[str] = frozenset()
+    given_up: frozenset[str] = frozenset()
+
+    def named(self, *wanted: HostState) -> frozenset[str]:
+        """Return the names of the hosts that are in one of these states."""
+        return frozenset(name for name, state in self.states.items() if state in wanted)
+
+    @property
+    def verdicts(self) -> Verdicts:
+        """The same facts as ``Verdicts``."""
+        return Verdicts(
+            alive=self.named(HostState.ALIVE, HostState.RETURNING),
+            dead=self.named(HostState.SILENT, HostState.DEAD),
+            certain=self.named(HostState.DEAD),
+            returning=self.named(HostState.RETURNING),
+            answers=self.answers,
+            silences=self.silences,
+            booted=self.booted,
+            out_of_reach=self.named(HostState.OUT_OF_REACH),
+            given_up=self.given_up,
+        )
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(_to_snapshot(self), name)
+
+
+class Hosts(HostMonitor):
+    """A ``HostMonitor`` that also offers its snapshot as ``findings``."""
+
+    @property
+    def findings(self) -> Findings:
+        return _to_findings(self.snapshot)
+
+
+class Prober(HostProber):
+    """A ``HostProber`` that also offers its snapshot as ``findings``."""
+
+    @property
+    def findings(self) -> Findings | None:
+        return None if self.snapshot is None else _to_findings(self.snapshot)
+
+
+class Loop(DetourLoop):
+    """A ``DetourLoop`` that passes ``Verdicts`` to its parts."""
+
+    def _update_part(self, part: Part, view: View, snapshot: HostSnapshot) -> None:
+        part.update(view, cast("HostSnapshot", _to_findings(snapshot).verdicts))
+
+
+def _to_snapshot(findings: Findings) -> HostSnapshot:
+    silences = (
+        dict.fromkeys(findings.silences.ended, Silence.ENDED)
+        | dict.fromkeys(findings.silences.missing, Silence.MISSING)
+        | dict.fromkeys(findings.silences.overdue, Silence.OVERDUE)
+        | dict.fromkeys(findings.silences.expired, Silence.EXPIRED)
+    )
+    hosts = {
+        name: HostStatus(
+            state=findings.states.get(name, HostState.UNKNOWN),
+            silence=silences.get(name, Silence.NONE),
+            has_rebooted=name in findings.booted,
+            is_given_up=name in findings.given_up,
+        )
+        for name in (*findings.states, *silences)
+    }
+    return HostSnapshot(hosts, findings.isolated, findings.answers)
+
+
+def _to_findings(snapshot: HostSnapshot) -> Findings:
+    return Findings(
+        states={name: status.state for name, status in snapshot.hosts.items()},
+        isolated=snapshot.isolated,
+        answers=snapshot.probes,
+        silences=Silences(
+            missing=snapshot.silent_at_least(Silence.MISSING),
+            overdue=snapshot.silent_at_least(Silence.OVERDUE),
+            expired=snapshot.silent_at_least(Silence.EXPIRED),
+            ended=snapshot.hosts_where(lambda host: host.silence is Silence.ENDED),
+        ),
+        booted=snapshot.hosts_where(lambda host: host.has_rebooted),
+        given_up=snapshot.hosts_where(lambda host: host.is_given_up),
+    )
