@@ -54,7 +54,8 @@ class Fields:
     def __init__(self, table: object, place: str, problems: Problems) -> None:
         self.place = place
         self.problems = problems
-        self._known_keys: set[str] = set()
+        self._seen: set[str] = set()
+        """The keys that a getter has asked for, which are the known keys of this table."""
         self._table: Mapping[str, Any] = {}
         if isinstance(table, Mapping):
             self._table = table
@@ -99,23 +100,23 @@ class Fields:
         group would not run as intended.
         """
         for key in self._table:
-            if key in self._known_keys:
+            if key in self._seen:
                 continue
             name = _UNWRITABLE.sub("?", str(key))
             if self.problems.ignore_unknown:
                 message = "this release does not know the field and ignores it"
                 self.problems.ignored.append(Problem(self._place_of(name), message))
                 continue
-            similar = difflib.get_close_matches(str(key), self._known_keys, n=1)
+            similar = difflib.get_close_matches(str(key), self._seen, n=1)
             if similar:
                 hint = f"did you mean {similar[0]!r}?"
             else:
-                hint = f"known here: {', '.join(sorted(self._known_keys))}"
+                hint = f"known here: {', '.join(sorted(self._seen))}"
             self.problem(name, f"unknown key; {hint}")
 
     def ignore(self, *keys: str) -> None:
         """Mark keys as known, so that ``refuse_unknown`` does not report them."""
-        self._known_keys.update(keys)
+        self._seen.update(keys)
 
     def table(self, key: str) -> "Fields":
         """Return a nested table, which is empty if the key is missing."""
@@ -182,7 +183,7 @@ class Fields:
     def integer(self, key: str, default: int | None, lowest: int, highest: int) -> int:
         """Return an integer in the range. The key is required if ``default`` is None."""
         if default is None and key not in self._table:
-            self._known_keys.add(key)
+            self._seen.add(key)
             self.problem(key, f"is missing; give a whole number from {lowest} to {highest}")
             return lowest
         value = self._get(key, default)
@@ -222,7 +223,7 @@ class Fields:
             return default_s
 
     def _get(self, key: str, default: object) -> Any:
-        self._known_keys.add(key)
+        self._seen.add(key)
         return self._table.get(key, default)
 
 
