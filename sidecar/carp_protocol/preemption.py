@@ -80,7 +80,8 @@ class PreemptionHoldOff:
     Groups of a sync group stay on one host, so this member would soon have to give the addresses
     back.
     """
-    _backoff_s: float = 0.0
+    _refused_s: float = 0.0
+    """The length of the last back-off."""
     patient_until: float = 0.0
     """Until this time the master may still change its MAC, which this member has to know before it
     takes over.
@@ -93,9 +94,9 @@ class PreemptionHoldOff:
 
     def refused(self, now: float) -> None:
         """Start or extend the back-off, because the kernel has refused the addresses."""
-        again = now - self.refused_until < self._backoff_s
-        self._backoff_s = min(2 * self._backoff_s, _MAX_BACKOFF_S) if again else _MIN_BACKOFF_S
-        self.refused_until = now + self._backoff_s
+        again = now - self.refused_until < self._refused_s
+        self._refused_s = min(2 * self._refused_s, _MAX_BACKOFF_S) if again else _MIN_BACKOFF_S
+        self.refused_until = now + self._refused_s
 
     def succeeded_by(self, demotion: int, *, is_synced: bool) -> None:
         """Record the demotion of the member that has taken over.

@@ -27,7 +27,7 @@ BUGS: dict[str, Callable[[], None]] = {
     "none": lambda: None,
     "no stall check": _replace(Engine, "_step_down_if_stalled", lambda *_: None),
     "no fence": _replace(GroupConfig, "may_be_fenced", False),
-    "deaf to better masters": _replace(Engine, "_meet_master", lambda *_: None),
+    "deaf to better masters": _replace(Engine, "_resolve_two_masters", lambda *_: None),
 }
 
 

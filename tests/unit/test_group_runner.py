@@ -462,7 +462,7 @@ async def test_a_kernel_that_refuses_each_time_is_not_asked_each_time() -> None:
 
 
 async def test_after_a_pause_it_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ownership, "_LONGEST_PAUSE_S", 0.5)
+    monkeypatch.setattr(ownership, "_MAX_BACKOFF_S", 0.5)
     host = Host(config())
     host.errno = errno.EACCES
     host.runner.start()
@@ -478,7 +478,7 @@ async def test_after_a_pause_it_is_asked_again(monkeypatch: pytest.MonkeyPatch) 
 async def test_addresses_that_the_kernel_did_not_remove_stay_silent_until_it_does(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(ownership, "_REMOVE_AGAIN_S", 0.01)
+    monkeypatch.setattr(ownership, "_REMOVE_RETRY_S", 0.01)
     host = Host(config())
     await host.become_master()
     host.errno = errno.ETIMEDOUT
