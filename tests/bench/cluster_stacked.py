@@ -44,8 +44,9 @@ _LEGEND = f"""\
 The *leader* has the address of the Services, the address of the control plane, and the leaders of etcd, of the
 controller manager, of the scheduler and of kubecarp's operator. Times count from its power cut, and each run lasts
 {WATCH_S:.0f} s. *Active clients* is the longest wait of {CLIENTS} clients that keep their connections. *Service*,
-*Traefik* and *nativelb* count {ingress.PER_S} requests a second on new connections; with *nativelb*, Traefik connects
-to a ClusterIP. *API* counts requests of pods to the ClusterIP `kubernetes`, and *API watches* is when the last of
+*Traefik* and *nativelb* count {ingress.PER_S} requests a second on new connections after the cut; with *nativelb*,
+Traefik connects to a ClusterIP.
+ *API* counts requests of pods to the ClusterIP `kubernetes`, and *API watches* is when the last of
 their watches delivered again. A request has *failed* without an answer in {ingress.PATIENCE_S:.0f} s, and is *late*
 if it began more than {SOON_S:.0f} s after the cut. *Until* is when the last failed request began. Beside MetalLB,
 kubecarp still serves the address of the control plane.

@@ -115,10 +115,10 @@ class ApiClients:
         answered = [results for results in self._results().values() if results[-1].succeeded]
         return len(answered) == len(self._survivors) * (WATCHES + 1)
 
-    def requests(self, since):
-        """The requests on new connections that began after ``since``."""
+    def requests(self):
+        """The results of all requests on new connections."""
         clients = [results for (_, client), results in self._results().items() if client == "request"]
-        return [result for results in clients for result in results if result.at >= since]
+        return [result for results in clients for result in results]
 
     def watches_resumed(self, since):
         """For each watch, the moment at which its longest pause after ``since`` ended. That is now if it lasts."""

@@ -90,10 +90,11 @@ def move_address_to_operator(cluster):
     return retry(move, 2 * READY_S)
 
 
-def _failures(began, succeeded, died):
-    """Count requests, which are given as two lists of the same length."""
-    failed = [at - died for at, success in zip(began, succeeded, strict=True) if not success]
-    counts = {"failed": len(failed), "of": len(began), "late": sum(after_s > SOON_S for after_s in failed)}
+def _failures(requests, died):
+    """Count the requests that began after the cut. Each is a pair of its beginning and whether it succeeded."""
+    after = [(began - died, succeeded) for began, succeeded in requests if began >= died]
+    failed = [after_s for after_s, succeeded in after if not succeeded]
+    counts = {"failed": len(failed), "of": len(after), "late": sum(after_s > SOON_S for after_s in failed)}
     return counts | {"until s": round(max(failed, default=0), 1)}
 
 
@@ -112,7 +113,7 @@ def _watch_services(cluster, victims, ways, seconds, meanwhile=lambda: None):
     longest = max(silences, key=lambda silence: silence.length_s)
     counts = {"active clients s": round(longest.length_s, 2), "their wait began s": round(longest.began - died, 1)}
     for way, requests in new.items():
-        counts[way] = _failures([one.began for one in requests.made], [one.node for one in requests.made], died)
+        counts[way] = _failures([(request.began, bool(request.node)) for request in requests.made], died)
     return died, counts
 
 
@@ -129,10 +130,9 @@ def leader_dies(cluster, victim, seconds=WATCH_S):
     with ApiClients(cluster, survivors) as api:
         cluster.move_leaders(victim)  # The start of the pods is a burst of load, in which a leader can change.
         died, counts = _watch_services(cluster, [victim], WAYS, seconds, wait_for_etcd)
-        requests = api.requests(died)
         return counts | {
             "etcd leader s": round(elected[0] - died, 1),
-            "API": _failures([one.at for one in requests], [one.succeeded for one in requests], died),
+            "API": _failures(api.requests(), died),
             "API watches s": round(max(api.watches_resumed(died)) - died, 1),
         }
 
