@@ -1,4 +1,4 @@
-"""A short chaos: the checker finds nothing in what is sold, and finds each bug that is put into it. ``make chaos`` is the long one."""
+"""A short run of ``make chaos``: the checker finds nothing in the product, and finds each bug that is put in."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""With detour.markPods, the clients of a real Traefik and of a NodePort avoid a dead node within seconds. This needs a quiet machine."""
+"""With detour.markPods, clients of Traefik and of a NodePort avoid a dead node. This needs a quiet machine."""
 
 import contextlib
 
@@ -34,7 +34,7 @@ def measure():
 
 
 def assert_recovers_soon(counts):
-    """A late request from the source port of a failed one follows that one's entry in conntrack, whatever the EndpointSlices say."""
+    """A late request with the source port of a failed one follows its conntrack entry to the dead pod."""
     assert counts["failed"] <= 25
     assert counts.get("late") == counts.get("late from a reused port")
 

@@ -1,4 +1,4 @@
-"""Services move to kubecarp from another load balancer and keep their addresses: the commands of the pages, with the real programs."""
+"""Services keep their addresses when they move from another load balancer, with the commands of the manual."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""The main story of a cluster, on the oldest Kubernetes that the chart accepts. Its programs are those of conda-forge."""
+"""The main use of a cluster, on the oldest Kubernetes that the chart accepts. Its programs come from conda-forge."""
 
 import contextlib
 import time

@@ -21,7 +21,7 @@ SETTLE_S = 10.0
 
 
 def held(member: Sidecar) -> dict[str, Any]:
-    """A sample without the sockets that ask other hosts whether they live: one is made when a host is first suspected, and kept."""
+    """A sample without the probe sockets. A member opens one when it first suspects a host, and keeps it."""
     figures, asking = sample(member), hosts_asked(member)
     return figures | {"fds": figures["fds"] - asking, "sockets": figures["sockets"] - asking}
 
@@ -37,7 +37,7 @@ def samples(cluster: Cluster) -> dict[str, dict[str, Any]]:
 
 
 def equal_again(member: Sidecar, then: dict[str, Any]) -> dict[str, Any]:
-    """What a member holds when it holds no more than then. A device goes down a moment after its address; what is lost never comes back."""
+    """The resources of a member once they are back to their former level. Leaked ones never are."""
     differs: dict[str, tuple[int, int]] = {}
     after: dict[str, Any] = {}
 

@@ -1,4 +1,4 @@
-"""A seeded run of everyday changes on a real cluster. If a client gets no answer for 10 s, `kubectl carp status` is not green."""
+"""Random everyday changes of a cluster. If a client gets no answer for 10 s, `kubectl carp status` must say so."""
 
 import contextlib
 import json
@@ -41,7 +41,7 @@ class User:
         self.answered_at = dict.fromkeys(POLICIES, time.monotonic())
 
     def look(self):
-        """The Services that have been silent for 10 s, and the status. Each of them has to be in there, with its group."""
+        """The Services that have been silent for 10 s, and the status, which has to name each with its group."""
         began = time.monotonic()
         status = json.loads(kubectl_carp(self.cluster, "status", "-o", "json"))
         for name, address in self.addresses.items():

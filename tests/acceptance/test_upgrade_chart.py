@@ -1,4 +1,4 @@
-"""`helm upgrade` from the chart of each release, with each way to pass its values. The API server is real, and no pod runs."""
+"""`helm upgrade` from each released chart, with each way to pass values. The API server is real, and no pod runs."""
 
 __all__ = ["api", "cluster_helm", "control_plane", "crds", "shared_control_plane"]
 

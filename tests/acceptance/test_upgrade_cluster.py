@@ -1,4 +1,4 @@
-"""A real cluster is upgraded from each release, with the chart, values and examples of that release, while a client probes it."""
+"""A real cluster is upgraded from the chart, values and examples of each release, while a client probes it."""
 
 import contextlib
 

@@ -26,14 +26,22 @@ FILES = {
     "routers": ["router-002.toml", "router-003.toml", "router-003.toml"],
     "gateway": ["gateway-1.toml", "gateway-2.toml", "gateway-2.toml"],
 }
-"""By example: the configurations of three hosts. The hook of the gateways is not installed, because no connection passes them."""
+"""The configurations of three hosts, by example. The gateways need no hook, because no connection passes them."""
 CASES = [*((release, example) for release in RELEASES for example in ("docker", "routers")), ("09c477a", "gateway")]
 MOUNTS = """
-for folder in /etc /var/lib /run; do mount -t tmpfs none $folder; mkdir $folder/kubecarp; mount --bind "$1" $folder/kubecarp; done
+for folder in /etc /var/lib /run; do
+    mount -t tmpfs none $folder; mkdir $folder/kubecarp; mount --bind "$1" $folder/kubecarp
+done
 shift; exec "$@"
 """
 """In a mount namespace of its own, each sidecar finds its files at the default paths."""
-WEB = f'[[group]]\nname = "web"\nvhid = 1\naddresses = ["{VIP4}"]\nauthentication = {{ mode = "Strict", key_file = "key" }}\n'
+WEB = f"""\
+[[group]]
+name = "web"
+vhid = 1
+addresses = ["{VIP4}"]
+authentication = {{ mode = "Strict", key_file = "key" }}
+"""
 
 
 class Installation(Sidecar):

@@ -119,7 +119,7 @@ def measure_one(rounds: Rounds, contender: Contender, names: list[str], kept: di
 
 
 def measure_beside(rounds: Rounds, plan: list[list[str]], contenders: list[Contender]) -> None:
-    """Every contender in every round, each in a cluster of its own; ``plan`` has the faults of each round, all of them in the first."""
+    """Measure each contender in each round, in its own cluster. ``plan`` has the faults of each round."""
     build(*(program for contender in contenders for program in contender.programs))
     found: dict[str, dict[str, Any]] = {
         one.name: {"created_ms": [], "faults": {name: [] for name in plan[0]}} for one in contenders

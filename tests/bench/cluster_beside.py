@@ -1,4 +1,4 @@
-"""The same faults for every contender, as a client outside sees them: who answers ARP, and do new connections through the Service come up.
+"""Applies the same faults to every contender, and watches ARP and new connections from outside.
 
 A fault is a list of phases; what was lost is told for each of them.
 """
@@ -153,7 +153,7 @@ def _lost(result: ProbeResult, since_s: float, until_s: float) -> dict[str, Any]
 
 
 def measure_creation(cluster: RealCluster, contender: Contender, count: int) -> list[float]:
-    """Create the Service that the faults are for, and ``count`` more: milliseconds from the start of kubectl to the first ARP answer."""
+    """Create the Service for the faults, and ``count`` more. Returns the milliseconds until each answers ARP."""
     found = []
     names = [f"more-{number}" for number in range(1, count + 1)]
     for number, name in enumerate(["web", *names]):

@@ -1,7 +1,8 @@
 """Who keeps an address alive in a cluster: kubecarp, and what a user would install instead.
 
-Every contender gets a cluster of its own, and the same web server on every node behind the Service of its address. The others are installed
-from their own manifests as these are: MetalLB's is a file of its module, kube-vip prints its own. Only the names of images are ours.
+Every contender gets a cluster of its own, and the same web server on every node behind the Service of its address. The
+others are installed from their own manifests as these are: MetalLB's is a file of its module, kube-vip prints its own.
+Only the names of images are ours.
 """
 
 __all__ = ["CONTENDERS", "WITHOUT_DETOUR", "Contender"]
@@ -197,7 +198,7 @@ class MetalLB(Contender):
 
 
 class KubeVip(Contender):
-    """Services by ARP, with a lease of the given duration, deadline of its renewal and pause between tries, in seconds."""
+    """kube-vip in ARP mode, with the given lease duration, renew deadline and retry period in seconds."""
 
     namespace = "kube-system"
     selector = "app.kubernetes.io/name=kube-vip-ds"

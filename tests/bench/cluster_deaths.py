@@ -1,4 +1,4 @@
-"""A node loses power. How long is a client with an open connection without an answer, and how many new connections fail?"""
+"""Measures how long open connections wait when a node loses power, and how many new ones fail."""
 
 import random
 import time
@@ -14,7 +14,7 @@ WAITS_S = 1.0
 CALM_S = 5.0
 """A run ends when no client has waited, and no new connection has failed, for so long."""
 LIMIT_S = 100.0
-"""Kubernetes drops the pods of a dead node after about a minute, and a client may need its timeout of 30 s after that."""
+"""Kubernetes drops dead pods after about a minute, and a client may need its timeout of 30 s after that."""
 LIMIT_WITHOUT_API_S = 40.0
 """Kubernetes cannot drop those pods then, so a run only lets each client reach its timeout once."""
 

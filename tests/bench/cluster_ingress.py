@@ -1,4 +1,4 @@
-"""What a dead node costs the clients that the detour does not reach: those of an ingress controller, and those of a NodePort."""
+"""What a dead node costs the clients of an ingress controller and of a NodePort, which bypass the detour."""
 
 import contextlib
 import os
@@ -24,7 +24,7 @@ _CLUSTER_IPS = {"detour": {"clusterIPs": True}}
 
 
 def _failures(requests, neighbors, since):
-    """A node remembers for two minutes to which pod it has sent a SYN. A client that draws that source port again gets the same pod.
+    """Count failures. A node sends a reused source port to the same pod for two minutes after a lost SYN.
 
     ``neighbors`` are the requests of all ways to the same address and port.
     """
@@ -188,10 +188,11 @@ _ROWS = {
     "markPods, node dies, no rules": Row(_death_without_rules, values=_MARK_PODS),
 }
 _LEGEND = f"""\
-Traefik runs at its defaults on every node, behind the address. The node that has the address dies. On each way, a client sends
-{ingress.PER_S} requests a second for {WATCH_S:.0f} s. A request has *failed* without an answer in {ingress.PATIENCE_S:.0f} s, and it is
-*late* if it began over {SOON_S:.0f} s after the fault. On the way *nativelb*, Traefik connects to a ClusterIP. In a *false alarm*, a node
-ignores pings for {ALARM_S:.0f} s, and *lost* counts open connections. With *no rules*, the detour only probes, as it does beside Cilium.
+Traefik runs at its defaults on every node, behind the address. The node that has the address dies. On each way, a
+client sends {ingress.PER_S} requests a second for {WATCH_S:.0f} s. A request has *failed* without an answer in
+{ingress.PATIENCE_S:.0f} s, and it is *late* if it began over {SOON_S:.0f} s after the fault. On the way *nativelb*,
+Traefik connects to a ClusterIP. In a *false alarm*, a node ignores pings for {ALARM_S:.0f} s, and *lost* counts open
+connections. With *no rules*, the detour only probes, as it does beside Cilium.
 """
 INGRESS = Table(
     "ingress", "Behind an ingress controller", _LEGEND, _ROWS, {"MetalLB": ["node dies"]}, _prepare, _settle

@@ -52,7 +52,8 @@ def _settle(cluster, contender, _row):
 
 _ROWS = {"one pod, upgrade": Row(_upgrade, "Local"), "one pod, rollouts": Row(_rollouts, "Local")}
 _LEGEND = f"""\
-The Service has one pod, which serves on for some seconds after SIGTERM. A client opens 20 new connections a second, without retries.
-*Upgrade* replaces the pods of the load balancer on all nodes. Each of the {ROLLOUTS} *rollouts* moves the pod to another node.
+The Service has one pod, which serves on for some seconds after SIGTERM. A client opens 20 new connections a second,
+without retries. *Upgrade* replaces the pods of the load balancer on all nodes. Each of the {ROLLOUTS} *rollouts* moves
+the pod to another node.
 """
 ONE_POD = Table("one-pod", "A Service with one pod", _LEGEND, _ROWS, {"MetalLB": _ROWS}, _prepare, _settle)

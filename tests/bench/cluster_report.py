@@ -1,4 +1,4 @@
-"""Keeps the figures of `make bench-cluster` in build/bench/cluster.json, and writes their table. Each part is measured on its own."""
+"""Keeps the figures of `make bench-cluster` in build/bench/cluster.json, and writes their table."""
 
 __all__ = ["add_run", "keep", "summary"]
 
@@ -22,7 +22,7 @@ Line = tuple[str, str, str]
 
 
 def keep(part: str, found: dict[str, Any], command: str) -> None:
-    """Write one part again, "survival", "spread", "faults", "beside" or "services"; the others stay as they were measured."""
+    """Replace one part of the report, such as "faults". The other parts stay as they were measured."""
     document = results.load("cluster")
     document[part] = {"about": _about(command), "found": found}
     results.save("cluster", document, summary)

@@ -1,4 +1,4 @@
-"""A thousand Services at once in a real cluster: when the last address answers, and what is written and computed afterwards."""
+"""A thousand Services at once: when the last address answers, and what is written and computed afterwards."""
 
 __all__ = ["measure_services", "processor_s"]
 
@@ -133,7 +133,7 @@ def _processes() -> dict[str, list[int]]:
 
 
 def processor_s(among: Container[int] | None = None) -> dict[str, float]:
-    """User and system time so far, in sum over the processes of each name. With ``among``, only those processes count."""
+    """The processor time so far, summed over the processes of each name. ``among`` limits the processes."""
     tick = os.sysconf("SC_CLK_TCK")
 
     def used_s(pid: int) -> float:

@@ -26,7 +26,7 @@ AGENT_PORT = 10113
 
 
 def _metric(cluster, port, name):
-    """Yields the node, the labels and the value of each sample. It asks on the nodes, so a full port does not delay it."""
+    """Yield the node, labels and value of each sample. The requests start on the nodes, past a full switch port."""
     for node in cluster.nodes.values():
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
             connection.sock = node.host.namespace.call(socket.create_connection, ("127.0.0.1", port), READY_S)
@@ -42,7 +42,7 @@ def _takeovers(cluster):
 
 
 def _watch(cluster, seconds):
-    """What kubecarp does on the nodes meanwhile. A host is avoided for a second at least, so two looks a second miss none."""
+    """Records what kubecarp does on the nodes. It polls twice a second, and a host is avoided for at least one."""
     pids = {pid for node in cluster.nodes.values() for pid in node.host.namespace.processes()}
     avoided, takeovers = set(), _takeovers(cluster)
     began, used_s = time.monotonic(), sum(processor_s(pids).values())
@@ -75,7 +75,7 @@ def _throughput(cluster, contender, _master, *, path, queue="pfifo_fast"):
 
 
 def _under_load(change, cluster, contender, master):
-    """``change`` gets a function that opens further connections. Those that cannot be opened count as failed new ones."""
+    """``change`` gets a function that opens more connections. Those that cannot be opened count as failed."""
     unopened = []
 
     def open_more(count):

@@ -1,4 +1,4 @@
-"""Does the Service survive? How long clients wait when a node dies, and how many connections they lose when the address moves on purpose.
+"""Measures how long clients wait when a node dies, and how many connections a planned move loses.
 
 Each row starts from a healthy cluster with a web server on each node, behind one Service.
 """
@@ -23,7 +23,7 @@ from lab.services import POOL, SERVICE, assigned, carp_pool
 from lab.web_server import PORT, group_of, wait_served, web_service
 
 DEATH_S = 70.0
-"""Kubernetes drops the pods of a dead node after about a minute. The rules of kubecarp are removed then, which the long rows include."""
+"""Kubernetes drops dead pods after about a minute. The long rows include that moment."""
 SHORT_S = 15.0
 """Long enough for a failover, and for the resets that kubecarp sends after 3 s."""
 REST_S = 3.0
@@ -157,7 +157,7 @@ def _false_alarm(cluster, _contender, master):
 
 
 def _start_pod(cluster, name, node):
-    """Returns a namespace for sockets in its network. It is no web server, because no policy keeps a pod from reaching itself."""
+    """Returns the pod's network namespace. It is no web server, because no policy keeps a pod from itself."""
     spec = {"nodeName": node.name, "containers": [{"name": name, "image": PAUSE}]}
     cluster.apply(
         {
@@ -178,7 +178,7 @@ def _start_pod(cluster, name, node):
 
 @contextlib.contextmanager
 def under_policies(cluster, node):
-    """Yields allowed and forbidden callers: a pod of ``node`` under an egress policy, a client under an ingress policy or source ranges."""
+    """Yield allowed and forbidden callers, under an egress policy, an ingress policy or source ranges."""
     free_pod, locked_pod = (_start_pod(cluster, name, cluster[node]) for name in ("free", "locked"))
     ingress, egress = ingress_policy("web", STRANGER), ingress_policy("locked", STRANGER)
     ingress["spec"]["ingress"] = [{"from": [{"ipBlock": {"cidr": "10.0.0.0/8", "except": [f"{STRANGER}/32"]}}]}]
@@ -307,10 +307,11 @@ ROWS = DEATHS | {
 _OF_ALL = (*(name for name, row in DEATHS.items() if not row.spread), "drain", "upgrade", "another node dies, API down")
 _OF_OTHERS = dict.fromkeys(CONTENDERS, _OF_ALL) | {WITHOUT_DETOUR: (*_OF_ALL, "handover")}
 _LEGEND = f"""\
-The Service has the traffic policy Cluster, unless a row says Local. When a node dies, {CLIENTS} clients of urllib3 ask it with keep-alive,
-the library's retries, a timeout of {TIMEOUT_S} s and a pause of {PAUSE_S} s. *Slowest client* is the longest time between two answers of
-one of them, and only a lower bound if some are *still waiting*. *Failed* counts new connections without retries. A run ends {CALM_S:.0f} s
-after the last wait or failure. *Lost* counts open connections.
+The Service has the traffic policy Cluster, unless a row says Local. When a node dies, {CLIENTS} clients of urllib3 ask
+it with keep-alive, the library's retries, a timeout of {TIMEOUT_S} s and a pause of {PAUSE_S} s. *Slowest client* is
+the longest time between two answers of one of them, and only a lower bound if some are *still waiting*. *Failed* counts
+new connections without retries. A run ends {CALM_S:.0f} s after the last wait or failure. *Lost* counts open
+connections.
 """
 
 

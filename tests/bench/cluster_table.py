@@ -48,7 +48,7 @@ class Row(NamedTuple):
 
 
 class Table(NamedTuple):
-    """Rows that run one after the other in a cluster of each contender. ``name`` is the option, and the part of the report."""
+    """Rows that run in a cluster of each contender. ``name`` is the option, and the part of the report."""
 
     name: str
     title: str
@@ -60,7 +60,7 @@ class Table(NamedTuple):
     settle: Callable
 
     def plan(self, contender, names, runs):
-        """For each shape, the rows that a contender runs. The runs of a row follow each other, so that they share a Service."""
+        """For each shape, the rows that a contender runs. The runs of a row are consecutive and share a Service."""
         plan = {}
         for name in names:
             if contender.name == "kubecarp" or name in self.others.get(contender.name, ()):

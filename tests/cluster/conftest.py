@@ -16,12 +16,12 @@ from tools.programs import find
 from tools.release import Release, write_release
 
 API_ADDRESS = "10.77.0.50"
-"""Of the control plane, in one of the tests. The API servers' certificate names it, and the nodes on which they run then."""
+"""The address of the control plane in some tests. The certificate of the API servers names it."""
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run test_install.py last. It changes and removes the installation, which the next test would have to wait for again."""
+    """Run test_install.py last, because it removes the installation that the other tests share."""
     items.sort(key=lambda item: item.path == Path(__file__).with_name("test_install.py"))
 
 

@@ -1,4 +1,4 @@
-"""Silent clients of a Service and of the control plane learn of a failover, with the chart and the example at their defaults."""
+"""Silent clients of a Service and of the control plane learn of a failover, at the default settings."""
 
 import inspect
 import time

@@ -1,7 +1,7 @@
 """The address of a control plane, made as examples/kubeadm says: static pods hold it where an API server answers.
 
-The DaemonSet of the chart runs on the same nodes and the same interface. kubelets and kubectl know no other way to the API, and the node
-that holds it dies.
+The DaemonSet of the chart runs on the same nodes and the same interface. kubelets and kubectl know no other way to the
+API, and the node that holds it dies.
 """
 
 import shutil
@@ -32,7 +32,7 @@ UP_S = 120.0
 DETECTED_MS = 1500
 """Half a second on a quiet machine; here two API servers have just been started."""
 CHECKED_S = 5.0
-"""The health check of the example asks every second: until then its node stays demoted, and takes over later than it can."""
+"""The health check runs every second. Until it passes, its node stays demoted and takes over late."""
 API_AWAY_S = 10.0
 """kubectl gives up on each try after 2 s and is tried again."""
 

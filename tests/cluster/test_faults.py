@@ -42,7 +42,8 @@ def test_the_table_is_true_when_the_operator_dies_with_the_master(kubecarp: Real
     nodes = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in operators}
     assert len(set(nodes.values())) == 2, "they are apart"
     doomed = next(node for name, node in nodes.items() if name in lease["spec"]["holderIdentity"])
-    # With preemption: without it a node that hears of the group a moment before the best one may be master first, and stays it.
+    # With preemption: without it a node that hears of the group a moment before the best one may be master first, and
+    # stays it.
     priorities = [{"node": doomed, "priority": 255}]
     kubecarp.apply(carp_group("unlucky", "10.77.0.101", priorities=priorities, preemption={"enabled": True}))
     try:

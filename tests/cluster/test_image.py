@@ -1,4 +1,4 @@
-"""The image as a runtime gets it: what is in it, what is not, and that every program of it works with a read-only root and as any user."""
+"""What the image contains, and that each of its programs works with a read-only root and as any user."""
 
 import csv
 import json

@@ -1,4 +1,4 @@
-"""Helm's whole way with image and chart as users get them: install, test, upgrade under probes, roll back, uninstall; nothing is left."""
+"""Install, test, upgrade, roll back and uninstall with Helm, using the image and chart that users get."""
 
 import json
 import shutil
@@ -26,7 +26,8 @@ PROFILE = {"type": "Localhost", "localhostProfile": "kubecarp/sidecar.json"}
 WORKLOADS = ("apps/v1/DaemonSet", "apps/v1/Deployment", "v1/Pod", "v1/ServiceAccount", "v1/Secret", "v1/ConfigMap")
 CLUSTER_KINDS = (
     "rbac.authorization.k8s.io/v1/ClusterRole", "rbac.authorization.k8s.io/v1/ClusterRoleBinding",
-    "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy", "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicyBinding",
+    "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy",
+    "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicyBinding",
     "apiextensions.k8s.io/v1/CustomResourceDefinition", "scheduling.k8s.io/v1/PriorityClass",
 )  # fmt: skip
 
@@ -40,7 +41,7 @@ def test_the_test_of_the_chart_passes(kubecarp: RealCluster) -> None:
     "rollback", [pytest.param(True, marks=pytest.mark.acceptance), False], ids=["and its rollback", "alone"]
 )
 def test_an_upgrade_causes_no_outage(kubecarp: RealCluster, tmp_path: Path, rollback: bool) -> None:
-    """A changed chart with changed values replaces every pod of the DaemonSet and of the operator, one node after the other.
+    """An upgrade replaces every pod of the DaemonSet and of the operator, one node after the other.
 
     Meanwhile the sidecars run under their own seccomp profile, as the security page says how.
     """

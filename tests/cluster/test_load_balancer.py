@@ -1,4 +1,4 @@
-"""Services of type LoadBalancer in a real cluster, as a client outside sees them: whichever node dies, and wherever the pods are."""
+"""Services of type LoadBalancer as an outside client sees them, whichever node dies and wherever the pods are."""
 
 import pytest
 
@@ -21,7 +21,7 @@ JITTER_MS = 25
 
 
 def client_seen_on(cluster: RealCluster, address: str, node: str) -> str:
-    """Waits until the node has the address and its pod answers. One answer names both, because that pod may be about to be replaced."""
+    """Wait until the node has the address and its pod answers. One answer names both, as the pod may be replaced."""
 
     def seen() -> str:
         if cluster.holders(address) != [node]:

@@ -1,4 +1,4 @@
-"""A Service with one pod and the policy Local follows its pod, and serves on while the pod of kubecarp beside it is replaced."""
+"""A Service with one pod and the policy Local follows its pod, and survives a new pod of kubecarp on that node."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What the pods of kubecarp may do, read from the kernel and not from the chart; and that its containers leave each other alone."""
+"""The privileges of kubecarp's pods as the kernel reports them, and the isolation of their containers."""
 
 import json
 import sys
@@ -68,7 +68,7 @@ def test_nothing_of_the_image_can_be_written(kubecarp: RealCluster, container: s
 
 
 def test_a_stranger_on_the_node_reads_no_key_and_opens_no_socket(kubecarp: RealCluster) -> None:
-    """A user of the host, or of a pod that has the node's network: by whatever path the node has to what agent and sidecar share."""
+    """A user of the host or of a host-network pod tries each path to the files that agent and sidecar share."""
     pod = kubecarp.node_pod(NODE)["metadata"]["uid"]
     places = [
         "/var/lib/kubecarp/agent/sidecar.json",

@@ -1,4 +1,4 @@
-"""The manifest and the checksums that `make release` writes. The other tests of this layer install its image and its chart."""
+"""The manifest and the checksums of `make release`. The other tests of this layer install its image and chart."""
 
 import subprocess
 

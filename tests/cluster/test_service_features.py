@@ -1,4 +1,4 @@
-"""What Kubernetes promises for every Service of type LoadBalancer. kube-proxy does it, and nothing of kubecarp is in its way."""
+"""kubecarp does not disturb the features that kube-proxy gives every Service of type LoadBalancer."""
 
 import contextlib
 import socket

@@ -1,4 +1,4 @@
-"""The connections of a Service survive handovers, a new pod of kubecarp, and a dead node, beside the real kube-proxy."""
+"""With a real kube-proxy, connections survive handovers, a new pod of kubecarp, and a dead node."""
 
 import time
 

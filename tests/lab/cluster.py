@@ -1,6 +1,7 @@
-"""A cluster without kubelets: a real API server, the operator, and on each host a real agent and a real sidecar, each with its own rights.
+"""A cluster without kubelets: a real API server, the operator, and an agent and a sidecar on each host.
 
-Roles, bindings and the admission policy are those of the chart. Only the pods are missing: their processes are started here.
+Roles, bindings and the admission policy are those of the chart. Only the pods are missing: their processes are started
+here.
 """
 
 __all__ = ["Cluster", "KubeMember"]

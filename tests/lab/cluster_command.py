@@ -1,5 +1,6 @@
-"""``make cluster``: a real cluster with kubecarp that stays up while you look at it. One process in the background holds it; when that
-process ends, however it ends, nothing is left.
+"""``make cluster``: a real cluster with kubecarp that stays up while you look at it.
+
+One process in the background holds the cluster. When that process ends, however it ends, nothing is left.
 """
 
 import argparse
@@ -165,7 +166,7 @@ def _serve(cluster: "RealCluster") -> None:
                 contextlib.suppress(OSError, ValueError),
             ):  # whoever asked has gone, or talks nonsense: the cluster stays
                 connection.settimeout(5)
-                words = json.loads(b"".join(iter(lambda: connection.recv(4096), b"")) or b"[]")  # noqa: B023  called at once
+                words = json.loads(b"".join(iter(lambda: connection.recv(4096), b"")) or b"[]")  # noqa: B023
                 connection.sendall(json.dumps(_answer(cluster, words)).encode())
 
 

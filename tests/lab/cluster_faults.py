@@ -1,4 +1,4 @@
-"""What can happen to a node, a pod or a control plane, and what it may cost: one list for the tests of the cluster and for its bench.
+"""The faults of a node, a pod or a control plane, and the outage that each may cause. Tests and bench share them.
 
 Each fault is done to the node that is master, and undone, while a client asks each millisecond.
 """
@@ -27,7 +27,7 @@ AWAY_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class ClusterFault:
-    """``hurt`` does it to the master, ``heal`` undoes it; both return when it is done, not when the cluster has come to rest."""
+    """``hurt`` applies the fault to the master, and ``heal`` undoes it. Neither waits for the cluster to settle."""
 
     name: str
     hurt: Deed
@@ -178,7 +178,7 @@ class Suffered:
 
 
 def suffer(cluster: RealCluster, fault: ClusterFault, group: str, address: str) -> Suffered:
-    """Do the fault to the group's master, undo it, and wait until all is well again: in the status, and in the kernels of the nodes."""
+    """Apply the fault to the group's master, undo it, and wait until the status and the nodes have recovered."""
     before = cluster.wait_ready(group, address=address)["master"]["node"]
     with cluster.prober(address) as prober:
         prober.wait_answering()

@@ -1,4 +1,4 @@
-"""Flannel, Calico and Cilium as the network of a real cluster, each from a folder of its programs that the caller names.
+"""Flannel, Calico and Cilium as the network of a real cluster, each from a folder of its programs.
 
 They run as programs of the nodes, at their defaults. Each exception has its reason beside it.
 """
@@ -27,7 +27,7 @@ for own in /proc/sys/net/ipv4 /proc/sys/net/ipv6; do mount --bind $own $own; don
 mount -o remount,bind,ro /proc/sys
 exec setpriv --bounding-set=-sys_module "$@"
 """
-"""The plugins take the kernel for theirs. This leaves them the settings of the node's network, its cgroup, and a place for BPF objects."""
+"""The plugins assume that they own the kernel. This gives them the node's sysctls, cgroup and BPF file system."""
 
 
 class Plugin(PodNetwork):
@@ -103,7 +103,7 @@ class Flannel(Plugin):
 
 
 class Calico(Plugin):
-    """As its manifest for VXLAN sets it up. It detects an IPv6 address of the node too, because that could be a virtual one."""
+    """Set up as by its VXLAN manifest. It also detects an IPv6 node address, which could be a virtual one."""
 
     files = ("calico-node", "calico", "calico-ipam", "crds")
     version_command = ("calico-node", "-v")

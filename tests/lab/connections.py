@@ -206,7 +206,7 @@ class OpenFlows(Repeating):
 
 
 class Transfers(Repeating):
-    """Each connection carries as much as it can. ``path`` is /download or /upload, and ``nodes`` are those that answer."""
+    """Connections at full speed. ``path`` is /download or /upload, and ``nodes`` are those that answer."""
 
     def __init__(self, namespace, address, path, count):
         self._open, nodes = zip(*(open_connection(namespace, address, path) for _ in range(count)), strict=True)

@@ -1,4 +1,4 @@
-"""A real Traefik on every node of a real cluster, in front of ``lab.web_server``, and clients that go through it or past it."""
+"""Traefik on every node of a real cluster, in front of ``lab.web_server``, and clients that use or bypass it."""
 
 import http.client
 import time
@@ -176,7 +176,7 @@ def request(namespace, way):
 
 
 class Requests(Repeating):
-    """PER_S requests a second for ``seconds``. None waits for another, and ``made`` is complete after the ``with`` block."""
+    """Sends PER_S independent requests a second for ``seconds``. ``made`` is complete after the ``with`` block."""
 
     _every_s = 1 / PER_S
 

@@ -1,4 +1,4 @@
-"""Clients that keep their connections, as browsers, proxies and database pools do, and how long each is without an answer.
+"""Clients that keep their connections, as browsers and proxies do, and how long each is without an answer.
 
 They run in a process of their own, so that they end at once even if they wait for a dead pod.
 """
@@ -49,7 +49,7 @@ class Silence(NamedTuple):
 
 
 class KeepAliveClients:
-    """Each client has had an answer when the ``with`` block begins. ``errors`` counts the requests that failed in spite of retries."""
+    """All have had an answer when the ``with`` block begins. ``errors`` counts failures in spite of retries."""
 
     def __init__(self, cluster, address):
         self._namespace, self._address = cluster.client.namespace, address

@@ -1,6 +1,7 @@
-"""Clients of urllib3 that keep their connections to a web server. ``lab.keep_alive`` runs this on the host of the clients.
+"""Clients of urllib3 that keep their connections to a web server. ``lab.keep_alive`` runs this program.
 
-Each line of the output is one request: the number of the client, when the request ended, and the node that answered, if one did.
+Each line of the output is one request: the number of the client, when the request ended, and the node that answered, if
+one did.
 """
 
 import argparse

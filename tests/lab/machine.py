@@ -1,6 +1,7 @@
-"""A machine of its own on this one: network, host name, processes and mounts, with a folder as its disk. Its power can be cut.
+"""A simulated machine with its own network, host name, processes and mounts. A folder is its disk.
 
-When its process 1 ends, the kernel kills every other process in it at once, whatever has been daemonized; only the disk remains.
+When its process 1 ends, the kernel kills every other process in it at once, whatever has been daemonized; only the disk
+remains.
 """
 
 __all__ = ["NEW", "Machine"]
@@ -20,7 +21,10 @@ _CGROUPS = "/sys/fs/cgroup/kubecarp-lab"
 _MOUNT_CGROUPS = "mount -t cgroup2 none /sys/fs/cgroup"
 _ENTER = f'set -e; {_MOUNT_CGROUPS}; mkdir -p {_CGROUPS}/$$; echo $$ > {_CGROUPS}/$$/cgroup.procs; exec "$@"'
 _GONE = f"[ ! -d {_CGROUPS}/$1 ]"
-_SWEEP = f"{_MOUNT_CGROUPS}; {_GONE} || find {_CGROUPS}/$1 -depth -type d -exec rmdir {{}} \\;; {_GONE} && {{ rmdir {_CGROUPS}; true; }}"
+_SWEEP = (
+    f"{_MOUNT_CGROUPS}; {_GONE} || find {_CGROUPS}/$1 -depth -type d -exec rmdir {{}} \\;; "
+    f"{_GONE} && {{ rmdir {_CGROUPS}; true; }}"
+)
 IN_PRIVATE = ("unshare", "--mount", "sh", "-c")
 GONE_S = 10.0
 
@@ -61,6 +65,6 @@ class Machine(Namespace):
 
     @staticmethod
     def inner_pid(process: "subprocess.Popen[str]") -> int:
-        """The program that ``start`` started, as it is numbered out here: ``process`` is who entered the machine for it."""
+        """The outer pid of the program that ``start`` started. ``process`` is the nsenter that runs it."""
         children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
         return int(children[0]) if children else process.pid

@@ -1,6 +1,7 @@
-"""Process 1 of a machine, started by ``lab.machine`` with the folder that is its disk and its name: mounts, then reaps until told to end.
+"""Process 1 of a machine of ``lab.machine``. It mounts the disk, and reaps children until its input ends.
 
-A program of its own, because it has to be small: it runs in namespaces where nothing but the standard library is sure to be found.
+A program of its own, because it has to be small: it runs in namespaces where nothing but the standard library is sure
+to be found.
 """
 
 import contextlib
@@ -33,7 +34,8 @@ def mount_all(disk: Path) -> None:
         source.mkdir(parents=True, exist_ok=True)
         target.mkdir(parents=True, exist_ok=True)
         mount("--bind", str(source), str(target))
-    # A pod's cgroup needs no controllers here, and cgroup v1, which some hosts still have, is not for kubelets any more.
+    # A pod's cgroup needs no controllers here, and cgroup v1, which some hosts still have, is not for kubelets any
+    # more.
     subprocess.run(["umount", "-R", "/sys/fs/cgroup"], check=False, capture_output=True, timeout=20)
     mount("-t", "cgroup2", "none", "/sys/fs/cgroup")
     mount("-t", "proc", "proc", "/proc")

@@ -1,6 +1,7 @@
 """One node of a real cluster: a machine with containerd, kubelet and kube-proxy, whose power can be cut and given back.
 
-Everything that it keeps over a power cut is on its disk. Facts that made this work are beside the settings they explain.
+Everything that it keeps over a power cut is on its disk. Facts that made this work are beside the settings they
+explain.
 """
 
 __all__ = ["CONTAINERD", "CTR", "IMPORT_S", "IN_A_MACHINE", "LISTENS_S", "Node"]
@@ -169,7 +170,7 @@ class Node:
         self.start_kubelet()
 
     def register(self) -> None:
-        """Make the Node before the kubelet does. The programs of the pods' network end if they do not find it, with its address."""
+        """Create the Node before the kubelet does, because some CNI daemons exit if they do not find it."""
         status = {"addresses": [{"type": "InternalIP", "address": address} for address in self._addresses]}
         body = {
             "apiVersion": "v1",
@@ -201,7 +202,7 @@ class Node:
             self.start_program("kube-proxy")
 
     def change_address(self, address: str) -> None:
-        """Another IPv4 address while it runs, as from DHCP. The routes to the pods follow, and kubelet and kube-proxy restart."""
+        """Change the IPv4 address, as DHCP would. The routes follow, and kubelet and kube-proxy restart."""
         self.host.namespace.ip(f"address del {self.address}/24 dev eth0", f"address add {address}/24 dev eth0")
         self.address = self._addresses[0] = address
         for node in self.others:
@@ -247,7 +248,7 @@ class Node:
             wait_until(self._kubelet_stands, LISTENS_S, f"kubelet of {self.name} stands", 0.1)
 
     def _kubelet_stands(self) -> bool:
-        """containerd answers before its half for Kubernetes does. A kubelet that comes in between ends, and systemd would restart it."""
+        """containerd answers before its CRI plugin does. A kubelet that starts in between exits, so we restart it."""
         if self._running["kubelet"].poll() is not None:
             self.start_process("kubelet", self._command("kubelet"))
             return False
@@ -298,9 +299,8 @@ class Node:
     def _alive(self, program: str) -> bool:
         code = self._running[program].poll()
         if code is not None:
-            raise LabError(
-                f"{program} of {self.name} ended with {code}:\n{self.log_path(program).read_text(errors='replace')[-2000:]}"
-            )
+            log = self.log_path(program).read_text(errors="replace")
+            raise LabError(f"{program} of {self.name} ended with {code}:\n{log[-2000:]}")
         return True
 
     def _succeeds(self, argv: Sequence[str]) -> bool:
@@ -325,7 +325,7 @@ class Node:
         return self.host.namespace.run(*argv, check=check, timeout_s=timeout_s)
 
     def process_of(self, container_id: str) -> int | None:
-        """Process 1 of a container (``containerd://...`` in its Pod's status), as it is numbered on the node; None if it does not run."""
+        """The pid on the node of a container with this ``containerd://`` ID, or None if it does not run."""
         wanted = container_id.removeprefix("containerd://")
         for line in self.run(*CTR, "tasks", "list").splitlines()[1:]:
             task, pid, state = line.split()

@@ -112,7 +112,7 @@ def bridge(node):
 
 
 def kube_router(plane, node):
-    """For NetworkPolicies alone. At its defaults it would also speak BGP, replace kube-proxy and ask for the metadata of a cloud."""
+    """Only for NetworkPolicies. Its defaults would speak BGP, replace kube-proxy and ask for cloud metadata."""
     off = [f"--{part}=false" for part in ("run-router", "run-service-proxy", "enable-cni", "disable-source-dest-check")]
     cluster = [
         f"--kubeconfig={plane.admin}",

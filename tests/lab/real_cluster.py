@@ -1,4 +1,4 @@
-"""A real Kubernetes of several nodes on one machine, with the files that `make release` writes, and a client outside the cluster.
+"""A real Kubernetes cluster on one machine, with the files of `make release` and a client outside.
 
 Control plane, nodes and client are hosts of one lab. Everything ends with ``close``, or with the process.
 """
@@ -46,7 +46,8 @@ def _silent(_: str) -> None:
 class RealCluster:
     """Up on return, every Node Ready.
 
-    ``names`` are further addresses at which the API server will be reached, ``images`` further archives that every node has.
+    ``names`` are further addresses at which the API server will be reached, ``images`` further archives that every node
+    has.
     """
 
     def __init__(
@@ -142,7 +143,7 @@ class RealCluster:
         return self.plane.run("helm4", *words, *more, stdin=json.dumps(values or {}), timeout_s=timeout_s)
 
     def install(self, values: Json | None = None, chart: Path | None = None) -> None:
-        """Install the chart of the release, or upgrade what is there; returns when every pod is ready and every agent has reported."""
+        """Install or upgrade the chart, and wait until every pod is ready and every agent has reported."""
         place = ["--namespace", NAMESPACE, "--create-namespace", "--wait", "--timeout", f"{self.network.pods_start_s}s"]
         limit_s = self.network.pods_start_s + 30
         self.helm(
@@ -162,10 +163,10 @@ class RealCluster:
             self.api.apply(body)
 
     def wait_ready(self, group: str, *, other_than: str = "", address: str = "") -> Json:
-        """Until a group is Ready, and every node a ready member of it; its status. ``other_than``: not while this node is master.
+        """Wait until a group is Ready on every node and ``other_than`` is not its master. Returns the status.
 
-        ``address``: not before the node that the status names, and no other, has it, and every sidecar runs. A status is old until the
-        operator has been told, and of a node that was without power for a moment nobody tells it.
+        ``address``: not before the node that the status names, and no other, has it, and every sidecar runs. A status
+        is old until the operator has been told, and of a node that was without power for a moment nobody tells it.
         """
 
         def settled(body: Json) -> bool:
@@ -210,7 +211,7 @@ class RealCluster:
         return pod
 
     def process(self, node: str, container: str) -> int:
-        """Process 1 of a container of the pod of kubecarp, as it is numbered on the node. Waits for one that starts again."""
+        """The pid on the node of a container of kubecarp's pod. Waits if the container is restarting."""
 
         def found() -> int | None:
             statuses: Any = self.node_pod(node)["status"]["containerStatuses"]

@@ -1,4 +1,4 @@
-"""A Service that all nodes of a real cluster serve, and the networks in which that is hard. For the tests and for the benchmark."""
+"""A Service that all nodes of a real cluster serve, and the networks in which that is hard."""
 
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +19,7 @@ _ROUTED = {
     4: (f"{GATEWAY}/24", ip_network("10.78.0.0/24"), "net.ipv4.ip_forward", "IcmpOutDestUnreachs"),
     6: (f"{GATEWAY6}/64", ip_network("fd78::/64"), "net.ipv6.conf.all.forwarding", "Icmp6OutPktTooBigs"),
 }
-"""By IP version: the router's address, the network behind it, the setting that makes it a router, and the counter of its errors."""
+"""By IP version: the router's address, the network behind it, its forwarding sysctl, and its ICMP error counter."""
 
 
 def switch(cluster, service, value):
@@ -45,7 +45,7 @@ def wait_spread(cluster, service):
 
 @contextlib.contextmanager
 def slow_ports(cluster, mbit, queue):
-    """Each node's port carries so much in each direction. ``queue`` is that of its network card, and the switch has a short FIFO."""
+    """Limit each node's port in both directions. ``queue`` is the qdisc of its NIC; the switch has a short FIFO."""
     limit = ["root", "handle", "1:", "tbf", "rate", f"{mbit}mbit", "burst", "32kb", "latency", "20ms"]
     with contextlib.ExitStack() as stack:
         for node in cluster.nodes.values():
@@ -57,7 +57,7 @@ def slow_ports(cluster, mbit, queue):
 
 
 def narrow_downloads(cluster, address):
-    """Downloads through a router with a narrow link. The clients announce an MSS for 1500 bytes, so only its ICMP errors help.
+    """Downloads through a router with a small MTU, which succeed only if its ICMP errors arrive.
 
     Each download has a client address of its own, because a pod remembers the MTU of a path.
     """

@@ -1,4 +1,4 @@
-"""What clients of a Service lose in a real cluster when a node dies, or seems to. For the tests and for the benchmark."""
+"""What the clients of a Service lose in a real cluster when a node dies, or seems to."""
 
 import contextlib
 import re
@@ -41,7 +41,7 @@ def wait_all_pods(cluster, address):
 
 
 def wait_node_ports(cluster, service):
-    """Until kube-proxy of every node leads to living pods only. After a boot, a Pod's status still names its former address for a while."""
+    """Wait until every kube-proxy leads only to living pods. After a boot, a Pod names its old address for a while."""
     port = cluster.api.get(SERVICE, service, "default")["spec"]["ports"][0]["nodePort"]
 
     def all_connect():
@@ -84,7 +84,7 @@ def wait_detours(cluster, address):
 
 
 def wait_shares(cluster, service):
-    """Until every node has slots of a spread address. With the policy Cluster, the answers of the pods do not show that."""
+    """Wait until every node has slots of a spread address. With the policy Cluster, answers do not show that."""
 
     def sharing():
         return set(re.findall(r"(node-\d+) +[1-9][\d.]*%", kubectl_carp(cluster, "describe", service, check=False)))

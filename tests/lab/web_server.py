@@ -1,9 +1,9 @@
 """A web server on every node of a real cluster, and the client outside that asks it.
 
-The server answers with the name of its node, and at ``/client`` with the address that asks; a datagram, too, with the name of its node.
-At ``/open`` the connection stays open, and each byte is answered. ``/both`` names node and client. ``/download`` and ``/upload`` never end.
-``/upgrade`` is like ``/open``, in a form that proxies of HTTP pass on.
-After SIGTERM it serves on for some seconds, and then finishes its connections.
+The server answers with the name of its node, and at ``/client`` with the address that asks; a datagram, too, with the
+name of its node. At ``/open`` the connection stays open, and each byte is answered. ``/both`` names node and client.
+``/download`` and ``/upload`` never end. ``/upgrade`` is like ``/open``, in a form that proxies of HTTP pass on. After
+SIGTERM it serves on for some seconds, and then finishes its connections.
 """
 
 __all__ = [
@@ -50,7 +50,8 @@ class Answer(http.server.BaseHTTPRequestHandler):
             while self.wfile.write(body) and self.rfile.read(1):
                 if finishing.is_set(): body = {GOODBYE!r}
         elif self.path == "/upgrade":
-            self.wfile.write(b"HTTP/1.1 101 Switching Protocols\\r\\nConnection: Upgrade\\r\\nUpgrade: echo\\r\\n\\r\\n")
+            self.wfile.write(b"HTTP/1.1 101 Switching Protocols\\r\\n"
+                             b"Connection: Upgrade\\r\\nUpgrade: echo\\r\\n\\r\\n")
             while self.rfile.read(1): self.wfile.write(body)
         elif self.path == "/upload":
             self.connection.settimeout(15)  # A full queue may lose the client's reset.
@@ -62,7 +63,8 @@ class Answer(http.server.BaseHTTPRequestHandler):
             self.wfile.write(body)
             while self.wfile.write(bytes(65536)): pass
         else:
-            self.send_response(200); self.send_header("Content-Length", str(len(body))); self.end_headers(); self.wfile.write(body)
+            self.send_response(200); self.send_header("Content-Length", str(len(body))); self.end_headers()
+            self.wfile.write(body)
 class Server(http.server.ThreadingHTTPServer):
     address_family, request_queue_size, daemon_threads = family, 1024, False
 class Datagram(socketserver.BaseRequestHandler):
@@ -82,7 +84,7 @@ with Server(here, Answer) as server:
 
 
 def web_server(port: int = PORT, grace_s: int = 1) -> Json:
-    """A DaemonSet named web, whose pods have the label app=web and listen on ``port``. They are killed ``grace_s`` after SIGTERM."""
+    """The DaemonSet web, whose pods listen on ``port`` and are killed ``grace_s`` after SIGTERM."""
     labels = {"app": "web"}
     container = {
         "name": "web",
@@ -130,8 +132,8 @@ def group_of(cluster: RealCluster, address: str) -> Json:
 def wait_served(cluster: RealCluster, address: str) -> str:
     """Until every node could serve the address of a Service, and no health check moves it any more; the master.
 
-    The nodes learn of a new group and a new Service one after the other, and without an API server they never would. The health checks
-    begin to pass in the same order, and the address goes to the first member whose check does.
+    The nodes learn of a new group and a new Service one after the other, and without an API server they never would.
+    The health checks begin to pass in the same order, and the address goes to the first member whose check does.
     """
 
     def master() -> str:
