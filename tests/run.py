@@ -196,7 +196,8 @@ def run_pytest(name: str, row: Row, options: list[str], limit_s: int) -> None:
     """Run tests of one folder in a process of their own, and add their results to ``row``."""
     prefix = isolated(folders_to_hide(), makes_networks=LAYERS[name].namespaces)
     earlier_failures = len(row.failures)
-    with tempfile.TemporaryDirectory(prefix="kubecarp-tests-") as folder:
+    # Not in TMPDIR, which may be so long that the paths of Unix sockets exceed their 107 bytes.
+    with tempfile.TemporaryDirectory(prefix="kubecarp-tests-", dir="/tmp") as folder:
         junit_report = Path(folder) / "report.xml"
         # The default temporary folder is shared by all who call themselves root.
         options = [f"--junitxml={junit_report}", f"--basetemp={folder}/tests", *options]

@@ -123,7 +123,7 @@ def _other_defaults(template: Schema) -> list[tuple[str, Any]]:
     return [
         (name, field["default"])
         for name, field in template["properties"].items()
-        if field != spec["properties"].get(name)
+        if field.get("default") != spec["properties"][name].get("default")
     ]
 
 

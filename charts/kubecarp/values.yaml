@@ -104,6 +104,8 @@ agent:
   #seLinuxOptions: {}
   # -- Port of the host for the agent's metrics and probes
   #metricsPort: 10113
+  # -- Port of kube-proxy's health endpoint. If it answers on any node, the addresses of Services avoid the nodes where it does not. 0: no check
+  #kubeProxyPort: 10256
   # -- `debug`, `info`, `warning` or `error`
   #logLevel: info
   # -- Requests and limits of the agent

@@ -43,6 +43,7 @@ from carp_agent.document import Settings
 from carp_agent.endpoints import Endpoints, Stats
 from carp_agent.errors import AgentError, ApiError, BadResponse, SidecarGone, SidecarRefused
 from carp_agent.handovers import HandoverRequest, Handovers
+from carp_agent.kube_proxy import KubeProxyDetector
 from carp_agent.kubeapi import ApiHealth, Connection, Server
 from carp_agent.reporter import Report, Reporter
 from carp_agent.rollout import Rollout
@@ -82,6 +83,8 @@ class Options:
     daemon_set: str = ""
     """The DaemonSet of this pod as NAMESPACE/NAME, if known."""
     detour_always_probe: bool = False
+    kube_proxy_port: int = 0
+    """The port of kube-proxy's health endpoint, or 0 if the agent should not look for it."""
 
 
 class Agent:
@@ -123,6 +126,9 @@ class Agent:
         sidecar_folder = str(Path(options.config).parent)
         self._departure = Departure(
             options.detour_folder, options.daemon_set, connect, log, sidecar_folder=sidecar_folder
+        )
+        self._kube_proxy = KubeProxyDetector(
+            options.kube_proxy_port, partial(self._inbox.put, "kube-proxy")
         )
         self._rollout = Rollout(options.gone_after_s)
         self._reporter = Reporter()
@@ -174,6 +180,8 @@ class Agent:
         self._writer.start()
         start_thread("watcher", self._node_watcher.run, self._inbox, self._log)
         start_thread("follower", self._status_follower.run, self._inbox, self._log)
+        if self._options.kube_proxy_port:
+            start_thread("kube-proxy", self._kube_proxy.run, self._inbox, self._log)
         self._departure.withdraw()
         if self._options.detour_folder:
             self._view_file.start()
@@ -191,6 +199,7 @@ class Agent:
             self._writer,
             self._view_file,
             self._detour_status,
+            self._kube_proxy,
         ):
             component.end()
         self._log.info("stopped; the sidecar is not touched by it")
@@ -225,6 +234,8 @@ class Agent:
             case "detour", _:
                 self._reporter.receive_detour(value)
                 self.stats.detour = value
+            case "kube-proxy", _:
+                self._reporter.kube_proxy_port = self._options.kube_proxy_port
             case "view", _:
                 self._reporter.view = value
                 self.stats.view_is_outdated = bool(value.outdated)

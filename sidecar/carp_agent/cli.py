@@ -133,6 +133,13 @@ def _add_arguments(run: argparse.ArgumentParser) -> None:
     node.add_argument(
         "--gone-after", metavar="SECONDS", type=_seconds, default=_GONE_AFTER_S, help=help_text
     )
+    node.add_argument(
+        "--kube-proxy-port",
+        metavar="PORT",
+        type=_port,
+        default=0,
+        help="report whether kube-proxy has its health endpoint at this port (default: none)",
+    )
     api = run.add_argument_group("API server", "Inside a Pod nothing of this is needed.")
     api.add_argument("--server", metavar="URL", default="", help="https://HOST:PORT")
     api.add_argument(
@@ -289,6 +296,7 @@ def _options(arguments: argparse.Namespace) -> Options:
         detour_cluster_ips=arguments.detour_cluster_ips,
         detour_always_probe=arguments.detour_always_probe,
         daemon_set=arguments.daemon_set,
+        kube_proxy_port=arguments.kube_proxy_port,
     )
 
 

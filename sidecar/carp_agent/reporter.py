@@ -79,6 +79,8 @@ class Reporter:
         self.absent = False
         """Whether the sidecar is known not to be running."""
         self.gateways = Gateways()
+        self.kube_proxy_port = 0
+        """The port at which kube-proxy has answered, or 0 if it has not."""
         self.detour: Mapping[str, Any] = {}
         """The status of ``carp-detour``, which detects dead nodes. Empty if this node runs none."""
         self.view = ViewStatus()
@@ -168,6 +170,9 @@ class Reporter:
             outdated_view=self.view.outdated,
         )
         self._latest = build_untrusted(inputs, self._latest)
+        self._latest["rollCall"] = node.spec.get("rollCall", 0)
+        if self.kube_proxy_port:
+            self._latest["kubeProxyPort"] = self.kube_proxy_port
         if self.detour:
             self._latest["detour"] = self.detour
         if self._latest == self._written or now < self._retry.due:

@@ -27,6 +27,7 @@ __all__ = [
     "MacAddress",
     "Mode",
     "Network",
+    "NodePorts",
     "PeerMode",
     "Peers",
     "Ping",
@@ -49,6 +50,7 @@ from ipaddress import (
 )
 
 from .errors import Problem
+from .ports import DEFAULT_NODE_PORTS, PortRange, ServicePorts
 from .routes import Route, Rule
 
 DEFAULT_STATE_DIR = "/var/lib/kubecarp"
@@ -105,6 +107,13 @@ class HostPorts(Enum):
     OPEN = "Open"
     CLOSED = "Closed"
     """Only ping is answered, and what another program redirects before, as kube-proxy does for Services."""
+
+
+class NodePorts(Enum):
+    """Whether the NodePorts of Kubernetes can be reached at the virtual IPs."""
+
+    OPEN = "Open"
+    CLOSED = "Closed"
 
 
 class Fence(Enum):
@@ -224,6 +233,8 @@ class HealthCheck:
     """A document that leaves it out means ``default_failure_threshold``."""
     demotion: int | None = 128
     """Added to the group's demotion until the check passes; None takes the group out of the election instead."""
+    restart_grace_s: float = 0.0
+    """How long a passing check ignores refused connections, so that its server can restart."""
 
 
 def default_failure_threshold(action: Action) -> int:
@@ -290,6 +301,10 @@ class GroupConfig:
     """A program that the successor runs before a planned handover. The master serves until it has ended."""
     fence: Fence = Fence.AUTO
     host_ports: HostPorts = HostPorts.OPEN
+    node_ports: NodePorts = NodePorts.OPEN
+    node_port_ranges: tuple[PortRange, ...] = (DEFAULT_NODE_PORTS,)
+    service_ports: tuple[ServicePorts, ...] = ()
+    """The ports within ``node_port_ranges`` that stay open, because a Service has them."""
     reset_after_s: float | None = None
     """As the document has it: None if it is left out, and infinite for ``Never``. ``silence_limit_s`` is the value that counts."""
     version: str = ""

@@ -72,6 +72,7 @@ from .config_table import (
 from .document import Fields, Problems
 from .durations import parse_duration_s
 from .errors import ConfigError
+from .ports import DEFAULT_NODE_PORTS, parse_port_range, parse_service_ports
 from .routes import parse_reply_route, parse_route, parse_rule, parse_subnet
 
 LoadKey = Callable[[str], bytes]
@@ -136,6 +137,7 @@ def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
     _respell(fields, GROUP)
     addresses = _read_addresses(fields)
     authentication = _read_authentication(fields.table("authentication"), load_key)
+    node_port_ranges = _read_all(fields, "node_port_ranges", parse_port_range)
     group: GroupConfig = _read_table(
         fields,
         GROUP,
@@ -155,6 +157,8 @@ def read_group(fields: Fields, load_key: LoadKey) -> GroupConfig:
         health_checks=read_health_checks(fields),
         routes=_read_all(fields, "routes", parse_route),
         rules=_read_all(fields, "rules", parse_rule),
+        node_port_ranges=node_port_ranges or (DEFAULT_NODE_PORTS,),
+        service_ports=_read_all(fields, "service_ports", parse_service_ports),
         network=_read_network(fields.table("network"), list(addresses)),
         written=fields.written,
     )

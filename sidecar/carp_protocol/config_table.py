@@ -11,6 +11,7 @@ __all__ = [
     "HTTP_GET",
     "MAX_ADDRESSES",
     "MAX_PATTERN",
+    "MAX_SERVICE_PORTS",
     "NETWORK",
     "NEVER",
     "PEERS",
@@ -32,6 +33,7 @@ from .config_kinds import (
 
 MAX_ADDRESSES = 32
 MAX_PATTERN = 64
+MAX_SERVICE_PORTS = 1024
 NEVER = "Never"
 """Not Off, which YAML would read as false."""
 
@@ -83,6 +85,9 @@ HEALTH_CHECK = Table(
             "Runs in a row that must pass. A check that fails again soon after it recovered has to pass for longer, up to five minutes.",
             filled_in=True),
     Setting("failure_threshold", Number(1, 1000), "Runs in a row that must fail.", left_out="3, or 1 for link"),
+    Setting("restart_grace", Duration(),
+            "How long a check that passes ignores refused connections, so that its server can "
+            "restart. Other failures count as usual."),
     Setting("http_get", HTTP_GET, "Passes when the answer has one of the statuses.", part_of="action"),
     Setting("tcp_socket", _TCP_SOCKET, "Passes when a connection opens.", part_of="action"),
     Setting("ping", _PING, "Passes when a host, such as the gateway, answers an ICMP echo request.", part_of="action"),
@@ -160,7 +165,7 @@ GROUP = Table(
     Setting("peers", PEERS, "How adverts reach the other members.", Scope.CARP_POOL, filled_in=True),
     Setting("health_checks", ListOf(HEALTH_CHECK, most=8),
             "Checks that each member runs on itself. They are much like Kubernetes probes. A member is demoted until its checks pass.",
-            dispensable=True),
+            Scope.CARP_POOL, dispensable=True),
     Setting("required_checks", Number(1, 1000),
             "How many health checks have to pass. As long as that many do, the others do not demote the member.",
             left_out="all", dispensable=True),
@@ -190,6 +195,18 @@ GROUP = Table(
             "Whether programs that listen on all addresses of the host, such as sshd, can be reached at the virtual ones. With Closed, "
             "ping and Services still work. It needs nftables in the kernel of the nodes.",
             Scope.CARP_POOL, filled_in=True, dispensable=True),
+    Setting("node_ports", Choice(config.NodePorts),
+            "Whether the NodePorts of Kubernetes can be reached at the virtual IPs. kube-proxy in "
+            "the mode iptables accepts them there, even from clients outside "
+            "loadBalancerSourceRanges. Closed needs nftables in the kernel of the nodes.",
+            Scope.CARP_POOL, dispensable=True),
+    Setting("node_port_ranges", ListOf(Text(11), most=8),
+            "The ports that node_ports closes. In Kubernetes, the operator sets them.",
+            Scope.CARP_NODE, left_out="30000-32767", dispensable=True),
+    Setting("service_ports", ListOf(Text(64), most=MAX_SERVICE_PORTS),
+            'Exceptions from node_port_ranges, such as ["192.0.2.10 TCP 32400"]. In Kubernetes, '
+            "the operator sets them.",
+            Scope.CARP_NODE, dispensable=True),
     Setting("reset_after", Duration(endless=NEVER),
             "How long a former master may be silent before its TCP clients are reset, at least 600ms, or Never. Without this, a client "
             "that only waits or listens does not learn of a failover. The members need TCP port 9112 between them.",

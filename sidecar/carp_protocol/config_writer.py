@@ -34,6 +34,7 @@ from .config_kinds import Duration, Kind, ListOf, Table
 from .config_table import ACTIONS, GROUP, HEALTH_CHECK
 from .document import format_duration_s
 from .key_case import camel, snake
+from .ports import PortRange, ServicePorts
 from .routes import Route, Rule
 
 WriteKeys = Callable[[GroupConfig], Mapping[str, Any]]
@@ -88,7 +89,7 @@ def write_value(value: Any, kind: Kind) -> Any:
             return [write_value(item, kind.item) for item in value]
         case Table():
             return _write_part(value, kind)
-    if isinstance(value, Route | Rule | IPv4Network | IPv6Network):
+    if isinstance(value, Route | Rule | PortRange | ServicePorts | IPv4Network | IPv6Network):
         return str(value)
     return value.value if isinstance(value, Enum) else value
 

@@ -59,6 +59,9 @@ class Agent:
         self.up = True
         """The sidecar runs."""
         self.reporting = True
+        self.is_released = False
+        """It reports as an agent of 0.3.0 does."""
+        self.kube_proxy_port = 0
         self.running: dict[str, Json] = {}
         """The entries that run, by group."""
         self.keys: dict[str, tuple[str, frozenset[str]]] = {}
@@ -133,6 +136,10 @@ class Agent:
         }
         if self.generation:
             status["observedGeneration"] = self.generation
+        if not self.is_released:
+            status["rollCall"] = self.carp_node.get("spec", {}).get("rollCall", 0)
+        if self.kube_proxy_port:
+            status["kubeProxyPort"] = self.kube_proxy_port
         if self.detour:
             status["detour"] = self.detour
         if self.host_ports:
@@ -245,6 +252,7 @@ class Cluster:
         ready: bool = True,
         cordoned: bool = False,
         maintenance: bool = False,
+        since: str = "",
     ) -> None:
         """Or change it."""
         self.agents.setdefault(name, Agent(self, name, [f"{address}/24" for address in addresses]))
@@ -255,7 +263,7 @@ class Cluster:
             "spec": {"unschedulable": True} if cordoned else {},
             "status": {
                 "addresses": [{"type": "InternalIP", "address": address} for address in own],
-                "conditions": [{"type": "Ready", "status": str(ready)}],
+                "conditions": [{"type": "Ready", "status": str(ready), "lastTransitionTime": since}],
             },
         }
         self.put(Kind.NODE, body)

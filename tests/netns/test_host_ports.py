@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import select
 import shutil
 import socket
@@ -256,3 +257,20 @@ def test_the_sidecar_of_a_node_reports_its_host_ports(lab, node):
         20,
         "they are reported",
     )
+
+
+def test_closed_node_ports_answer_only_at_the_address_of_the_node_and_where_a_service_has_the_port(lab, node):
+    node.proxy_with_iptables()
+    closed = {"node_ports": "Closed", "service_ports": [f"{OPEN_VIP} TCP {NODE_PORT}", f"{VIP4} UDP {NODE_PORT}"]}
+    start_master(lab, group(addresses=[VIP4, VIP6, OPEN_VIP], **closed, **STEADY))
+    for address, port in ((VIP4, SERVICE_PORT), (VIP6, SERVICE_PORT), (OPEN_VIP, NODE_PORT)):
+        assert node.answer(address, port) == "service"
+    assert node.answer(lab["a"].address(), NODE_PORT) == "service"
+    for family, address in ((socket.AF_INET, VIP4), (socket.AF_INET6, VIP6)):
+        with node.clients["outside"].socket(family, socket.SOCK_STREAM) as connection:
+            connection.settimeout(0.5)
+            with pytest.raises(TimeoutError):
+                connection.connect((address, NODE_PORT))
+    rules = node.host.run("nft", "list", "ruleset", "inet")
+    assert re.search(r"tcp dport 30000-32767 counter packets [1-9]", rules), rules
+    node.host.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{rules}")

@@ -705,3 +705,25 @@ async def test_an_internal_error_fails_a_check_which_is_then_tried_again(monkeyp
         await checker.close()
     assert [passing for _, passing, _ in seen] == [True, False, True]
     assert "ZeroDivisionError" in seen[1][2]
+
+
+def test_a_passing_check_ignores_refused_connections_for_its_restart_grace():
+    state = health.CheckState(check(HttpGet(port=1), restart_grace_s=30.0), HealthStatus.FAILING)
+    assert not state.tolerates(was_refused=True, now=0.0)  # It has never passed.
+    state.observe(True, "HTTP status 200", 1.0)
+    assert not state.tolerates(was_refused=False, now=2.0)  # Status 503 counts at once.
+    assert [state.tolerates(was_refused=True, now=now) for now in (10.0, 39.0, 40.0)] == [True, True, False]
+
+
+async def test_a_check_fails_when_its_server_stays_away_beyond_the_restart_grace():
+    changes = Changes()
+    async with server(OK) as port:
+        quick = check(HttpGet(port=port), failure_threshold=1, period_s=0.01, restart_grace_s=0.3)
+        checker = await checker_with(changes, quick)
+        await soon(changes.get())
+        stopped_at = time.monotonic()
+    try:
+        assert await soon(changes.get()) == ("web", False, "Connection refused")
+        assert time.monotonic() - stopped_at >= 0.3
+    finally:
+        await checker.close()

@@ -22,6 +22,7 @@ agent:
   metricsHost: ''
   seLinuxOptions: {}
   metricsPort: 10113
+  kubeProxyPort: 10256
   logLevel: info
   resources:
     requests:

@@ -6,6 +6,7 @@ __all__ = ["CONDITIONS", "FENCE_RULE", "GROUP_FIELDS", "group_crd"]
 from carp_protocol.config_kinds import Scope
 from carp_protocol.config_table import GROUP
 
+from .names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from .outages import MAX_OUTAGES
 from .schema import (
     IS_ADDRESS,
@@ -139,9 +140,10 @@ def _complete_health_check(check: Schema) -> None:
                 "give a duration from 10ms to 1h",
             )
         ]
-    fields["initialDelay"][RULES] = [
-        rule("duration(self) <= duration('1h')", "give a duration of at most 1h")
-    ]
+    for name in ("initialDelay", "restartGrace"):
+        fields[name][RULES] = [
+            rule("duration(self) <= duration('1h')", "give a duration of at most 1h")
+        ]
     fields["onFailure"] = text(
         "Demote: any healthy member takes over, and if none is healthy the best keeps the addresses. Exclude: leave the election, "
         "even if no member has them then.",
@@ -212,6 +214,16 @@ _POOL_FIELDS = (
 GROUP_FIELDS = {name: _SPEC["properties"][name] for name in _POOL_FIELDS}
 """What a CarpPool can say about the groups that are made from it."""
 GROUP_FIELDS["hostPorts"] = GROUP_FIELDS["hostPorts"] | {"default": "Closed"}
+GROUP_FIELDS["healthChecks"] = GROUP_FIELDS["healthChecks"] | {
+    "maxItems": GROUP_FIELDS["healthChecks"]["maxItems"] - 1,  # The operator adds one.
+    RULES: [
+        rule(
+            f"self.all(check, !(check.name in ['{ENDPOINT_CHECK}', '{KUBE_PROXY_CHECK}']))",
+            f"the operator adds the checks {ENDPOINT_CHECK} and {KUBE_PROXY_CHECK}; "
+            "choose another name",
+        )
+    ],
+}
 
 _MEMBER = record(
     "One member, as it sees itself.",

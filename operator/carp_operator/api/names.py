@@ -17,6 +17,7 @@ __all__ = [
     "HANDOVER_FORCE_ANNOTATION",
     "HANDOVER_TO_ANNOTATION",
     "KEY_RING_TYPE",
+    "KUBE_PROXY_CHECK",
     "LAST_ADDRESSES_ANNOTATION",
     "LEASE_NAME",
     "LOAD_BALANCER_CLASS",
@@ -108,6 +109,8 @@ MARKS_PODS_ANNOTATION = f"{GROUP}/marks-pods"
 
 ENDPOINT_CHECK = "endpoint"
 """The health check of a group for a Service with ``externalTrafficPolicy: Local``. That it fails on most nodes is no fault."""
+KUBE_PROXY_CHECK = "kube-proxy"
+"""The health check of a group for Services with ``externalTrafficPolicy: Cluster``."""
 
 KEY_RING_TYPE = f"{GROUP}/key-ring"
 

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from carp_protocol.fitness import Fitness
 
 from .errors import BadObject
+from .group import parse_time
 from .names import ADDRESS_LABEL_PREFIX, MAINTENANCE_ANNOTATION
 from .node_addresses import DetectedAddress, read_detected
 from .old_spellings import without_prefix
@@ -38,6 +39,8 @@ class Node:
     addresses: tuple[str, ...] = ()
     """Its InternalIPs."""
     detected: tuple[DetectedAddress, ...] = ()
+    ready_since_ms: int = 0
+    """When the node last became ready, in milliseconds since 1970. 0 if it is not ready."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -192,6 +195,25 @@ class CarpNode:
     detour: DetourReport = field(default_factory=DetourReport)
     outdated_view: str = ""
     """Why its view of Services and their pods is old."""
+    answered_roll_call: int | None = None
+    """The last roll call that its agent has seen. Agents before 0.4.0 do not report this."""
+    kube_proxy_port: int = 0
+    """The port at which kube-proxy has answered its agent, or 0 if it has not."""
+
+    def has_answered(self, roll_call: int) -> bool:
+        """Return whether the agent has reported since this roll call was written into the spec."""
+        if self.answered_roll_call is None:
+            return self.observed_generation == self.generation
+        return self.answered_roll_call >= roll_call
+
+    def has_reported_since_ready(self, node: Node) -> bool:
+        """Return whether the report is newer than the last return of the node.
+
+        After a reboot, an agent cannot reach the API server until kube-proxy runs, and its old
+        report would still look healthy. So the planner raises a roll call whenever a node becomes
+        ready. The number of that call is ``ready_since_ms``, so the operator needs no memory of it.
+        """
+        return self.answered_roll_call is None or self.answered_roll_call >= node.ready_since_ms
 
     def has_own(self, address: str) -> bool:
         """A sidecar leaves its virtual addresses out when it reports the interfaces."""
@@ -246,10 +268,19 @@ def read_node(body: Mapping[str, Any]) -> Node:
             maintenance=annotations.get(MAINTENANCE_ANNOTATION, "").lower()
             in {"true", "on", "yes"},
             addresses=tuple(str(address.ip) for address in _read_interfaces(addresses)),
+            ready_since_ms=_ready_since_ms(status),
             detected=read_detected(annotations, [str(address) for address in addresses]),
         )
     except _BAD as error:
         raise BadObject(f"a Node cannot be read: {type(error).__name__}: {error}") from error
+
+
+def _ready_since_ms(status: Mapping[str, Any]) -> int:
+    for condition in status.get("conditions") or ():
+        if (condition.get("type"), condition.get("status")) == ("Ready", "True"):
+            since = parse_time(condition.get("lastTransitionTime") or "")
+            return max(0, int(since * 1000)) if since else 0
+    return 0
 
 
 def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> CarpNode:
@@ -305,6 +336,8 @@ def _read_status(status: Mapping[str, Any], known: Mapping[str, GroupReport]) ->
                 entry for entry in status.get("hostPorts") or () if entry.get("legacy")
             ),
             "detour": _read_detour(status.get("detour") or {}),
+            "answered_roll_call": int(status["rollCall"]) if "rollCall" in status else None,
+            "kube_proxy_port": int(status.get("kubeProxyPort") or 0),
             "outdated_view": str(status.get("outdatedView", "")),
             "groups": {
                 entry["name"]: _read_report(entry, known.get(entry["name"]))

@@ -373,6 +373,10 @@ _STATUS = record(
             ),
             most=128,
         ),
+        "rollCall": integer("The last roll call that the agent has seen.", 0, 2**53),
+        "kubeProxyPort": integer(
+            "The port at which kube-proxy has answered since the agent started.", 1, 65535
+        ),
         "gateways": items(
             "Routers behind the node's default routes.",
             text("An address.", longest=MAX_CIDR_LENGTH),

@@ -221,4 +221,5 @@ class EventReason(StrEnum):
     HOST_AVOIDED = "HostAvoided"
     HOST_USED_AGAIN = "HostUsedAgain"
     PODS_MARKED = "PodsMarked"
+    NODE_PORT_EXPOSED = "NodePortExposed"
     WRITE_UNDONE = "WriteUndone"

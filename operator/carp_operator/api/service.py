@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
+from carp_protocol.ports import DEFAULT_NODE_PORTS
+
 from .errors import BadObject
 from .group import read_addresses
 from .names import (
@@ -95,6 +97,9 @@ class Service:
     condition: Mapping[str, Any] = field(default_factory=dict)
     """The condition in which the operator says how it stands."""
     spread_condition: Mapping[str, Any] = field(default_factory=dict)
+    node_ports: frozenset[int] = frozenset()
+    has_source_ranges: bool = False
+    """Whether ``loadBalancerSourceRanges`` keeps some clients out."""
 
     @property
     def reassigned(self) -> bool:
@@ -149,7 +154,11 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
     spread_condition = conditions.get(SPREAD_CONDITION, {})
     is_load_balancer = spec.get("type") == "LoadBalancer"
     # A Service of another type matters if we have to remove our conditions from it, or if it takes ports at addresses of a pool.
-    if not (is_load_balancer or condition or spread_condition or spec.get("externalIPs")):
+    # It also matters if its NodePorts show that the cluster has an unusual range for them.
+    node_ports = _read_node_ports(spec)
+    widens_range = not all(map(DEFAULT_NODE_PORTS.includes, node_ports))
+    has_our_condition = condition or spread_condition
+    if not (is_load_balancer or has_our_condition or spec.get("externalIPs") or widens_range):
         return None
     annotations = metadata.get("annotations") or {}
     ingress = (status.get("loadBalancer") or {}).get("ingress") or ()
@@ -196,9 +205,21 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             is_foreign=not all(entry.get("ip") for entry in ingress),
             condition=condition,
             spread_condition=spread_condition,
+            node_ports=node_ports,
+            has_source_ranges=_has_source_ranges(spec),
         )
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise BadObject(f"a Service cannot be read: {type(error).__name__}: {error}") from error
+
+
+def _read_node_ports(spec: Mapping[str, Any]) -> frozenset[int]:
+    ports = [port.get("nodePort") for port in spec.get("ports") or () if isinstance(port, Mapping)]
+    return frozenset(port for port in ports if isinstance(port, int) and port > 0)
+
+
+def _has_source_ranges(spec: Mapping[str, Any]) -> bool:
+    ranges = spec.get("loadBalancerSourceRanges") or ()
+    return bool(ranges) and not all(text.strip().endswith("/0") for text in ranges)
 
 
 def _split(text: str) -> list[str]:

@@ -14,6 +14,7 @@ import click
 
 from carp_operator.api.errors import OperatorError
 from carp_operator.kube import paths
+from carp_operator.plan.node_ports import exposure_warning
 
 from . import cni_checks
 from .cluster import Cluster
@@ -100,6 +101,7 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
     known = list((nodes or {}).values())
     yield from cni_checks.check_nodes(known, groups, cluster.visible_carp_nodes())
     yield from (Finding(Level.NOTE, "detour", warning) for warning in cluster.handover_warnings())
+    yield from _check_node_ports(cluster, groups)
     yield from _suggest_marks(cluster)
     checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [
         (
@@ -141,6 +143,18 @@ def _check_settings(cluster: Cluster, address: str | None) -> Iterator[Finding]:
             "its host policies were not checked, because you may not list hostendpoints",
         )
     yield from cni_checks.check_host_endpoints(endpoints or (), groups)
+
+
+def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iterator[Finding]:
+    """Warn about Services whose source ranges can be bypassed at a virtual IP."""
+    open_groups = [
+        (group.name, group.pool)
+        for group in groups
+        if group.members and not group.closes_node_ports
+    ]
+    for service in cluster.services():
+        if warning := exposure_warning(service, open_groups):
+            yield Finding(Level.LOOK, service.key, warning)
 
 
 def _suggest_marks(cluster: Cluster) -> Iterator[Finding]:

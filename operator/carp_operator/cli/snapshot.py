@@ -92,6 +92,7 @@ class GroupSnapshot:
     checked_ports: tuple[int, ...] = ()
     """Those of its httpGet checks."""
     closes_host_ports: bool = False
+    closes_node_ports: bool = False
     pool: str = ""
     """Empty if a user has written the group."""
     master: str = ""
@@ -326,6 +327,7 @@ def _see_group(body: Mapping[str, Any]) -> GroupSnapshot:
         checked_ports=tuple(
             check["httpGet"].get("port", 0) for check in checks if check.get("httpGet")
         ),
+        closes_node_ports=spec.get("nodePorts") == "Closed",
         closes_host_ports=spec.get("hostPorts") == "Closed",
         pool=_text(metadata.get("labels") or {}, POOL_LABEL),
         master=_text(master, "node"),

@@ -21,6 +21,7 @@ from carp_operator.api.pool import read_pool
 from carp_operator.api.service import read_service
 from carp_operator.kube.bodies import read_ring, read_secret
 from carp_operator.plan.keys import KEY_FIELDS
+from carp_operator.plan.node_ports import NodePortUsage, has_closed_node_ports
 from carp_operator.plan.stored import AlteredWrite, compare
 from carp_operator.plan.world import Changes, KeyRing, World
 
@@ -189,9 +190,19 @@ class Cache(VersionedCache):
 
     def take_changes(self) -> Changes:
         """What became different since this was last called."""
+        if self._changes.services:
+            self._update_node_ports()
         taken = self._changes
         self._changes = Changes()
         return taken
+
+    def _update_node_ports(self) -> None:
+        """Mark the groups with closed NodePorts as changed if other ports have to be closed."""
+        usage = NodePortUsage.of(self.world.services.values())
+        if usage != self.world.node_ports:
+            self.world.node_ports = usage
+            groups = self.world.groups.values()
+            self._changes.groups |= {group.name for group in groups if has_closed_node_ports(group)}
 
     def only_reports(self) -> bool:
         """Whether nothing changed but what nodes see."""
@@ -336,6 +347,9 @@ class Cache(VersionedCache):
             self._changes.nodes.add(name)
         if known is None or (node.ready, node.detected) != (known.ready, known.detected):
             self._report_all(name)
+        if known and node.ready_since_ms > known.ready_since_ms:
+            self._changes.written.add(name)  # Its CarpNode needs a roll call.
+            self._report_all(name)
 
     def _drop_node(self, name: str) -> None:
         if self.world.nodes.pop(name, None) is not None:
@@ -381,9 +395,11 @@ class Cache(VersionedCache):
             self._changes.written.add(name)
 
         # The answer to a roll call changes no report, but it proves that all reports of the node are current.
-        answers_roll_call = (
-            now.roll_call > 0 and now.observed_generation != known.observed_generation
-        )
+        if now.answered_roll_call is None:
+            has_new_generation = now.observed_generation != known.observed_generation
+            answers_roll_call = now.roll_call > 0 and has_new_generation
+        else:
+            answers_roll_call = now.answered_roll_call != known.answered_roll_call
         health_differs = (
             now.sidecar_running != known.sidecar_running or now.problems != known.problems
         )
@@ -504,6 +520,8 @@ def _seen_by_services(node: CarpNode) -> tuple[object, ...]:
         node.detour.reason,
         node.detour.problems,
         node.detour.spread,
+        node.kube_proxy_port,
+        node.answered_roll_call is None,
     )
 
 

@@ -87,7 +87,9 @@ def decide(
     last_ring = before.ring if before else None
     ring = world.rings.get(group.name, last_ring)
     # A rotation takes its next step only when all members run the present ring. So the entries are made with that one first.
-    entries = entries_for(group, vhid, members, ring, world.nodes, held) if ring else {}
+    entries = (
+        entries_for(group, vhid, members, ring, world.nodes, held, world.node_ports) if ring else {}
+    )
     # This is the key of the user's Secret, or None if we make the key. A Refusal would have kept the group from being accepted.
     source = source_key(group, world.secrets)
     changed_ring = next_ring(
@@ -100,7 +102,7 @@ def decide(
     )
     if changed_ring is not None:
         ring = changed_ring
-        entries = entries_for(group, vhid, members, ring, world.nodes, held)
+        entries = entries_for(group, vhid, members, ring, world.nodes, held, world.node_ports)
     return Decision(None, members, entries, ring, stored)
 
 

@@ -35,12 +35,14 @@ from carp_operator.api.reasons import Reason
 from carp_protocol.config import Mode, PeerMode
 from carp_protocol.config_writer import camel, group_to_document
 
+from .node_ports import NodePortUsage
 from .world import KeyRing, Member, Refusal
 
 _VERSION_LENGTH = 12
 """Hexadecimal digits: enough that two versions of one entry never look alike."""
 _OWN = ("advskew", "demotion", "peers")
 """What differs from member to member."""
+_DEFAULT_NODE_PORT_USAGE = NodePortUsage()
 
 Entry = dict[str, Any]
 
@@ -74,6 +76,7 @@ def entries_for(
     ring: KeyRing,
     nodes: Mapping[str, Node],
     before: Mapping[str, Mapping[str, Any]] = MappingProxyType({}),
+    node_ports: NodePortUsage = _DEFAULT_NODE_PORT_USAGE,
 ) -> dict[str, Entry]:
     """The entry of each member's CarpNode; ``before``: what stands there now."""
     authentication: Entry = {
@@ -86,7 +89,8 @@ def entries_for(
         authentication["dialect"] = group.config.authentication.dialect.value
     if ring.accept:
         authentication["accept"] = list(ring.accept)
-    document = camel(group_to_document(replace(group.config, vhid=vhid)))
+    config = node_ports.complete(replace(group.config, vhid=vhid))
+    document = camel(group_to_document(config))
     document["authentication"] = authentication
     common = _common_digest(document)
     peers = _peers_of(group, members, nodes, before) if group.peer_mode is PeerMode.UNICAST else {}

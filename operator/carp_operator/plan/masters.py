@@ -235,7 +235,7 @@ def _call(claims: MasterClaims, carp_nodes: Mapping[str, CarpNode], now: float) 
         for name, (call, _) in calls.items()
         if name in carp_nodes
         and carp_nodes[name].roll_call >= call
-        and carp_nodes[name].observed_generation == carp_nodes[name].generation
+        and carp_nodes[name].has_answered(call)
     }
     # Every change of a CarpNode is another question, so who has answered once need not do it again.
     return replace(claims, calls=calls, answered=claims.answered | answered)

@@ -11,6 +11,7 @@ from typing import Any
 from carp_operator.api.conditions import find_condition
 from carp_operator.api.errors import BadObject
 from carp_operator.api.group import CarpGroup, read_group, unreadable_group
+from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from carp_operator.api.reasons import ConditionType, Reason
 
 from .continuity import refuse_unservable, working_nodes
@@ -20,6 +21,8 @@ from .networks import why_node_address_is_needed
 from .service_addresses import Address
 from .subnets import Subnets
 from .world import World
+
+_CHECKS_OF_THE_OPERATOR = (ENDPOINT_CHECK, KUBE_PROXY_CHECK)
 
 
 class FeasibilityCheck:
@@ -110,11 +113,11 @@ def accepted_condition(group: CarpGroup) -> Mapping[str, Any]:
 def settings_of(group: CarpGroup) -> dict[str, Any]:
     """What a group that was made for Services has got from its pool."""
     assert group.made is not None
-    return {
-        field: value
-        for field, value in group.made.spec.items()
-        if field not in ("addresses", "healthChecks")
-    }
+    settings = dict(group.made.spec)
+    settings.pop("addresses", None)
+    checks = settings.pop("healthChecks", None) or ()
+    own_checks = [check for check in checks if check["name"] not in _CHECKS_OF_THE_OPERATOR]
+    return settings | {"healthChecks": own_checks} if own_checks else settings
 
 
 def _model(settings: Mapping[str, Any], address: Address) -> CarpGroup:

@@ -6,20 +6,22 @@ An address is written into a CarpGroup first. The status of the Service names it
 __all__ = ["GroupWrite", "ServicePlan", "ServicePlanner", "ServiceWrite"]
 
 from collections import defaultdict
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from carp_operator.api.group import CarpGroup, MasterRecord, format_time, read_addresses
-from carp_operator.api.names import ENDPOINT_CHECK, LOAD_BALANCER_CLASS, SERVICES_ANNOTATION
+from carp_operator.api.names import LOAD_BALANCER_CLASS, SERVICES_ANNOTATION
 from carp_operator.api.reasons import EventReason, ServiceReason
 from carp_operator.api.service import Service
 from carp_protocol.config import HostPorts
 
 from .events import Event
+from .node_ports import exposure_warning, has_closed_node_ports
 from .pool_status import pool_statuses
 from .service_addresses import Address, AddressProblem, Assignment, Pools, assign
 from .service_backoff import ServiceWriteBackoff, StatusWrite
+from .service_checks import ServiceChecks
 from .service_control_plane import closed_addresses
 from .service_feasibility import FeasibilityCheck
 from .service_groups import Layout, PlannedGroup, PoolPlacement, endpoint_port_of, place_addresses
@@ -124,7 +126,8 @@ class ServicePlanner:
         self._needed = [group for name, group in made.items() if name in layout.groups]
         wishes = SpreadRequests(ours, places, world.pools, made)
         recorded = records.after((service, assignment.addresses) for service, assignment in ours)
-        groups = self._group_writes(layout, stored, wishes.spread, recorded)
+        checks = ServiceChecks(world.carp_nodes.values())
+        groups = self._group_writes(layout, stored, wishes.spread, recorded, checks)
         statuses = pool_statuses(
             pools, assignments, layout, stored, [write.name for write in groups], trial, time
         )
@@ -157,7 +160,7 @@ class ServicePlanner:
         left_alone = [one for one in services if one.key not in assignments] if world.pools else []
         events = (
             *_warnings(writes, pools),
-            *self._remind(left_alone, now),
+            *self._remind(world, left_alone, now),
             *self._tell_masters(running, services, writes),
         )
         return ServicePlan(
@@ -183,10 +186,11 @@ class ServicePlanner:
         stored: Mapping[str, CarpGroup],
         spread: frozenset[Address],
         recorded: Mapping[Address, Sequence[AddressRecord]],
+        checks: ServiceChecks,
     ) -> list[GroupWrite]:
         """Only those that change something."""
         wanted = (
-            _group_write(name, planned, stored.get(name), spread, recorded)
+            _group_write(name, planned, stored.get(name), spread, recorded, checks)
             for name, planned in layout.groups.items()
         )
         return [write for write in wanted if self._differs(write, stored.get(write.name))]
@@ -201,14 +205,19 @@ class ServicePlanner:
             waits_s.append(spread_s)
         return min(waits_s, default=None)
 
-    def _remind(self, left_alone: Iterable[Service], now: float) -> list[Event]:
-        """An Event on each Service whose user may expect an address of kubecarp. Its status belongs to another program."""
+    def _remind(self, world: World, left_alone: Iterable[Service], now: float) -> list[Event]:
+        """Return the Events about lasting states that are new, or due to be repeated.
+
+        They concern Services that may expect an address but belong to another load balancer, and
+        Services whose NodePorts bypass their source ranges.
+        """
         when = format_time(_reminded_at(now))
         events = [
             _service_event(service, EventReason.ADDRESS_NOT_ASSIGNED, "AssignAddress", why, when)
             for service in left_alone
             if (why := _why_left_alone(service, self._classes))
         ]
+        events += _exposure_events(world, when)
         before = self._reminded
         self._reminded = set(events)
         return [event for event in events if event not in before]
@@ -333,14 +342,15 @@ def _group_write(
     stored: CarpGroup | None,
     spread: frozenset[Address],
     recorded: Mapping[Address, Sequence[AddressRecord]],
+    checks: ServiceChecks,
 ) -> GroupWrite:
     spec = {
         "hostPorts": "Closed",
         **planned.settings,
         "addresses": list(map(str, planned.addresses)),
     }
-    if planned.place.endpoint_port:
-        spec["healthChecks"] = [_endpoint_check(planned.place.endpoint_port)]
+    if added := checks.of_group(planned.place.endpoint_port):
+        spec["healthChecks"] = [*added, *planned.settings.get("healthChecks", ())]
     before = stored.made if stored else None
     records = (record for address in planned.addresses for record in recorded.get(address, ()))
     return GroupWrite(
@@ -354,18 +364,6 @@ def _group_write(
         },
         version=before.version if before else "",
     )
-
-
-def _endpoint_check(port: int) -> Json:
-    """Asks kube-proxy whether a ready pod of the Service is on the node. It weighs more than everything else that demotes a node."""
-    asked = {"port": port, "host": "$(NODE_IP)"}
-    return {
-        "name": ENDPOINT_CHECK,
-        "httpGet": asked,
-        "period": "500ms",
-        "failureThreshold": 1,
-        "demotion": 254,
-    }
 
 
 def _of_other_groups(world: World, made: Container[str]) -> dict[Address, str]:
@@ -426,6 +424,17 @@ def _in_use(world: World, subnets: Subnets) -> dict[Address, str]:
 def _reminded_at(now: float) -> float:
     """The same for every operator, so that all give an Event the same name."""
     return now - now % _REMIND_S
+
+
+def _exposure_events(world: World, when: str) -> Iterator[Event]:
+    open_groups = [
+        (group.name, group.made.pool if group.made else "")
+        for group in world.groups.values()
+        if group.status.addresses and not has_closed_node_ports(group)
+    ]
+    for service in world.services.values():
+        if warning := exposure_warning(service, open_groups):
+            yield _service_event(service, EventReason.NODE_PORT_EXPOSED, "Serve", warning, when)
 
 
 def _why_left_alone(service: Service, classes: Container[str]) -> str:
@@ -535,6 +544,6 @@ def _service_event(
         reason=reason,
         action=action,
         note=note,
-        warning=reason is EventReason.ADDRESS_NOT_ASSIGNED,
+        warning=reason is not EventReason.ADDRESS_SERVED,
         when=when,
     )

@@ -232,6 +232,9 @@ def _not_ready(given: StatusInput, name: str) -> tuple[str, str] | None:
         return "NodeNotReady", "the node is not ready"
     if carp_node is None or not carp_node.sidecar_running:
         return "SidecarNotRunning", "the sidecar does not run; look at its pod"
+    if not carp_node.has_reported_since_ready(node):
+        remedy = "check that kube-proxy and the kubecarp pod run there"
+        return "NotReporting", f"its agent has not reported since the node came back; {remedy}"
     if name in given.masters.unresponsive:
         sentence = f"it was master until {given.masters.node} took over, and has stopped responding"
         return "Silent", f"{sentence}; check the host, its kubelet, and the log of the kubecarp pod"

@@ -12,7 +12,7 @@ from http import HTTPStatus
 
 from carp_operator.api.conditions import Condition
 from carp_operator.api.group import CarpGroup
-from carp_operator.api.names import ENDPOINT_CHECK
+from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from carp_operator.api.node import GroupReport
 from carp_operator.api.outages import MAX_OUTAGES, Outage, read_outages
 from carp_operator.api.reasons import ConditionType, Reason
@@ -105,6 +105,10 @@ def _of_master(
         return Outage(
             Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; check that kube-proxy runs there"
         )
+    if group.made and KUBE_PROXY_CHECK in report.failing_checks:
+        cause = f"kube-proxy fails its health check: {report.failing_checks[KUBE_PROXY_CHECK]}"
+        remedy = "start kube-proxy, or set the Helm value agent.kubeProxyPort to 0 if you have removed it"
+        return Outage(Reason.MASTER_CANNOT_SERVE, f"{cannot_serve}: {cause}; {remedy}")
     failures = [
         f"health check {name} fails: {answer}" for name, answer in report.failing_checks.items()
     ]

@@ -13,6 +13,7 @@ from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import Reason
 from carp_operator.api.service import Service
 
+from .node_ports import NodePortUsage
 from .stored import AlteredWrite
 
 
@@ -103,6 +104,8 @@ class World:
     unserved: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     """The condition kubecarp.io/Unserved of each Service that has it, by namespace/name."""
     control_plane: ControlPlane = field(default_factory=ControlPlane)
+    node_ports: NodePortUsage = field(default_factory=NodePortUsage)
+    """Derived from ``services``, once for all groups."""
 
     def entry(self, group: CarpGroup, node: str) -> Mapping[str, Any] | None:
         """What the node's CarpNode holds of the group; what is left of an earlier group of its name is not of it."""

@@ -49,6 +49,8 @@ class _Attempt(NamedTuple):
     phrase: str
     http_status: int = 0
     """The status that made it fail; 0 if there was none."""
+    was_refused: bool = False
+    """Whether the port of the check refused the connection."""
 
 
 class CheckState:
@@ -64,6 +66,16 @@ class CheckState:
         self.wake = asyncio.Event()
         """Set it to run the check now."""
         self._before = before
+        self._refused_since: float | None = None
+
+    def tolerates(self, *, was_refused: bool, now: float) -> bool:
+        """Return whether an attempt does not count, because the server may be restarting."""
+        if not was_refused or self.standing is not HealthStatus.PASSING:
+            self._refused_since = None
+            return False
+        if self._refused_since is None:
+            self._refused_since = now
+        return now - self._refused_since < self.check.restart_grace_s
 
     @property
     def standing(self) -> HealthStatus:
@@ -170,9 +182,10 @@ class HealthChecker:
         due = loop.time()
         while True:
             state.wake.clear()
-            passed, message, http_status = await _attempt(check, self._links)
+            passed, message, http_status, was_refused = await _attempt(check, self._links)
             before = state.standing
-            if state.observe(passed, message, loop.time(), http_status):
+            counts = not state.tolerates(was_refused=was_refused, now=loop.time())
+            if counts and state.observe(passed, message, loop.time(), http_status):
                 self._on_change(check.name, passed, message)
             if state.standing is not before:
                 self._on_standing()
@@ -213,6 +226,8 @@ async def _attempt(check: HealthCheck, links: Links) -> _Attempt:
         return _Attempt(False, str(error), error.http_status)
     except BadPacket as error:
         return _Attempt(False, error.detail)
+    except ConnectionRefusedError as error:
+        return _Attempt(False, _phrase(error), was_refused=True)
     except (OSError, UnicodeError) as error:  # UnicodeError: a host name that is none
         return _Attempt(False, _phrase(error))
     except Exception as error:  # noqa: BLE001 - the end of the task would leave the last result in force for good.

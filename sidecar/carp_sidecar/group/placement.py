@@ -18,7 +18,7 @@ import asyncio
 import logging
 from dataclasses import replace
 
-from carp_protocol.config import GroupConfig, HostPorts, MacAddress, PeerMode
+from carp_protocol.config import GroupConfig, HostPorts, MacAddress, NodePorts, PeerMode
 from carp_protocol.effects import State
 from carp_protocol.ownership import AddressState
 from carp_sidecar.group.addresses import Addresses
@@ -470,7 +470,8 @@ class Placement:
         group = self._group
         if (
             self._has_started
-            or group.config.host_ports is HostPorts.OPEN
+            or (group.config.host_ports, group.config.node_ports)
+            == (HostPorts.OPEN, NodePorts.OPEN)
             or not group.services.fence.is_writing(group.config.name)
         ):
             return False

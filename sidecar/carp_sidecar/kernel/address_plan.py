@@ -46,7 +46,7 @@ from ipaddress import (
     ip_interface,
 )
 
-from carp_protocol.config import GroupConfig, HostPorts, MacAddress, PeerMode
+from carp_protocol.config import GroupConfig, HostPorts, MacAddress, NodePorts, PeerMode
 from carp_protocol.routes import Route
 from carp_protocol.timing import timing_of
 from carp_sidecar.kernel.links import Address, Link, Links
@@ -172,8 +172,16 @@ def _fenced_group(group: GroupConfig, parent: Link, device: str) -> FencedGroup:
     addresses = tuple(ip.packed for ip in group.addresses)
     lease_ms = round(timing_of(group).lease_s() * 1000) if group.may_be_fenced else 0
     is_closed = group.host_ports is HostPorts.CLOSED
+    closes_node_ports = group.node_ports is NodePorts.CLOSED
     return FencedGroup(
-        number, device, addresses, lease_ms, is_closed, reply_mark=reply_table(group, parent)
+        number,
+        device,
+        addresses,
+        lease_ms,
+        is_closed,
+        reply_mark=reply_table(group, parent),
+        closed_ports=group.node_port_ranges if closes_node_ports else (),
+        service_ports=group.service_ports,
     )
 
 

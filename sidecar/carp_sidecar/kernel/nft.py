@@ -18,7 +18,8 @@ A set belongs to one family, so there are two tables of the same name, and each 
 - ``inet`` drops what this host sends from the addresses. That includes neighbor advertisements. It also drops all MLD reports with a
   virtual MAC. The kernel sends them whether the sidecar lives or not, and switches would learn from them that the address is here.
   And it refuses packets for addresses with closed host ports, so that they do not reach the programs of this host.
-  ``nft_portmap`` keeps those packets from the hostPorts of pods.
+  ``nft_portmap`` keeps those packets from the hostPorts of pods. Packets for closed NodePorts are
+  dropped before kube-proxy translates them.
 
 A backup has a lease that does not end, so that it can route packets to the addresses as if there were no fence. In a handover, the old
 master still answers packets, but not ARP or neighbor discovery. The answers would mislead clients and switches that know the successor.
@@ -36,6 +37,7 @@ from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netlink import acknowledgements
+from carp_protocol.ports import PROTOCOL_NUMBERS, PortRange, ServicePorts
 from carp_protocol.timing import HANDOVER_LIMIT_S, PARKED_S
 from carp_sidecar.kernel.macvlan import DEVICE_PREFIX, device_name
 from carp_sidecar.kernel.requests import PROTOCOL_CARP
@@ -61,7 +63,9 @@ _NEWTABLE, _NEWSET, _GETELEMENT = 0, 9, 13
 _META_PROTOCOL, _META_OIFNAME = 1, 7
 _CT_DIRECTION = 1
 _REPLY = b"\x01"
+_AT_MOST = 3
 _AT_LEAST = 5
+_DESTINATION_PORT_AT = 2
 _UPDATE, _DELETE = 1, 2  # of a dynamic set
 _TCP_RESET, _ICMPX_UNREACHABLE = 1, 2  # the types of a refusal
 _ICMPX_PORT = 1  # the code of the second one
@@ -136,6 +140,10 @@ class FencedGroup(NamedTuple):
     """Programs of this host cannot be reached at the addresses."""
     reply_mark: int = 0
     """The mark for replies in connections to the addresses, by which ``route_requests`` routes them; 0: none."""
+    closed_ports: tuple[PortRange, ...] = ()
+    """The NodePorts that cannot be reached at the addresses."""
+    service_ports: tuple[ServicePorts, ...] = ()
+    """The exceptions from ``closed_ports``."""
 
     @property
     def has_own_device(self) -> bool:
@@ -366,6 +374,8 @@ def _rules_of_inet(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[
         yield from _replies(table, marks)
     if closed := [address for group in groups if group.closed for address in group.addresses]:
         yield from _input(table, closed)
+    if with_closed_ports := [group for group in groups if group.closed_ports]:
+        yield from _node_ports(table, with_closed_ports)
 
 
 def _output(table: nft.Table) -> Iterator[bytes]:
@@ -404,6 +414,41 @@ def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
         yield table.rule("local", is_closed, _has_protocol(_TCP), _refuse(_TCP_RESET))
         # ip daddr @closed4 counter reject
         yield table.rule("local", is_closed, _refuse(_ICMPX_UNREACHABLE))
+
+
+def _node_ports(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
+    """Drop packets for closed NodePorts, as kube-proxy does with clients outside source ranges."""
+    yield table.base_chain("node-ports", nft.PRE_ROUTING, _AFTER_MANGLE)
+    # ct direction reply accept
+    yield table.rule("node-ports", _is_reply(), nft.verdict(nft.ACCEPT))
+    chains = {group: f"node-ports-{group.number}" for group in groups}
+    for group, chain in chains.items():
+        yield from _node_ports_of_group(table, group, chain)
+    for ip in (_IPV4, _IPV6):
+        name = f"nodeports{ip.version}"
+        elements = [
+            nft.element(address, chain=chain)
+            for group, chain in chains.items()
+            for address in ip.of(group.addresses)
+        ]
+        yield table.set(name, ip.address, nft.VERDICT)
+        yield from table.elements(name, elements)
+        to_group = nft.lookup(name, into=nft.VERDICT_REGISTER)
+        # ip daddr vmap @nodeports4
+        yield table.rule("node-ports", _is_ip(table, ip), ip.destination(), to_group)
+
+
+def _node_ports_of_group(table: nft.Table, group: FencedGroup, chain: str) -> Iterator[bytes]:
+    yield table.chain(chain)
+    for address, protocol, ports in group.service_ports:
+        ip = _IPV4 if address.version == 4 else _IPV6
+        has_address = _is_ip(table, ip) + nft.match(ip.destination(), address.packed)
+        # ip daddr ADDRESS tcp dport 32400-32400 accept
+        yield table.rule(chain, has_address, _has_port(protocol, ports), nft.verdict(nft.ACCEPT))
+    for ports in group.closed_ports:
+        for protocol in PROTOCOL_NUMBERS:
+            # tcp dport 30000-32767 counter drop
+            yield table.rule(chain, _has_port(protocol, ports), _drop())
 
 
 def _replies(table: nft.Table, marks: dict[bytes, int]) -> Iterator[bytes]:
@@ -486,6 +531,15 @@ def _arp_address(offset: int) -> bytes:
 
 def _has_protocol(protocol: bytes) -> bytes:
     return nft.match(nft.meta(nft.META_L4PROTO), protocol)
+
+
+def _has_port(protocol: str, ports: PortRange) -> bytes:
+    port = nft.payload(nft.TRANSPORT_HEADER, _DESTINATION_PORT_AT, 2)
+    return (
+        _has_protocol(bytes([PROTOCOL_NUMBERS[protocol]]))
+        + nft.match(port, ports.first.to_bytes(2), _AT_LEAST)
+        + nft.match(port, ports.last.to_bytes(2), _AT_MOST)
+    )
 
 
 def _is_icmpv6(table: nft.Table, kind: bytes, comparison: int = nft.EQUAL) -> bytes:

@@ -1,6 +1,7 @@
 """The whole agent in one process, between an API server and a sidecar that are both made up but speak for real."""
 
 import copy
+import http.server
 import json
 import stat
 import threading
@@ -43,7 +44,7 @@ class World:
         self._thread: threading.Thread | None = None
         self.code: int | None = None
 
-    def start_agent(self, gone_after_s: float = 30.0) -> None:
+    def start_agent(self, gone_after_s: float = 30.0, **more: Any) -> None:
         server = Server(self.api.server.url, token_file=str(self.folder / "token"), ca_file=str(self.api.server.ca))
         options = Options(
             server,
@@ -51,6 +52,7 @@ class World:
             config=str(self.sidecar.config),
             control_socket=str(self.sidecar.socket_path),
             gone_after_s=gone_after_s,
+            **more,
         )
         self.agent = Agent(options, self._log)
         self.code = None
@@ -517,3 +519,19 @@ def test_the_first_report_of_a_node_has_the_numbers_of_others(world):
     world.sidecar.daemon.document |= {"vhids_in_use": {"vmx0": [{"vhid": 7}]}, "listening_s": 0.0}
     world.api.wait_report(lambda report: report["interfaces"])
     assert world.api.reports[0]["interfaces"][0]["vhidsInUse"] == [7]
+
+
+class HealthyKubeProxy(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response_only(200 if self.path == "/healthz" else 404)
+        self.end_headers()
+
+
+def test_kube_proxy_is_reported_once_it_has_answered(world):
+    world.api.set_node(group())
+    with http.server.HTTPServer(("127.0.0.1", 0), HealthyKubeProxy) as kube_proxy:
+        kube_proxy.timeout = DEADLINE_S
+        world.start_agent(kube_proxy_port=kube_proxy.server_port)
+        kube_proxy.handle_request()
+    report = world.api.wait_report(lambda report: "kubeProxyPort" in report)
+    assert (report["kubeProxyPort"], report["rollCall"]) == (kube_proxy.server_port, 0)

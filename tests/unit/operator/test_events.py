@@ -325,4 +325,5 @@ def test_every_reason_of_an_event_is_told_somewhere_here() -> None:
     }  # tests/api/test_services.py
     of_marks = {EventReason.PODS_MARKED}  # tests/chart/test_mark_pods.py
     of_writes = {EventReason.WRITE_UNDONE}  # test_undone_writes.py
+    of_services.add(EventReason.NODE_PORT_EXPOSED)  # test_node_ports.py
     assert {reason for reason in EventReason if f'"{reason}"' not in here} == of_services | of_marks | of_writes

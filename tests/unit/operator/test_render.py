@@ -42,6 +42,7 @@ FULL: dict[str, Any] = {
     "detection": "DeadTime",
     "fence": "Required",
     "resetAfter": "Never",
+    "nodePorts": "Closed",
     "healthChecks": [
         {
             "name": "web",
@@ -65,6 +66,7 @@ FULL: dict[str, Any] = {
             "period": "1h",
             "timeout": "1h",
             "initialDelay": "1s",
+            "restartGrace": "30s",
         },
         {
             "name": "x",

@@ -304,6 +304,15 @@ spec:
                       minimum: 1
                       maximum: 1000
                       description: 'Runs in a row that must fail. Default: 3, or 1 for link.'
+                    restartGrace:
+                      type: string
+                      maxLength: 16
+                      description: 'How long a check that passes ignores refused connections, so that its server can restart.
+                        Other failures count as usual. Default: 0s.'
+                      pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                      x-kubernetes-validations:
+                      - rule: duration(self) <= duration('1h')
+                        message: give a duration of at most 1h
                     httpGet:
                       type: object
                       description: Passes when the answer has one of the statuses.
@@ -535,6 +544,15 @@ spec:
                 - Open
                 - Closed
                 default: Open
+              nodePorts:
+                type: string
+                maxLength: 6
+                description: 'Whether the NodePorts of Kubernetes can be reached at the virtual IPs. kube-proxy in the mode
+                  iptables accepts them there, even from clients outside loadBalancerSourceRanges. Closed needs nftables in
+                  the kernel of the nodes. Default: Open.'
+                enum:
+                - Open
+                - Closed
               resetAfter:
                 type: string
                 maxLength: 16

@@ -244,6 +244,12 @@ spec:
                             minimum: 1
                             maximum: 1000
                             description: Runs in a row that must fail.
+                          restartGrace:
+                            type: string
+                            maxLength: 32
+                            description: How long a check that passes ignores refused connections, so that its server can
+                              restart. Other failures count as usual.
+                            pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                           httpGet:
                             type: object
                             description: Passes when the answer has one of the statuses.
@@ -426,6 +432,29 @@ spec:
                       description: Whether programs that listen on all addresses of the host, such as sshd, can be reached
                         at the virtual ones. With Closed, ping and Services still work. It needs nftables in the kernel of
                         the nodes.
+                    nodePorts:
+                      type: string
+                      maxLength: 6
+                      description: Whether the NodePorts of Kubernetes can be reached at the virtual IPs. kube-proxy in the
+                        mode iptables accepts them there, even from clients outside loadBalancerSourceRanges. Closed needs
+                        nftables in the kernel of the nodes.
+                    nodePortRanges:
+                      type: array
+                      maxItems: 8
+                      description: The ports that node_ports closes. In Kubernetes, the operator sets them.
+                      items:
+                        type: string
+                        maxLength: 11
+                        description: One entry.
+                    servicePorts:
+                      type: array
+                      maxItems: 1024
+                      description: Exceptions from node_port_ranges, such as ["192.0.2.10 TCP 32400"]. In Kubernetes, the
+                        operator sets them.
+                      items:
+                        type: string
+                        maxLength: 64
+                        description: One entry.
                     resetAfter:
                       type: string
                       maxLength: 32
@@ -733,6 +762,18 @@ spec:
                     legacy:
                       type: boolean
                       description: It is in the rules of iptables-legacy, where the sidecar cannot close it.
+              rollCall:
+                type: integer
+                format: int64
+                minimum: 0
+                maximum: 9007199254740992
+                description: The last roll call that the agent has seen.
+              kubeProxyPort:
+                type: integer
+                format: int32
+                minimum: 1
+                maximum: 65535
+                description: The port at which kube-proxy has answered since the agent started.
               gateways:
                 type: array
                 maxItems: 16

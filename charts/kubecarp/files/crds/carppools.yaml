@@ -232,6 +232,245 @@ spec:
                         - Unicast
                         default: Multicast
                     default: {}
+                  healthChecks:
+                    type: array
+                    maxItems: 7
+                    description: Checks that each member runs on itself. They are much like Kubernetes probes. A member is
+                      demoted until its checks pass.
+                    items:
+                      type: object
+                      description: One entry.
+                      required:
+                      - name
+                      properties:
+                        name:
+                          type: string
+                          maxLength: 63
+                          description: A name that no other check of the group has.
+                          pattern: ^[a-zA-Z0-9]([-a-zA-Z0-9_.]*[a-zA-Z0-9])?$
+                        period:
+                          type: string
+                          maxLength: 16
+                          description: 'Time between two runs. Default: 10s.'
+                          pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                          x-kubernetes-validations:
+                          - rule: duration(self) >= duration('10ms') && duration(self) <= duration('1h')
+                            message: give a duration from 10ms to 1h
+                        periodSeconds:
+                          type: integer
+                          format: int32
+                          minimum: 1
+                          maximum: 3600
+                          description: Old spelling, which still works. Use period instead.
+                        timeout:
+                          type: string
+                          maxLength: 16
+                          description: 'Time that one run may take. Default: 1s.'
+                          pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                          x-kubernetes-validations:
+                          - rule: duration(self) >= duration('10ms') && duration(self) <= duration('1h')
+                            message: give a duration from 10ms to 1h
+                        timeoutSeconds:
+                          type: integer
+                          format: int32
+                          minimum: 1
+                          maximum: 3600
+                          description: Old spelling, which still works. Use timeout instead.
+                        initialDelay:
+                          type: string
+                          maxLength: 16
+                          description: 'Time before the first run. Default: 0s.'
+                          pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                          x-kubernetes-validations:
+                          - rule: duration(self) <= duration('1h')
+                            message: give a duration of at most 1h
+                        initialDelaySeconds:
+                          type: integer
+                          format: int32
+                          minimum: 0
+                          maximum: 3600
+                          description: Old spelling, which still works. Use initialDelay instead.
+                        successThreshold:
+                          type: integer
+                          format: int32
+                          minimum: 1
+                          maximum: 1000
+                          description: Runs in a row that must pass. A check that fails again soon after it recovered has
+                            to pass for longer, up to five minutes.
+                          default: 1
+                        failureThreshold:
+                          type: integer
+                          format: int32
+                          minimum: 1
+                          maximum: 1000
+                          description: 'Runs in a row that must fail. Default: 3, or 1 for link.'
+                        restartGrace:
+                          type: string
+                          maxLength: 16
+                          description: 'How long a check that passes ignores refused connections, so that its server can restart.
+                            Other failures count as usual. Default: 0s.'
+                          pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                          x-kubernetes-validations:
+                          - rule: duration(self) <= duration('1h')
+                            message: give a duration of at most 1h
+                        httpGet:
+                          type: object
+                          description: Passes when the answer has one of the statuses.
+                          required:
+                          - port
+                          properties:
+                            port:
+                              type: integer
+                              format: int32
+                              minimum: 1
+                              maximum: 65535
+                              description: The port.
+                            host:
+                              type: string
+                              maxLength: 253
+                              description: Where to connect. $(NODE_IP) stands for the address of the node in Kubernetes.
+                              minLength: 1
+                              default: 127.0.0.1
+                            path:
+                              type: string
+                              maxLength: 1024
+                              description: The path.
+                              pattern: ^/[^\s]*$
+                              default: /
+                            scheme:
+                              type: string
+                              maxLength: 5
+                              description: HTTP or HTTPS. Certificates are not verified.
+                              enum:
+                              - HTTP
+                              - HTTPS
+                              default: HTTP
+                            serverName:
+                              type: string
+                              maxLength: 253
+                              description: 'The name of the server in the TLS handshake (SNI). Default: that of the Host header.'
+                              pattern: ^[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*$
+                            statuses:
+                              type: array
+                              maxItems: 32
+                              description: 'The HTTP statuses that pass, such as [200, 401]. Default: 200 to 399.'
+                              items:
+                                type: integer
+                                format: int32
+                                minimum: 100
+                                maximum: 599
+                                description: One entry.
+                              minItems: 1
+                            httpHeaders:
+                              type: array
+                              maxItems: 16
+                              description: Headers of the request.
+                              items:
+                                type: object
+                                description: One entry.
+                                required:
+                                - name
+                                - value
+                                properties:
+                                  name:
+                                    type: string
+                                    maxLength: 256
+                                    description: Name.
+                                    pattern: ^[^\r\n:]+$
+                                  value:
+                                    type: string
+                                    maxLength: 1024
+                                    description: Value.
+                                    pattern: ^[^\r\n]*$
+                        tcpSocket:
+                          type: object
+                          description: Passes when a connection opens.
+                          required:
+                          - port
+                          properties:
+                            port:
+                              type: integer
+                              format: int32
+                              minimum: 1
+                              maximum: 65535
+                              description: The port.
+                            host:
+                              type: string
+                              maxLength: 253
+                              description: Where to connect. $(NODE_IP) stands for the address of the node in Kubernetes.
+                              minLength: 1
+                              default: 127.0.0.1
+                        ping:
+                          type: object
+                          description: Passes when a host, such as the gateway, answers an ICMP echo request.
+                          required:
+                          - host
+                          properties:
+                            host:
+                              type: string
+                              maxLength: 253
+                              description: The address to ask, such as "192.0.2.1".
+                              minLength: 1
+                            interface:
+                              type: string
+                              maxLength: 15
+                              description: 'The interface that sends the request. Default: as the routes say.'
+                              pattern: ^[^\s/]{1,15}$
+                        link:
+                          type: object
+                          description: Passes while an interface exists and has a carrier. It reacts to changes at once, whatever
+                            the period is.
+                          required:
+                          - interface
+                          properties:
+                            interface:
+                              type: string
+                              maxLength: 15
+                              description: The name of an interface, such as "eth1".
+                              pattern: ^[^\s/]{1,15}$
+                        exec:
+                          type: object
+                          description: Passes when a program, run without a shell, ends with 0. It runs inside the sidecar's
+                            container. Nodes leave such a check out, and the group is Degraded, unless the administrator has
+                            set sidecar.allowExecChecks in the values of the chart.
+                          required:
+                          - command
+                          properties:
+                            command:
+                              type: array
+                              maxItems: 32
+                              description: A program and its arguments, such as ["/usr/bin/pg_isready", "-q"].
+                              items:
+                                type: string
+                                maxLength: 1024
+                                description: One entry.
+                              minItems: 1
+                        demotion:
+                          type: integer
+                          format: int32
+                          minimum: 1
+                          maximum: 254
+                          description: How much a failing check demotes. Maintenance counts 200, a cordoned node 100.
+                          default: 128
+                        onFailure:
+                          type: string
+                          maxLength: 7
+                          description: 'Demote: any healthy member takes over, and if none is healthy the best keeps the addresses.
+                            Exclude: leave the election, even if no member has them then.'
+                          enum:
+                          - Demote
+                          - Exclude
+                          default: Demote
+                      x-kubernetes-validations:
+                      - rule: '[has(self.httpGet), has(self.tcpSocket), has(self.ping), has(self.link), has(self.exec)].exists_one(given,
+                          given)'
+                        message: give exactly one of httpGet, tcpSocket, ping, link and exec
+                    x-kubernetes-list-type: map
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-validations:
+                    - rule: self.all(check, !(check.name in ['endpoint', 'kube-proxy']))
+                      message: the operator adds the checks endpoint and kube-proxy; choose another name
                   network:
                     type: object
                     description: How replies reach clients, for a VLAN in which the nodes have no address or no default route.
@@ -293,6 +532,15 @@ spec:
                     - Open
                     - Closed
                     default: Closed
+                  nodePorts:
+                    type: string
+                    maxLength: 6
+                    description: 'Whether the NodePorts of Kubernetes can be reached at the virtual IPs. kube-proxy in the
+                      mode iptables accepts them there, even from clients outside loadBalancerSourceRanges. Closed needs nftables
+                      in the kernel of the nodes. Default: Open.'
+                    enum:
+                    - Open
+                    - Closed
                   resetAfter:
                     type: string
                     maxLength: 16

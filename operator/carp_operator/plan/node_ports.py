@@ -1,0 +1,97 @@
+"""Decides which ports a group with ``nodePorts: Closed`` closes, and which Services are exposed.
+
+In the modes iptables and IPVS, kube-proxy accepts NodePorts at every local address, so also at
+virtual IPs. A NodePort ignores ``loadBalancerSourceRanges``.
+
+A group closes the whole NodePort range instead of single ports. So a new NodePort is closed from
+the start, and the nodes need no update for it. The API does not publish that range. We assume the
+default, and widen it by the NodePorts that we find outside.
+"""
+
+__all__ = ["NodePortUsage", "exposure_warning", "has_closed_node_ports"]
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Self
+
+from carp_operator.api.group import CarpGroup
+from carp_operator.api.service import Service
+from carp_protocol.config import GroupConfig, NodePorts
+from carp_protocol.config_table import MAX_SERVICE_PORTS
+from carp_protocol.ports import DEFAULT_NODE_PORTS, PortRange, ServicePorts
+
+
+@dataclass(frozen=True, slots=True)
+class NodePortUsage:
+    """The NodePort ranges of the cluster, and the ports of Services that lie within them."""
+
+    ranges: tuple[PortRange, ...] = (DEFAULT_NODE_PORTS,)
+    service_ports: tuple[ServicePorts, ...] = ()
+
+    @classmethod
+    def of(cls, services: Collection[Service]) -> Self:
+        """Collect the ports of all Services."""
+        allocated = [port for service in services for port in service.node_ports]
+        below = [port for port in allocated if port < DEFAULT_NODE_PORTS.first]
+        above = [port for port in allocated if port > DEFAULT_NODE_PORTS.last]
+        outside = [PortRange(min(ports), max(ports)) for ports in (below, above) if ports]
+        ranges = (DEFAULT_NODE_PORTS, *outside)
+        inside = {ports for service in services for ports in _ports_within(service, ranges)}
+        return cls(ranges, tuple(sorted(inside, key=str)))
+
+    def complete(self, config: GroupConfig) -> GroupConfig:
+        """Return the configuration with the ports that a sidecar needs to close the NodePorts."""
+        if config.node_ports is NodePorts.OPEN:
+            return config
+        own = [ports for ports in self.service_ports if ports.address in config.addresses]
+        return replace(
+            config, node_port_ranges=self.ranges, service_ports=tuple(own[:MAX_SERVICE_PORTS])
+        )
+
+
+def has_closed_node_ports(group: CarpGroup) -> bool:
+    """Return whether the user has asked to close the NodePorts at the addresses of this group."""
+    return group.config.node_ports is NodePorts.CLOSED
+
+
+def exposure_warning(service: Service, open_groups: Sequence[tuple[str, str]]) -> str | None:
+    """Return a warning if virtual IPs let clients bypass the source ranges of a Service.
+
+    ``open_groups`` has the name and the pool, if any, of each group that leaves NodePorts open.
+    """
+    if not (service.has_source_ranges and service.node_ports and open_groups):
+        return None
+    places = sorted(
+        {
+            f"group.nodePorts of CarpPool {pool}" if pool else f"nodePorts of CarpGroup {name}"
+            for name, pool in open_groups
+        }
+    )
+    more = f" (and of {len(places) - 1} more)" if len(places) > 1 else ""
+    return (
+        f"with kube-proxy in the mode iptables or IPVS, its NodePort {min(service.node_ports)} "
+        "answers at virtual IPs, also for clients outside its loadBalancerSourceRanges; "
+        f"set {places[0]}{more} to Closed"
+    )
+
+
+def _ports_within(service: Service, ranges: Sequence[PortRange]) -> Iterator[ServicePorts]:
+    inside = [
+        (protocol, port)
+        for protocol, port in service.ports
+        if any(ports.includes(port) for ports in ranges)
+    ]
+    for protocol, ports in _merge_neighbors(inside):
+        for address in (*service.addresses, *service.external_ips):
+            yield ServicePorts(address, protocol, ports)
+
+
+def _merge_neighbors(ports: Iterable[tuple[str, int]]) -> list[tuple[str, PortRange]]:
+    """Join consecutive ports. A Service for media streams can have thousands of them."""
+    merged: list[tuple[str, PortRange]] = []
+    for protocol, port in sorted(ports):
+        first = port
+        if merged and (merged[-1][0], merged[-1][1].last) == (protocol, port - 1):
+            first = merged.pop()[1].first
+        merged.append((protocol, PortRange(first, port)))
+    return merged

@@ -1,0 +1,91 @@
+"""``nodePorts: Closed``: the ports that the nodes are told to close, and the warnings without it."""
+
+import pytest
+
+from carp_protocol.ports import parse_port_range, parse_service_ports
+from lab.service_world import ServiceWorld
+from unit.operator.test_unserved import carp, words
+
+FIRST, SECOND = "10.77.0.200", "10.77.0.201"
+PRIVATE = {"loadBalancerSourceRanges": ["192.0.2.0/24"], "ports": [{"port": 80, "nodePort": 30080}]}
+
+
+def with_pool(**group):
+    world = ServiceWorld()
+    world.pool("lan", f"{FIRST}-{SECOND}", group=group)
+    return world
+
+
+def entry(world, name="lan-1"):
+    world.rest()
+    fields = world.entries(name)["a"]
+    return {key: fields[key] for key in ("nodePorts", "nodePortRanges", "servicePorts") if key in fields}
+
+
+def test_node_ports_stay_open_by_default():
+    world = with_pool()
+    world.service("web", ports=[{"port": 32400, "nodePort": 8080}])
+    assert entry(world) == {}
+
+
+def test_a_new_node_port_in_the_default_range_changes_no_entry():
+    world = with_pool(nodePorts="Closed")
+    world.service("web")
+    assert entry(world) == {"nodePorts": "Closed"}
+    before = world.entries("lan-1")
+    world.service("other", type="NodePort", ports=[{"port": 80, "nodePort": 31000}])
+    world.rest()
+    assert world.entries("lan-1") == before
+
+
+def test_node_ports_outside_the_default_range_are_closed_while_they_exist():
+    world = with_pool(nodePorts="Closed")
+    world.service("web")
+    world.rest()
+    world.service("other", type="NodePort", ports=[{"port": 1, "nodePort": port} for port in (443, 8080, 40000)])
+    assert entry(world)["nodePortRanges"] == ["30000-32767", "443-8080", "40000-40000"]
+    world.service("other", type="ClusterIP")
+    assert entry(world) == {"nodePorts": "Closed"}
+
+
+def test_the_ports_of_a_service_stay_open_at_its_own_address_only():
+    world = with_pool(nodePorts="Closed")
+    world.service("media", ports=[{"port": 32400}, *({"port": port, "protocol": "UDP"} for port in (31000, 31001))])
+    world.rest()
+    world.service("web")
+    (address,) = world.addresses("media")
+    assert entry(world)["servicePorts"] == [f"{address} TCP 32400-32400", f"{address} UDP 31000-31001"]
+
+
+def test_a_users_group_keeps_the_ports_of_a_service_with_external_ips_open():
+    world = ServiceWorld()
+    world.apply_group("front", "10.77.0.100", nodePorts="Closed")
+    world.rest()
+    world.service("media", type="ClusterIP", externalIPs=["10.77.0.100"], ports=[{"port": 32400}])
+    assert entry(world, "front")["servicePorts"] == ["10.77.0.100 TCP 32400-32400"]
+
+
+@pytest.mark.parametrize(
+    "group, service, is_exposed",
+    [
+        ({}, PRIVATE, True),
+        ({"nodePorts": "Closed"}, PRIVATE, False),
+        ({}, PRIVATE | {"ports": [{"port": 80}]}, False),
+        ({}, PRIVATE | {"loadBalancerSourceRanges": ["0.0.0.0/0"]}, False),
+    ],
+)
+def test_an_event_and_doctor_warn_if_source_ranges_can_be_bypassed(group, service, is_exposed):
+    world = with_pool(**group)
+    world.service("admin", **service)
+    world.rest()
+    remedy = "set group.nodePorts of CarpPool lan to Closed"
+    assert [name for name, note in world.told if remedy in note] == ["admin"] * is_exposed
+    assert (remedy in words(carp(world, "doctor")[1])) is is_exposed
+
+
+@pytest.mark.parametrize("text", ["", "0", "65536", "9-8", "1-2-3", "http", "\u0663"])
+def test_a_bad_range_of_ports_is_refused_with_an_example(text):
+    with pytest.raises(ValueError, match="write it as 30000-32767"):
+        parse_port_range(text)
+    with pytest.raises(ValueError, match=r"write it as 192\.0\.2\.10 TCP 32400"):
+        parse_service_ports(f"{FIRST} TCP {text}")
