@@ -76,7 +76,8 @@ class Handovers:
                 continue
             self._remember(name, request_id)
             requested_at = read_time(handover.get("requestedAt"))
-            if requested_at is None:  # It could be of any age.
+            # A request without a time could be of any age, so it is skipped.
+            if requested_at is None:
                 continue
             # A request may reach us late, for example after an outage. By then, the user no longer
             # expects the address to move.

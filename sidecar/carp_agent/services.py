@@ -201,7 +201,8 @@ def read_slice_untrusted(node: str, body: Any) -> Slice:
         # If no pod is ready, kube-proxy falls back on terminating pods that still serve.
         serves_while_terminating = conditions.get("serving", True) and conditions.get("terminating")
         if ready or serves_while_terminating:
-            address = ip_address(endpoint["addresses"][0])  # kube-proxy uses only the first.
+            # kube-proxy uses only the first address of an endpoint.
+            address = ip_address(endpoint["addresses"][0])
             for_nodes = [hint["name"] for hint in hints.get("forNodes", ())]
             for_zones = [hint["name"] for hint in hints.get("forZones", ())]
             pods.append(

@@ -1,4 +1,4 @@
-"""``carp-sidecar import`` for the BSDs, the firewalls and ucarp: the values of the groups, the list, and where the passwords go."""
+"""``carp-sidecar import`` for the BSDs, the firewalls and ucarp: the groups, the report and the passwords."""
 
 import base64
 import hmac
@@ -31,7 +31,7 @@ QUICK = settings(max_examples=60, derandomize=True, deadline=None)
 
 
 def imported(text, name="file", *, more=None, **options):
-    """The groups, and line and keyword of all that is listed."""
+    """Return the groups, and the line and keyword of each warning in the report."""
     documents, host = convert({name: text, **(more or {})}, **options)
     assert PASSWORD not in documents.text + str(host.left)
     return read_groups(documents), sorted({(line.number, keyword) for line, keyword, _ in host.left})
@@ -134,11 +134,17 @@ def test_the_routers_of_the_examples(router, skews, tmp_path):
         "ifconfig_em0_alias0='inet 192.0.2.10 netmask 0xffffff00 broadcast 192.0.2.255 vhid 1 pass hunter2'",
         'ifconfig_em0_aliases="inet 192.0.2.9/24 inet 192.0.2.10/24 vhid 1 pass hunter2 inet6 2001:db8::1/64"',
         'export ifconfig_em0_alias0="inet 192.0.2.10/24"" vhid 1"\\ pass\\ hunter2; a=b # vhid 2',
-        'a="inet 192.0.2.10/24"\nifconfig_em0_alias0="$a"\nifconfig_em0_alias0="${ifconfig_em0_alias0} vhid ${id:-1} pass hunter2"',
+        (
+            'a="inet 192.0.2.10/24"\nifconfig_em0_alias0="$a"\n'
+            'ifconfig_em0_alias0="${ifconfig_em0_alias0} vhid ${id:-1} pass hunter2"'
+        ),
         'ifconfig_em0="DHCP vhid 1 pass \'hunter2\'"\nifconfig_em0_alias0="inet 192.0.2.10/24 vhid 1"',
         'cloned_interfaces="carp0"\nifconfig_carp0="vhid 1 pass hunter2 192.0.2.10/24"',
         'ifconfig_carp0="vhid 1 pass hunter2"\nipv4_addrs_carp0="192.0.2.10/24"',
-        'cat <<EOF\nit\'s\nifconfig_e1="inet 10.0.0.1/8 vhid 2"\nEOF\nifconfig_em0="inet 192.0.2.10/24 vhid 1 pass hunter2"',
+        (
+            'cat <<EOF\nit\'s\nifconfig_e1="inet 10.0.0.1/8 vhid 2"\n'
+            'EOF\nifconfig_em0="inet 192.0.2.10/24 vhid 1 pass hunter2"'
+        ),
         'ifconfig_carp0="create; vhid 1 carpdev wm0 pass hunter2; inet 192.0.2.10/24"',
     ],
 )
@@ -149,7 +155,10 @@ def test_spellings_of_rc_conf(text):
 
 
 def test_a_cloned_interface_has_all_its_addresses():
-    text = 'ifconfig_carp0="vhid 1 pass x 192.0.2.10/24"\nifconfig_carp0_alias0="192.0.2.11/32"\nipv6_ifconfig_carp0_alias0="2001:db8::a-b"'
+    text = (
+        'ifconfig_carp0="vhid 1 pass x 192.0.2.10/24"\n'
+        'ifconfig_carp0_alias0="192.0.2.11/32"\nipv6_ifconfig_carp0_alias0="2001:db8::a-b"'
+    )
     assert addresses(only(text)) == {"192.0.2.10", "192.0.2.11", "2001:db8::a", "2001:db8::b"}
 
 
@@ -374,7 +383,7 @@ def test_settings_of_a_firewall_are_listed_with_their_line(old, new, entry):
     ],
     ids=lambda value: value[:24],
 )
-def test_a_refusal_names_the_cause(text, cause):
+def test_an_error_names_the_cause(text, cause):
     assert cause in refusal(text)
 
 

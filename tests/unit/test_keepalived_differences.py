@@ -131,7 +131,10 @@ def test_the_arguments_of_a_script_stay_text(text, tmp_path):
 
 
 def numbered(number):
-    head = f"vrrp_instance v{number} {{\ninterface eth{number // 255}\nvirtual_router_id {number % 255 + 1}\nstate BACKUP\npriority 9\n"
+    head = (
+        f"vrrp_instance v{number} {{\ninterface eth{number // 255}\n"
+        f"virtual_router_id {number % 255 + 1}\nstate BACKUP\npriority 9\n"
+    )
     return head + f"advert_int 1\nvirtual_ipaddress {{\n10.0.{number // 256}.{number % 256}\n}}\n}}\n"
 
 
@@ -222,7 +225,7 @@ TOO_MUCH = {
 
 
 @pytest.mark.parametrize("limit", TOO_MUCH)
-def test_a_refusal_names_the_limit_that_counts(limit):
+def test_an_error_names_the_limit_that_was_exceeded(limit):
     with pytest.raises(NotKeepalived, match=f"more than {limit}"):
         translate(TOO_MUCH[limit])
 

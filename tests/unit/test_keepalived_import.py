@@ -39,7 +39,7 @@ def shape(statement: Statement) -> Any:
 
 
 def translate(text: str) -> tuple[list[dict[str, Any]], list[tuple[int, str]]]:
-    """The groups, and line and keyword of what is left."""
+    """Return the groups, and the line and keyword of each warning in the report."""
     toml, report = convert("keepalived.conf", text, host="main", read_files=lambda _: [])
     read_toml(toml)
     return tomllib.loads(toml)["group"], [(line.number, keyword) for line, keyword, _ in sorted(report.left)]
@@ -82,7 +82,7 @@ def test_the_text_is_read_as_keepalived_does(text: str, expected: list[Any]) -> 
         ("\0ELF", "control characters"),
     ],
 )
-def test_a_text_that_cannot_be_read_gets_a_sentence(text: str, message: str) -> None:
+def test_a_text_that_cannot_be_read_gets_an_error_message(text: str, message: str) -> None:
     with pytest.raises(NotKeepalived, match=rf"/etc/\S+:\d: .*{message}"):
         tree(text, itself="include itself")
 
@@ -165,7 +165,10 @@ def test_a_script_becomes_a_health_check(script: str, action: dict[str, Any]) ->
 
 
 def test_a_hook_calls_the_scripts_as_keepalived_does(tmp_path: Path) -> None:
-    scripts = 'notify "echo any"\nnotify_master "echo \'to master\'"\nnotify_stop "echo stopped"\nnotify_master_rx_lower_pri "echo rival"\n}\n'
+    scripts = (
+        'notify "echo any"\nnotify_master "echo \'to master\'"\n'
+        'notify_stop "echo stopped"\nnotify_master_rx_lower_pri "echo rival"\n}\n'
+    )
     [group], left = translate(INSTANCE + scripts)
     assert not left
 
@@ -207,7 +210,10 @@ def test_addresses_on_other_interfaces_become_groups_that_fail_together() -> Non
 @pytest.mark.parametrize("statement, device", [("use_vmac", "vrrp.51"), ("use_vmac vip", "vip")])
 def test_the_device_of_the_virtual_mac_is_not_an_interface_of_its_own(statement: str, device: str) -> None:
     """The sidecar makes another one, so a group or a route that names this one would wait for it for ever."""
-    more = f"virtual_ipaddress_excluded {{ 10.77.0.101/24 dev {device} }}\nvirtual_routes {{ default via 10.77.0.9 dev {device} }}\n"
+    more = (
+        f"virtual_ipaddress_excluded {{ 10.77.0.101/24 dev {device} }}\n"
+        f"virtual_routes {{ default via 10.77.0.9 dev {device} }}\n"
+    )
     [group], left = translate(f"{INSTANCE}{more}{statement}\n}}")
     assert not left
     assert (group["interface"], group["addresses"]) == ("eth0", ["10.77.0.100/24", "10.77.0.101/24"])
@@ -296,7 +302,7 @@ def test_a_sync_group_may_list_its_members_without_a_block():
     assert [group["sync_group"] for group in groups] == ["both", "both"]
 
 
-def test_the_page_shows_what_the_command_writes() -> None:
+def test_the_manual_shows_what_the_command_writes() -> None:
     old, new, listed = code_blocks("docs/how-to/migrate-from-keepalived.md", "Translate the configuration")[:3]
     toml, report = convert("/etc/keepalived/keepalived.conf", old, host="a", read_files=lambda _: [])
     assert toml == new

@@ -49,7 +49,10 @@ def test_an_installation_without_sources_has_the_old_names_too(tmp_path):
     compileall.compile_dir(tmp_path, legacy=True, quiet=1)
     for source in list(tmp_path.rglob("*.py")):
         source.unlink()
-    script = f"import sys; sys.path.insert(0, '{tmp_path}'); from carp_protocol import election as m; print(m.Standing, m.__file__)"
+    script = (
+        f"import sys; sys.path.insert(0, '{tmp_path}'); "
+        "from carp_protocol import election as m; print(m.Standing, m.__file__)"
+    )
     assert run(script) == f"<class 'carp_protocol.election.Rank'> {tmp_path}/carp_protocol/election.pyc"
 
 

@@ -134,7 +134,8 @@ def parse(words: list[str]) -> Call:
             call.options["delete"] = ""
         elif not call.address and _ADDRESS.fullmatch(word):
             call.address = word
-        # In OpenBSD's hostname.if, the netmask and the broadcast address follow the address without keywords.
+        # In OpenBSD's hostname.if, the netmask and the broadcast address follow the address without
+        # keywords.
         elif call.address and not call.has_bare_mask and _NETMASK.fullmatch(word):
             call.options["netmask"] = word
             call.has_bare_mask = True

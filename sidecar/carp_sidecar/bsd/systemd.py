@@ -80,7 +80,7 @@ class Unit:
         }
 
     def commands(self, from_files: Mapping[str, Variable]) -> Iterator[Command]:
-        """Yield the commands that start the service. Raises Unreadable.
+        """Yield the commands that start the service. Raises UnreadableFile.
 
         ``from_files`` has the variables of the environment files, which override ``Environment``.
         """

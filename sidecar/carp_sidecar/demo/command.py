@@ -1,4 +1,8 @@
-"""The command: it chooses a stage, plays the scenes while the user watches, and prints what they cost the client."""
+"""The entry point of ``carp-sidecar demo``.
+
+It sets up three real or simulated hosts (a ``Stage``), and runs the steps (``SCENES``) while a
+thread displays the progress. At the end, it prints the outage that each step caused for a client.
+"""
 
 __all__ = ["demo"]
 
@@ -19,82 +23,86 @@ from carp_sidecar.demo.simulated.stage import SimulatedStage
 from carp_sidecar.demo.story import DEMO_SOURCE, Story
 
 EVENTS_SHOWN = 16
-"""After a step that failed."""
+"""How many of the last events to print after a step has failed."""
 TICK_S = 0.1
-"""The client's figures are new ten times a second."""
-REAL = "kubecarp: This demo runs real sidecars on three hosts, which are network namespaces on this machine."
+"""The client's results change ten times a second."""
+REAL = (
+    "kubecarp: This demo runs real sidecars on three hosts, "
+    "which are network namespaces on this machine."
+)
 SIMULATED = "kubecarp: The hosts, the network and all times in this demo are SIMULATED."
-PREEMPTION = "The demo turns preemption on, so the preferred host takes the address back when it returns. By default it is off."
+PREEMPTION = (
+    "The demo turns preemption on, so the preferred host takes the address back when it returns. "
+    "By default it is off."
+)
 
 
 class Interrupted(Exception):
-    """A signal asks the demo to end."""
+    """A signal has asked the demo to stop."""
 
 
 class Interrupts:
-    """Signals end the demo only while it plays, so that the hosts are always built and removed completely."""
+    """Defers signals while the hosts are being built or removed, so that nothing is left behind."""
 
     def __init__(self) -> None:
         self.number = 0
-        self._playing = False
+        """The first signal that was received, or 0."""
+        self._is_interruptible = False
         for number in signal.Signals:
-            if number.name in (
-                "SIGINT",
-                "SIGTERM",
-                "SIGHUP",
-                "SIGQUIT",
-            ):  # Windows has only the first two.
-                signal.signal(number, self._caught)
+            # Compare by name, because Windows has only the first two.
+            if number.name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"):
+                signal.signal(number, self._handle_signal)
 
-    def _caught(self, number: int, _: FrameType | None) -> None:
+    def _handle_signal(self, number: int, _: FrameType | None) -> None:
         self.number = self.number or number
-        self._raise()
+        self._raise_if_pending()
 
-    def _raise(self) -> None:
-        if self.number and self._playing:
-            self._playing = False
+    def _raise_if_pending(self) -> None:
+        if self.number and self._is_interruptible:
+            self._is_interruptible = False
             raise Interrupted
 
     @contextlib.contextmanager
     def allowed(self) -> Iterator[None]:
-        """Inside this block, and only there, a signal becomes an exception."""
-        self._playing = True
-        self._raise()
+        """Let a signal raise ``Interrupted`` inside this block."""
+        self._is_interruptible = True
+        self._raise_if_pending()
         try:
             yield
         finally:
-            self._playing = False
+            self._is_interruptible = False
 
 
-class Show:
-    """The thread that draws the story ten times a second while the scenes play in the main thread."""
+class DisplayThread:
+    """A context manager that updates the display while the main thread runs the steps."""
 
-    def __init__(self, story: Story, watcher: Display) -> None:
+    def __init__(self, story: Story, display: Display) -> None:
         self._story = story
-        self._watcher = watcher
-        self._over = threading.Event()
+        self._display = display
+        self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="show", daemon=True)
 
     def __enter__(self) -> None:
         self._thread.start()
 
     def __exit__(self, *_: object) -> None:
-        self._over.set()
+        self._stop.set()
         self._thread.join()
         with contextlib.suppress(OSError):
-            self._watcher.close()
+            self._display.close()
 
     def _run(self) -> None:
         try:
-            while not self._over.wait(TICK_S / 2):
-                self._watcher.show(self._story)
-            self._watcher.show(self._story)
+            while not self._stop.wait(TICK_S / 2):
+                self._display.show(self._story)
+            self._display.show(self._story)
         except OSError:
-            os.kill(os.getpid(), signal.SIGTERM)  # the reader is gone, so clean up and end
+            # The output was closed, so make the main thread clean up and exit.
+            os.kill(os.getpid(), signal.SIGTERM)
 
 
 def play(stage: Stage, interrupts: Interrupts) -> None:
-    """Play the scenes until one fails."""
+    """Run the steps until one fails or a signal arrives."""
     story = stage.story
     for number, scene in enumerate(SCENES, 1):
         story.step = number
@@ -105,21 +113,17 @@ def play(stage: Stage, interrupts: Interrupts) -> None:
         except Interrupted:
             return
         story.outcomes.append(outcome)
-        cost = (
-            f"outage {outcome.outage_ms:.0f} ms, {outcome.lost} probes lost"
-            if outcome.lost
-            else "no probe lost"
-        )
-        story.tell(
-            DEMO_SOURCE,
-            f"step {number} {'failed' if outcome.remark else 'passed'}: {outcome.remark or cost}",
-        )
         if outcome.remark:
+            story.tell(DEMO_SOURCE, f"step {number} failed: {outcome.remark}")
             return
+        outage = "no probe lost"
+        if outcome.lost:
+            outage = f"outage {outcome.outage_ms:.0f} ms, {outcome.lost} probes lost"
+        story.tell(DEMO_SOURCE, f"step {number} passed: {outage}")
 
 
 def table(story: Story, *, colour: bool) -> list[str]:
-    """What each step cost the client, what it should cost at most, and the result."""
+    """Return the lines of a table with the outage, the goal and the result of each step."""
 
     def painted(header: str, cell: str) -> str:
         style = {"ok": "good", "slow": "warn"}.get(cell, "bad") if header == "RESULT" else ""
@@ -127,18 +131,19 @@ def table(story: Story, *, colour: bool) -> list[str]:
 
     rows = []
     for number, scene in enumerate(SCENES, 1):
-        cost, result = ("", ""), "not run"
+        measurements = ("", "")
+        result = "not run"
         if number <= len(story.outcomes):
             outcome = story.outcomes[number - 1]
             result = "FAILED"
             if not outcome.remark:
                 result = "slow" if outcome.outage_ms > scene.goal_ms else "ok"
-                cost = f"{outcome.outage_ms:4.0f} ms", f"{outcome.lost:4}"
+                measurements = f"{outcome.outage_ms:4.0f} ms", f"{outcome.lost:4}"
         rows.append(
             (
                 f"{number} {scene.title}",
                 " ".join(scene.masters),
-                *cost,
+                *measurements,
                 f"{scene.goal_ms:4.0f} ms",
                 result,
             )
@@ -148,27 +153,25 @@ def table(story: Story, *, colour: bool) -> list[str]:
 
 
 def closing(story: Story, *, colour: bool) -> list[str]:
-    """The last lines of the demo."""
+    """Return the summary that is printed at the end of the demo."""
     lines = [*table(story, colour=colour), ""]
-    if remark := story.outcomes[-1].remark:
+    if error := story.outcomes[-1].remark:
         events = [
             f"  {event.at_s:5.1f} s  {event.who:<6}  {event.what}"
             for event in story.events[-EVENTS_SHOWN:]
         ]
-        lines += [
-            f"Step {len(story.outcomes)} failed: {remark}. The last events were:",
-            *events,
-            "",
-        ]
+        lines += [f"Step {len(story.outcomes)} failed: {error}. The last events were:", *events, ""]
     lines.append(
-        "OUTAGE is how long the address did not respond. LOST is the number of probes without a reply."
+        "OUTAGE is how long the address did not respond. "
+        "LOST is the number of probes without a reply."
     )
     if any(
         outcome.outage_ms > scene.goal_ms
         for outcome, scene in zip(story.outcomes, SCENES, strict=False)
     ):
         lines.append(
-            "A slow step ended with the right master, but missed its goal. If this machine is busy, try again when it is idle."
+            "A slow step ended with the right master, but missed its goal. "
+            "If this machine is busy, try again when it is idle."
         )
     if story.simulated:
         lines.append("These figures come from a simulation. They were not measured on real hosts.")
@@ -179,31 +182,40 @@ def closing(story: Story, *, colour: bool) -> list[str]:
 
 
 def choose(cleanup: contextlib.ExitStack, *, simulate: bool) -> tuple[Stage, str]:
-    """The stage that this machine allows, and the words that introduce it."""
+    """Set up real hosts if this machine allows it, and simulated ones otherwise.
+
+    Returns them with an introduction that tells the user which kind they are, and why.
+    """
     if simulate:
-        why = "To see real sidecars, leave out --simulate."
+        reason = "To see real sidecars, leave out --simulate."
     elif platform.system() != "Linux":
-        why = "Real sidecars need Linux. On a Linux machine, this command runs them."
+        reason = "Real sidecars need Linux. On a Linux machine, this command runs them."
     else:
         try:
             from carp_sidecar.demo.real.stage import real_stage
 
             return cleanup.enter_context(real_stage()), REAL
         except ImportError as error:
-            why = f"Real sidecars need the module {error.name}, which this Python lacks."
+            reason = f"Real sidecars need the module {error.name}, which this Python lacks."
         except Unavailable as error:
-            why = str(error)
-    return SimulatedStage(), f"{SIMULATED}\n{why}"
+            reason = str(error)
+    return SimulatedStage(), f"{SIMULATED}\n{reason}"
 
 
 def demo(*, simulate: bool) -> int:
-    """0 if every step passed, 1 if one failed, 128 + signal if interrupted."""
+    """Run the demo, and return the exit code.
+
+    It is 0 if every step passed, 1 if one failed, and 128 plus the signal number after an
+    interruption.
+    """
     interrupts = Interrupts()
     with contextlib.ExitStack() as cleanup:
         stage, introduction = choose(cleanup, simulate=simulate)
-        if not interrupts.number:  # Ctrl-C also ends the commands that build the hosts, and that is no fault of this machine.
+        # Ctrl-C also kills the commands that build the hosts. The introduction would then wrongly
+        # blame this machine.
+        if not interrupts.number:
             sys.stdout.write(f"{introduction}\n{PREEMPTION}\n")
-            with Show(stage.story, choose_display(sys.stdout)):
+            with DisplayThread(stage.story, choose_display(sys.stdout)):
                 play(stage, interrupts)
     if interrupts.number:
         sys.stderr.write(

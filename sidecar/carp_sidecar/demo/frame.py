@@ -1,4 +1,8 @@
-"""The demo's picture: lines of styled text, made from a story."""
+"""Lays out one frame of the terminal display of ``carp-sidecar demo``.
+
+The input is a ``Story``, the record of the hosts, the client's pings and the steps so far. The
+output is lines of styled text. This module does no IO.
+"""
 
 __all__ = ["COLUMNS", "ROWS", "paint", "render_frame"]
 
@@ -6,14 +10,15 @@ from collections.abc import Iterator
 
 from carp_sidecar.demo.story import DEMO_SOURCE, LOST, SOME_LOST, Outcome, Story
 
-COLUMNS, ROWS = 80, 24
-"""What every terminal has."""
-EVENTS = 5
-"""Events that fit below the steps."""
+COLUMNS = 80
+ROWS = 24
+"""The size that every terminal has at least."""
+_EVENTS_SHOWN = 5
+"""The number of events that fit below the steps."""
 SPINNER = "|/-\\"
 
 Span = tuple[str, str]
-"""Text, and a style of STYLES; an empty style is plain."""
+"""A piece of text and its style, which is a key of STYLES or empty for plain text."""
 Line = list[Span]
 
 STYLES = {
@@ -29,7 +34,8 @@ STYLES = {
     LOST: "1;31",
     SOME_LOST: "33",
 }
-MARKS = {
+"""The ANSI SGR parameters of each style."""
+_STATE_SYMBOLS = {
     "MASTER": ("●", "good"),
     "HANDOVER": ("◐", "warn"),
     "BACKUP": ("○", ""),
@@ -38,7 +44,7 @@ MARKS = {
 
 
 def paint(line: Line, columns: int, *, colour: bool) -> str:
-    """A line as a terminal wants it, cut to its width."""
+    """Return a line with its escape codes, truncated to ``columns``."""
     parts = []
     for text, style in line:
         shown = text[:columns]
@@ -50,7 +56,7 @@ def paint(line: Line, columns: int, *, colour: bool) -> str:
 
 
 def render_frame(story: Story, columns: int = COLUMNS) -> list[Line]:
-    """The whole picture, ROWS lines or fewer."""
+    """Return the whole frame, which has at most ROWS lines."""
     lines = [_title(story, columns), [], *_hosts(story), [], *_client(story, columns), []]
     lines += [*_steps(story), [], *_events(story)]
     return [[(" ", ""), *line] for line in lines]
@@ -66,22 +72,22 @@ def _title(story: Story, columns: int) -> Line:
         if story.simulated
         else "   one address, three hosts, preemption on"
     )
-    room = max(0, columns - 2 - len(title) - len(subtitle) - len(clock))
+    padding = max(0, columns - 2 - len(title) - len(subtitle) - len(clock))
     return [
         (title, "bold"),
         (subtitle, "warn" if story.simulated else ""),
-        (" " * room, ""),
+        (" " * padding, ""),
         (clock, "dim"),
     ]
 
 
 def _hosts(story: Story) -> Iterator[Line]:
     for host in story.hosts.values():
-        mark, style = MARKS.get(host.state, ("✕", "bad"))
+        symbol, style = _STATE_SYMBOLS.get(host.state, ("✕", "bad"))
         line = [
             (f" {host.name} ", host.name),
             (f"  {host.address}   ", ""),
-            (f"{mark} {host.state or 'not running':<14}", style),
+            (f"{symbol} {host.state or 'not running':<14}", style),
         ]
         if host.name == story.answering:
             line.append((f"replies for {story.target}   ", "bold"))
@@ -89,31 +95,27 @@ def _hosts(story: Story) -> Iterator[Line]:
 
 
 def _client(story: Story, columns: int) -> Iterator[Line]:
-    answer: Span = (
-        (f"{story.answering} replies", "good")
-        if story.answering
-        else ("no reply", "bad" if story.strip else "dim")
-    )
+    answer: Span
+    if story.answering:
+        answer = (f"{story.answering} replies", "good")
+    else:
+        answer = ("no reply", "bad" if story.strip else "dim")
     yield [(f"The client pings {story.target} every millisecond: ", ""), answer]
     yield [(cell, cell) for cell in list(story.strip)[-(columns - 2) :]]
-    yield [
-        (
-            f"each letter is 0.1 s and names the host that replied ({SOME_LOST} some lost, {LOST} all lost)",
-            "dim",
-        )
-    ]
+    legend = f"({SOME_LOST} some lost, {LOST} all lost)"
+    yield [(f"each letter is 0.1 s and names the host that replied {legend}", "dim")]
 
 
 def _steps(story: Story) -> Iterator[Line]:
     for number, title in enumerate(story.titles, 1):
         if number <= len(story.outcomes):
             outcome = story.outcomes[number - 1]
-            mark: Span = ("✕", "bad") if outcome.remark else ("✓", "good")
+            symbol: Span = ("✕", "bad") if outcome.remark else ("✓", "good")
             yield [
                 (f"{number} ", "dim"),
-                mark,
+                symbol,
                 (f" {title:<54}", ""),
-                (_cost(outcome), "bad" if outcome.remark else "bold"),
+                (_outage_text(outcome), "bad" if outcome.remark else "bold"),
             ]
         elif number == story.step:
             yield [
@@ -125,15 +127,14 @@ def _steps(story: Story) -> Iterator[Line]:
             yield [(f"{number}   {title}", "dim")]
 
 
-def _cost(outcome: Outcome) -> str:
+def _outage_text(outcome: Outcome) -> str:
     if outcome.remark:
         return "           failed"
     return f"{outcome.outage_ms:6.0f} ms outage" if outcome.lost else "    no probe lost"
 
 
 def _events(story: Story) -> Iterator[Line]:
-    events = [
-        event for event in story.events if event.who != DEMO_SOURCE
-    ]  # the lines of the steps say the rest
-    for event in events[-EVENTS:]:
+    # Skip the demo's own events, because the list of steps already shows them.
+    events = [event for event in story.events if event.who != DEMO_SOURCE]
+    for event in events[-_EVENTS_SHOWN:]:
         yield [(f"{event.at_s:5.1f} s  ", "dim"), (f"{event.who:<6}  ", "bold"), (event.what, "")]

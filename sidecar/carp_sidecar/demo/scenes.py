@@ -1,6 +1,8 @@
-"""The scenes of the demo, written once: what happens to the hosts, who has to be master afterwards, and what it should cost the client.
+"""The steps of ``carp-sidecar demo``, and the interface to the hosts that run them.
 
-A stage plays them, with real sidecars or with simulated ones. This module knows neither.
+A ``Scene`` is one step. It injects a fault, and names the hosts that must be master afterwards and
+the outage to expect. A ``Stage`` provides three hosts, "a", "b" and "c", each with a CARP daemon (a
+sidecar). It has a real and a simulated implementation, and this module depends on neither.
 """
 
 __all__ = [
@@ -25,20 +27,27 @@ from dataclasses import dataclass
 
 from carp_sidecar.demo.story import HostStatus, Outcome, Story
 
-GROUP, ADDRESS = "web", "10.0.0.100"
+GROUP = "web"
+ADDRESS = "10.0.0.100"
 ADVSKEWS = {"a": 0, "b": 50, "c": 100}
-"""advskew of each host. The lowest one is preferred."""
+"""The advskew of each host. The host with the lowest one is the preferred master."""
 INTERVAL_S = 0.2
-"""Between two adverts: the default."""
-CALM_S = 1.0
-"""Before and after a fault. A backup needs one interval to learn which questions a healthy master answers."""
+"""The time between two adverts, which is kubecarp's default."""
+_SETTLE_S = 1.0
+"""The wait before and after a fault.
+
+A backup needs one interval to learn which kinds of probe a healthy master answers.
+"""
 TIMEOUT_S = 60.0
-"""A step fails if it waits this long for something. An idle machine needs about a second, but a busy one should not fail."""
+"""A step fails if one wait takes this long.
+
+An idle machine needs about a second, but a busy one should not fail.
+"""
 POLL_S = 0.01
 
 
 class SceneFailed(Exception):
-    """A scene did not end as it should. The message says what was wrong."""
+    """A step did not end as it should. The message says what was wrong."""
 
 
 class Unavailable(Exception):
@@ -47,9 +56,13 @@ class Unavailable(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """One step. It passes when ``masters`` are master and the last of them replies to the client.
+    """One step of the demo.
 
-    An outage above ``goal_ms`` is pointed out. It is no failure, because it depends on what else the machine has to do.
+    It passes when exactly the hosts in ``masters`` (one letter each) are master, and the last of
+    them replies to the client.
+
+    An outage above ``goal_ms`` is marked as slow. It is not a failure, because it depends on the
+    load of the machine.
     """
 
     title: str
@@ -57,20 +70,23 @@ class Scene:
     goal_ms: float
     masters: str
     restart: str = ""
-    """Hosts whose sidecar the previous scene has ended. They start again some time before the act."""
+    """The hosts whose sidecar the previous step has stopped. They start again before ``act``."""
 
 
 class Stage(ABC):
-    """Three hosts with a sidecar each, a client that probes the address every millisecond, and the story they tell."""
+    """Three hosts with a sidecar each, and a client that pings their address every millisecond.
+
+    Everything that happens is recorded in ``story``.
+    """
 
     errors: tuple[type[Exception], ...] = (SceneFailed,)
-    """What may go wrong in a scene. Anything else is a defect of the demo."""
+    """The exceptions that fail a step. Any other one is a bug in the demo."""
 
     def __init__(self, story: Story) -> None:
         self.story = story
 
     def play(self, scene: Scene) -> Outcome:
-        """Play one scene while the client probes, and judge it."""
+        """Run one step, and return its outcome for the client."""
         try:
             return self._play(scene)
         except self.errors as error:
@@ -80,34 +96,42 @@ class Stage(ABC):
         began_s = self.story.now_s
         if self.story.outcomes:
             self.start(*scene.restart)
-            self.sleep(CALM_S + random.random() * INTERVAL_S)  # noqa: S311 - a fault comes at any moment between two adverts
+            # A real fault can come at any moment between two adverts.
+            self.sleep(_SETTLE_S + random.random() * INTERVAL_S)  # noqa: S311 - not a secret
         scene.act(self)
         self.wait_masters(scene.masters)
-        self.sleep(CALM_S)
+        self.sleep(_SETTLE_S)
         return self.story.outcome_since(began_s)
 
     def wait_masters(self, names: str, nudge: Callable[[], None] = lambda: None) -> None:
-        """Wait until exactly these hosts are master, and the last of them replies. ``nudge`` is called once a second meanwhile."""
+        """Wait until exactly these hosts are master, and the last of them replies to the client.
+
+        Meanwhile, ``nudge`` is called once a second. Raises SceneFailed after ``TIMEOUT_S``.
+        """
         hosts = self.story.hosts.values()
         deadline_s = self.story.now_s + TIMEOUT_S
         nudge_at_s = 0.0
-        while {host.name for host in hosts if host.state == "MASTER"} != set(
-            names
-        ) or self.story.answering != names[-1]:
+        while not self._has_masters(names):
             if self.story.now_s >= deadline_s:
                 states = ", ".join(
                     f"{host.name} is {host.state or 'not running'}" for host in hosts
                 )
+                expected = " and ".join(names)
+                responder = self.story.answering or "nobody"
                 raise SceneFailed(
-                    f"only {' and '.join(names)} should be master, but {states}, and {self.story.answering or 'nobody'} replies"
+                    f"only {expected} should be master, but {states}, and {responder} replies"
                 )
             if self.story.now_s >= nudge_at_s:
                 nudge()
-                nudge_at_s = self.story.now_s + CALM_S
+                nudge_at_s = self.story.now_s + _SETTLE_S
             self.sleep(POLL_S)
 
+    def _has_masters(self, names: str) -> bool:
+        masters = {host.name for host in self.story.hosts.values() if host.state == "MASTER"}
+        return masters == set(names) and self.story.answering == names[-1]
+
     def hurt(self, name: str, trouble: str, event: str) -> None:
-        """Show what happens to a host: a word beside it, and the event."""
+        """Record an event, and label the host with the fault ``trouble``, which may be empty."""
         self.story.hosts[name].trouble = trouble
         self.story.tell(name, event)
 
@@ -119,7 +143,7 @@ class Stage(ABC):
 
     @abstractmethod
     def sleep(self, seconds: float) -> None:
-        """Let time pass."""
+        """Wait, in real or in simulated time."""
 
     @abstractmethod
     def start_sidecar(self, name: str) -> None:
@@ -127,11 +151,11 @@ class Stage(ABC):
 
     @abstractmethod
     def cut_power(self, name: str) -> None:
-        """The host is gone at once."""
+        """Stop the host at once, without any cleanup."""
 
     @abstractmethod
     def return_power(self, name: str) -> None:
-        """The host runs again, without a sidecar."""
+        """Boot the host again, without starting its sidecar."""
 
     @abstractmethod
     def hand_over(self, name: str) -> None:
@@ -139,23 +163,23 @@ class Stage(ABC):
 
     @abstractmethod
     def terminate(self, name: str) -> None:
-        """SIGTERM for the sidecar, and wait for its end."""
+        """Send SIGTERM to the sidecar, and wait for it to exit."""
 
     @abstractmethod
     def kill(self, name: str) -> None:
-        """SIGKILL for the sidecar."""
+        """Send SIGKILL to the sidecar."""
 
     @abstractmethod
     def cut_off(self, name: str) -> None:
-        """Nothing passes between the host and everybody else. The host does not notice."""
+        """Drop all traffic to and from the host, while its link stays up."""
 
     @abstractmethod
     def reconnect(self, name: str) -> None:
-        """End ``cut_off``."""
+        """Undo ``cut_off()``."""
 
 
 def new_story(clock: Callable[[], float] = time.monotonic, *, simulated: bool = False) -> Story:
-    """The story before the first scene."""
+    """Return the record of a demo that has not started yet."""
     hosts = {name: HostStatus(name, f"10.0.0.{number}") for number, name in enumerate(ADVSKEWS, 1)}
     return Story(ADDRESS, [scene.title for scene in SCENES], hosts, simulated, clock)
 
@@ -184,7 +208,8 @@ def _hand_over(stage: Stage) -> None:
                 stage.story.tell(name, f"carp-sidecar handover {GROUP}")
                 stage.hand_over(name)
 
-    # A master keeps the address if its successor is late, as it can be on a busy machine. We ask again then.
+    # A master keeps the address if its successor is late, which can happen on a busy machine. So we
+    # repeat the request.
     stage.wait_masters("b", nudge=ask_master)
 
 
@@ -220,4 +245,4 @@ SCENES = (
     Scene("The network splits", _split, 1000, "ab", restart="a"),
     Scene("The network heals", _heal, 0, "a"),
 )
-"""The goals are several times what an idle machine needs, and the first one includes the start of Python."""
+"""The goals are several times what an idle machine needs. The first includes Python's startup."""

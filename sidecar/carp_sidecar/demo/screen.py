@@ -1,4 +1,8 @@
-"""Two ways to watch a story: a picture redrawn in place on a terminal, plain lines with times elsewhere. Knows no network."""
+"""Shows the progress of ``carp-sidecar demo``, which is recorded in a ``Story``.
+
+On a terminal, the display is redrawn in place. Anywhere else, such as in a pipe, it is a log with
+one line for each event.
+"""
 
 __all__ = ["Display", "LogDisplay", "TerminalDisplay", "choose_display", "wants_colour"]
 
@@ -9,46 +13,49 @@ from typing import Protocol, TextIO
 from carp_sidecar.demo.frame import COLUMNS, ROWS, paint, render_frame
 from carp_sidecar.demo.story import Story
 
-ENTER, LEAVE = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l"
-"""The alternate screen, without cursor and line wrap; and back, so that the scroll-back stays the user's."""
-BEGIN, END = "\x1b[?2026h\x1b[H", "\x1b[J\x1b[?2026l"
-"""From the top; a terminal that knows mode 2026 shows it only when it is whole."""
+_ENTER_SCREEN = "\x1b[?1049h\x1b[?25l\x1b[?7l"
+"""Switch to the alternate screen, which preserves the scrollback, without cursor and line wrap."""
+_LEAVE_SCREEN = "\x1b[?7h\x1b[?25h\x1b[?1049l"
+_BEGIN_FRAME = "\x1b[?2026h\x1b[H"
+_END_FRAME = "\x1b[J\x1b[?2026l"
+"""Draw from the top. With synchronized output (mode 2026), a terminal shows only whole frames."""
+
+
+_CLEAR_TO_END_OF_LINE = "\x1b[K"
 
 
 class Display(Protocol):
-    """Somebody who watches."""
+    """The interface of both displays."""
 
     def show(self, story: Story) -> None:
-        """Show what is new."""
+        """Show what has changed since the last call."""
 
     def close(self) -> None:
-        """Leave everything as it was found."""
+        """Restore the terminal."""
 
 
 class TerminalDisplay:
-    """The picture, redrawn in place."""
+    """A full-screen display that is redrawn in place."""
 
     def __init__(self, out: TextIO, *, colour: bool) -> None:
         self._out = out
         self._colour = colour
-        self._drawn = ""
-        self._write(ENTER)
+        self._last_frame = ""
+        self._write(_ENTER_SCREEN)
 
     def show(self, story: Story) -> None:
-        """Draw the picture if it changed."""
+        """Draw the frame if it has changed."""
         columns, rows = shutil.get_terminal_size((COLUMNS, ROWS))
         lines = render_frame(story, columns)[:rows]
-        drawn = (
-            "\x1b[K\r\n".join(paint(line, columns, colour=self._colour) for line in lines)
-            + "\x1b[K"
-        )
-        if drawn != self._drawn:
-            self._drawn = drawn
-            self._write(BEGIN + drawn + END)
+        painted = (paint(line, columns, colour=self._colour) for line in lines)
+        frame = "\r\n".join(text + _CLEAR_TO_END_OF_LINE for text in painted)
+        if frame != self._last_frame:
+            self._last_frame = frame
+            self._write(_BEGIN_FRAME + frame + _END_FRAME)
 
     def close(self) -> None:
-        """Back to the user's own screen."""
-        self._write(LEAVE)
+        """Return to the normal screen."""
+        self._write(_LEAVE_SCREEN)
 
     def _write(self, text: str) -> None:
         self._out.write(text)
@@ -56,36 +63,36 @@ class TerminalDisplay:
 
 
 class LogDisplay:
-    """One line per event."""
+    """A display that prints one line for each event."""
 
     def __init__(self, out: TextIO) -> None:
         self._out = out
-        self._told = 0
+        self._events_written = 0
 
     def show(self, story: Story) -> None:
-        """Write the events that are new."""
-        fresh = story.events[self._told :]
-        self._told += len(fresh)
+        """Print the new events."""
+        new_events = story.events[self._events_written :]
+        self._events_written += len(new_events)
         self._out.write(
-            "".join(f"{event.at_s:7.3f} s  {event.who:<6}  {event.what}\n" for event in fresh)
+            "".join(f"{event.at_s:7.3f} s  {event.who:<6}  {event.what}\n" for event in new_events)
         )
         self._out.flush()
 
     def close(self) -> None:
-        """Nothing to leave."""
+        """Do nothing, because there is nothing to restore."""
 
 
 def choose_display(out: TextIO) -> Display:
-    """The picture when ``out`` is a terminal that can move its cursor and show its symbols, lines otherwise."""
-    if not _knows_escape_codes(out) or out.encoding.lower() != "utf-8":
+    """Return the full-screen display for a capable UTF-8 terminal, and the log otherwise."""
+    if not _supports_escape_codes(out) or out.encoding.lower() != "utf-8":
         return LogDisplay(out)
     return TerminalDisplay(out, colour=wants_colour(out))
 
 
 def wants_colour(out: TextIO) -> bool:
-    """Whether ``out`` can show colours, and the user has not turned them off."""
-    return _knows_escape_codes(out) and not os.environ.get("NO_COLOR")
+    """Return whether ``out`` can show colours, and the user has not turned them off."""
+    return _supports_escape_codes(out) and not os.environ.get("NO_COLOR")
 
 
-def _knows_escape_codes(out: TextIO) -> bool:
+def _supports_escape_codes(out: TextIO) -> bool:
     return out.isatty() and os.environ.get("TERM", "dumb") != "dumb"

@@ -1,4 +1,8 @@
-"""``vrrp_script`` and ``vrrp_track_process`` of keepalived as health checks. No IO."""
+"""Converts keepalived's ``vrrp_script`` and ``vrrp_track_process`` blocks to health checks.
+
+It is part of ``carp-sidecar import``. ``report.leave()`` records a warning for the user about a
+statement that is not translated exactly. This module does no IO.
+"""
 
 __all__ = ["Check", "read_process", "read_script"]
 
@@ -9,29 +13,27 @@ from carp_sidecar.keepalived import scripts, values
 from carp_sidecar.keepalived.report import Report
 from carp_sidecar.keepalived.statements import Statement
 
-_LONGEST_S = 86_400
-_MOST = 1000
-"""Of results in a row, as in the configuration of kubecarp."""
+_MAX_DURATION_S = 86_400
+_MAX_THRESHOLD = 1000
+"""The highest success or failure threshold that kubecarp accepts."""
 
 
 @dataclass
 class Check:
-    """A check that groups may use. ``weight`` is its own one, which a group may replace."""
+    """A health check that instances can track."""
 
     document: dict[str, Any]
+    """The settings of the check, as they appear in kubecarp's configuration."""
     weight: list[str]
+    """The words of its ``weight`` statement. An instance can override the weight."""
     is_tracked: bool = False
 
 
 def read_script(block: list[Statement], report: Report) -> Check | None:
-    """None if it names no program that kubecarp can run; the report says why."""
+    """Convert a ``vrrp_script``. Returns None if it names no program that kubecarp can run."""
     action: dict[str, Any] = {}
-    settings = {
-        "period": "1s",
-        "timeout": "",
-        "success_threshold": 1,
-        "failure_threshold": 1,
-    }  # These are keepalived's defaults.
+    # These are keepalived's defaults.
+    settings = {"period": "1s", "timeout": "", "success_threshold": 1, "failure_threshold": 1}
     weight: list[str] = []
     for statement in block:
         try:
@@ -39,29 +41,34 @@ def read_script(block: list[Statement], report: Report) -> Check | None:
                 case "script":
                     action = scripts.action(scripts.command(statement, report))
                 case "interval":
-                    settings["period"] = values.seconds(statement.value, 0.01, _LONGEST_S)
+                    settings["period"] = values.seconds(statement.value, 0.01, _MAX_DURATION_S)
                 case "timeout":
-                    settings["timeout"] = values.seconds(statement.value, 0.01, _LONGEST_S)
-                case "rise" | "fall":
-                    name = (
-                        "success_threshold" if statement.keyword == "rise" else "failure_threshold"
+                    settings["timeout"] = values.seconds(statement.value, 0.01, _MAX_DURATION_S)
+                case "rise":
+                    settings["success_threshold"] = values.integer(
+                        statement.value, 1, _MAX_THRESHOLD
                     )
-                    settings[name] = values.integer(statement.value, 1, _MOST)
+                case "fall":
+                    settings["failure_threshold"] = values.integer(
+                        statement.value, 1, _MAX_THRESHOLD
+                    )
                 case "weight":
-                    weight = statement.words  # It is read later, because an instance that tracks the script may replace it.
+                    # The weight is parsed later, because an instance may override it.
+                    weight = statement.words
                 case "user":
                     scripts.check_user(statement.value)
                 case _:
                     report.unknown(statement)
         except ValueError as error:
             report.leave(statement.line, statement.keyword, str(error))
-    if not settings["timeout"]:  # Then keepalived gives the script a whole interval.
+    # Without a timeout, keepalived gives the script a whole interval.
+    if not settings["timeout"]:
         settings["timeout"] = settings["period"]
-    return Check(action | _differing(settings), weight) if action else None
+    return Check(action | _without_defaults(settings), weight) if action else None
 
 
 def read_process(block: list[Statement], report: Report) -> Check | None:
-    """None if it names no process; the report says why."""
+    """Convert a ``vrrp_track_process``. Returns None if it names no process."""
     action: dict[str, Any] = {}
     settings = {"period": "1s", "timeout": "1s", "success_threshold": 1, "failure_threshold": 1}
     weight: list[str] = []
@@ -73,16 +80,16 @@ def read_process(block: list[Statement], report: Report) -> Check | None:
                 case "quorum" if statement.value == "1":
                     pass  # The check passes with one process anyway.
                 case "delay" | "fork_delay" | "terminate_delay":
-                    # keepalived waits so many seconds after the process has started or ended. Our check has one result each second.
-                    results = max(1, round(values.number(statement.value, 0, _MOST)))
+                    # keepalived waits this many seconds after the process starts or exits. Our
+                    # check runs once a second, so the delay becomes a threshold.
+                    threshold = max(1, round(values.number(statement.value, 0, _MAX_THRESHOLD)))
                     if statement.keyword in ("delay", "fork_delay"):
-                        settings["success_threshold"] = results
+                        settings["success_threshold"] = threshold
                     if statement.keyword in ("delay", "terminate_delay"):
-                        settings["failure_threshold"] = results
+                        settings["failure_threshold"] = threshold
                 case "weight":
-                    weight = (
-                        weight or statement.words
-                    )  # keepalived ignores a second weight of a process.
+                    # keepalived ignores a second weight of a process.
+                    weight = weight or statement.words
                 case _:
                     report.leave(
                         statement.line,
@@ -91,10 +98,10 @@ def read_process(block: list[Statement], report: Report) -> Check | None:
                     )
         except ValueError as error:
             report.leave(statement.line, statement.keyword, str(error))
-    return Check(action | _differing(settings), weight) if action else None
+    return Check(action | _without_defaults(settings), weight) if action else None
 
 
-def _differing(settings: dict[str, Any]) -> dict[str, Any]:
-    """Without what is the default of kubecarp."""
+def _without_defaults(settings: dict[str, Any]) -> dict[str, Any]:
+    """Drop the settings that equal kubecarp's defaults."""
     defaults = {"period": "10s", "timeout": "1s", "success_threshold": 1, "failure_threshold": 3}
     return {name: value for name, value in settings.items() if value != defaults[name]}

@@ -1,4 +1,8 @@
-"""``carp-sidecar import``: reads a configuration of keepalived, and writes one for kubecarp."""
+"""Runs ``carp-sidecar import`` for a keepalived configuration.
+
+It reads the file with its includes, writes the TOML configuration for kubecarp, and prints a report
+of the statements that were not translated exactly.
+"""
 
 __all__ = ["NO_INSTANCE", "NoInstance", "convert", "import_keepalived", "import_text"]
 
@@ -22,7 +26,7 @@ from carp_sidecar.keepalived.translation import translate
 
 NO_INSTANCE = "has no vrrp_instance, so there is nothing to translate"
 
-_HEAD = f"""\
+_HEADER = f"""\
 # Made from {{file}} by carp-sidecar import.
 # All hosts need the same key. Make it on one of them, and copy it to the others:
 #   (umask 077; carp-sidecar key > {KEY_FILE})
@@ -31,71 +35,86 @@ _HEAD = f"""\
 
 
 class NoInstance(NotKeepalived):
-    """Nothing is wrong with the text, but it has no ``vrrp_instance``. It may be the file of another program."""
+    """The text has no ``vrrp_instance``, but no other error. It may belong to another program."""
 
     def __init__(self, file: str) -> None:
         super().__init__(file, NO_INSTANCE)
 
 
 def convert(file: str, text: str, *, host: str, read_files: ReadFiles) -> tuple[str, Report]:
-    """The new configuration, and what it leaves out. No IO. Raises NotKeepalived."""
+    """Return the new configuration, and the report of what was not translated exactly.
+
+    ``host`` is keepalived's ``--config-id``. All IO goes through ``read_files``. Raises
+    NotKeepalived.
+    """
     report = Report()
-    unread: list[tuple[Line, str]] = []
-    lines = list(
-        expand(file, text, host=host, read_files=read_files, unread=unread)
-    )  # This checks all limits before the slower steps.
+    unreadable_includes: list[tuple[Line, str]] = []
+    # Expand everything first, so that all size limits are checked before the slower steps.
+    lines = list(expand(file, text, host=host, read_files=read_files, unread=unreadable_includes))
     if not any("vrrp_instance" in line.text for line in lines):
-        raise _why_no_instance(
-            file, unread
-        )  # The instances may be in a folder that could not be read.
-    for line, why in unread:
-        report.leave(line, "include", why)
+        # The instances may be in an included directory that could not be read.
+        raise _no_instance_error(file, unreadable_includes)
+    for line, message in unreadable_includes:
+        report.leave(line, "include", message)
     statements, unmatched = parse(lines)
     not_ascii = [line for line in lines if not line.text.isascii()]
-    odd = [(line, why) for line in not_ascii for _, why in odd_characters(line.text)]
-    for line, why in odd:
-        report.leave(line, "statement", why)
+    suspicious_characters = [
+        (line, message) for line in not_ascii for _, message in odd_characters(line.text)
+    ]
+    for line, message in suspicious_characters:
+        report.leave(line, "statement", message)
     for line in unmatched:
         report.leave(
             line, "brace", "It has no partner, so keepalived may read this file in another way"
         )
     groups = translate(statements, report)
     if not groups:
-        raise _why_no_instance(
-            file, odd
-        )  # An invisible character may have made another word of the keyword.
-    return _HEAD.format(file=printable(file)) + write_groups(groups), report
+        # An invisible character may have hidden the keyword.
+        raise _no_instance_error(file, suspicious_characters)
+    return _HEADER.format(file=printable(file)) + write_groups(groups), report
 
 
-def _why_no_instance(file: str, causes: list[tuple[Line, str]]) -> NotKeepalived:
-    """The first of the possible ``causes`` helps the user more than the bare fact."""
+def _no_instance_error(file: str, causes: list[tuple[Line, str]]) -> NotKeepalived:
+    """Build the error for a file without instances. It names the first likely cause, if any."""
     if not causes:
         return NoInstance(file)
-    line, why = causes[0]
-    return NotKeepalived(line.place, why)
+    line, message = causes[0]
+    return NotKeepalived(line.place, message)
 
 
 def import_keepalived(arguments: Namespace) -> int:
-    """Write the new configuration, and list what it leaves out. Returns 1 if there is anything, else 0. Raises ConfigError."""
+    """Import ``arguments.file``, and print the report.
+
+    Raises ConfigError.
+
+    Returns the exit code, which is 1 if any statement was not translated exactly.
+    """
     return import_text(read_text(arguments.file, MAX_CHARACTERS), arguments)
 
 
 def import_text(text: str, arguments: Namespace) -> int:
-    """The same for a file that was read already. A pipe can be read only once."""
+    """Like ``import_keepalived``, for a file that was already read.
+
+    A pipe can be read only once.
+    """
     host = arguments.config_id or socket.gethostname().partition(".")[0]
     toml, report = convert(arguments.file, text, host=host, read_files=_read_files)
     write_configuration(toml, arguments.output)
-    remarks = [f"kubecarp does not need: {', '.join(report.unneeded)}"] if report.unneeded else []
-    remarks += [
+    notes = [f"kubecarp does not need: {', '.join(report.unneeded)}"] if report.unneeded else []
+    notes += [
         tie_warning(name, "priority", priority)
         for name, priority in report.default_priorities.items()
     ]
-    return write_report(report.left, remarks)
+    return write_report(report.left, notes)
 
 
 def _read_files(pattern: str) -> Iterator[tuple[str, str]]:
-    paths = [path for path in sorted(glob.glob(pattern)) if Path(path).is_file()]  # noqa: PTH207  the pattern may be absolute
-    if not paths:  # To glob, a folder that is missing or forbidden looks like an empty one.
+    """Return the path and the text of each file that matches an include pattern."""
+    matches = sorted(glob.glob(pattern))  # noqa: PTH207 - the pattern may be absolute
+    paths = [path for path in matches if Path(path).is_file()]
+    # glob treats a missing or forbidden directory as an empty one. Opening the directory raises the
+    # OSError that tells them apart.
+    if not paths:
         folder = next(
             (parent for parent in Path(pattern).parents if not glob.has_magic(str(parent))), Path()
         )

@@ -1,4 +1,9 @@
-"""What keepalived changes in an instance after it has read all statements, because some of them overrule others. No IO."""
+"""Works out the values with which keepalived really runs a ``vrrp_instance``.
+
+After parsing, keepalived lets some statements override others. ``carp-sidecar import`` repeats
+these rules, so that the new group behaves like the old instance did. ``instance.leave()`` records a
+warning for the user. In VRRP, the "owner" is the host with priority 255. This module does no IO.
+"""
 
 __all__ = ["complete"]
 
@@ -6,7 +11,7 @@ from carp_sidecar.keepalived.instance import OWNER_PRIORITY, Instance, link_trac
 
 
 def complete(instance: Instance) -> None:
-    """Give the instance the values with which keepalived runs it, and report each statement that loses its effect."""
+    """Set the effective values of ``instance``, and report each statement that has no effect."""
     if instance.family == 6:
         instance.version = 3
     if instance.starts_as_master and "priority" not in instance.lines:
@@ -17,45 +22,52 @@ def complete(instance: Instance) -> None:
         instance.interval_s = max(1, int(instance.interval_s + 0.5))
         instance.leave(
             "advert_int",
-            f"keepalived rounds it to {instance.interval_s} s in VRRP 2. You may shorten advertisement_interval",
+            f"keepalived rounds it to {instance.interval_s} s in VRRP 2. "
+            "You may shorten advertisement_interval",
         )
     _complete_preemption(instance)
     _complete_accept(instance)
     _track_needed_links(instance)
-    _report_unusable(instance)
+    _report_invalid_instance(instance)
     _report_peers(instance)
 
 
 def _complete_preemption(instance: Instance) -> None:
-    """``state MASTER`` cancels ``nopreempt`` and ``preempt_delay``. So this first finds out whether keepalived accepts that state."""
+    """Decide the initial state, and then the preemption settings that depend on it.
+
+    ``state MASTER`` cancels ``nopreempt`` and ``preempt_delay``, but keepalived does not always
+    accept that state.
+    """
     is_owner = instance.priority == OWNER_PRIORITY
-    if (
-        instance.is_strict or "state" not in instance.lines
-    ):  # Then the rule of VRRP applies: only the owner starts as master.
+    # The rule of VRRP applies: only the owner starts as master.
+    if instance.is_strict or "state" not in instance.lines:
         instance.starts_as_master = is_owner
     elif instance.has_ah and instance.version == 2 and not is_owner:
-        # keepalived does not accept ``state MASTER`` together with AH, which only version 2 of VRRP has.
+        # keepalived rejects ``state MASTER`` together with IPsec AH authentication, which only VRRP
+        # version 2 has.
         instance.starts_as_master = False
 
     if not instance.preempts and (instance.starts_as_master or is_owner):
         instance.preempts = True
         instance.leave(
             "nopreempt",
-            "keepalived ignores it with state MASTER or priority 255, so the group preempts. You may disable that",
+            "keepalived ignores it with state MASTER or priority 255, so the group preempts. "
+            "You may disable that",
         )
-    if (
-        not instance.preempts
-    ):  # A delay means nothing then, so the user loses nothing and gets no report.
+    # Without preemption a delay has no effect, so dropping it needs no warning.
+    if not instance.preempts:
         instance.preemption_delay_s = 0
     if instance.preemption_delay_s and (instance.starts_as_master or instance.is_strict):
         instance.preemption_delay_s = 0
         instance.leave(
             "preempt_delay",
-            "keepalived ignores it if it starts as master or is strict, so it is left out. You may add a delay",
+            "keepalived ignores it if it starts as master or is strict, so it is left out. "
+            "You may add a delay",
         )
 
 
 def _complete_accept(instance: Instance) -> None:
+    """Decide whether the master accepts packets for its virtual addresses (Accept_Mode)."""
     if instance.priority == OWNER_PRIORITY:
         instance.accepts = True
     elif instance.accepts is None:
@@ -64,20 +76,27 @@ def _complete_accept(instance: Instance) -> None:
         instance.accepts = False
         instance.leave(
             "accept",
-            "keepalived ignores it in strict mode with VRRP 2, so the ports are closed. To open them, remove host_ports",
+            "keepalived ignores it in strict mode with VRRP 2, so the ports are closed. "
+            "To open them, remove host_ports",
         )
 
 
 def _track_needed_links(instance: Instance) -> None:
-    """An instance fails with the interface of a route or rule. An interface with addresses becomes a group, which watches it anyway."""
+    """Track the interfaces of routes and rules, because keepalived fails the instance with them.
+
+    An interface that has virtual addresses needs no check. It gets its own group, which watches it.
+    """
     watched = {address.interface for address in instance.addresses.values()}
     for interface, line in instance.needed_links.items():
         if interface not in watched:
             track = link_track(line, interface)
             instance.tracks[track.key] = track
     if not instance.tracks_carrier and watched - {instance.interface}:
-        why = "keepalived still watches the other interfaces of the addresses, but ignore_carrier covers them too. Add checks with link"
-        instance.leave("dont_track_primary", why)
+        message = (
+            "keepalived still watches the other interfaces of the addresses, "
+            "but ignore_carrier covers them too. Add checks with link"
+        )
+        instance.leave("dont_track_primary", message)
 
 
 def _report_peers(instance: Instance) -> None:
@@ -85,7 +104,8 @@ def _report_peers(instance: Instance) -> None:
     if set(instance.peers) == {instance.source}:
         instance.leave(
             "unicast_peer",
-            "The only peer is this host, so the group uses multicast. Write the other hosts into `peers`",
+            "The only peer is this host, so the group uses multicast. "
+            "Write the other hosts into `peers`",
         )
     virtual = {str(address.value.ip) for address in instance.addresses.values()}
     for keyword, addresses in (
@@ -95,11 +115,13 @@ def _report_peers(instance: Instance) -> None:
         for address in virtual.intersection(addresses):
             instance.leave(
                 keyword,
-                f"{address} is a virtual address, which a backup does not have. Use the own address of each host",
+                f"{address} is a virtual address, which a backup does not have. "
+                "Use the own address of each host",
             )
 
 
-def _report_unusable(instance: Instance) -> None:
+def _report_invalid_instance(instance: Instance) -> None:
+    """Report settings with which keepalived would not run the instance as written."""
     if "virtual_router_id" not in instance.lines:
         instance.leave(
             "virtual_router_id",
@@ -108,7 +130,8 @@ def _report_unusable(instance: Instance) -> None:
     if "interface" not in instance.lines:
         instance.leave(
             "interface",
-            "There is none, so kubecarp chooses one by the addresses. Name it if that is not the right one",
+            "There is none, so kubecarp chooses one by the addresses. "
+            "Name it if that is not the right one",
         )
     if instance.is_strict and instance.peers:
         instance.leave(

@@ -1,6 +1,9 @@
-"""What keepalived does with the text of a configuration before it reads statements: comments, definitions, conditions, lists, includes.
+"""Reimplements keepalived's preprocessor for ``carp-sidecar import``.
 
-It follows ``read_line`` in keepalived's lib/parser.c. No IO: other files come through ``ReadFiles``.
+It removes comments, and expands ``$NAME`` definitions, ``@host`` conditions, the loops ``~SEQ`` and
+``~LST``, and includes. It follows ``read_line`` in keepalived's lib/parser.c. A small file can
+expand without end, so every step counts against a limit. The module does no IO itself, and reads
+included files through a ``ReadFiles`` callback.
 """
 
 __all__ = ["MAX_CHARACTERS", "Line", "NotKeepalived", "ReadFiles", "expand"]
@@ -15,11 +18,17 @@ from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.importer.lines import Line
 
 ReadFiles = Callable[[str], Iterable[tuple[str, str]]]
-"""Gives path and text of each file that a pattern names, such as ``/etc/keepalived/conf.d/*.conf``. OSError: its folder is unreadable."""
+"""Returns the path and the text of each file that matches a glob pattern.
+
+It raises OSError if the directory cannot be read.
+"""
 
 MAX_CHARACTERS = 8 * 1024 * 1024
 _MAX_DEPTH = 20
-"""Of blocks, and of definitions and includes inside one another. One that contains itself has no end."""
+"""The nesting limit for blocks, definitions and includes.
+
+It stops those that contain themselves.
+"""
 _MAX_LINE = 4096
 _LIMITS = {
     "characters": MAX_CHARACTERS,
@@ -28,14 +37,15 @@ _LIMITS = {
     "replacements": 40_000,
     "includes": 2000,
 }
-"""Of all files together, with everything that they expand to. A router with 255 instances has about 5000 lines."""
+"""The limits for all files together, after expansion. 255 instances need about 5000 lines."""
 _CONTROL = re.compile(r"[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 _TEMPLATE = re.compile(r"\{\{|\{%|<%|\$\{\w+:?-")
 _QUOTED = re.compile(r'"(?:\\.|[^"\\])*"?')
 _COMMENT = re.compile(rf"({_QUOTED.pattern})|\\([#!])|(\\.)|[#!].*")
 _DEFINITION = re.compile(r"\$([A-Za-z_]\w*)=[ \t]*(.*)", re.ASCII)
-_USE = re.compile(
-    r"\$(?:\{(?P<braced>[A-Za-z_]\w*)(?P<words>(?:[ \t]+\w+)*)\}|(?P<plain>[A-Za-z_]\w*)(?=[ \t,)]|$))",
+_REFERENCE = re.compile(
+    r"\$(?:\{(?P<braced>[A-Za-z_]\w*)(?P<words>(?:[ \t]+\w+)*)\}"
+    r"|(?P<plain>[A-Za-z_]\w*)(?=[ \t,)]|$))",
     re.ASCII,
 )
 _CONDITION = re.compile(r"@(\^?)(\S*)(?:[ \t]+(.*)|$)")
@@ -45,7 +55,7 @@ _INCLUDE = re.compile(r"include[rmwba]?[ \t]+(.*)")
 
 
 class NotKeepalived(ConfigError):
-    """A text from which no configuration can be made."""
+    """The text is not a keepalived configuration that can be imported."""
 
     def __init__(self, place: str, message: str) -> None:
         super().__init__([Problem(place, message)])
@@ -54,26 +64,31 @@ class NotKeepalived(ConfigError):
 def expand(
     file: str, text: str, *, host: str, read_files: ReadFiles, unread: list[tuple[Line, str]]
 ) -> Iterator[Line]:
-    """The lines that keepalived sees on ``host`` (its option ``--config-id``). Raises NotKeepalived.
+    """Yield the lines that keepalived sees if its ``--config-id`` is ``host``.
 
-    Each include whose folder cannot be read is added to ``unread``, with a sentence. keepalived may well find files there.
+    Raises NotKeepalived.
+
+    Each include whose directory cannot be read is added to ``unread`` with a message, because
+    keepalived itself may well find files there.
     """
     return _Expansion(host, read_files, unread).file(file, text, 0)
 
 
 class _Expansion:
+    """The state of one run: the current definitions, and what remains of each limit."""
+
     def __init__(self, host: str, read_files: ReadFiles, unread: list[tuple[Line, str]]) -> None:
         self._host = host
         self._read_files = read_files
-        self._unread = unread
+        self._unreadable_includes = unread
         self._definitions = {"_INSTANCE": [host], "_HASH": ["#"], "_BANG": ["!"]}
-        self._left = dict(_LIMITS)
+        self._budget = dict(_LIMITS)
         self._open_blocks = 0
 
     def file(self, file: str, text: str, depth: int) -> Iterator[Line]:
-        """All lines of one file, and of those that it includes."""
+        """Yield the expanded lines of one file, and of the files that it includes."""
         self._definitions["_PWD"] = [posixpath.abspath(posixpath.dirname(file))]
-        unfinished: list[str] | None = None
+        open_definition: list[str] | None = None
         self._spend(Line(file, 1, ""), "characters", len(text))
         self._spend(Line(file, 1, ""), "lines", text.count("\n"))
         for number, raw in enumerate(text.split("\n"), 1):
@@ -83,72 +98,81 @@ class _Expansion:
                     line.place,
                     "has control characters, so this is not a configuration of keepalived",
                 )
-            if unfinished is not None:  # the next line of a definition
-                unfinished.append(line.text.rstrip("\\").rstrip())
-                unfinished = unfinished if line.text.endswith("\\") else None
+            # This line continues a definition of several lines.
+            if open_definition is not None:
+                open_definition.append(line.text.rstrip("\\").rstrip())
+                if not line.text.endswith("\\"):
+                    open_definition = None
                 continue
-            yield from self._line(line, depth)
-            if line.text.endswith("\\") and (found := _DEFINITION.fullmatch(self._condition(line))):
-                unfinished = self._definitions[found[1]]
+            yield from self._expand_line(line, depth)
+            if line.text.endswith("\\"):
+                definition = _DEFINITION.fullmatch(self._apply_conditions(line))
+                if definition:
+                    open_definition = self._definitions[definition[1]]
 
-    def _line(self, line: Line, depth: int) -> Iterator[Line]:
-        """What one line becomes."""
+    def _expand_line(self, line: Line, depth: int) -> Iterator[Line]:
+        """Yield the lines that one line expands to."""
         if depth > _MAX_DEPTH:
             raise NotKeepalived(
                 line.place,
-                f"definitions and includes nest more than {_MAX_DEPTH} deep; look for one that contains itself",
+                f"definitions and includes nest more than {_MAX_DEPTH} deep; "
+                "look for one that contains itself",
             )
         if len(line.text) > _MAX_LINE:
             raise NotKeepalived(
                 line.place,
                 f"the line has more than {_MAX_LINE} characters; move long commands into a script",
             )
-        if "$" not in line.text and not line.text.startswith(
-            ("@", "~", "include")
-        ):  # Most lines stay as they are.
+        # Most lines need no expansion.
+        if "$" not in line.text and not line.text.startswith(("@", "~", "include")):
             if line.text:
-                yield self._checked(line)
+                yield self._check_expanded(line)
             return
 
-        # Each call takes one step. Its result passes through here again, because it may contain further conditions, uses or includes.
-        text = self._condition(line)
+        # Each call performs one step, and then recurses, because the result may contain further
+        # conditions, references or includes.
+        text = self._apply_conditions(line)
+        reference = _REFERENCE.search(text)
+        value = self._definition_of(reference) if reference else None
         if definition := _DEFINITION.fullmatch(text):
             self._define(definition[1], definition[2])
         elif text.startswith("~"):
             for rest in self._repeat(line.with_text(text)):
-                self._replace(line, rest)
-                yield from self._line(line.with_text(rest), depth + 1)
-        elif (substituted := self._substituted(line, text)) != text:
-            yield from self._line(line.with_text(_without_comment(substituted)), depth + 1)
-        elif (use := _USE.search(text)) and (value := self._value(use)) is not None:
-            # Definitions of one line are replaced by now, so this one has several lines, or none. The text after it becomes a line, too.
+                self._count_replacement(line, rest)
+                yield from self._expand_line(line.with_text(rest), depth + 1)
+        elif (substituted := self._substitute(line, text)) != text:
+            yield from self._expand_line(line.with_text(_without_comment(substituted)), depth + 1)
+        elif reference and value is not None:
+            # Definitions of one line have been substituted by now, so this one has several lines or
+            # none. The text after the reference becomes a line of its own.
             first, *others = value or [""]
-            for part in (text[: use.start()] + first, *others, text[use.end() :]):
+            for part in (text[: reference.start()] + first, *others, text[reference.end() :]):
                 self._spend(line, "lines")
                 self._spend(line, "characters", len(part))
-                yield from self._line(line.with_text(_without_comment(part)), depth + 1)
+                yield from self._expand_line(line.with_text(_without_comment(part)), depth + 1)
         elif include := _INCLUDE.fullmatch(text):
             yield from self._include(line, include[1].strip('"'), depth)
         elif text:
-            yield self._checked(line.with_text(text))
+            yield self._check_expanded(line.with_text(text))
 
     def _define(self, name: str, value: str) -> None:
-        """``$NAME=VALUE``. After a backslash at its end, ``file`` adds the following lines."""
+        """Store ``$NAME=VALUE``. If it ends with a backslash, ``file()`` appends the next lines."""
         first = value.rstrip("\\").rstrip()
         begins_on_next_line = not first and value.endswith("\\")
         self._definitions[name] = [] if begins_on_next_line else [first]
 
-    def _checked(self, line: Line) -> Line:
-        """A line that needs no more expansion."""
+    def _check_expanded(self, line: Line) -> Line:
+        """Return a fully expanded line, after rejecting template syntax and excessive nesting."""
         if "{" in line.text or "}" in line.text or "%" in line.text:
             self._spend(line, "braces", line.text.count("{") + line.text.count("}"))
-            bare = _QUOTED.sub("", line.text)
-            if _TEMPLATE.search(bare):
+            unquoted = _QUOTED.sub("", line.text)
+            if _TEMPLATE.search(unquoted):
                 raise NotKeepalived(
                     line.place,
-                    "this is a template; import the file that is made from it, which keepalived reads",
+                    "this is a template; "
+                    "import the file that is made from it, which keepalived reads",
                 )
-            self._open_blocks += bare.count("{") - bare.count("}")
+            self._open_blocks += unquoted.count("{") - unquoted.count("}")
             if self._open_blocks > _MAX_DEPTH:
                 raise NotKeepalived(
                     line.place, f"more than {_MAX_DEPTH} blocks are open; close each with }}"
@@ -156,62 +180,75 @@ class _Expansion:
         return line
 
     def _spend(self, line: Line, unit: str, amount: int = 1) -> None:
-        self._left[unit] -= amount
-        if self._left[unit] < 0:
+        """Count ``amount`` against the limit for ``unit``.
+
+        Raises NotKeepalived if it is exceeded.
+        """
+        self._budget[unit] -= amount
+        if self._budget[unit] < 0:
             advice = "look for a definition that contains itself, or import it in parts"
             raise NotKeepalived(
                 line.place,
                 f"the configuration has or expands to more than {_LIMITS[unit]} {unit}; {advice}",
             )
 
-    def _replace(self, line: Line, text: str) -> None:
-        """Count one use of $, @ or ~, which results in ``text``."""
+    def _count_replacement(self, line: Line, text: str) -> None:
+        """Count one use of $, @ or ~ that results in ``text``."""
         self._spend(line, "replacements")
         self._spend(line, "characters", len(text))
 
-    def _condition(self, line: Line) -> str:
-        """``@host statement``: the statement on this host, nothing on others."""
+    def _apply_conditions(self, line: Line) -> str:
+        """Return the statement after ``@host`` or ``@^host``, or "" if it is for another host."""
         text = line.text
-        while found := _CONDITION.fullmatch(text):
-            self._replace(line, text)
-            text = (found[3] or "") if (found[2] == self._host) is not bool(found[1]) else ""
+        while match := _CONDITION.fullmatch(text):
+            self._count_replacement(line, text)
+            negation, host, statement = match.groups(default="")
+            applies = host != self._host if negation else host == self._host
+            text = statement if applies else ""
         return text
 
-    def _value(self, use: re.Match[str]) -> list[str] | None:
-        """The lines of a definition; None if there is none. Then the text stays, because a script may contain variables of the shell."""
-        return None if use["words"] else self._definitions.get(use["braced"] or use["plain"])
+    def _definition_of(self, reference: re.Match[str]) -> list[str] | None:
+        """Return the lines of the referenced definition, or None if there is none.
+
+        An undefined reference stays in the text, because it may be a shell variable in a script.
+        """
+        return (
+            None
+            if reference["words"]
+            else self._definitions.get(reference["braced"] or reference["plain"])
+        )
 
     def _repeat(self, line: Line) -> Iterator[str]:
-        """The rest of the line, once for each value of a ``~SEQ`` or ``~LST``."""
-        if found := _SEQUENCE.fullmatch(line.text):
-            for number in _numbers(line, self._substituted(line, found[3])):
-                self._definitions[found[2]] = [f"{number:x}" if found[1] else str(number)]
-                yield found[4]
-        elif found := _LIST.fullmatch(line.text):
-            names = re.findall(r"\w+", found[1])
-            for braced, single in re.findall(r"\{([^}]*)\}|([^,{}]+)", found[2]):
+        """Yield the rest of the line once for each value of a ``~SEQ`` or ``~LST``."""
+        if match := _SEQUENCE.fullmatch(line.text):
+            for number in _sequence(line, self._substitute(line, match[3])):
+                self._definitions[match[2]] = [f"{number:x}" if match[1] else str(number)]
+                yield match[4]
+        elif match := _LIST.fullmatch(line.text):
+            names = re.findall(r"\w+", match[1])
+            for braced, single in re.findall(r"\{([^}]*)\}|([^,{}]+)", match[2]):
                 values = [value.strip() for value in (braced.split(",") if braced else [single])]
                 if any(values):
                     self._definitions |= {
                         name: [value]
                         for name, value in zip_longest(names, values[: len(names)], fillvalue="")
                     }
-                    yield found[3]
+                    yield match[3]
         else:
             raise NotKeepalived(
                 line.place, "write ~SEQ(NAME, FIRST, LAST) or ~LST(NAME, VALUE, VALUE)"
             )
 
-    def _substituted(self, line: Line, text: str) -> str:
-        """The text with the values of all definitions that have one line."""
+    def _substitute(self, line: Line, text: str) -> str:
+        """Return ``text`` with all references to one-line definitions replaced."""
         position = 0
-        while use := _USE.search(text, position):
-            if (value := self._value(use)) is not None and len(value) == 1:
-                text = text[: use.start()] + value[0] + text[use.end() :]
-                position = use.start()
+        while reference := _REFERENCE.search(text, position):
+            if (value := self._definition_of(reference)) is not None and len(value) == 1:
+                text = text[: reference.start()] + value[0] + text[reference.end() :]
+                position = reference.start()
             else:
-                position = use.end()
-            self._replace(line, text)
+                position = reference.end()
+            self._count_replacement(line, text)
         return text
 
     def _include(self, line: Line, pattern: str, depth: int) -> Iterator[Line]:
@@ -219,14 +256,15 @@ class _Expansion:
         if "{" in pattern:
             raise NotKeepalived(
                 line.place,
-                "the import cannot expand braces in a pattern; write one include for each alternative",
+                "the import cannot expand braces in a pattern; "
+                "write one include for each alternative",
             )
         try:
             files = self._read_files(posixpath.join(glob.escape(folder), pattern))
         except OSError as error:
             files = []
             advice = "If keepalived finds files there, run the import as root on its host"
-            self._unread.append(
+            self._unreadable_includes.append(
                 (line, f"{error.filename} cannot be read: {error.strerror}. {advice}")
             )
         has_files = False
@@ -245,25 +283,26 @@ class _Expansion:
 
 
 def _without_comment(text: str) -> str:
-    """Comments begin with # or !, except in quotes and after a backslash."""
+    """Strip a comment, which starts with # or ! outside quotes and not after a backslash."""
     text = text.strip(" \t")
     if text.startswith(("#", "!")):
         return ""
     if '"' not in text and "\\" not in text:
         return text.partition("#")[0].partition("!")[0].rstrip(" \t")
-    if len(text) > _MAX_LINE or (
-        "#" not in text and "!" not in text
-    ):  # The caller refuses a line that is too long.
+    # A line that is too long is returned as it is, because the caller rejects it.
+    if len(text) > _MAX_LINE or ("#" not in text and "!" not in text):
         return text
-    return _COMMENT.sub(lambda found: found[1] or found[2] or found[3] or "", text).strip(" \t")
+    return _COMMENT.sub(lambda match: match[1] or match[2] or match[3] or "", text).strip(" \t")
 
 
-def _numbers(line: Line, text: str) -> range:
-    """``LAST``, ``FIRST, LAST`` or ``FIRST, STEP, LAST``."""
+def _sequence(line: Line, text: str) -> range:
+    """Parse the arguments of ``~SEQ``: ``LAST``, ``FIRST, LAST`` or ``FIRST, STEP, LAST``."""
     try:
         *first, last = (int(word, 0) for word in text.split(",", 2))
-        start = first[0] if first else (-1 if last < 0 else 1)
-        step = first[1] if len(first) == 2 else (1 if start <= last else -1)
+        default_start = -1 if last < 0 else 1
+        start = first[0] if first else default_start
+        default_step = 1 if start <= last else -1
+        step = first[1] if len(first) == 2 else default_step
         return range(start, last + (1 if step > 0 else -1), step)
     except ValueError:
         raise NotKeepalived(

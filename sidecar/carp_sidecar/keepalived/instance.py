@@ -1,4 +1,10 @@
-"""One ``vrrp_instance`` of keepalived: what its statements say. No IO."""
+"""Parses one ``vrrp_instance`` block of keepalived, for ``carp-sidecar import``.
+
+Each keyword has a small reader function, listed in the tables at the end. A reader raises
+ValueError with a message for the user if it cannot translate its statement exactly. It may have
+stored the usable part by then. The message goes into the report, and parsing continues. This module
+does no IO.
+"""
 
 __all__ = ["OWNER_PRIORITY", "Instance", "Track", "link_track"]
 
@@ -15,11 +21,14 @@ from carp_sidecar.keepalived.report import Report
 from carp_sidecar.keepalived.statements import Statement
 
 OWNER_PRIORITY = 255
-"""The priority of the host that owns the addresses. keepalived never changes it."""
+"""The priority of VRRP's address owner. keepalived never adjusts it with weights."""
 
 
 class Track(NamedTuple):
-    """A script, process or interface that an instance watches. With weight 0, the instance fails together with it."""
+    """A script, process or interface that an instance tracks, as a health check.
+
+    A failure changes the priority by ``weight``. With a weight of 0, it fails the whole instance.
+    """
 
     line: Line
     keyword: str
@@ -28,22 +37,24 @@ class Track(NamedTuple):
 
     @property
     def key(self) -> tuple[str, str]:
+        """Identifies the tracked object, to detect duplicates."""
         return self.keyword, self.check["name"]
 
 
 @dataclass
 class Instance:
-    """The defaults are those of keepalived."""
+    """The settings of one ``vrrp_instance``. The defaults are those of keepalived."""
 
     name: str
     line: Line
     report: Report
     checks: Mapping[tuple[str, str], Check]
-    """By the keyword that tracks them, and their name."""
+    """The checks defined so far, by the keyword that tracks them and by their name."""
     lines: dict[str, Line] = field(default_factory=dict)
-    """Where each keyword was last."""
+    """The last line on which each keyword appears."""
     sync_group: str = ""
     is_first_member: bool = False
+    """Whether it is the first instance of its sync group, which runs the shared checks."""
     interface: str = ""
     vhid: int = 0
     priority: int = 100
@@ -53,38 +64,42 @@ class Instance:
     """Whether it authenticates with IPsec AH."""
     version: int = 2
     family: int = 0
-    """4 or 6, after the first address or peer."""
+    """The IP version, 4 or 6, as the first address or peer decides. 0 until then."""
     interval_s: float = 1
     preempts: bool = True
     preemption_delay_s: float = 0
     has_virtual_mac: bool = False
     virtual_mac_device: str = ""
-    """The name of the device that keepalived makes for it. Addresses and routes may name it as their interface."""
+    """The macvlan device of ``use_vmac``. Addresses and routes may name it as their interface."""
     tracks_carrier: bool = True
     accepts: bool | None = None
+    """Whether the master accepts packets for the virtual addresses. None if the file is silent."""
     source: str = ""
     peers: list[str] = field(default_factory=list)
     has_addresses: bool = False
-    """Also if they cannot be read."""
+    """Whether the block lists any address, even one that cannot be parsed."""
     addresses: dict[object, values.Address] = field(default_factory=dict)
     routes: list[Route] = field(default_factory=list)
     rules: list[str] = field(default_factory=list)
     tracks: dict[tuple[str, str], Track] = field(default_factory=dict)
     needed_links: dict[str, Line] = field(default_factory=dict)
-    """The interfaces of its routes and rules."""
+    """The interfaces that its routes and rules use, with the line that names each."""
     notifies: dict[str, list[str]] = field(default_factory=dict)
     """The command of each keyword such as ``notify_master``."""
     health_checks: list[dict[str, Any]] = field(default_factory=list)
     commands: dict[str, list[list[str]]] = field(default_factory=dict)
-    """What runs at each of keepalived's events."""
+    """The commands to run for each of keepalived's events, such as MASTER."""
 
     def leave(self, keyword: str, why: str) -> None:
-        """Report a statement of this instance, or the instance if it lacks the statement."""
+        """Report that a statement is not translated exactly.
+
+        If the instance lacks the statement, the report names the first line of the instance.
+        """
         self.report.leave(self.lines.get(keyword, self.line), keyword, why)
 
     def read(self, block: list[Statement]) -> None:
-        """Take every statement."""
-        for statement in sorted(block, key=_turn):
+        """Parse the statements of ``block`` into this instance."""
+        for statement in sorted(block, key=_parse_order):
             self.lines[statement.keyword] = statement.line
             try:
                 if reader := _READERS.get(statement.keyword):
@@ -92,7 +107,8 @@ class Instance:
                     if statement.block and reader is not _read_authentication:
                         self.leave(
                             statement.keyword,
-                            "It has no block in keepalived, so the lines in its braces are left out",
+                            "It has no block in keepalived, "
+                            "so the lines in its braces are left out",
                         )
                 elif reader := _ENTRY_READERS.get(statement.keyword):
                     self._read_entries(statement, reader)
@@ -102,7 +118,7 @@ class Instance:
                 self.report.leave(statement.line, statement.keyword, str(error))
 
     def _read_entries(self, statement: Statement, reader: "_Reader") -> None:
-        """Take every line of a block. One that cannot be read does not affect the others."""
+        """Parse each line of a list such as ``virtual_ipaddress``. A bad line affects no other."""
         if statement.value:
             self.leave(
                 statement.keyword, "The words after it are left out. Write them between braces"
@@ -117,8 +133,8 @@ class Instance:
 _Reader = Callable[[Instance, Statement], None]
 
 
-def _turn(statement: Statement) -> int:
-    """Other statements refer to the interface and to the device of the virtual MAC."""
+def _parse_order(statement: Statement) -> int:
+    """Sort the interface, VHID and virtual MAC first, because other statements refer to them."""
     return {"interface": 0, "virtual_router_id": 0, "use_vmac": 1}.get(statement.keyword, 2)
 
 
@@ -145,7 +161,8 @@ def _check_family(instance: Instance, address: str) -> None:
     instance.family = instance.family or family
     if family != instance.family:
         raise ValueError(
-            f"keepalived ignores it in an instance for IPv{instance.family}, so it is left out. A group may have both families"
+            f"keepalived ignores it in an instance for IPv{instance.family}, so it is left out. "
+            "A group may have both families"
         )
 
 
@@ -178,11 +195,12 @@ def _read_virtual_mac(instance: Instance, statement: Statement) -> None:
     instance.virtual_mac_device = statement.value or f"vrrp.{instance.vhid}"
     if ":" in statement.text or len(statement.words) > 2:
         raise ValueError(
-            "The virtual MAC of a group follows from its VHID, and its device has no options. Check what relies on the old ones"
+            "The virtual MAC of a group follows from its VHID, and its device has no options. "
+            "Check what relies on the old ones"
         )
 
 
-def _read_carrier(instance: Instance, _: Statement) -> None:
+def _read_dont_track_primary(instance: Instance, _: Statement) -> None:
     instance.tracks_carrier = False
 
 
@@ -204,7 +222,7 @@ def _read_source(instance: Instance, statement: Statement) -> None:
 
 
 def _read_authentication(instance: Instance, statement: Statement) -> None:
-    """The password is not read, because kubecarp needs a longer key than keepalived."""
+    """Note the use of AH. The password is dropped, because kubecarp needs a longer key."""
     settings = {entry.keyword: entry.value for entry in statement.block}
     instance.has_ah = settings.get("auth_type") == "AH" and "auth_pass" in settings
 
@@ -215,7 +233,8 @@ def _read_peer(instance: Instance, entry: Statement) -> None:
     instance.peers.append(peer)
     if entry.value:
         raise ValueError(
-            "The words after the address are left out. A peer has no limits of TTL, and each needs a line of its own"
+            "The words after the address are left out. "
+            "A peer has no limits of TTL, and each needs a line of its own"
         )
 
 
@@ -230,23 +249,26 @@ def _read_address(instance: Instance, entry: Statement) -> None:
     address = values.read_address(entry.words, instance.interface)
     if address.interface == instance.virtual_mac_device:
         address = address._replace(interface=instance.interface)
-    known = instance.addresses.setdefault(address.value.ip, address).interface
-    if known != address.interface:
+    first_interface = instance.addresses.setdefault(address.value.ip, address).interface
+    if first_interface != address.interface:
         raise ValueError(
-            f"{address.value.ip} is on {known} too, and stays there. Choose another address for {address.interface}"
+            f"{address.value.ip} is on {first_interface} too, and stays there. "
+            f"Choose another address for {address.interface}"
         )
     if "label" in address.options:
         instance.report.ignore("label")
-    if lost := [
+    unsupported = [
         option for option in address.options if not _is_harmless(instance, address, option)
-    ]:
+    ]
+    if unsupported:
         raise ValueError(
-            f"The group has {address.value.ip} without {', '.join(lost)}. Check whether you rely on that"
+            f"The group has {address.value.ip} without {', '.join(unsupported)}. "
+            "Check whether you rely on that"
         )
 
 
 def _is_harmless(instance: Instance, address: values.Address, option: str) -> bool:
-    """Whether an address of kubecarp behaves as if it had the option."""
+    """Return whether dropping an option of an address makes no difference in kubecarp."""
     value = address.options[option]
     match option:
         case "brd" | "broadcast":
@@ -269,7 +291,8 @@ def _read_route(instance: Instance, entry: Statement) -> None:
         instance.needed_links[values.interface(route.interface)] = entry.line
     if {"proto", "protocol", "append"} & set(entry.words):
         raise ValueError(
-            "The group has this route with proto 112 and without append. Check whether you rely on the old values"
+            "The group has this route with proto 112 and without append. "
+            "Check whether you rely on the old values"
         )
 
 
@@ -282,12 +305,13 @@ def _read_rule(instance: Instance, entry: Statement) -> None:
         instance.needed_links[values.interface(rule.interface)] = entry.line
     if rule.priority is None:
         raise ValueError(
-            "keepalived numbers rules from 16384 downwards, and kubecarp gives each 32000. Add a priority if the order matters"
+            "keepalived numbers rules from 16384 downwards, and kubecarp gives each 32000. "
+            "Add a priority if the order matters"
         )
 
 
 def link_track(line: Line, interface: str, weight: int = 0) -> Track:
-    """The track of an interface."""
+    """Return the ``Track`` that watches the link state of an interface."""
     return Track(
         line,
         "track_interface",
@@ -296,19 +320,21 @@ def link_track(line: Line, interface: str, weight: int = 0) -> Track:
     )
 
 
-def _read_link(instance: Instance, entry: Statement) -> None:
+def _read_tracked_interface(instance: Instance, entry: Statement) -> None:
     track = link_track(entry.line, values.interface(entry.keyword), values.weight(entry.words[1:]))
     if entry.keyword in (instance.interface, instance.virtual_mac_device):
-        instance.report.ignore("track_interface")  # a group always watches its own
+        # A group always watches its own interface.
+        instance.report.ignore("track_interface")
         return
     instance.tracks.setdefault(track.key, track)
 
 
-def _read_check(keyword: str, instance: Instance, entry: Statement) -> None:
+def _read_tracked_check(keyword: str, instance: Instance, entry: Statement) -> None:
     check = instance.checks.get((keyword, entry.keyword))
     if check is None:
         raise ValueError(
-            f"{entry.keyword} is left out. keepalived needs a valid definition of it above this line"
+            f"{entry.keyword} is left out. "
+            "keepalived needs a valid definition of it above this line"
         )
     check.is_tracked = True
     track = Track(
@@ -332,7 +358,7 @@ _READERS: dict[str, _Reader] = {
     "nopreempt": _read_preempt,
     "preempt_delay": _read_delay,
     "use_vmac": _read_virtual_mac,
-    "dont_track_primary": _read_carrier,
+    "dont_track_primary": _read_dont_track_primary,
     "accept": _read_accept,
     "no_accept": _read_no_accept,
     "strict_mode": _read_strict,
@@ -353,7 +379,7 @@ _ENTRY_READERS: dict[str, _Reader] = {
     "virtual_ipaddress_excluded": _read_address,
     "virtual_routes": _read_route,
     "virtual_rules": _read_rule,
-    "track_interface": _read_link,
-    "track_script": partial(_read_check, "track_script"),
-    "track_process": partial(_read_check, "track_process"),
+    "track_interface": _read_tracked_interface,
+    "track_script": partial(_read_tracked_check, "track_script"),
+    "track_process": partial(_read_tracked_check, "track_process"),
 }

@@ -1,4 +1,7 @@
-"""What remains of a configuration after its translation. No IO."""
+"""Collects the keepalived statements that ``carp-sidecar import`` does not translate exactly.
+
+The command prints them after it has written the new configuration. This module does no IO.
+"""
 
 __all__ = ["Report"]
 
@@ -12,35 +15,39 @@ _KEYWORD = re.compile(r"[A-Za-z]\w*", re.ASCII)
 
 
 class Report:
-    """Names statements by their keyword only, because a line can contain a password."""
+    """The warnings and notes for the user.
+
+    It names a statement only by its keyword, because the rest of a line may contain a password.
+    """
 
     def __init__(self) -> None:
         self.balances_load = False
-        """Whether the file has a ``virtual_server``. Without one, there are no connections of LVS to copy."""
+        """Whether the file has a ``virtual_server``. Without one, LVS has nothing to sync."""
         self.sends_mail = False
-        """Whether the file names a recipient of mail."""
+        """Whether the file names a mail recipient. Without one, ``smtp_alert`` does nothing."""
         self.left: set[tuple[Line, str, str]] = set()
-        """Line, keyword, and a sentence that says what to do."""
+        """The warnings: the line, the keyword and a message for each statement."""
         self.unneeded: dict[str, None] = {}
-        """Keywords that kubecarp does without, each once."""
+        """The keywords that kubecarp does not need, as an ordered set."""
         self.default_priorities: dict[str, int] = {}
-        """The instances that set no priority, by name. Those of the other hosts may have the same."""
+        """The priority of each instance that sets none. Other hosts may then have the same one."""
 
     def leave(self, line: Line, keyword: str, why: str) -> None:
-        """A statement that is not translated, or that has another effect than it seems to have."""
+        """Warn about a statement that is not translated, or whose effect is not what it seems."""
         self.left.add((line, keyword if _KEYWORD.fullmatch(keyword) else "statement", why))
 
     def ignore(self, keyword: str) -> None:
-        """A statement that kubecarp does not need."""
+        """Note a statement that kubecarp does not need."""
         self.unneeded[keyword] = None
 
+    def _has_no_effect(self, statement: Statement) -> bool:
+        if statement.keyword.startswith("smtp_alert"):
+            return not (self.sends_mail and statement.is_on)
+        return statement.keyword.startswith("lvs_sync_daemon") and not self.balances_load
+
     def unknown(self, statement: Statement) -> None:
-        """A statement that has no reader."""
-        is_idle = (
-            (statement.keyword.startswith("smtp_alert") and not (self.sends_mail and statement.is_on))
-            or (statement.keyword.startswith("lvs_sync_daemon") and not self.balances_load)
-        )  # fmt: skip
-        if is_idle or is_unneeded(statement.keyword, statement.value):
+        """Classify a statement that has no parser as either unneeded or worth a warning."""
+        if self._has_no_effect(statement) or is_unneeded(statement.keyword, statement.value):
             self.ignore(statement.keyword)
         else:
             self.leave(statement.line, statement.keyword, explain(statement.keyword))

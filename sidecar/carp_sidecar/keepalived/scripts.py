@@ -1,4 +1,9 @@
-"""Commands of keepalived's scripts as health checks and hooks. No IO."""
+"""Converts the commands in keepalived's ``script`` and ``notify`` statements.
+
+``carp-sidecar import`` turns the former into health checks, and the latter into a hook, the one
+command that kubecarp runs on each state change. kubecarp's daemon (the sidecar) runs in a systemd
+sandbox, so this module also warns about commands that would fail there. It does no IO.
+"""
 
 __all__ = ["STATES", "action", "check_user", "command", "hook", "process_runs"]
 
@@ -14,6 +19,7 @@ from carp_sidecar.keepalived.statements import Statement
 from carp_sidecar.runtime.sandbox import SHIPPED, folder_around, paths_in
 
 STATES = ("MASTER", "BACKUP", "STOP", "FAULT")
+"""The states for which keepalived runs a ``notify`` script."""
 _EVENTS = {
     "MASTER_RX_LOWER_PRI": "MASTER-MASTER-split-brain|MASTER-MASTER-race",
     "UNCHANGED": "HANDOVER-MASTER-*|BACKUP-BACKUP-*",
@@ -22,21 +28,31 @@ _EVENTS = {
     "STOP": "*-INIT-closed",
     "FAULT": "*-INIT-*",
 }
-"""Keepalived's events, and the old state, new state and reason of kubecarp as a pattern of the shell. The first that matches counts."""
+"""Maps keepalived's events to shell patterns for kubecarp's OLD_STATE-NEW_STATE-REASON.
+
+The first pattern that matches wins. UNCHANGED catches the transitions that keepalived would not
+report.
+"""
 
 _QUOTED = re.compile(r"""'[^']*'|"[^"]*\"""")
-_SHELL = re.compile(r"[|;<>`]|&&|&$|\$[({A-Za-z]|^\w+=")
+_SHELL_SYNTAX = re.compile(r"[|;<>`]|&&|&$|\$[({A-Za-z]|^\w+=")
 _SIGNAL = re.compile(r"(?<![\w-])(?:kill|killall|pkill)(?![\w.-])")
-_PROCESS = re.compile(r"(killall|pkill) -0 (\w[\w.-]*)")
-_PROCESS_ID = re.compile(r"(?<!\S)(?:/usr)?(?:/bin/)?kill +-0 +(`cat [\w./-]+`|\$\(cat [\w./-]+\))")
+_SIGNAL_0_BY_NAME = re.compile(r"(killall|pkill) -0 (\w[\w.-]*)")
+_SIGNAL_0_BY_PID_FILE = re.compile(
+    r"(?<!\S)(?:/usr)?(?:/bin/)?kill +-0 +(`cat [\w./-]+`|\$\(cat [\w./-]+\))"
+)
 _TCP = re.compile(r"(?:bash -c )?< ?/dev/tcp/([\w.:-]+)/([0-9]{1,5})", re.ASCII)
 _PING = re.compile(r"ping(?: -[nq]| -[cwW] ?1)* (\w[\w.:-]*)(?: -[nq]| -[cwW] ?1)*", re.ASCII)
 _COMM_LENGTH = 15
-"""The kernel knows no more of the name of a program."""
+"""The kernel truncates the name of a process to this length."""
 
 
 def command(statement: Statement, report: Report) -> list[str]:
-    """Program and arguments in ``script "..."`` or ``notify "..." USER``. keepalived starts them without a shell. Raises ValueError."""
+    """Return the program and the arguments in ``script "..."`` or ``notify "..." USER``.
+
+    keepalived runs them without a shell. Likely problems are added to ``report``. Raises ValueError
+    if the statement has no usable command.
+    """
     try:
         # The whole command is one word of the statement, so it is split a second time.
         text, *rest = statement.shell_words()[1:] or [""]
@@ -48,80 +64,97 @@ def command(statement: Statement, report: Report) -> list[str]:
     if not words or not words[0] or words[0].startswith("-"):
         raise ValueError("names no program")
 
-    def leave(why: str) -> None:
-        report.leave(statement.line, statement.keyword, why)
+    def warn(message: str) -> None:
+        report.leave(statement.line, statement.keyword, message)
 
     if rest and statement.keyword == "script":
-        leave(
-            "keepalived ignores arguments outside the quotes, so they are left out. To use them, put the whole command in quotes"
+        warn(
+            "keepalived ignores arguments outside the quotes, so they are left out. "
+            "To use them, put the whole command in quotes"
         )
     elif set(rest) - {"root"}:
-        leave(
-            "The words after the command name a user, but the sidecar runs scripts as root. Arguments belong inside the quotes"
+        warn(
+            "The words after the command name a user, but the sidecar runs scripts as root. "
+            "Arguments belong inside the quotes"
         )
     if "\\" in statement.text:
-        leave(
-            "Versions of keepalived differ in what a backslash means. Check the command in the new file"
+        warn(
+            "Versions of keepalived differ in what a backslash means. "
+            "Check the command in the new file"
         )
-    has_shell_syntax = _SHELL.search(_QUOTED.sub("", text))
-    if has_shell_syntax and not _TCP.fullmatch(
-        text
-    ):  # A test of /dev/tcp becomes a check with tcp_socket, which needs no shell.
-        leave(
-            "keepalived 2 starts no shell, so characters such as | and > are arguments. If you need a shell, write /bin/sh -c '...'"
+    has_shell_syntax = _SHELL_SYNTAX.search(_QUOTED.sub("", text))
+    # A test of /dev/tcp becomes a tcp_socket check, which needs no shell.
+    if has_shell_syntax and not _TCP.fullmatch(text):
+        warn(
+            "keepalived 2 starts no shell, so characters such as | and > are arguments. "
+            "If you need a shell, write /bin/sh -c '...'"
         )
-    # ``action`` replaces the usual tests with signal 0, so only a signal that remains in the check is a problem.
-    runs = action(words) if statement.keyword == "script" else words
-    if _SIGNAL.search(str(runs)):
-        leave(
-            "Under systemd, the sidecar cannot signal the processes of other users. Use pgrep or systemctl"
+    # ``action`` replaces the usual tests that use signal 0, so only a signal that remains in the
+    # check is a problem.
+    effective_command = action(words) if statement.keyword == "script" else words
+    if _SIGNAL.search(str(effective_command)):
+        warn(
+            "Under systemd, the sidecar cannot signal the processes of other users. "
+            "Use pgrep or systemctl"
         )
     if hidden := _hidden_folder(words):
-        leave(
-            f"Under systemd, the sidecar does not see {hidden}. Move what the command needs from there, for example to /usr/local/bin"
+        warn(
+            f"Under systemd, the sidecar does not see {hidden}. "
+            "Move what the command needs from there, for example to /usr/local/bin"
         )
     return words
 
 
-def _hidden_folder(words: Sequence[str]) -> str:
-    """The first folder in a command that the systemd unit hides; empty if it names none."""
-    return next(filter(None, (folder_around(path, SHIPPED.hidden) for path in paths_in(words))), "")
+def _hidden_folder(words: Sequence[str]) -> str | None:
+    """Return the first directory in the command that the systemd sandbox hides, or None."""
+    folders = (folder_around(path, SHIPPED.hidden) for path in paths_in(words))
+    return next(filter(None, folders), None)
 
 
 def check_user(name: str) -> None:
-    """Raises ValueError if a script runs as another user than root."""
+    """Raise ValueError unless the script's user is root, because kubecarp cannot switch users."""
     if name != "root":
         raise ValueError(
-            f"The sidecar runs scripts as root with few capabilities, not as {name}. Let only root change them"
+            f"The sidecar runs scripts as root with few capabilities, not as {name}. "
+            "Let only root change them"
         )
 
 
 def action(words: list[str]) -> dict[str, Any]:
-    """The action of a health check that passes if the command ends with exit code 0. Raises ValueError."""
+    """Return a health check that is equivalent to running the command.
+
+    Raises ValueError.
+
+    Common tests of a TCP port or with ping become built-in checks, which start no process.
+    """
     program = words[0] if words[0].startswith("<") else posixpath.basename(words[0])
     text = " ".join([program, *words[1:]])
-    if found := _TCP.fullmatch(text):
-        return {"tcp_socket": {"host": found[1], "port": values.integer(found[2], 1, 65_535)}}
-    if found := _PING.fullmatch(text):
-        return {"ping": {"host": found[1]}}
-    # The sidecar has no right to signal the processes of other users, not even with signal 0. But it sees them.
-    if found := _PROCESS.fullmatch(text):
-        if found[1] == "killall":
-            return process_runs(found[2])
-        words = ["pgrep", found[2]]
+    if match := _TCP.fullmatch(text):
+        return {"tcp_socket": {"host": match[1], "port": values.integer(match[2], 1, 65_535)}}
+    if match := _PING.fullmatch(text):
+        return {"ping": {"host": match[1]}}
+    # The sidecar may not signal the processes of other users, not even with signal 0. It can still
+    # see them in /proc.
+    if match := _SIGNAL_0_BY_NAME.fullmatch(text):
+        if match[1] == "killall":
+            return process_runs(match[2])
+        words = ["pgrep", match[2]]
     elif text.startswith(("sh -c ", "bash -c ")):
-        # Without "task", the test would find /proc itself if the file with the number is missing.
-        words = [_PROCESS_ID.sub(r"test -d /proc/\1/task", word) for word in words]
+        # Without "task", the test would find /proc itself if the PID file is missing.
+        words = [_SIGNAL_0_BY_PID_FILE.sub(r"test -d /proc/\1/task", word) for word in words]
     return {"exec": {"command": words}}
 
 
 def process_runs(name: str) -> dict[str, Any]:
-    """The action of a health check that passes while a program with this name runs."""
+    """Return a health check that passes while a process with this name is running."""
     return {"exec": {"command": ["pgrep", "-x", re.escape(name[:_COMM_LENGTH])]}}
 
 
 def hook(commands: Mapping[str, Sequence[list[str]]]) -> list[str]:
-    """A hook that runs the commands of each of keepalived's events."""
+    """Return a hook that runs the ``commands`` for each of keepalived's events.
+
+    kubecarp passes the old state, the new state and the reason as the arguments 4 to 6.
+    """
     scripts = {
         pattern: "\n    ".join(map(_shell_line, commands.get(event, ()))) or ":"
         for event, pattern in _EVENTS.items()
@@ -131,7 +164,7 @@ def hook(commands: Mapping[str, Sequence[list[str]]]) -> list[str]:
 
 
 def _shell_line(words: list[str]) -> str:
-    """With ``exec``, a name such as ``exit`` or ``done`` is a program and not a word of the shell."""
+    """Quote a command. ``exec`` makes a name such as ``exit`` mean a program, not a builtin."""
     if words[0].startswith("/"):
         return shlex.join(words)
     return f"(exec {shlex.join(words)})"

@@ -1,4 +1,8 @@
-"""The blocks of a configuration of keepalived. No IO."""
+"""Parses the preprocessed lines of a keepalived configuration into a tree of statements.
+
+It knows only words and braces. The other modules of ``carp-sidecar import`` give the keywords their
+meaning. This module does no IO.
+"""
 
 __all__ = ["Statement", "parse"]
 
@@ -16,12 +20,12 @@ _WORD = re.compile(
 
 @dataclass(slots=True)
 class Statement:
-    """``interface eth0``, or a block with the statements in it."""
+    """A statement such as ``interface eth0``. ``block`` holds the statements in its braces."""
 
     line: Line
     words: list[str] = field(default_factory=list)
     text: str = ""
-    """As it is in the file, with its quotes."""
+    """The statement as written in the file, with its quotes."""
     block: "list[Statement]" = field(default_factory=list)
 
     @property
@@ -30,26 +34,26 @@ class Statement:
 
     @property
     def value(self) -> str:
-        """The first word after the keyword; empty if there is none."""
+        """The first word after the keyword, or an empty string."""
         return self.words[1] if len(self.words) > 1 else ""
 
     @property
     def is_on(self) -> bool:
-        """Whether a switch is on, as it is without a word behind it."""
+        """The value of a boolean statement. A keyword without a value means true."""
         return self.value not in ("off", "false", "no")
 
     def shell_words(self) -> list[str]:
-        """The words as keepalived reads them if they are a command, which may have single quotes too. Raises ValueError."""
+        """Split the text as keepalived splits a command, with single quotes. Raises ValueError."""
         return shlex.split(self.text)
 
     def entries(self) -> Iterator[str]:
-        """The words of a block that is a list of names."""
+        """Yield the words of a block that is a list of names."""
         for statement in self.block:
             yield from statement.words
 
 
 def parse(lines: Iterable[Line]) -> tuple[list[Statement], list[Line]]:
-    """The statements at the top, and the lines whose braces have no partner. A brace may be on a line of its own."""
+    """Return the top-level statements, and the lines that have an unmatched brace."""
     root = Statement(Line("", 0, ""))
     open_blocks = [root]
     unmatched = []
@@ -57,11 +61,12 @@ def parse(lines: Iterable[Line]) -> tuple[list[Statement], list[Line]]:
         statement = None  # A statement ends with its line, or at a brace.
         start = 0
         for word in _WORD.finditer(line.text):
-            if (
-                word["brace"] == "{"
-            ):  # The block belongs to the statement before it, which may be on an earlier line.
+            # The block belongs to the previous statement, which may be on an earlier line.
+            if word["brace"] == "{":
                 siblings = open_blocks[-1].block
-                if not siblings:  # There is none. A placeholder takes the block, so that its closing brace closes no other.
+                # There is no previous statement. A placeholder takes the block, so that its closing
+                # brace does not close another one.
+                if not siblings:
                     unmatched.append(line)
                     siblings.append(Statement(line, ["{"]))
                 open_blocks.append(siblings[-1])

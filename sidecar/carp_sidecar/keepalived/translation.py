@@ -1,4 +1,10 @@
-"""From the statements of keepalived to the groups of kubecarp. No IO."""
+"""Translates the parsed statements of a keepalived configuration into CARP groups.
+
+This is the central step of ``carp-sidecar import`` for keepalived. It reads the global defaults,
+the checks, the instances and the sync groups, and then combines them. The ``leave()`` methods
+record a warning for the user about a statement that is not translated exactly. This module does no
+IO.
+"""
 
 __all__ = ["translate"]
 
@@ -15,28 +21,32 @@ from carp_sidecar.keepalived.report import Report
 from carp_sidecar.keepalived.statements import Statement
 from carp_sidecar.keepalived.tracking import apply_tracks
 
-_DEFAULTS = {"vrrp_strict": "strict_mode", "vrrp_version": "version"}
+_GLOBAL_DEFAULTS = {"vrrp_strict": "strict_mode", "vrrp_version": "version"}
+"""Maps keywords of ``global_defs`` to the instance keywords whose default they set."""
 _CHECKS = {
     "vrrp_script": ("track_script", read_script),
     "vrrp_track_process": ("track_process", read_process),
 }
+"""For each block that defines a check, the keyword that tracks it, and its parser."""
 
 
 @dataclass
 class _SyncGroup:
+    """A ``vrrp_sync_group``: instances that fail over together."""
+
     shared: Instance
-    """Its name, scripts and tracks, which are written like those of an instance."""
+    """Its name, notify scripts and tracks, which have the same syntax as in an instance."""
     members: list[str]
     allows_weights: bool = False
 
 
 def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
-    """The groups. What they leave out is in the report."""
+    """Return the groups, and record in ``report`` what is not translated exactly."""
     checks: dict[tuple[str, str], Check] = {}
     sync_groups: list[_SyncGroup] = []
     instances: dict[str, Instance] = {}
     names = {statement.value for statement in statements if statement.keyword == "vrrp_instance"}
-    # Whether a statement needs a report can depend on later ones, so the report learns these two facts first.
+    # Whether a statement needs a warning can depend on later ones, so find these two facts first.
     report.balances_load = any(statement.keyword == "virtual_server" for statement in statements)
     report.sends_mail = any(
         entry.keyword == "notification_email" and entry.block
@@ -51,7 +61,7 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
     ]
     defaults = _read_global(global_entries, report)
     # The order matters, because a block can track only the checks that are defined above it.
-    for statement in _without_repeated(statements, report):
+    for statement in _without_duplicates(statements, report):
         if statement.keyword in _CHECKS:
             keyword, read = _CHECKS[statement.keyword]
             if check := read(statement.block, report):
@@ -71,20 +81,21 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
             report.ignore(f"vrrp_script {name}")
     _report_firewall(global_entries, list(instances.values()), report)
 
-    # A sync group changes what the tracks of its members mean, and may come after them in the file. So tracks are applied only now.
-    alone = dict(instances)
+    # A sync group changes what the tracks of its members mean, and may come after them in the file.
+    # So tracks are applied only now.
+    standalone = dict(instances)
     for sync_group in sync_groups:
-        _join(sync_group, alone)
-    for instance in alone.values():
+        _apply_sync_group(sync_group, standalone)
+    for instance in standalone.values():
         apply_tracks(instance, [], allows_weights=True)
         _add_commands(instance, instance, "INSTANCE", instance.priority)
-    maker = GroupBuilder(list(instances.values()))
-    groups = [group for instance in instances.values() for group in maker.groups(instance)]
-    return _without_single(groups)
+    builder = GroupBuilder(list(instances.values()))
+    groups = [group for instance in instances.values() for group in builder.groups(instance)]
+    return _drop_singleton_sync_groups(groups)
 
 
-def _without_repeated(statements: Sequence[Statement], report: Report) -> Iterator[Statement]:
-    """Of two blocks with one name, the first counts."""
+def _without_duplicates(statements: Sequence[Statement], report: Report) -> Iterator[Statement]:
+    """Skip a block that repeats the name of an earlier one, as keepalived does."""
     seen = set()
     for statement in statements:
         key = statement.keyword, statement.value
@@ -100,12 +111,12 @@ def _without_repeated(statements: Sequence[Statement], report: Report) -> Iterat
 
 
 def _read_global(entries: list[Statement], report: Report) -> list[Statement]:
-    """The statements that are defaults of all instances."""
+    """Read ``global_defs``, and return the statements that are defaults for all instances."""
     defaults = {}
     for entry in entries:
-        if entry.keyword in _DEFAULTS:
+        if entry.keyword in _GLOBAL_DEFAULTS:
             defaults[entry.keyword] = Statement(
-                entry.line, [_DEFAULTS[entry.keyword], *entry.words[1:]]
+                entry.line, [_GLOBAL_DEFAULTS[entry.keyword], *entry.words[1:]]
             )
         elif entry.keyword == "script_user":
             try:
@@ -122,12 +133,16 @@ def _report_firewall(entries: list[Statement], instances: list[Instance], report
         return
     for entry in entries:
         if entry.words == ["vrrp_iptables"]:
-            why = "Without a chain, some builds of keepalived leave the ports open. If clients connect to the address, remove host_ports"
-            report.leave(entry.line, entry.keyword, why)
+            message = (
+                "Without a chain, some builds of keepalived leave the ports open. "
+                "If clients connect to the address, remove host_ports"
+            )
+            report.leave(entry.line, entry.keyword, message)
 
 
 def _read_sync_group(statement: Statement, shared: Instance, instances: set[str]) -> _SyncGroup:
-    sync_group, report = _SyncGroup(shared, []), shared.report
+    sync_group = _SyncGroup(shared, [])
+    report = shared.report
     for entry in statement.block:
         if entry.keyword == "group" and sync_group.members:
             report.leave(
@@ -142,7 +157,8 @@ def _read_sync_group(statement: Statement, shared: Instance, instances: set[str]
             report.leave(
                 entry.line,
                 "vrrp_sync_group",
-                "keepalived 2 ignores a member outside of group { }, but here it counts. Check that",
+                "keepalived 2 ignores a member outside of group { }, but here it counts. "
+                "Check that",
             )
         elif entry.keyword.startswith(("notify", "track_")):
             shared.read([entry])
@@ -151,10 +167,13 @@ def _read_sync_group(statement: Statement, shared: Instance, instances: set[str]
     return sync_group
 
 
-def _join(sync_group: _SyncGroup, alone: dict[str, Instance]) -> None:
-    """Take the members out of ``alone``. The first one gets the scripts of the sync group, because all members move together."""
+def _apply_sync_group(sync_group: _SyncGroup, standalone: dict[str, Instance]) -> None:
+    """Apply the tracks and scripts of a sync group, and remove its members from ``standalone``.
+
+    The first member gets the scripts of the sync group, because all members move together.
+    """
     shared = sync_group.shared
-    members = [alone.pop(name) for name in sync_group.members if name in alone]
+    members = [standalone.pop(name) for name in sync_group.members if name in standalone]
     if not members:
         shared.leave(
             "vrrp_sync_group",
@@ -164,77 +183,87 @@ def _join(sync_group: _SyncGroup, alone: dict[str, Instance]) -> None:
     if len(members) < len(sync_group.members):
         shared.leave(
             "vrrp_sync_group",
-            "A member does not exist or is in a vrrp_sync_group already, so keepalived ignores it here",
+            "A member does not exist or is in a vrrp_sync_group already, "
+            "so keepalived ignores it here",
         )
     tracks = list(shared.tracks.values())
-    if any(
-        member.priority == OWNER_PRIORITY for member in members
-    ):  # The priority of an owner is fixed, so keepalived clears the weights.
+    # The priority of an address owner is fixed, so keepalived clears the weights.
+    if any(member.priority == OWNER_PRIORITY for member in members):
         tracks = [track._replace(weight=0) for track in tracks]
     first = members[0]
     first.is_first_member = True
     for member in members:
         member.sync_group = shared.name or first.name
         apply_tracks(member, tracks, allows_weights=sync_group.allows_weights)
-        _add_commands(
-            member, member, "INSTANCE", member.priority
-        )  # Its scripts get its own priority, not the common one below.
+        # The member's scripts get its own priority, and not the common one that is set below.
+        _add_commands(member, member, "INSTANCE", member.priority)
         if member.priority != first.priority:
-            why = f"is {first.priority} now, as in {first.name}, because instances of a vrrp_sync_group have to prefer one host"
-            member.leave("priority", why)
+            message = (
+                f"is {first.priority} now, as in {first.name}, "
+                "because instances of a vrrp_sync_group have to prefer one host"
+            )
+            member.leave("priority", message)
             member.priority = first.priority
-        if (member.preempts, member.preemption_delay_s) != (
-            first.preempts,
-            first.preemption_delay_s,
+        if (
+            member.preempts != first.preempts
+            or member.preemption_delay_s != first.preemption_delay_s
         ):
             member.leave(
                 "vrrp_instance",
-                f"It preempts in another way than {first.name}. Give both groups the same preemption",
+                f"It preempts in another way than {first.name}. "
+                "Give both groups the same preemption",
             )
     _add_commands(first, shared, "GROUP", 0)
 
 
 def _add_commands(instance: Instance, source: Instance, kind: str, priority: int) -> None:
-    """Let the hook of ``instance`` run the scripts of ``source``. keepalived starts ``notify`` after the scripts for single states."""
+    """Add the notify scripts of ``source`` to the hook of ``instance``.
+
+    Like keepalived, we run ``notify`` after the scripts for single states.
+    """
     for keyword, words in source.notifies.items():
         if keyword != "notify":
             event = keyword.removeprefix("notify_").upper()
             instance.commands.setdefault(event, []).append(words)
     if "notify" in source.notifies:
         for state in scripts.STATES:
-            arguments = [kind, source.name, state, str(priority)]  # keepalived appends these four.
+            # keepalived appends these four arguments.
+            arguments = [kind, source.name, state, str(priority)]
             instance.commands.setdefault(state, []).append([*source.notifies["notify"], *arguments])
-    _report_other_calls(instance, source, priority)
+    _report_hook_differences(instance, source, priority)
 
 
-def _report_other_calls(instance: Instance, source: Instance, priority: int) -> None:
-    """Where the hook calls the scripts of ``source`` in another way than keepalived does."""
+def _report_hook_differences(instance: Instance, source: Instance, priority: int) -> None:
+    """Warn where the hook calls the scripts of ``source`` differently from keepalived."""
     demotions = {check["demotion"] for check in instance.health_checks}
     has_other_links = any(
         address.interface != instance.interface for address in instance.addresses.values()
     )
     fails_with_others = "Exclude" in demotions or instance.sync_group or has_other_links
     if fails_with_others:
-        why = "If a check or another interface fails, keepalived reports FAULT, but the hook reports BACKUP. Let the scripts treat both alike"
+        message = (
+            "If a check or another interface fails, keepalived reports FAULT, "
+            "but the hook reports BACKUP. Let the scripts treat both alike"
+        )
         if "notify" in source.notifies:
-            source.leave("notify", why)
-        if source.notifies.get("notify_fault") != source.notifies.get(
-            "notify_backup"
-        ):  # With the same command, no user would notice.
+            source.leave("notify", message)
+        # If both states run the same command, the user would notice no difference.
+        if source.notifies.get("notify_fault") != source.notifies.get("notify_backup"):
             keyword = "notify_fault" if "notify_fault" in source.notifies else "notify_backup"
-            source.leave(keyword, why)
-    has_weights = bool(
-        demotions - {"Exclude"}
-    )  # These change the priority in keepalived. That of a sync group is always 0.
+            source.leave(keyword, message)
+    # Weights change the priority that keepalived passes to the script. For a sync group, it always
+    # passes 0.
+    has_weights = bool(demotions - {"Exclude"})
     if "notify" in source.notifies and source is instance and has_weights:
         source.leave(
             "notify",
-            f"Its last argument is always {priority}, also while a check fails. Check whether the script uses it",
+            f"Its last argument is always {priority}, also while a check fails. "
+            "Check whether the script uses it",
         )
 
 
-def _without_single(groups: list[Group]) -> list[Group]:
-    """A sync group of one is none."""
+def _drop_singleton_sync_groups(groups: list[Group]) -> list[Group]:
+    """Remove the ``sync_group`` setting from a group that is its only member."""
     sizes = Counter(group.document.get("sync_group") for group in groups)
     for group in groups:
         if sizes[group.document.get("sync_group")] == 1:

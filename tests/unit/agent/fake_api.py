@@ -1,4 +1,4 @@
-"""An API server with one CarpNode, over real TLS: lists, watches, patches of the status, outages, tokens."""
+"""A fake API server with one CarpNode, over real TLS. It supports list, watch, status patches and outages."""
 
 __all__ = ["NODE", "FakeApi", "group"]
 
@@ -35,18 +35,18 @@ def group(name: str = "intranet", **fields: Any) -> dict[str, Any]:
 
 
 class FakeApi:
-    """Start it with ``with``. ``node`` is the object as it is; ``requests`` what was asked."""
+    """A context manager. ``node`` is the current object, and ``requests`` lists the requests received."""
 
     def __init__(self) -> None:
         self.server = TlsServer(self._handle)
         self.node: dict[str, Any] | None = None
         self.keys = {("uid-intranet", "key-1"): "11" * 32}
-        """Those that the operator sends to the node."""
+        """The keys that the operator sends to the node."""
         self.requests: list[Request] = []
         self.reports: list[dict[str, Any]] = []
         self.token = TOKEN
         self.trouble: dict[str, tuple[int, bytes]] = {}
-        """By the beginning of ``METHOD path``: what is answered instead."""
+        """Responses that override the normal ones, by the prefix of ``METHOD path``."""
         self.trouble_headers: dict[str, str] = {}
         self._version = 100
         self._watches: set[queue.Queue[bytes | None]] = set()
@@ -61,7 +61,7 @@ class FakeApi:
         assert not self.server.errors, self.server.errors
 
     def stop(self) -> None:
-        """A dead server; the data stays."""
+        """Simulate an outage. The stored data is kept."""
         self.end_watches()
         self.server.stop()
 
@@ -69,12 +69,12 @@ class FakeApi:
         self.server.start()
 
     def end_watches(self) -> None:
-        """As a server does when the time of a watch is over."""
+        """End the watches, as a server does at their timeout."""
         for watch in list(self._watches):
             watch.put(None)
 
     def asked(self, start: str) -> list[Request]:
-        """The requests that begin like this, such as ``GET /api``."""
+        """Return the requests with this prefix, such as ``GET /api``."""
         return [request for request in list(self.requests) if f"{request.method} {request.target}".startswith(start)]
 
     def wait_watching(self) -> None:
@@ -105,7 +105,7 @@ class FakeApi:
             self.node = None
 
     def send(self, kind: str, **content: Any) -> None:
-        """Any line of a watch."""
+        """Send an arbitrary line to the watches."""
         line = json.dumps({"type": kind, "object": content}).encode() + b"\n"
         for watch in list(self._watches):
             watch.put(line)
@@ -175,7 +175,7 @@ class FakeApi:
             self._watches.discard(watch)
 
     def wait_report(self, predicate: Any, what: str = "a report") -> dict[str, Any]:
-        """Until the newest report satisfies ``predicate``."""
+        """Wait until the newest report satisfies ``predicate``."""
 
         def found() -> dict[str, Any] | None:
             last = self.reports[-1] if self.reports else None

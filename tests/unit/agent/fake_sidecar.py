@@ -1,4 +1,4 @@
-"""A sidecar without network: the real control socket in a thread, with a daemon behind it that reads the agent's file."""
+"""A fake sidecar: the real control socket in a thread, backed by a fake daemon that reads the agent's file."""
 
 __all__ = ["FakeSidecar"]
 
@@ -26,7 +26,7 @@ class _Daemon(FakeDaemon):
         self.load()
 
     def load(self) -> None:
-        """What the file says runs now."""
+        """Load the configuration file."""
         if self._config.exists():
             document = json.loads(self._config.read_bytes())
             self.files.append(document)
@@ -70,7 +70,7 @@ class FakeSidecar:
             self.stop()
 
     def start(self) -> None:
-        """A new process: it reads the file itself."""
+        """Start like a new process, which reads the file itself."""
         self.starts += 1
         self.daemon = _Daemon(self.config, f"2026-03-01T12:00:{self.starts:02d}Z")
         ready = threading.Event()
@@ -90,21 +90,22 @@ class FakeSidecar:
         await asyncio.sleep(0.005)
 
     async def _stop_accepting(self) -> None:
-        """asyncio never closes a connection that it accepts while its server closes. Only the end of a real sidecar would do that."""
+        """asyncio never closes a connection that it accepts while its server closes. A real sidecar would exit."""
         (listening,) = self._control._server.sockets
         self._loop.remove_reader(listening.fileno())
-        while asyncio.all_tasks() - {asyncio.current_task(), *self._control._clients}:  # noqa: ASYNC110  no event reports it
+        # We have to poll, because no event reports the end of these tasks.
+        while asyncio.all_tasks() - {asyncio.current_task(), *self._control._clients}:  # noqa: ASYNC110
             await asyncio.sleep(0)
 
     def stop(self) -> None:
-        """It ends, and its socket goes."""
+        """Stop, and remove the socket."""
         assert self._thread is not None
         self.do(self._ended.set)
         self._thread.join(DEADLINE_S)
         self._thread = None
 
     def do(self, action: Callable[[], Any]) -> None:
-        """In the thread of the sidecar."""
+        """Run a function in the sidecar's thread."""
         assert self._loop is not None
         self._loop.call_soon_threadsafe(action)
 
@@ -118,7 +119,7 @@ class FakeSidecar:
         self.do(abort)
 
     def become(self, group: str = "intranet", event: str = "transition", **fields: Any) -> None:
-        """A group changes, and watchers are told."""
+        """Change a group, and notify the watchers."""
 
         def change() -> None:
             entry = next(one for one in self.daemon.document["groups"] if one["name"] == group)

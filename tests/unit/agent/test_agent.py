@@ -1,4 +1,4 @@
-"""The whole agent in one process, between an API server and a sidecar that are both made up but speak for real."""
+"""The whole agent in one process, between a fake API server and a fake sidecar that use the real protocols."""
 
 import copy
 import http.server
@@ -29,7 +29,7 @@ OUTAGE_S = 1.5
 
 
 class World:
-    """API server, agent, sidecar."""
+    """An API server, an agent and a sidecar."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -63,14 +63,14 @@ class World:
         self.code = agent.run()
 
     def join(self) -> int | None:
-        """Wait for the end of the agent; its exit code."""
+        """Wait for the agent to exit, and return its exit code."""
         assert self._thread is not None
         self._thread.join(DEADLINE_S)
         return self.code
 
     @property
     def document(self) -> dict[str, Any]:
-        """The file."""
+        """The sidecar's configuration file."""
         found: dict[str, Any] = json.loads(self.sidecar.config.read_bytes())
         return found
 
@@ -84,7 +84,7 @@ class World:
         )
 
     def wait_at_rest(self) -> None:
-        """Until no request is under way. The server has a report before the agent has its answer, or even its watch."""
+        """Wait until no request is in flight. The server stores a report before the agent learns of that."""
         agent = self.agent
 
         def is_at_rest() -> bool:
@@ -122,7 +122,7 @@ def entry(report: dict[str, Any], name: str = "intranet") -> dict[str, Any]:
     return next((one for one in report["groups"] if one["name"] == name), {})
 
 
-def test_from_the_object_to_the_sidecar_and_back(world: World) -> None:
+def test_the_spec_reaches_the_sidecar_and_its_status_comes_back(world: World) -> None:
     world.api.set_node(group())
     world.start_agent()
     report = world.wait_running(1)
@@ -154,7 +154,7 @@ def test_a_change_is_followed(world: World) -> None:
 
 
 @pytest.mark.slow
-def test_a_status_that_was_restored_from_a_backup_of_etcd_is_put_right(world: World) -> None:
+def test_a_status_restored_from_an_etcd_backup_is_corrected(world: World) -> None:
     """Kubernetes issue 107457."""
     world.api.set_node(group())
     world.start_agent()
@@ -172,7 +172,7 @@ def test_a_status_that_was_restored_from_a_backup_of_etcd_is_put_right(world: Wo
 
 @pytest.mark.slow
 def test_a_generation_that_comes_twice_after_such_a_backup_is_followed(world: World) -> None:
-    """The next change gets the number of one that is lost."""
+    """The next change reuses the generation of one that was lost."""
     world.api.set_node(group(version="v1"))
     world.start_agent()
     world.wait_running(1)
@@ -248,7 +248,7 @@ def test_a_refused_configuration_keeps_the_old_one_in_the_file_too(world: World)
     assert "problems" not in world.wait_running(3)
 
 
-def test_a_sidecar_that_comes_later_or_again_needs_no_push(world: World) -> None:
+def test_a_sidecar_that_starts_late_or_restarts_needs_no_reload(world: World) -> None:
     world.sidecar.stop()
     world.api.set_node(group())
     world.start_agent()
@@ -265,7 +265,7 @@ def test_a_sidecar_that_comes_later_or_again_needs_no_push(world: World) -> None
     assert world.reloads == 0
 
 
-def test_a_sidecar_that_missed_the_file_is_told(world: World) -> None:
+def test_a_sidecar_that_missed_the_file_is_reloaded(world: World) -> None:
     world.api.set_node(group())
     world.start_agent()
     world.wait_running(1)
@@ -397,7 +397,9 @@ def test_a_handover_is_carried_out_once(world: World) -> None:
     ]
 
 
-def test_sigterm_of_the_whole_pod_tells_the_end_of_the_sidecar(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sigterm_of_the_whole_pod_reports_the_exit_of_the_sidecar(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("carp_agent.agent._STOP_S", DEADLINE_S)
     world.api.set_node(group())
     world.start_agent()
@@ -410,7 +412,7 @@ def test_sigterm_of_the_whole_pod_tells_the_end_of_the_sidecar(world: World, mon
     assert world.api.reports[-1]["sidecar"] == {"running": False}
 
 
-def test_sigterm_of_the_agent_alone_tells_nothing(world: World) -> None:
+def test_sigterm_of_the_agent_alone_reports_nothing(world: World) -> None:
     world.api.set_node(group())
     world.start_agent()
     world.wait_running(1)
@@ -419,7 +421,7 @@ def test_sigterm_of_the_agent_alone_tells_nothing(world: World) -> None:
     assert world.api.reports[-1]["sidecar"]["running"]
 
 
-def test_a_report_that_is_refused_is_tried_again_and_said_once(world: World) -> None:
+def test_a_rejected_report_is_retried_and_logged_once(world: World) -> None:
     world.api.trouble["PATCH "] = (403, b'{"message":"forbidden"}')
     world.api.set_node(group())
     world.start_agent()
@@ -441,7 +443,7 @@ def test_a_status_that_cannot_be_read_keeps_what_was_known(world: World) -> None
     assert world.log().count("cannot be read") == 1
 
 
-def test_a_defect_ends_the_process(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_internal_error_ends_the_process(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(*_: object) -> None:
         raise RuntimeError("boom")
 
@@ -461,8 +463,8 @@ def avoid(world, **states):
     return status
 
 
-def test_a_verdict_is_reported_at_once_although_the_report_before_was_slow(world, monkeypatch):
-    """A late verdict delays the marks for a dead host, or lets them hit one that answers again."""
+def test_an_unresponsive_host_is_reported_at_once_after_a_slow_report(world, monkeypatch):
+    """A late report delays marking the pods of a dead host, or marks those of a host that is back."""
     world.api.set_node(group())
     world.start_agent()
     world.wait_running(1)
@@ -489,7 +491,7 @@ def test_a_report_that_fails_slowly_is_repeated_after_the_backoff_alone(world, m
     world.api.wait_report(lambda _report: True)
 
 
-def test_a_verdict_does_not_wait_for_the_backoff_of_earlier_reports(world):
+def test_an_unresponsive_host_is_reported_despite_the_backoff_of_earlier_reports(world):
     world.api.set_node(group())
     world.start_agent()
     world.wait_running(1)
@@ -511,7 +513,7 @@ def test_a_report_waits_as_long_as_an_overloaded_server_asks(world):
     assert time.monotonic() - began >= 2
 
 
-def test_the_first_report_of_a_node_has_the_numbers_of_others(world):
+def test_the_first_report_of_a_node_has_the_vhids_of_foreign_routers(world):
     world.sidecar.daemon.document["listening_s"] = 0.1
     world.api.set_node()
     world.start_agent()

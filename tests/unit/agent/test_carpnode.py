@@ -1,4 +1,4 @@
-"""What the API server sends, read with suspicion."""
+"""Parsing of list and watch responses, including malformed ones."""
 
 import json
 from typing import Any
@@ -71,14 +71,14 @@ def test_no_groups(spec: dict[str, Any]) -> None:
         json.dumps({"items": [OBJECT | {"spec": []}], "metadata": METADATA}).encode(),
     ],
 )
-def test_what_is_no_list(data: bytes) -> None:
+def test_a_malformed_list_is_rejected(data: bytes) -> None:
     with pytest.raises(BadResponse):
         parse_list_untrusted(data, "a")
 
 
 @given(JSON)
 @pytest.mark.slow
-def test_anything_else_is_a_bad_answer_and_nothing_worse(document: object) -> None:
+def test_arbitrary_input_raises_only_bad_response(document: object) -> None:
     for parse in (parse_list_untrusted, parse_event_untrusted):
         try:
             parse(json.dumps(document).encode(), "a")

@@ -21,7 +21,7 @@ FILES = ["--token-file", "t", "--ca-file", "c"]
 
 @pytest.fixture(autouse=True)
 def no_pod(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An environment that says nothing."""
+    """An environment without the agent's variables."""
     for name in ("NODE_NAME", "KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"):
         monkeypatch.delenv(name, raising=False)
 
@@ -55,7 +55,7 @@ def test_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert capsys.readouterr().out == f"carp-agent {__version__}\n"
 
 
-def test_in_a_pod_the_environment_says_everything(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_in_a_pod_the_environment_supplies_all_settings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("NODE_NAME", "router-002")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "fd00:10:96::1")
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", "6443")
@@ -70,7 +70,7 @@ def test_in_a_pod_the_environment_says_everything(monkeypatch: pytest.MonkeyPatc
     assert cli._options(build_parser().parse_args(["run"])).server.host == "10.96.0.1"
 
 
-def test_a_socket_elsewhere_is_told_to_the_sidecar() -> None:
+def test_a_custom_socket_is_passed_to_the_sidecar() -> None:
     argv = ["run", "--node", "a", "--server", "https://x", "--control-socket", "x/control.sock"]
     found = cli._options(build_parser().parse_args(argv))
     assert found.settings.control_socket == str(Path.cwd() / "x/control.sock")
@@ -85,14 +85,14 @@ def test_a_socket_elsewhere_is_told_to_the_sidecar() -> None:
         (["--node", "a", "--server", "http://x"], "is not an address of an API server"),
     ],
 )
-def test_what_is_missing_is_said(argv: list[str], words: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_missing_setting_is_reported(argv: list[str], words: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(UsageError, match=words):
         options(*argv)
     assert main(["run", *argv]) == 2
     assert words in capsys.readouterr().err
 
 
-def test_an_address_that_is_none_is_said(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_invalid_address_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
     argv = ["run", "--node", "a", "--server", "https://x", *FILES, "--metrics-address", "10113"]
     assert main(argv) == 2
     assert "is not HOST:PORT" in capsys.readouterr().err
@@ -102,7 +102,7 @@ def test_an_address_that_is_none_is_said(capsys: pytest.CaptureFixture[str]) -> 
     "argv",
     [["--gone-after", "-1"], ["--gone-after", "soon"], ["--sidecar-probe-port", "70000"], ["--log-level", "loud"]],
 )
-def test_values_that_are_none(argv: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_values_are_rejected(argv: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as done:
         main(["run", *argv])
     assert done.value.code == 2
@@ -137,7 +137,7 @@ def test_a_signal_ends_it(tmp_path: Path) -> None:
     assert "stopped; the sidecar is not touched by it" in out
 
 
-def test_a_defect_in_the_loop_is_said_in_the_log(
+def test_an_internal_error_in_the_loop_is_logged(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     def broken(_agent: Agent) -> int:

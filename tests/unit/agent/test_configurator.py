@@ -1,4 +1,4 @@
-"""Keys, file, reload: what one attempt does when a part of it does not work."""
+"""Applying a configuration when decrypting the keys, writing the file or reloading fails."""
 
 import json
 import stat
@@ -51,7 +51,7 @@ def node(*groups: dict[str, Any], generation: int = 1, keys: Mapping[KeyName, st
     return CarpNode("a", "uid", generation, {"groups": list(groups), "keys": seal_keys("a", keys)}, {})
 
 
-def test_the_same_again_does_nothing(world: World) -> None:
+def test_an_unchanged_configuration_is_not_applied_again(world: World) -> None:
     first = world.configurator.apply(node(group()), world.running)
     assert (first.problems, first.reloaded) == ((), True)
     again = world.configurator.apply(node(group()), world.running)
@@ -97,7 +97,7 @@ def test_the_first_configuration_is_refused(world: World) -> None:
     assert world.document["group"][0]["authentication"]["key"] == "22" * 32, "a refusal may have been for its key"
 
 
-def test_of_a_refused_group_the_entry_before_stays_in_the_file(world: World) -> None:
+def test_a_rejected_group_keeps_its_previous_entry_in_the_file(world: World) -> None:
     world.configurator.apply(node(group(), group("uplink", vhid=2)), world.running)
     world.sidecar.daemon.document["config"] |= {"refused": ["uplink"], "problems": ["group[uplink].vhid: is 300"]}
     outcome = world.configurator.apply(node(group(vhid=3), group("uplink", vhid=300), generation=2), world.running)
@@ -136,7 +136,7 @@ def test_a_group_that_was_deleted_and_created_again_has_new_keys_with_the_old_na
     assert world.document["group"][0]["authentication"]["key"] == "22" * 32
 
 
-def test_keys_that_were_encrypted_for_another_node_open_nothing(world: World) -> None:
+def test_keys_for_another_node_cannot_be_decrypted(world: World) -> None:
     """An attacker who controls a node could copy the keys of other CarpNodes."""
     spec = {"groups": [group()], "keys": seal_keys("b", KEYS)}
     assert world.configurator.apply(CarpNode("a", "uid", 1, spec, {}), world.running).problems

@@ -1,4 +1,4 @@
-"""The agent passes on what the detour writes, but not what a dead one has left."""
+"""The agent reports the detour's status file, unless the detour has stopped writing it."""
 
 import json
 import time

@@ -1,4 +1,4 @@
-"""From a CarpNode to the sidecar's file: what the reader of that file makes of it is what was meant."""
+"""Converting a CarpNode to the sidecar's configuration, checked with the sidecar's own parser."""
 
 from typing import Any
 
@@ -35,7 +35,7 @@ def rendered(*groups: dict[str, Any]) -> dict[str, Any]:
 
 
 def refusal(fields: dict[str, Any], keys: dict[KeyName, str] = KEYS) -> str:
-    """Why a group is refused; the one beside it is not."""
+    """Return why a group is rejected. The other group must be accepted."""
     document, refused = render_untrusted(
         node(group(**fields), group("other")), keys | {("uid-other", "key-1"): "33" * 32}, SETTINGS
     )
@@ -102,12 +102,12 @@ def test_without_a_node_nothing_runs() -> None:
     assert (config.groups, config.generation) == ((), 0)
 
 
-def test_the_same_gives_the_same_bytes() -> None:
+def test_equal_configurations_give_the_same_bytes() -> None:
     shuffled = dict(reversed(list(group().items())))
     assert encode(rendered(group())) == encode(rendered(shuffled))
 
 
-def test_a_socket_elsewhere_is_named() -> None:
+def test_a_custom_socket_is_included() -> None:
     settings = Settings("a", metrics_address="", probe_port=0, control_socket="/x/control.sock")
     assert render_untrusted(None, {}, settings)[0]["control_socket"] == "/x/control.sock"
 
@@ -122,11 +122,11 @@ def test_a_socket_elsewhere_is_named() -> None:
         ({"owner": "x", "sign": "key-1", "accept": [7]}, "does not name its keys"),
     ],
 )
-def test_names_that_are_none(authentication: object, words: str) -> None:
+def test_invalid_key_names_are_rejected(authentication: object, words: str) -> None:
     assert words in refusal({"authentication": authentication})
 
 
-def test_a_missing_key_is_a_sentence() -> None:
+def test_a_missing_key_gives_an_error_message() -> None:
     assert refusal({}, {}) == "the operator has not sent the key of the group to this node yet"
 
 
@@ -144,7 +144,7 @@ def test_too_deep() -> None:
     )
 )
 @pytest.mark.slow
-def test_spelling_there_and_back(document: object) -> None:
+def test_key_case_round_trip(document: object) -> None:
     assert snake(camel(document)) == document
     assert (camel(document), snake(camel(document))) == (
         config_writer.camel(document),

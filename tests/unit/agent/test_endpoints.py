@@ -1,4 +1,4 @@
-"""The agent's pages: alive whatever the API server does."""
+"""The agent's HTTP endpoints, which do not depend on the API server."""
 
 import json
 import socket
@@ -42,13 +42,13 @@ def ask(bound: tuple[str, int], request: bytes) -> tuple[str, str]:
     return head.split("\r\n")[0], body
 
 
-def test_healthz_looks_at_the_loop_alone(stats: Stats) -> None:
+def test_healthz_depends_only_on_the_loop(stats: Stats) -> None:
     assert handle_request("/healthz", stats, stats.beat + 59) == (200, "ok\n")
     status, text = handle_request("/healthz", stats, stats.beat + 61)
     assert (status, text) == (503, "the loop has not turned for 61 s\n")
 
 
-def test_readyz_looks_at_the_sidecar(stats: Stats) -> None:
+def test_readyz_depends_on_the_sidecar(stats: Stats) -> None:
     assert handle_request("/readyz", stats, 0.0)[0] == 503
     stats.connected = True
     assert handle_request("/readyz", stats, 0.0) == (200, "ok\n")
@@ -99,6 +99,6 @@ def test_an_address_that_is_taken_is_tried_again(
 
 
 @pytest.mark.parametrize("address", ["10113", "127.0.0.1:"])
-def test_what_is_no_address(address: str, stats: Stats, log: Log) -> None:
+def test_an_invalid_address_is_rejected(address: str, stats: Stats, log: Log) -> None:
     with pytest.raises(UsageError, match="is not HOST:PORT"):
         Endpoints(address, stats, log)

@@ -1,4 +1,4 @@
-"""The sidecar's file: whole at every moment, and for its group only."""
+"""The sidecar's configuration file is replaced atomically, and only its owner and group can read it."""
 
 import os
 import stat
@@ -24,7 +24,7 @@ def test_replace(tmp_path: Path) -> None:
     files.sync_folder(str(path))
 
 
-def test_what_a_killed_predecessor_left_is_no_obstacle_and_is_not_followed(tmp_path: Path) -> None:
+def test_a_leftover_temporary_file_is_harmless_and_is_not_followed(tmp_path: Path) -> None:
     victim = tmp_path / "victim"
     victim.write_text("precious")
     (tmp_path / ".sidecar.json.new").symlink_to(victim)
@@ -32,7 +32,7 @@ def test_what_a_killed_predecessor_left_is_no_obstacle_and_is_not_followed(tmp_p
     assert victim.read_text() == "precious"
 
 
-def test_nothing_there(tmp_path: Path) -> None:
+def test_a_missing_file(tmp_path: Path) -> None:
     path = str(tmp_path / "missing" / "sidecar.json")
     assert (files.read(path), files.written_at(path)) == (None, 0.0)
     with pytest.raises(FileNotFoundError):

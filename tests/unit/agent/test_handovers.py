@@ -1,4 +1,4 @@
-"""One-shots: each once, none that is old, none twice after a restart."""
+"""Each handover request runs once, even across a restart, and an old one never runs."""
 
 from typing import Any
 
@@ -38,7 +38,7 @@ def test_once() -> None:
     "age_s, refusal", [(0, ""), (119, ""), (121, "121 s old by"), (-119, ""), (-121, "121 s ahead of")]
 )
 def test_age(age_s: float, refusal: str) -> None:
-    """Whoever asked learns that the clocks differ."""
+    """The result tells the requester that the clocks differ."""
     memory = Handovers()
     request = memory.next_untrusted(node(requestedAt=write_time(NOW - age_s)), RUNNING, NOW)
     assert (request is None) is bool(refusal)
@@ -52,7 +52,7 @@ def test_a_group_that_does_not_run_yet_is_waited_for() -> None:
     assert memory.next_untrusted(node(), RUNNING, NOW + 60) is not None
 
 
-def test_what_an_agent_before_did_is_in_the_status() -> None:
+def test_the_results_of_a_previous_agent_are_loaded_from_the_status() -> None:
     memory = Handovers()
     done = {"id": "a1", "result": "Refused", "message": "m"}
     memory.learn_untrusted(node({"groups": [{"name": "intranet", "handover": done}]}))
@@ -63,7 +63,7 @@ def test_what_an_agent_before_did_is_in_the_status() -> None:
 @pytest.mark.parametrize(
     "groups", [7, [7], [{"name": 7, "handover": {"id": "a1"}}], [{"name": "intranet", "handover": {"id": 7}}]]
 )
-def test_whatever_somebody_wrote_into_the_status(groups: object) -> None:
+def test_a_malformed_status_is_tolerated(groups: object) -> None:
     memory = Handovers()
     memory.learn_untrusted(node({"groups": groups}))
     assert memory.next_untrusted(node(), RUNNING, NOW) is not None
@@ -73,7 +73,7 @@ def test_whatever_somebody_wrote_into_the_status(groups: object) -> None:
     "request_",
     [{"id": 7}, {"to": 7}, {"requestedAt": 7}, {"requestedAt": "yesterday"}, {"requestedAt": "2027-01-15T08:00:00"}],
 )
-def test_what_is_no_request(request_: dict[str, Any]) -> None:
+def test_a_malformed_request_is_ignored(request_: dict[str, Any]) -> None:
     assert Handovers().next_untrusted(node(**request_), RUNNING, NOW) is None
 
 

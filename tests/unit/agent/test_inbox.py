@@ -1,4 +1,4 @@
-"""Threads that speak with each other, and how long they wait."""
+"""Messages between threads, and backoff."""
 
 import threading
 import time
@@ -11,7 +11,7 @@ from carp_common.times import read_time, write_time
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
 
-def test_newer_news_replace_older_ones() -> None:
+def test_a_newer_message_replaces_an_older_one() -> None:
     inbox = Inbox()
     inbox.put("node", 1)
     inbox.put("stop")
@@ -20,7 +20,7 @@ def test_newer_news_replace_older_ones() -> None:
     assert inbox.take(0.01) == {}
 
 
-def test_news_end_a_wait() -> None:
+def test_a_message_ends_a_wait() -> None:
     inbox = Inbox()
     threading.Timer(0.05, inbox.put, ("node", 1)).start()
     began = time.monotonic()
@@ -42,7 +42,7 @@ def test_a_worker_does_one_job_at_a_time(tmp_path: Path) -> None:
         assert ended.wait(DEADLINE_S)
 
 
-def test_a_thread_that_dies_is_told(tmp_path: Path) -> None:
+def test_a_crashed_thread_is_reported(tmp_path: Path) -> None:
     inbox = Inbox()
     with (tmp_path / "log").open("a") as file:
         start_thread("broken", lambda: 1 // 0, inbox, Log(fd=file.fileno()))

@@ -1,4 +1,4 @@
-"""The HTTPS client against a real server: rotation, dead and slow connections, bounds, and what it never tells."""
+"""The HTTPS client against a real server: rotated credentials, dead and slow connections, and size limits."""
 
 import json
 import socket
@@ -32,7 +32,7 @@ TOKEN = "secret-token"
 
 
 class Client:
-    """A connection to a server, its token file, and the log of what became of it."""
+    """A connection to a server, with its token file and its log."""
 
     def __init__(self, server: TlsServer, folder: Path) -> None:
         self.token_file, self.log_file = folder / "token", folder / "log"
@@ -60,7 +60,7 @@ class Client:
 
 
 def replying(*replies: bytes) -> Handler:
-    """Answers the n-th request of a connection with the n-th reply, then hangs up."""
+    """Answers the n-th request of a connection with the n-th reply, and then closes it."""
 
     def handle(connection: ssl.SSLSocket, _number: int) -> None:
         for reply in replies:
@@ -128,7 +128,7 @@ def test_token_is_read_for_every_request(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "two words", "line\r\nbreak", "x\u00e4"])
-def test_what_is_no_token_is_not_sent(tmp_path: Path, text: str) -> None:
+def test_an_invalid_token_is_not_sent(tmp_path: Path, text: str) -> None:
     with TlsServer(replying(answer())) as server:
         client = Client(server, tmp_path)
         client.token_file.write_text(text)
@@ -160,7 +160,7 @@ def test_ca_is_read_again_when_it_changes(tmp_path: Path) -> None:
         client.close()
 
 
-def test_a_dead_kept_connection_is_made_anew(tmp_path: Path) -> None:
+def test_a_dead_persistent_connection_is_reopened(tmp_path: Path) -> None:
     with TlsServer(replying(answer())) as server:
         client = Client(server, tmp_path)
         client.get()
@@ -170,7 +170,7 @@ def test_a_dead_kept_connection_is_made_anew(tmp_path: Path) -> None:
         client.close()
 
 
-def test_an_outage_is_told_once_and_its_end_once(tmp_path: Path) -> None:
+def test_the_start_and_the_end_of_an_outage_are_logged_once(tmp_path: Path) -> None:
     with TlsServer(replying(answer())) as server:
         client = Client(server, tmp_path)
         client.get()
@@ -189,14 +189,14 @@ def test_an_outage_is_told_once_and_its_end_once(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "client", [replying(answer(b'{"message":"try\\nlater"}', 429, Retry_After="7"))], indirect=True
 )
-def test_a_refusal_has_status_sentence_and_delay(client: Client) -> None:
+def test_an_error_has_status_message_and_retry_after(client: Client) -> None:
     with pytest.raises(ApiError, match="HTTP status 429: try later") as refused:
         client.get()
     assert (refused.value.status, refused.value.retry_after_s, refused.value.unreachable) == (429, 7.0, False)
 
 
 @pytest.mark.parametrize("client", [replying(answer(b"[]", 404))], indirect=True)
-def test_a_refusal_is_an_answer(client: Client) -> None:
+def test_a_rejected_request_is_no_outage(client: Client) -> None:
     with pytest.raises(ApiError, match=r"^HTTP status 404$"):
         client.get()
     assert client.contact.last is not None
@@ -212,14 +212,14 @@ def test_a_refusal_is_an_answer(client: Client) -> None:
     ],
     indirect=["client"],
 )
-def test_answers_that_are_none(client: Client, words: str) -> None:
+def test_malformed_responses(client: Client, words: str) -> None:
     with pytest.raises(ApiError, match=words) as refused:
         client.get()
     assert refused.value.status in {0, 200}
     assert isinstance(refused.value, ResponseTooLarge) == (words == "too long")
 
 
-def test_a_server_that_does_not_answer_is_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_silent_server_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(kubeapi, "REQUEST_TIMEOUT_S", 0.2)
     released = threading.Event()
 
@@ -328,7 +328,7 @@ def test_a_line_without_end(client: Client) -> None:
         "https://ä",
     ],
 )
-def test_what_is_no_server(url: str) -> None:
+def test_an_invalid_server_url_is_rejected(url: str) -> None:
     with pytest.raises(UsageError, match="https://HOST:PORT"):
         Server(url, token_file="t", ca_file="c")
 
@@ -346,7 +346,7 @@ def test_servers(url: str, host: str, header: str, prefix: str) -> None:
     assert (server.host, server.host_header, server.prefix) == (host, header, prefix)
 
 
-def test_no_server_listens_and_the_log_is_told(tmp_path: Path) -> None:
+def test_a_refused_connection_is_logged(tmp_path: Path) -> None:
     with TlsServer(replying(answer())) as server:
         client = Client(server, tmp_path)
     with pytest.raises(ApiError, match="no connection to"):

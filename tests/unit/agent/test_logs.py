@@ -1,4 +1,4 @@
-"""The agent's log lines: the shape of the sidecar's, and no reader can stop the agent."""
+"""The agent logs in the same format as the sidecar, and a blocked reader cannot stop it."""
 
 import importlib
 import json
@@ -29,7 +29,7 @@ def pipe() -> Iterator[Pipe]:
     os.close(made.writing)
 
 
-def test_the_shape_is_that_of_the_sidecar(pipe: Pipe) -> None:
+def test_the_format_is_that_of_the_sidecar(pipe: Pipe) -> None:
     Log(fd=pipe.writing).warning("sentence", generation=7, group=None)
     (line,) = pipe.lines()
     assert list(line) == ["time", "level", "logger", "msg", "generation"]
@@ -45,12 +45,12 @@ def test_level(pipe: Pipe) -> None:
     assert [line["msg"] for line in pipe.lines()] == ["yes"]
 
 
-def test_a_field_cannot_hide_what_is_said(pipe: Pipe) -> None:
+def test_a_field_cannot_override_the_message(pipe: Pipe) -> None:
     Log(fd=pipe.writing).info("said", msg="forged\n", level="x")
     assert [(line["msg"], line["level"]) for line in pipe.lines()] == [("said", "info")]
 
 
-def test_a_defect_has_its_traceback(pipe: Pipe) -> None:
+def test_an_internal_error_has_its_traceback(pipe: Pipe) -> None:
     try:
         raise ValueError("boom")
     except ValueError as error:
@@ -59,7 +59,7 @@ def test_a_defect_has_its_traceback(pipe: Pipe) -> None:
     assert "ValueError: boom" in str(line["exception"])
 
 
-def test_a_reader_that_does_not_read_stops_nobody(pipe: Pipe) -> None:
+def test_a_blocked_reader_does_not_block_the_agent(pipe: Pipe) -> None:
     log = Log(fd=pipe.writing)
     for _ in range(3000):
         log.info("x" * 500)
@@ -76,7 +76,7 @@ def test_a_reader_that_does_not_read_stops_nobody(pipe: Pipe) -> None:
     assert lost
 
 
-def test_a_long_sentence_is_cut(pipe: Pipe) -> None:
+def test_a_long_message_is_truncated(pipe: Pipe) -> None:
     Log(fd=pipe.writing).info("x" * 9000)
     (line,) = pipe.lines()
     assert line["msg"] == "x" * 1000

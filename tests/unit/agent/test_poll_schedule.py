@@ -1,4 +1,4 @@
-"""When the sidecar is asked: soon after a change, seldom without one, and less when it is dear."""
+"""The sidecar is polled soon after a change, rarely without one, and less often when a poll is slow."""
 
 import pytest
 from hypothesis import given
@@ -8,7 +8,7 @@ from carp_agent.poll_schedule import PollSchedule, RateLimiter
 
 
 def answered(took_s: float = 0.002) -> PollSchedule:
-    """One that has its first status, at time 100."""
+    """A schedule that received its first status at time 100."""
     rhythm = PollSchedule(RateLimiter())
     rhythm.answered(100.0, took_s)
     return rhythm
@@ -24,14 +24,14 @@ def test_limiter() -> None:
     assert limiter.take(200.0) > 0
 
 
-def test_without_a_change_seldom() -> None:
+def test_polls_are_rare_without_a_change() -> None:
     assert answered().wait_s(101.0) == pytest.approx(9.0)
     assert answered().wait_s(110.0) == 0.0
     assert answered(took_s=0.04).wait_s(100.0) == pytest.approx(20.0)
     assert answered(took_s=1.0).wait_s(100.0) == pytest.approx(30.0)
 
 
-def test_after_a_change_at_once_and_once_more() -> None:
+def test_a_change_causes_a_poll_at_once_and_another_later() -> None:
     rhythm = answered()
     rhythm.changed(101.0)
     assert rhythm.wait_s(101.0) == pytest.approx(0.002)
@@ -43,7 +43,7 @@ def test_after_a_change_at_once_and_once_more() -> None:
     assert rhythm.wait_s(101.506) == pytest.approx(10.0)
 
 
-def test_a_burst_is_left_to_end_when_a_status_is_dear() -> None:
+def test_a_slow_poll_waits_for_the_end_of_a_burst() -> None:
     rhythm = answered(took_s=0.06)
     for number in range(4):
         rhythm.changed(101.0 + number / 100)
@@ -56,7 +56,7 @@ def test_a_burst_is_left_to_end_when_a_status_is_dear() -> None:
 
 @given(st.lists(st.floats(0.0, 0.3), min_size=50, max_size=200), st.floats(0.0, 0.1))
 @pytest.mark.slow
-def test_never_more_than_the_limit_and_never_a_change_untold(gaps: list[float], took_s: float) -> None:
+def test_the_rate_limit_holds_and_no_change_is_missed(gaps: list[float], took_s: float) -> None:
     rhythm, now, asked = answered(took_s), 100.0, 0
     told = True
     for gap in gaps:

@@ -13,7 +13,7 @@ OVERLOADED = ApiError("later", status=429, retry_after_s=45)
 
 
 class Api:
-    """Lists 1000 objects. ``errors`` has the failures, by the number of the request."""
+    """Lists 1000 objects. ``errors`` maps request numbers to the failures to inject."""
 
     def __init__(self, errors=None, **fields):
         self.items = [{"metadata": {"name": str(number)}} | fields for number in range(1000)]

@@ -1,4 +1,4 @@
-"""When to try to run what, and what is known to run."""
+"""When a configuration is applied, and which generation is known to run."""
 
 import math
 
@@ -22,7 +22,7 @@ def node(generation: int = 1, uid: str = "u", version: str = "v1") -> CarpNode:
 
 @pytest.fixture
 def programme() -> Rollout:
-    """One that knows a CarpNode."""
+    """A rollout that has a CarpNode."""
     made = Rollout(30.0)
     made.found(node())
     return made
@@ -41,7 +41,7 @@ def test_once_for_each_version_and_each_start_of_the_sidecar(programme: Rollout)
     assert programme.begin("later", 1003.0)
 
 
-def test_nobody_knows_nothing_happens() -> None:
+def test_nothing_is_applied_before_the_api_server_responds() -> None:
     programme = Rollout(30.0)
     assert not programme.begin(STARTED, 1000.0)
     assert programme.wanted(1000.0) is None
@@ -79,7 +79,7 @@ def test_an_api_server_that_is_back_ends_the_wait(programme: Rollout) -> None:
     assert programme.begin(STARTED, 0.1)
 
 
-def test_gone_is_only_what_stays_gone(programme: Rollout) -> None:
+def test_groups_stop_only_if_the_object_stays_deleted(programme: Rollout) -> None:
     programme.begin(STARTED, 0.0)
     programme.ended(OK, node(), 0.0)
     programme.missing(10.0)
@@ -98,7 +98,7 @@ def test_gone_is_only_what_stays_gone(programme: Rollout) -> None:
     assert programme.begin(STARTED, 1000.0)
 
 
-def test_what_runs_is_told_only_of_this_object(programme: Rollout) -> None:
+def test_the_running_generation_counts_only_for_the_same_object(programme: Rollout) -> None:
     assert programme.running_generation({"generation": 1}) == 1, (
         "after a start of the agent, what runs is believed to be of it"
     )

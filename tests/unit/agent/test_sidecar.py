@@ -1,4 +1,4 @@
-"""The control socket from the agent's side, against the real server of it."""
+"""The agent's client for the control socket, against the real server."""
 
 import json
 import socket
@@ -18,7 +18,7 @@ from unit.agent.tls_server import DEADLINE_S, wait_for
 
 
 class Listener:
-    """A follower in its thread, and what it told."""
+    """A follower in its own thread, and what it has reported."""
 
     def __init__(self, path: Path) -> None:
         self.updates: list[dict[str, Any] | None] = []
@@ -76,7 +76,7 @@ def test_no_sidecar(tmp_path: Path) -> None:
         sidecar.reload("/" + "x" * 200)
 
 
-def test_a_change_is_told_without_a_poll(
+def test_a_change_is_reported_without_a_periodic_poll(
     fake: FakeSidecar, listener: Listener, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("carp_agent.poll_schedule._POLL_S", 600)
@@ -87,7 +87,7 @@ def test_a_change_is_told_without_a_poll(
     wait_for(lambda: len(listener.updates) >= 3, "a second look, for what a change does not tell")
 
 
-def test_many_changes_are_few_updates_and_the_last_one_is_told(fake: FakeSidecar, listener: Listener) -> None:
+def test_many_changes_give_few_updates_and_the_last_one_is_reported(fake: FakeSidecar, listener: Listener) -> None:
     listener.start()
     began = time.monotonic()
     for number in range(200):
@@ -105,7 +105,7 @@ def test_many_changes_are_few_updates_and_the_last_one_is_told(fake: FakeSidecar
     )
 
 
-def test_a_restart_is_told_and_a_mere_break_is_not(fake: FakeSidecar, listener: Listener) -> None:
+def test_a_restart_is_reported_but_a_broken_connection_is_not(fake: FakeSidecar, listener: Listener) -> None:
     listener.start()
     fake.hang_up()
     wait_for(lambda: len(listener.updates) == 2)
@@ -118,7 +118,7 @@ def test_a_restart_is_told_and_a_mere_break_is_not(fake: FakeSidecar, listener: 
     assert not listener.complaints
 
 
-def test_absence_at_the_start_is_told_after_a_while(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_absence_at_the_start_is_reported_after_a_grace_period(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sidecar, "_START_GRACE_S", 0.1)
     began = time.monotonic()
     listener = Listener(tmp_path / "none")
@@ -139,7 +139,9 @@ def test_absence_at_the_start_is_told_after_a_while(tmp_path: Path, monkeypatch:
         (b"x" * 2000, "too long"),
     ],
 )
-def test_what_is_no_sidecar(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, said: bytes, words: str) -> None:
+def test_a_server_that_sends_malformed_responses(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, said: bytes, words: str
+) -> None:
     monkeypatch.setattr(sidecar, "_MAX_LINE_BYTES", 1000)
     monkeypatch.setattr(sidecar, "_START_GRACE_S", 0.0)
     path = tmp_path / "socket"

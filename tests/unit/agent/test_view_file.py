@@ -120,7 +120,7 @@ def test_the_service_kubernetes_is_listed_once_there_are_several_api_servers(api
     wait_until(lambda: hosts_of_servers() == ["b"], 10, "the last server stays listed")
 
 
-def test_large_objects_of_others_do_not_make_the_view_old(api, tmp_path):
+def test_large_unrelated_objects_do_not_make_the_view_stale(api, tmp_path):
     api.others, api.most = [service(f"other-{number}", type="ClusterIP") for number in range(40)], 1
     api.address = "192.0.2.2"
     wait_for(tmp_path, "192.0.2.2")
@@ -197,7 +197,7 @@ def test_the_detour_keeps_the_ring_while_the_agent_is_refused(tmp_path):
     assert (detour._view.hosts, detour._view.addresses) == (view.hosts, view.addresses)
 
 
-def test_a_defect_empties_the_view(api, tmp_path):
+def test_an_internal_error_empties_the_view(api, tmp_path):
     api.error = ZeroDivisionError()
     wait_for(tmp_path, "internal error")
     assert "192.0.2.1" not in (tmp_path / VIEW_FILE).read_text()

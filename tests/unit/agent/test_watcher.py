@@ -1,4 +1,4 @@
-"""Following one object: list, watch, and again, through everything that happens to a watch."""
+"""Listing and watching one object, through every way in which a watch can end."""
 
 import threading
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ from unit.agent.tls_server import wait_for
 
 
 class Ear:
-    """Remembers what it is told."""
+    """Records the callbacks that it receives."""
 
     def __init__(self) -> None:
         self.told: list[tuple[str, int] | None] = []

@@ -1,4 +1,4 @@
-"""A TLS server in the test process that does to its clients what a test says: byte by byte, late, wrong, or not at all."""
+"""A TLS server in the test process, which can respond byte by byte, late, wrongly or not at all."""
 
 __all__ = ["DEADLINE_S", "Handler", "Request", "TlsServer", "answer", "chunk", "chunked", "read_request", "wait_for"]
 
@@ -22,11 +22,11 @@ DEADLINE_S = 20.0
 T = TypeVar("T")
 
 Handler = Callable[[ssl.SSLSocket, int], None]
-"""Serves one connection; gets its number, from 0."""
+"""Serves one connection, and receives its index."""
 
 
 def wait_for(condition: Callable[[], T], what: str = "it happens") -> T:
-    """Until something in another thread has happened."""
+    """Wait until something has happened in another thread."""
     deadline = time.monotonic() + DEADLINE_S
     while not (found := condition()):
         assert time.monotonic() < deadline, f"{what}: not within {DEADLINE_S:g} s"
@@ -48,7 +48,7 @@ _kept = tempfile.TemporaryDirectory(prefix="kubecarp-pki-")
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What a client asked for."""
+    """A request of a client."""
 
     method: str
     target: str
@@ -134,7 +134,7 @@ class TlsServer:
         self._spawn(self._accept, self._listening)
 
     def stop(self) -> None:
-        """A dead server: connections break, new ones are refused."""
+        """Simulate an outage: break all connections, and refuse new ones."""
         if self._listening is None:
             return
         listening, self._listening = self._listening, None
@@ -186,7 +186,7 @@ class TlsServer:
 
 
 def _close_half_made(error: OSError) -> None:
-    """ssl.SSLSocket forgets to close itself when its client is gone before the handshake; pytest would complain in a test that follows."""
+    """ssl.SSLSocket stays open if its client leaves before the handshake, which pytest blames on a later test."""
     trace = error.__traceback__
     while trace is not None:
         made = trace.tb_frame.f_locals.get("self")

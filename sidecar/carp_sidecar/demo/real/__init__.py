@@ -1,1 +1,1 @@
-"""Real sidecars on hosts that are network namespaces. Linux only."""
+"""Runs the demo with real daemons, on hosts that are network namespaces. Linux only."""

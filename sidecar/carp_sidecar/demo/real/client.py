@@ -1,4 +1,7 @@
-"""The client of the demo. It pings the address every millisecond, and knows by the TTL of a reply which host sent it."""
+"""The client of ``carp-sidecar demo``, which pings the virtual IP every millisecond.
+
+Each demo host sends with its own TTL, so the TTL of a reply shows which host sent it.
+"""
 
 __all__ = ["TTLS", "pinging"]
 
@@ -15,37 +18,41 @@ from carp_sidecar.demo.scenes import ADVSKEWS
 from carp_sidecar.demo.story import PROBE_EVERY_S, Story
 
 TTLS = {name: ttl for ttl, name in enumerate(ADVSKEWS, 101)}
-_NAMES = {ttl: name for name, ttl in TTLS.items()}
+"""The default TTL of each host."""
+_HOST_BY_TTL = {ttl: name for name, ttl in TTLS.items()}
 _LOST_AFTER_S = 0.1
-_ECHO_REQUEST, _ECHO_REPLY = 8, 0
+_ECHO_REQUEST = 8
+_ECHO_REPLY = 0
 _REQUEST = struct.Struct("!BxH2xH")  # type, checksum, sequence number
 _REPLY = struct.Struct("!8xB11xB5xH")  # the TTL of the IP header, then type and sequence number
 
 
 @contextlib.contextmanager
 def pinging(story: Story, namespace: Namespace) -> Iterator[None]:
-    """Add the result of each probe to the story, until the end of the block."""
-    over = threading.Event()
+    """Ping from ``namespace`` while the block runs, and record each result in ``story``."""
+    stop = threading.Event()
     with namespace.socket(
         socket.AF_INET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMP
     ) as icmp:
         thread = threading.Thread(
-            target=_ping, args=(icmp, story, over), name="client", daemon=True
+            target=_ping, args=(icmp, story, stop), name="client", daemon=True
         )
         thread.start()
         try:
             yield
         finally:
-            over.set()
+            stop.set()
             thread.join()
 
 
-def _ping(icmp: socket.socket, story: Story, over: threading.Event) -> None:
+def _ping(icmp: socket.socket, story: Story, stop: threading.Event) -> None:
+    """Send pings until ``stop`` is set, and record their results in the order of sending."""
     sequences = cycle(range(2**16))
     sent_at: dict[int, float] = {}
     replied: dict[int, str] = {}
-    while not over.wait(PROBE_EVERY_S - story.now_s % PROBE_EVERY_S):
-        # We read the clock before the replies. So a probe does not count as lost only because this thread had to wait for a processor.
+    while not stop.wait(PROBE_EVERY_S - story.now_s % PROBE_EVERY_S):
+        # Read the clock before the replies. Otherwise a ping could count as lost only because this
+        # thread had to wait for a CPU.
         now_s = story.now_s
         replied |= {sequence: name for sequence, name in _replies(icmp) if sequence in sent_at}
         for sequence, at_s in list(sent_at.items()):
@@ -56,17 +63,16 @@ def _ping(icmp: socket.socket, story: Story, over: threading.Event) -> None:
         request = _REQUEST.pack(
             _ECHO_REQUEST, checksum(_REQUEST.pack(_ECHO_REQUEST, 0, sequence)), sequence
         )
-        with contextlib.suppress(
-            OSError
-        ):  # The kernel's queue fills up while nobody answers ARP. Such a probe is lost.
+        # The kernel's queue fills up while no host answers ARP. Such a ping counts as lost.
+        with contextlib.suppress(OSError):
             icmp.sendto(request, (story.target, 0))
         sent_at[sequence] = story.now_s
 
 
 def _replies(icmp: socket.socket) -> Iterator[tuple[int, str]]:
-    """The sequence number and the sender of each reply that has arrived."""
+    """Yield the sequence number and the host of each reply that has arrived."""
     with contextlib.suppress(BlockingIOError):
         while True:
             ttl, kind, sequence = _REPLY.unpack(icmp.recv(_REPLY.size))
             if kind == _ECHO_REPLY:
-                yield sequence, _NAMES[ttl]
+                yield sequence, _HOST_BY_TTL[ttl]

@@ -1,4 +1,8 @@
-"""One host of the demo: a namespace with a cable to the switch, and a sidecar with a folder of its own."""
+"""One host of ``carp-sidecar demo``: a network namespace that runs the real daemon.
+
+A veth pair connects the host to the demo's switch. The daemon (the sidecar) runs as it does in
+production, as the child of a guardian process that cleans up if it crashes.
+"""
 
 __all__ = ["Host"]
 
@@ -17,7 +21,7 @@ from carp_sidecar.demo.scenes import ADDRESS, ADVSKEWS, GROUP, TIMEOUT_S, SceneF
 
 
 class Host:
-    """It begins without power. Its port on the switch is ``port``."""
+    """A demo host, initially powered off. ``port`` is the name of its port on the switch."""
 
     _namespace: Namespace
     _guardian: "subprocess.Popen[str]"
@@ -26,12 +30,10 @@ class Host:
         self.name = name
         self.port = f"port-{name}"
         self._address = address
-        self._power = contextlib.ExitStack()
-        self._config, self._log, self._socket = (
-            folder / "sidecar.json",
-            folder / "log",
-            folder / "control.sock",
-        )
+        self._cleanup = contextlib.ExitStack()
+        self._config = folder / "sidecar.json"
+        self._log = folder / "log"
+        self._socket = folder / "control.sock"
         group = {
             "name": GROUP,
             "vhid": 1,
@@ -44,51 +46,58 @@ class Host:
         }
         folder.mkdir(mode=0o700)
         self._config.touch(mode=0o600)
-        self._config.write_text(
-            json.dumps(
-                {
-                    "state_dir": str(folder / "state"),
-                    "control_socket": str(self._socket),
-                    "group": [group],
-                }
-            )
-        )
+        config = {
+            "state_dir": str(folder / "state"),
+            "control_socket": str(self._socket),
+            "group": [group],
+        }
+        self._config.write_text(json.dumps(config))
 
     def power_on(self, switch: Namespace) -> None:
-        """Boot with an empty kernel, and without a sidecar."""
+        """Create a fresh namespace and connect it to ``switch``.
+
+        This does not start the sidecar.
+        """
         self._namespace = Namespace(self.name)
-        self._power.callback(self._namespace.close)
-        self._power.callback(
+        self._cleanup.callback(self._namespace.close)
+        self._cleanup.callback(
             wait_until, self._kill_all, TIMEOUT_S, f"the processes of {self.name} end"
         )
         self._namespace.sysctl("net.ipv4.ip_default_ttl", TTLS[self.name])
         switch.ip(
-            f"link add {self.port} type veth peer name eth0 address 02:00:00:00:00:0{self.name} netns {self._namespace.pid}"
+            f"link add {self.port} type veth peer name eth0 address 02:00:00:00:00:0{self.name} "
+            f"netns {self._namespace.pid}"
         )
-        # Some kernels have no macvlan. We find that out now, while the demo can still choose the simulation.
-        self._namespace.ip("link add trial link eth0 type macvlan", "link del trial")
+        # Some kernels lack macvlan. Find that out now, while the demo can still fall back on the
+        # simulation.
+        self._namespace.ip("link add test0 link eth0 type macvlan", "link del test0")
         self._namespace.ip("link set eth0 up", f"address add {self._address}/24 dev eth0")
 
     def power_off(self) -> None:
-        """End every process and the namespace, if the host has power."""
-        self._power.close()
+        """Kill all processes and remove the namespace, if the host is on."""
+        self._cleanup.close()
 
     def _kill_all(self) -> bool:
-        """Whether all have ended. A guardian that is just starting may enter the namespace only after we have looked."""
+        """Kill all processes, and return whether none is left.
+
+        The caller repeats this, because a guardian that is just starting may enter the namespace
+        after our scan.
+        """
         self._namespace.kill_all()
         return not self._namespace.processes()
 
     def start(self) -> Client:
         """Start the sidecar, and return a connection to it."""
-        # The sidecar has to be this very program, however it was installed. With -P it imports nothing from the current folder.
+        # Run this same program, however it was installed. -P keeps Python from importing anything
+        # from the current directory.
         command = [sys.executable, "-P", "-m", "carp_sidecar", "run", "--config", str(self._config)]
         self._guardian = self._namespace.start(
             command, self._log, {"PYTHONPATH": os.pathsep.join(sys.path)}
         )
-        wait_until(self._accepts, TIMEOUT_S, f"the sidecar on {self.name} starts")
+        wait_until(self._accepts_connections, TIMEOUT_S, f"the sidecar on {self.name} starts")
         return self.connect()
 
-    def _accepts(self) -> bool:
+    def _accepts_connections(self) -> bool:
         if self._guardian.poll() is not None:
             last_line = self._log.read_text(errors="replace").strip().rpartition("\n")[2]
             raise SceneFailed(f"the sidecar on {self.name} has ended: {last_line}")
@@ -97,27 +106,29 @@ class Host:
         return False
 
     def connect(self) -> Client:
-        """A connection to the control socket."""
+        """Open a connection to the sidecar's control socket."""
         return Client(str(self._socket))
 
     def terminate(self) -> None:
-        """Send SIGTERM, and wait for the end."""
+        """Send SIGTERM, and wait for the sidecar to exit."""
         self._guardian.terminate()
         self._guardian.wait(TIMEOUT_S)
 
     def kill(self) -> None:
-        """Send SIGKILL to the sidecar. Its guardian cleans up, and gets SIGTERM because it would start a new sidecar."""
+        """Send SIGKILL to the sidecar, and let its guardian clean up.
+
+        The guardian then gets SIGTERM, because it would otherwise start a new sidecar.
+        """
         for pid in self._namespace.processes():
             if pid != self._guardian.pid:
                 os.kill(pid, signal.SIGKILL)
         self.terminate()
 
     def errors(self) -> list[str]:
-        """The errors in the log of the sidecar, each with its cause."""
+        """Return the errors in the sidecar's log, each with its cause."""
         errors = []
-        with contextlib.suppress(
-            OSError, ValueError
-        ):  # There may be no log yet, or half a line at its end.
+        # The log may not exist yet, or may end with half a line.
+        with contextlib.suppress(OSError, ValueError):
             for line in self._log.read_text(errors="replace").splitlines():
                 if line.startswith("{") and (entry := json.loads(line))["level"] == "error":
                     cause = entry.get("exception", "").strip().rpartition("\n")[2]

@@ -1,7 +1,10 @@
-"""One network namespace held by a process that ends with us: enter it, run in it, open sockets in it.
+"""Temporary network namespaces, in which the demo and the tests run commands and open sockets.
 
-Needs root, or a user namespace (``unshare -Urn``). Nothing is registered under /run/netns, so nothing can be left
-there: when this process dies, however it dies, the kernel closes a pipe, the holder ends and the namespace with it.
+They need root, or a user namespace (``unshare -Urn``).
+
+A namespace is kept alive by a "holder", a process inside it that just reads from a pipe. Nothing is
+registered under /run/netns, so nothing can be left behind. However our process dies, the kernel
+closes the pipe, the holder exits, and the namespace disappears.
 """
 
 __all__ = [
@@ -29,26 +32,29 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 COMMAND_TIMEOUT_S = 20.0
-"""ip, nft and the like take milliseconds; a busy machine may take seconds."""
-CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
-_HOLDER = 'hostname "$0"; ip link set lo up; echo ready; exec cat > /dev/null'
+"""Commands such as ip and nft take milliseconds, but a busy machine may need seconds."""
+CLONE_NEWUSER = 0x10000000
+CLONE_NEWNET = 0x40000000
+_HOLDER_SCRIPT = 'hostname "$0"; ip link set lo up; echo ready; exec cat > /dev/null'
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class NamespaceError(Exception):
-    """A command failed, or a wait ended in vain. The message has the command and its output."""
+    """A command failed, or a wait timed out. The message includes the command and its output."""
 
 
 def leave_network() -> None:
-    """Move this process into an empty network, with the right to make more of them. Only while it has one thread. Raises OSError."""
+    """Move this process into an empty network namespace, with the right to create more.
+
+    Call this while the process has only one thread. Raises OSError.
+    """
     try:
         _unshare(CLONE_NEWNET)
     except PermissionError:
         enter_user_namespace()
         _unshare(CLONE_NEWNET)
-    Path("/proc/sys/net/ipv4/ip_default_ttl").write_text(
-        "64"
-    )  # Some containers allow a new network, but no change of its settings.
+    # Some containers allow a new namespace but no changes to its sysctls, so test that now.
+    Path("/proc/sys/net/ipv4/ip_default_ttl").write_text("64")
 
 
 def _unshare(kind: int) -> None:
@@ -58,7 +64,8 @@ def _unshare(kind: int) -> None:
 
 def enter_user_namespace() -> None:
     """Become root of a new user namespace. Raises OSError."""
-    uid, gid = os.geteuid(), os.getegid()
+    uid = os.geteuid()
+    gid = os.getegid()
     _unshare(CLONE_NEWUSER)
     for name, content in (
         ("setgroups", "deny"),
@@ -69,20 +76,29 @@ def enter_user_namespace() -> None:
 
 
 def wait_until(probe: Callable[[], T], timeout_s: float, what: str, every_s: float = 0.01) -> T:
-    """Call ``probe`` until it returns something true and return that; NamespaceError at the deadline."""
+    """Poll ``probe`` until it returns a true value, and return that value.
+
+    Raises NamespaceError after ``timeout_s``, with ``what`` in the message.
+    """
     deadline = time.monotonic() + timeout_s
-    while not (found := probe()):
+    while not (result := probe()):
         if time.monotonic() > deadline:
             raise NamespaceError(f"{what}: not within {timeout_s:g} s")
         time.sleep(every_s)
-    return found
+    return result
 
 
 class Namespace:
-    """A network and host-name namespace. Start things in it from the main thread: they die with the thread that started them."""
+    """A network and UTS namespace.
+
+    Call ``start()`` only from the main thread, because a program is killed when the thread that
+    started it ends.
+    """
 
     def __init__(
-        self, name: str, holder: Sequence[str] = ("unshare", "--net", "--uts", "sh", "-c", _HOLDER)
+        self,
+        name: str,
+        holder: Sequence[str] = ("unshare", "--net", "--uts", "sh", "-c", _HOLDER_SCRIPT),
     ) -> None:
         self.name = name
         self._holder = subprocess.Popen(
@@ -95,27 +111,29 @@ class Namespace:
         assert self._holder.stdout is not None
         assert self._holder.stderr is not None
         if self._holder.stdout.readline() != b"ready\n":
+            stderr = self._holder.stderr.read().decode().strip()
             raise NamespaceError(
-                f"no namespace for {name}: {self._holder.stderr.read().decode().strip()}; be root, or start under `unshare -Urn`"
+                f"no namespace for {name}: {stderr}; be root, or start under `unshare -Urn`"
             )
         self._started: list[subprocess.Popen[str]] = []
         self.pid = self._holder.pid
         self._inode = os.stat(f"/proc/{self.pid}/ns/net").st_ino
 
     def close(self) -> None:
-        """Kill what still runs inside and let the namespace go."""
+        """Kill all processes in the namespace, and remove it."""
         self.kill_all()
         self._holder.kill()
         self._holder.wait(COMMAND_TIMEOUT_S)
         for process in self._started:
-            process.kill()  # one that was started just now has not entered yet
+            # A process that was just started may not have entered the namespace yet.
+            process.kill()
             process.wait(COMMAND_TIMEOUT_S)
         for pipe in (self._holder.stdin, self._holder.stdout, self._holder.stderr):
             if pipe is not None:
                 pipe.close()
 
     def command(self, argv: Sequence[str]) -> list[str]:
-        """The command line that runs ``argv`` inside."""
+        """Return the command line that runs ``argv`` in the namespace."""
         return [
             "nsenter",
             f"--net=/proc/{self.pid}/ns/net",
@@ -127,8 +145,8 @@ class Namespace:
     def run(
         self, *argv: str, stdin: str = "", check: bool = True, timeout_s: float = COMMAND_TIMEOUT_S
     ) -> str:
-        """Run to the end and return what it printed; NamespaceError when it fails."""
-        done = subprocess.run(
+        """Run a command, and return its output. Raises NamespaceError if it fails."""
+        result = subprocess.run(
             self.command(argv),
             check=False,
             input=stdin,
@@ -136,20 +154,21 @@ class Namespace:
             capture_output=True,
             timeout=timeout_s,
         )
-        if check and done.returncode != 0:
+        if check and result.returncode != 0:
+            output = result.stderr.strip() or result.stdout.strip()
             raise NamespaceError(
-                f"{self.name}: {' '.join(argv)}: exit {done.returncode}: {done.stderr.strip() or done.stdout.strip()}"
+                f"{self.name}: {' '.join(argv)}: exit {result.returncode}: {output}"
             )
-        return done.stdout
+        return result.stdout
 
     def ip(self, *lines: str) -> None:
-        """Run many lines of ip(8) as one batch."""
+        """Run several commands of ip(8) as one batch."""
         self.run("ip", "-batch", "-", stdin="\n".join(lines) + "\n")
 
     def ip_json(self, *argv: str) -> list[dict[str, Any]]:
-        """What ip(8) shows, as objects."""
-        shown = json.loads(self.run("ip", "-json", "-details", *argv) or "[]")
-        return [entry for entry in shown if entry]
+        """Run ip(8), and return its parsed JSON output."""
+        entries = json.loads(self.run("ip", "-json", "-details", *argv) or "[]")
+        return [entry for entry in entries if entry]
 
     def start(
         self,
@@ -159,25 +178,31 @@ class Namespace:
         *,
         pipe: bool = False,
     ) -> "subprocess.Popen[str]":
-        """Start a program that lives in the namespace; its pid is the returned pid and it dies when we do.
+        """Start a program in the namespace.
 
-        What it says goes to ``log``; with ``pipe`` its standard output comes here.
+        It is killed when our process dies.
+
+        The returned process is the program itself, not a wrapper. Its output goes to ``log``. With
+        ``pipe``, its standard output goes to a pipe instead.
         """
-        with log.open("a") as sink:
+        with log.open("a") as log_file:
             process = subprocess.Popen(
                 self.command(["setpriv", "--pdeathsig", "KILL", *argv]),
                 env=None if env is None else {**os.environ, **env},
                 start_new_session=True,
                 text=True,
                 stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE if pipe else sink,
-                stderr=sink,
+                stdout=subprocess.PIPE if pipe else log_file,
+                stderr=log_file,
             )
         self._started.append(process)
         return process
 
     def call(self, function: Callable[..., T], *args: Any) -> T:
-        """Call ``function`` in a thread that has entered the namespace: sockets it opens belong there, for good."""
+        """Call ``function`` in a thread inside the network namespace.
+
+        Any socket that it opens stays in that namespace.
+        """
         with ThreadPoolExecutor(1, thread_name_prefix=f"in-{self.name}") as thread:
             return thread.submit(self._enter_and_call, function, *args).result()
 
@@ -188,25 +213,28 @@ class Namespace:
         return function(*args)
 
     def socket(self, family: int, kind: int, protocol: int = 0) -> socket.socket:
-        """A socket of this namespace, usable from here."""
+        """Open a socket in the namespace, which the calling thread can use."""
         return self.call(socket.socket, family, kind, protocol)
 
     def processes(self) -> list[int]:
-        """Every process inside except the holder."""
+        """Return the PIDs of all processes in the namespace, except the holder."""
         return [pid for pid in _pids() if pid != self.pid and _namespace_inode(pid) == self._inode]
 
     def kill_all(self) -> None:
-        """SIGKILL everything inside, as a power cut would. All stop first, because a sidecar that sees its guardian die hands over."""
+        """Kill all processes in the namespace at once, as a power failure would.
+
+        They are all stopped first, because a CARP daemon that sees its supervisor die would still
+        hand its addresses over.
+        """
         stopped: set[int] = set()
-        while (
-            running := set(self.processes()) - stopped
-        ):  # One of them may have forked while we looked.
+        # Repeat, because a process may have forked during the scan.
+        while running := set(self.processes()) - stopped:
             _signal_each(running, signal.SIGSTOP)
             stopped |= running
         _signal_each(stopped, signal.SIGKILL)
 
     def sysctl(self, name: str, value: str | int) -> None:
-        """Write a sysctl of the namespace (a dot in an interface name is written as a slash)."""
+        """Set a sysctl in the namespace. ``name`` is written with dots."""
         self.run(
             "sh",
             "-c",

@@ -1,4 +1,9 @@
-"""The stage with real sidecars. Hosts, switch and client are network namespaces that have no connection to the machine's own network."""
+"""Runs the steps of ``carp-sidecar demo`` with real daemons (sidecars).
+
+The hosts and the switch are network namespaces, which have no connection to the machine's own
+network. If the machine cannot provide them, ``Unavailable`` tells the user why, and the demo falls
+back on a simulation.
+"""
 
 __all__ = ["real_stage"]
 
@@ -38,27 +43,31 @@ from carp_sidecar.runtime.event_text import describe_change, describe_reason
 
 _ERRORS = (NamespaceError, CommandFailed, OSError, subprocess.SubprocessError)
 _ERRORS_SHOWN = 3
-"""Of each sidecar, the last ones."""
+"""How many of each sidecar's last errors to show after a failed step."""
 _PACKAGES = {
     "ip": "iproute2",
     "unshare": "util-linux",
     "nsenter": "util-linux",
     "setpriv": "util-linux",
 }
-_LONGEST_FOLDER = 60
-"""Bytes. The path of a control socket below it may have 107."""
+"""The programs that we need, and the package that provides each."""
+_MAX_FOLDER_BYTES = 60
+"""The control sockets are below the temporary directory, and their paths may have 107 bytes."""
 
 
 @contextlib.contextmanager
 def real_stage() -> Iterator[Stage]:
-    """Build everything, and remove it at the end. Raises Unavailable if this machine does not allow it."""
-    if Path("/proc/self").resolve().name != str(
-        os.getpid()
-    ):  # We find the namespaces there, and must not enter those of others.
+    """Set up the hosts, the switch and the client, and remove them on exit.
+
+    Raises Unavailable if this machine does not allow it.
+    """
+    # We find our namespaces by PID in /proc. If /proc belongs to another PID namespace, we might
+    # enter those of other programs.
+    if Path("/proc/self").resolve().name != str(os.getpid()):
         raise Unavailable(
             "Real sidecars need a /proc that shows this process. To see them, mount one."
         )
-    advice = _how_to_get_rights()
+    advice = _privilege_advice()
     try:
         leave_network()
     except OSError as error:
@@ -67,22 +76,23 @@ def real_stage() -> Iterator[Stage]:
     for program, package in _PACKAGES.items():
         if not shutil.which(program):
             raise Unavailable(
-                f"Real sidecars need the program `{program}`. To see them, install the package {package}."
+                f"Real sidecars need the program `{program}`. "
+                f"To see them, install the package {package}."
             )
     if not find_spec("pyroute2"):
         raise Unavailable(
-            "Real sidecars need the Python package pyroute2. To see them, install kubecarp with pip."
+            "Real sidecars need the Python package pyroute2. "
+            "To see them, install kubecarp with pip."
         )
     with contextlib.ExitStack() as cleanup:
         try:
-            if (
-                subprocess.run(
-                    ["ip", "-Version"], check=False, capture_output=True, timeout=COMMAND_TIMEOUT_S
-                ).returncode
-                != 0
-            ):
+            ip_version = subprocess.run(
+                ["ip", "-Version"], check=False, capture_output=True, timeout=COMMAND_TIMEOUT_S
+            )
+            if ip_version.returncode != 0:
                 raise Unavailable(
-                    "Real sidecars need a complete `ip`, which BusyBox lacks. To see them, install the package iproute2."
+                    "Real sidecars need a complete `ip`, which BusyBox lacks. "
+                    "To see them, install the package iproute2."
                 )
             stage = _RealStage(cleanup)
         except _ERRORS as error:
@@ -92,19 +102,20 @@ def real_stage() -> Iterator[Stage]:
         yield stage
 
 
-def _how_to_get_rights() -> str:
+def _privilege_advice() -> str:
     if os.geteuid() == 0:
         return "If this is a container, start it with `--privileged` to see them."
     program = Path(sys.argv[0]).absolute()
     command = "the demo with sudo"
-    if (
-        program.name == "carp-sidecar"
-    ):  # sudo has a PATH of its own, without the user's virtual environment.
+    # sudo has its own PATH, which lacks the user's virtual environment.
+    if program.name == "carp-sidecar":
         command = f"`sudo {shlex.quote(str(program))} demo`"
     return f"To see them, run {command}, or use a machine that allows user namespaces."
 
 
 class _RealStage(Stage):
+    """Three hosts on a Linux bridge. ``cleanup`` receives everything that must be removed."""
+
     errors = (SceneFailed, *_ERRORS)
 
     def __init__(self, cleanup: contextlib.ExitStack) -> None:
@@ -120,8 +131,8 @@ class _RealStage(Stage):
             "link set lan up",
         )
         self._hosts = {
-            name: Host(name, line.address, folder / name, key_file)
-            for name, line in self.story.hosts.items()
+            name: Host(name, status.address, folder / name, key_file)
+            for name, status in self.story.hosts.items()
         }
         for name, host in self._hosts.items():
             cleanup.callback(host.power_off)
@@ -129,7 +140,7 @@ class _RealStage(Stage):
         cleanup.enter_context(pinging(self.story, self._switch))
 
     def play(self, scene: Scene) -> Outcome:
-        """After a failure, add the errors from the logs to the story, because the files are about to be removed."""
+        """Run a step. After a failure, record the errors in the logs before those are removed."""
         outcome = super().play(scene)
         if outcome.remark:
             for name, host in self._hosts.items():
@@ -141,30 +152,31 @@ class _RealStage(Stage):
         time.sleep(seconds)
 
     def start_sidecar(self, name: str) -> None:
+        sidecar = self._hosts[name].start()
         threading.Thread(
-            target=self._follow,
-            args=(name, self._hosts[name].start()),
-            name=f"watch-{name}",
-            daemon=True,
+            target=self._follow, args=(name, sidecar), name=f"watch-{name}", daemon=True
         ).start()
 
     def _follow(self, name: str, sidecar: Client) -> None:
-        """Add to the story what a sidecar reports, until it ends."""
-        line = self.story.hosts[name]
+        """Record the state changes of a sidecar until it exits."""
+        status = self.story.hosts[name]
         with contextlib.suppress(CommandFailed), sidecar:
             for group in result_of(sidecar.ask(TIMEOUT_S, command="watch"))["groups"]:
-                line.state = group["state"]
+                status.state = group["state"]
                 self.story.tell(name, f"{group['state']}: {describe_reason(group['reason'])}")
             while True:
                 if change := sidecar.read(TIMEOUT_S):
-                    line.state = change.get("to", line.state)
+                    status.state = change.get("to", status.state)
                     self.story.tell(name, describe_change(change))
-        line.state = ""
+        status.state = ""
 
     def cut_power(self, name: str) -> None:
-        self.cut_off(name)  # This comes first, or the guardian could still bow out.
+        # Disconnect first. Otherwise the guardian process could still tell the backups to take
+        # over.
+        self.cut_off(name)
         self._hosts[name].power_off()
-        # The kernel removes the cable with the namespace, but perhaps too late for the return of the host.
+        # The kernel removes the veth pair with the namespace, but perhaps not before the host
+        # returns.
         self._switch.run("ip", "link", "del", self._hosts[name].port, check=False)
 
     def return_power(self, name: str) -> None:
@@ -193,10 +205,11 @@ class _RealStage(Stage):
 def _temporary_folder() -> "tempfile.TemporaryDirectory[str]":
     try:
         parent = tempfile.gettempdir()
-        if len(os.fsencode(parent)) > _LONGEST_FOLDER:
+        if len(os.fsencode(parent)) > _MAX_FOLDER_BYTES:
             parent = "/tmp"  # noqa: S108 - the folder in it gets a random name
         return tempfile.TemporaryDirectory(prefix="kubecarp-demo-", dir=parent)
     except OSError as error:
         raise Unavailable(
-            "Real sidecars need temporary files. To see them, set TMPDIR to a writable folder with a short path."
+            "Real sidecars need temporary files. "
+            "To see them, set TMPDIR to a writable folder with a short path."
         ) from error

@@ -1,6 +1,10 @@
-"""A host with one member: the election, the kernel, and a model of the shell that checks what every shell relies on.
+"""A simulated host that runs the real election engine of one CARP group.
 
-Time is what ``now`` says. A stalled host gets neither packets nor timers, and on waking gets the packets first.
+The engine does no IO. This module takes the place of the daemon around it, and of the kernel. It
+also checks the invariants on which the real daemon relies.
+
+The caller passes in the time. A stalled host gets neither packets nor timers. When it wakes up, it
+gets the queued packets first.
 """
 
 __all__ = ["Host", "InvariantViolation", "KernelBehaviour"]
@@ -31,29 +35,30 @@ from carp_protocol.packet import HEADER_LENGTH, decode_untrusted
 Input = Callable[[Engine, float], object]
 
 _MAX_ROUNDS = 50
-"""An engine that wants its timer again at the same instant this often never lets go of it."""
+"""An engine that sets its timer to the same instant this often is in an endless loop."""
 _LEASE_FACTOR = 2.75
+"""A master that is silent for this many intervals must have released its addresses."""
 _HANDOVER_S = 0.5
-"""Later than this after its last advert or bow-out a member has let go: in intervals as MASTER, in seconds in HANDOVER."""
+"""The same limit during a handover, in seconds."""
 
 
 class InvariantViolation(AssertionError):
-    """A promise of the engine is broken."""
+    """The engine has broken one of its guarantees."""
 
 
 class KernelBehaviour(Enum):
-    """What the kernel does when it is asked to add or to remove addresses."""
+    """How the simulated kernel responds to a request to add or remove addresses."""
 
     PROMPT = "prompt"
     SLOW = "slow"
     SILENT = "silent"
     REFUSING = "refusing"
-    """It adds none, and removes them."""
+    """It rejects additions, but carries out removals."""
 
 
 @dataclass(slots=True)
 class Host:
-    """``address`` is its own; ``holds`` says whether it answers for the group's addresses."""
+    """One simulated host. ``address`` is its own IP, and ``dice`` its random number generator."""
 
     number: int
     address: str
@@ -61,22 +66,30 @@ class Host:
     dice: random.Random
     identity: Identity
     version: type[Engine] = Engine
+    """The engine class to run. Tests substitute those of other releases."""
     engine: Engine | None = None
+    """None while the daemon is not running."""
     ownership: Ownership | None = None
     kernel: KernelBehaviour = KernelBehaviour.PROMPT
     alive: bool = True
-    """The host; the process is alive when it also has an engine."""
+    """Whether the host is up, with or without a daemon."""
     stalled: bool = False
     holds: bool = False
+    """Whether the host answers for the group's virtual addresses."""
     announced_at: float = 0.0
-    """When it last told the segment that the addresses are here."""
+    """When it last announced the addresses with gratuitous ARP."""
     timer: float | None = None
     spoke_at: float = 0.0
+    """When it last sent an advert or became master."""
     waiting: deque[Input] = field(default_factory=deque)
+    """The inputs that arrived during a stall."""
     effects: list[tuple[float, Effect]] = field(default_factory=list)
+    """Every action that the engine has requested, with its time."""
     sent_at: deque[float] = field(default_factory=deque)
     outbox: list[bytes] = field(default_factory=list)
+    """The packets that ``World`` has yet to send."""
     pending: list[Effect] = field(default_factory=list)
+    """The actions that ``World`` has yet to carry out, such as probes."""
 
     @property
     def state(self) -> State:
@@ -87,49 +100,57 @@ class Host:
         return self.state is State.MASTER
 
     def boot(self, now: float, identity: Identity, up_since: float | None = None) -> None:
-        """Start the process, with what it found of its state. ``up_since``: the host is up, and the group is new on it."""
+        """Start the daemon with the stored ``identity``.
+
+        ``up_since`` is set if the host was already up, and only the group is new on it.
+        """
         self.die(host=False)
-        self.alive, self.identity = True, identity
+        self.alive = True
+        self.identity = identity
         self.engine = self.version(self.config, identity, self.dice.getrandbits)
         self.ownership = Ownership(self.engine)
         self.feed(lambda engine, at: engine.start(at, up_since), now)
 
     def die(self, *, host: bool) -> None:
-        """End the process at once, or the whole host; whatever outlives the process removes the addresses."""
+        """Stop the daemon at once, and the host too if ``host`` is true.
+
+        The addresses disappear.
+        """
         self.engine = self.ownership = self.timer = None
         self.holds = self.stalled = False
         self.waiting.clear()
         self.alive = not host
 
-    def feed(self, give: Input, now: float) -> None:
-        """One input, then what the shell does after every input."""
+    def feed(self, action: Input, now: float) -> None:
+        """Give the engine one input, and then process its output as the daemon does."""
         if self.engine is None or self.ownership is None:
             return
         if self.stalled:
-            self.waiting.append(give)
+            self.waiting.append(action)
             return
-        give(self.engine, now)
+        action(self.engine, now)
         self._drain(self.engine, self.ownership, now)
 
     def tick(self, now: float) -> None:
-        """Give the engine its timer; it must not ask for the same instant for ever."""
+        """Fire the engine's timer for as long as it is due. Raises InvariantViolation on a loop."""
         for _ in range(_MAX_ROUNDS):
             if self.ownership is None or self.stalled or self.timer is None or self.timer > now:
                 return
-            self.feed(self._give_timer, now)
+            self.feed(self._fire_timer, now)
         raise InvariantViolation(f"host {self.number} spins at {now}: {self.state}")
 
-    def _give_timer(self, _: Engine, now: float) -> None:
+    def _fire_timer(self, _: Engine, now: float) -> None:
         if self.ownership:
             self.ownership.handle_timer(now)
 
     def wake(self, now: float) -> None:
-        """End a stall: packets that waited come first, then the timer."""
+        """End a stall, and deliver the queued inputs. The timer fires only after them."""
         self.stalled = False
         while self.waiting:
             self.feed(self.waiting.popleft(), now)
 
     def _drain(self, engine: Engine, ownership: Ownership, now: float) -> None:
+        """Carry out the engine's actions, collect its packets, and check the invariants."""
         while (effect := ownership.next_effect(now)) is not None:
             self._carry_out(effect, ownership, now)
         for packet in ownership.packets_to_send():
@@ -150,7 +171,7 @@ class Host:
     def kernel_answers(
         self, effect: AddAddresses | RemoveAddresses, ownership: Ownership, now: float
     ) -> None:
-        """It did what it was asked, or refused."""
+        """Tell ``ownership`` that the kernel has carried out or rejected a request."""
         if isinstance(effect, RemoveAddresses):
             ownership.removed(effect.request, now)
         elif self.kernel is KernelBehaviour.REFUSING:
@@ -164,9 +185,9 @@ class Host:
         if isinstance(effect, (AddressesHeld, Announce)):
             self.announced_at = now
         elif isinstance(effect, (AddAddresses, RemoveAddresses)):
-            if isinstance(
-                effect, RemoveAddresses
-            ):  # The fence silences at once what the kernel has not removed yet.
+            # The daemon's firewall rules (the fence) block the addresses at once, even before the
+            # kernel has removed them.
+            if isinstance(effect, RemoveAddresses):
                 self.holds = False
             if self.kernel is KernelBehaviour.PROMPT:
                 self.kernel_answers(effect, ownership, now)
@@ -177,31 +198,33 @@ class Host:
             and effect.new is State.MASTER
             and effect.reason is not Reason.NO_SUCCESSOR
         ):
-            # The time for the next advert begins with a takeover. A master that found no successor has never let the addresses go.
+            # The deadline for the next advert starts with a takeover. It does not restart for a
+            # master that found no successor, because that master never released the addresses.
             self.spoke_at = now
         elif isinstance(effect, IdentityChanged):
-            sender_id = (
-                self.dice.getrandbits(64) if effect.twin else self.identity.sender_id
-            )  # A twin has the same id as this host.
+            # A twin is another host with the same sender ID, so this host picks a new one.
+            sender_id = self.dice.getrandbits(64) if effect.twin else self.identity.sender_id
             self.identity = Identity(sender_id, effect.epoch)
         else:
             self.pending.append(effect)
 
     def _check_before_sending(self, engine: Engine, packet: bytes, now: float) -> None:
-        """A master that was late has released before any advert leaves."""
+        """Check that only a master sends adverts, and that a late one has released its addresses.
+
+        A bow-out, the advert with which a master resigns, is always allowed.
+        """
         header = decode_untrusted(packet)
         is_advert = len(packet) == HEADER_LENGTH or packet[HEADER_LENGTH + 1] == 1
         if header.is_bow_out:
             self.spoke_at = now
         if not is_advert or header.is_bow_out:
             return
-        if (
-            now - self.spoke_at
-            > max(_LEASE_FACTOR * self.config.advertisement_interval_s, _HANDOVER_S)
-            and self.holds
-        ):
+        silence_s = now - self.spoke_at
+        lease_s = max(_LEASE_FACTOR * self.config.advertisement_interval_s, _HANDOVER_S)
+        if silence_s > lease_s and self.holds:
             raise InvariantViolation(
-                f"host {self.number} advertises {now - self.spoke_at:.3f} s after its last advert and never let go"
+                f"host {self.number} advertises {silence_s:.3f} s after its last advert and never "
+                "let go"
             )
         if not engine.state.holds_addresses:
             raise InvariantViolation(f"host {self.number} advertises as {engine.state}")

@@ -1,4 +1,7 @@
-"""A virtual segment: who hears whom, and what happens to a packet on the way."""
+"""A simulated network segment with partitions, loss, duplication, delay and reordering.
+
+The demo and the simulation tests send CARP packets through it. Hosts are identified by number.
+"""
 
 __all__ = ["Impairments", "Network", "address_of", "origin_of"]
 
@@ -12,45 +15,52 @@ from carp_protocol.messages import Origin
 
 @dataclass(frozen=True, slots=True)
 class Impairments:
-    """What the segment does to packets, each copy on its own."""
+    """What the network does to packets.
+
+    Each receiver's copy is affected independently. ``loss``, ``duplication`` and ``reordering`` are
+    probabilities.
+    """
 
     loss: float = 0.0
     duplication: float = 0.0
     reordering: float = 0.0
-    """Share of copies that take ``reorder_s`` longer than the others."""
+    """The share of packets that take ``reorder_s`` longer than the others."""
     delay_s: float = 0.0002
     jitter_s: float = 0.0002
     reorder_s: float = 0.05
 
     @property
     def worst_delay_s(self) -> float:
+        """The longest time that a packet can take."""
         return self.delay_s + self.jitter_s + (self.reorder_s if self.reordering else 0.0)
 
 
 @dataclass(slots=True)
 class Network:
-    """Every copy of every packet is decided here, from one seed."""
+    """Decides the fate of every packet with the seeded random number generator ``dice``."""
 
     dice: random.Random
     weather: Impairments = Impairments()
     cut: set[tuple[int, int]] = field(default_factory=set)
-    """Pairs (from, to) between which nothing arrives."""
+    """The (sender, receiver) pairs between which nothing arrives."""
     recorded: list[tuple[int, bytes]] = field(default_factory=list)
-    """What an attacker on the segment has seen: sender and packet."""
+    """Every packet with its sender, for tests of replay attacks."""
 
     def reaches(self, sender: int, receiver: int) -> bool:
+        """Return whether no partition blocks this direction."""
         return (sender, receiver) not in self.cut
 
     def survives(self) -> bool:
-        """Whether one packet gets through the weather."""
+        """Draw whether one packet escapes random loss."""
         return self.dice.random() >= self.weather.loss
 
     def delay_s(self) -> float:
+        """Draw the delay of one packet."""
         late = self.weather.reorder_s if self.dice.random() < self.weather.reordering else 0.0
         return self.weather.delay_s + self.dice.random() * self.weather.jitter_s + late
 
     def copies(self, sender: int, receiver: int) -> Iterator[float]:
-        """The delay of each copy of one packet that arrives."""
+        """Yield the delay of each copy of a packet that arrives: none, one or two."""
         if not self.reaches(sender, receiver):
             return
         for _ in range(1 + (self.dice.random() < self.weather.duplication)):
@@ -58,7 +68,7 @@ class Network:
                 yield self.delay_s()
 
     def partition(self, *sides: set[int]) -> None:
-        """Nothing passes from one side to another."""
+        """Block all traffic between the given sets of hosts."""
         self.cut = {
             (a, b)
             for side in sides
@@ -69,16 +79,16 @@ class Network:
         }
 
     def heal(self) -> None:
-        """Everybody hears everybody, and nothing is lost."""
+        """Remove all partitions, and reset the impairments to their defaults."""
         self.cut.clear()
         self.weather = Impairments()
 
 
 def address_of(number: int) -> str:
-    """The own address of a member."""
+    """Return the IP address of the host with this number."""
     return f"10.0.0.{number}"
 
 
 def origin_of(number: int, **fields: Any) -> Origin:
-    """Where a packet of this member comes from."""
+    """Return the IP header fields of an advert from this host. ``fields`` overrides them."""
     return Origin(address_of(number), "224.0.0.18", 255)._replace(**fields)

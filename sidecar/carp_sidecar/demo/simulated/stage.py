@@ -1,4 +1,8 @@
-"""The stage with simulated hosts. It runs in step with the wall clock."""
+"""Runs the steps of ``carp-sidecar demo`` on simulated hosts.
+
+The simulation is slowed down to real time, so that the user can watch it. Each method simulates
+what the real daemon (the sidecar) or its host would do.
+"""
 
 __all__ = ["SimulatedStage"]
 
@@ -30,7 +34,7 @@ AHEAD_S = 0.01
 
 
 class SimulatedStage(Stage):
-    """``clock`` and ``pause`` are the wall clock. Tests replace them."""
+    """Three simulated hosts. ``clock`` and ``pause`` give real time, and tests replace them."""
 
     errors = (SceneFailed, InvariantViolation)
 
@@ -49,61 +53,63 @@ class SimulatedStage(Stage):
             preemption=Preemption(enabled=True),
         )
         self._world = World(
-            [replace(group, advskew=rank) for rank in ADVSKEWS.values()],
+            [replace(group, advskew=advskew) for advskew in ADVSKEWS.values()],
             seed=int.from_bytes(os.urandom(4)),
         )
         self._hosts = dict(zip(ADVSKEWS, self._world.hosts.values(), strict=True))
-        self._told = dict.fromkeys(ADVSKEWS, 0)
-        self._clock, self._pause = clock, pause
+        self._effects_seen = dict.fromkeys(ADVSKEWS, 0)
+        self._clock = clock
+        self._pause = pause
         self._offset_s = self._world.now - clock()
         super().__init__(new_story(lambda: self._world.now, simulated=True))
 
     def sleep(self, seconds: float) -> None:
-        """Let simulated time pass, one probe after the other, and not faster than real time."""
+        """Advance the simulation one probe at a time, no faster than real time."""
         end_s = self._world.now + seconds
         while self._world.now < end_s:
             self._world.run(PROBE_EVERY_S)
-            self._tell_changes()
+            self._record_changes()
             self._probe()
-            if (early_s := self._world.now - self._offset_s - self._clock()) > AHEAD_S:
+            early_s = self._world.now - self._offset_s - self._clock()
+            if early_s > AHEAD_S:
                 self._pause(early_s)
 
-    def _tell_changes(self) -> None:
-        fresh = [
+    def _record_changes(self) -> None:
+        new_effects = [
             (at, name, effect)
             for name, host in self._hosts.items()
-            for at, effect in host.effects[self._told[name] :]
+            for at, effect in host.effects[self._effects_seen[name] :]
         ]
-        for _, name, effect in sorted(fresh, key=itemgetter(0)):
+        for _, name, effect in sorted(new_effects, key=itemgetter(0)):
             if change := _as_change(effect):
                 self.story.tell(name, describe_change(change))
         for name, host in self._hosts.items():
             self.story.hosts[name].state = host.state.value if host.engine else ""
-            self._told[name] = len(host.effects)
+            self._effects_seen[name] = len(host.effects)
 
     def _probe(self) -> None:
-        answerer = ""
+        responder = ""
         if reply := self._world.ping():
-            answerer = next(name for name, host in self._hosts.items() if host is reply[0])
-        self.story.probed(self.story.now_s, answerer)
+            responder = next(name for name, host in self._hosts.items() if host is reply[0])
+        self.story.probed(self.story.now_s, responder)
 
     def start_sidecar(self, name: str) -> None:
-        """A simulated sidecar starts in no time."""
+        """Start the engine, which takes no simulated time."""
         self._world.boot(self._hosts[name].number)
 
     def cut_power(self, name: str) -> None:
-        """The engine is gone, and the host replies to nothing."""
+        """Stop the engine, and make the host unreachable."""
         self._world.crash(self._hosts[name].number)
 
     def return_power(self, name: str) -> None:
-        """Nothing to do: a simulated host boots when its sidecar starts."""
+        """Do nothing, because a simulated host boots when its sidecar starts."""
 
     def hand_over(self, name: str) -> None:
-        """As the command does it."""
+        """Start a handover, as ``carp-sidecar handover`` does."""
         self._world.do(self._hosts[name].number, lambda engine, now: engine.handover(now))
 
     def terminate(self, name: str) -> None:
-        """Close the engine, and end it when it is done."""
+        """Shut the engine down gracefully, and wait until it has finished."""
         number = self._hosts[name].number
         self._world.do(number, lambda engine, now: engine.close(now))
         while not self._world.engine(number).closed:
@@ -111,22 +117,22 @@ class SimulatedStage(Stage):
         self._world.crash(number, host=False)
 
     def kill(self, name: str) -> None:
-        """The engine is gone, and its guardian acts."""
+        """Stop the engine at once, and let the guardian process clean up."""
         self._world.kill(self._hosts[name].number)
 
     def cut_off(self, name: str) -> None:
-        """The client stays with the other hosts."""
+        """Partition the network. The client stays on the side of the other hosts."""
         number = self._hosts[name].number
         self._world.network.partition({number}, {CLIENT, *self._world.hosts} - {number})
 
     def reconnect(self, name: str) -> None:
-        """The host reaches everybody again."""
+        """Remove the partition around the host."""
         network = self._world.network
         network.cut = {pair for pair in network.cut if self._hosts[name].number not in pair}
 
 
 def _as_change(effect: Effect) -> dict[str, object] | None:
-    """The effect as a sidecar reports it to ``carp-sidecar watch``; None if it does not."""
+    """Convert an effect to an event of ``carp-sidecar watch``, or to None if there is none."""
     if isinstance(effect, StateChanged):
         return {
             "event": "transition",

@@ -1,11 +1,17 @@
-"""Hosts, a segment and a clock that only moves when told: the whole of a cluster in one process, decided by one seed."""
+"""A deterministic discrete-event simulation of one CARP group on one network.
 
-# ruff: noqa: S311 - the dice decide delays and losses, not secrets
+Each simulated host runs the real election engine. The clock advances only in ``run()``, and one
+seed decides all delays and losses, so every run can be repeated. The demo and the simulation tests
+use it.
+"""
+
+# ruff: noqa: S311 - the random numbers decide delays and losses, not secrets
 
 __all__ = ["CLIENT", "World"]
 
 import heapq
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import count
 from random import Random
 
@@ -20,14 +26,18 @@ from carp_sidecar.demo.simulated.network import Impairments, Network, address_of
 CLIENT = 0
 """The client's number on the network. Members are numbered from 1."""
 KERNEL_S = 0.3
-"""How long a slow kernel needs."""
+"""How long a slow kernel takes to add or remove addresses."""
 REFUSAL_S = 0.001
+"""How long a kernel takes to reject a request."""
 GUARDIAN_S = 0.1
-"""From a guardian's bow-out to the removal of the addresses. The real one waits for an announcement, which this network does not carry."""
+"""How long after a crash of the daemon its guardian process removes the addresses.
+
+The real guardian waits for the successor's gratuitous ARP, which this network does not carry.
+"""
 
 
 class World:
-    """Members are numbered from 1. ``configs`` in that order."""
+    """The hosts, the network and the clock. Host 1 runs the first of ``configs``, and so on."""
 
     def __init__(
         self, configs: Sequence[GroupConfig], seed: int = 0, weather: Impairments | None = None
@@ -55,25 +65,33 @@ class World:
         rolled_back: bool = False,
         up_since: float | None = None,
     ) -> None:
-        """Start members; ``lost``: without their state, ``rolled_back``: with the id but an epoch from long ago.
+        """Start the daemon on these hosts, or on all hosts if none is given.
 
-        ``up_since``: for how long their hosts are up, if they are not starting.
+        A daemon stores its sender ID and an epoch, which counts its starts. With ``lost``, it
+        starts without that state. With ``rolled_back``, it keeps its ID but has an old epoch, as
+        after a restore from backup. ``up_since`` is passed to the engine if the host was already
+        up.
         """
         for number in numbers or self.hosts:
             host = self.hosts[number]
-            identity = Identity(
-                host.identity.sender_id, 1 if rolled_back else host.identity.epoch + 1
-            )
-            host.boot(
-                self.now, Identity(self.dice.getrandbits(64), 1) if lost else identity, up_since
-            )
-            self._after(host)
+            if lost:
+                identity = Identity(self.dice.getrandbits(64), 1)
+            else:
+                epoch = 1 if rolled_back else host.identity.epoch + 1
+                identity = Identity(host.identity.sender_id, epoch)
+            host.boot(self.now, identity, up_since)
+            self._dispatch_output(host)
 
     def crash(self, number: int, *, host: bool = True) -> None:
+        """Stop the whole host at once, or only its daemon if ``host`` is false."""
         self.hosts[number].die(host=host)
 
     def kill(self, number: int) -> None:
-        """SIGKILL for the process alone: its guardian sends the bow-out that was signed in advance, and removes the addresses later."""
+        """Send SIGKILL to the daemon, and simulate its guardian process.
+
+        The guardian sends the bow-out, an advert signed in advance that tells the backups to take
+        over at once. It removes the addresses a little later.
+        """
         host = self.hosts[number]
         presigned_bow_out = host.engine.presigned_bow_out() if host.engine and host.holds else None
         host.die(host=False)
@@ -84,16 +102,16 @@ class World:
         if presigned_bow_out:
             host.holds = True
             host.outbox.append(presigned_bow_out)
-            self._at(GUARDIAN_S, release)
-        self._after(host)
+            self._schedule(GUARDIAN_S, release)
+        self._dispatch_output(host)
 
     def do(self, number: int, action: Callable[[Engine, float], object]) -> None:
-        """Give one member an input of another kind than packets and timers."""
+        """Call ``action`` with the engine of one host, for inputs other than packets and timers."""
         self.hosts[number].feed(action, self.now)
-        self._after(self.hosts[number])
+        self._dispatch_output(self.hosts[number])
 
     def run(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance the clock, and process the events and timers in their order."""
         end = self.now + seconds
         while True:
             timers = [
@@ -112,66 +130,71 @@ class World:
                 heapq.heappop(self._events)[2]()
             else:
                 self.hosts[number].tick(self.now)
-                self._after(self.hosts[number])
+                self._dispatch_output(self.hosts[number])
 
     def engine(self, number: int) -> Engine:
+        """Return the engine of a host whose daemon is running."""
         engine = self.hosts[number].engine
         assert engine is not None
         return engine
 
     def ping(self) -> tuple[Host, float] | None:
-        """A client pings the group's address. Returns the host that replies and the round trip in seconds, or None without a reply.
+        """Ping the group's address from the client.
 
-        If it reaches several hosts that hold the address, the one that announced it last replies.
+        Returns the host that replies and the round-trip time in seconds, or None without a reply.
+        If several reachable hosts have the address, the one that announced it last replies.
         """
-        holders = [
+        candidates = [
             host
             for host in self.hosts.values()
             if host.holds and self.network.reaches(CLIENT, host.number)
         ]
-        if not holders:
+        if not candidates:
             return None
-        host = max(holders, key=lambda one: one.announced_at)
+        host = max(candidates, key=lambda candidate: candidate.announced_at)
         delay_s = self._round_trip(CLIENT, host.number)
         return None if delay_s is None else (host, delay_s)
 
-    def _at(self, delay_s: float, event: Callable[[], None]) -> None:
+    def _schedule(self, delay_s: float, event: Callable[[], None]) -> None:
         heapq.heappush(self._events, (self.now + delay_s, next(self._order), event))
 
-    def _after(self, host: Host) -> None:
-        """What a host put out goes on its way."""
-        packets, host.outbox = host.outbox, []
+    def _dispatch_output(self, host: Host) -> None:
+        """Put a host's packets on the network, and start its probes and kernel requests."""
+        packets = host.outbox
+        host.outbox = []
         for packet in packets:
             self.network.recorded.append((host.number, packet))
             for receiver in self.hosts:
                 if receiver != host.number:
                     for delay_s in self.network.copies(host.number, receiver):
-                        self._at(
-                            delay_s,
-                            lambda to=receiver, data=packet: self._deliver(data, host.number, to),  # type: ignore[misc]
-                        )
-        effects, host.pending = host.pending, []
+                        deliver = partial(self._deliver, packet, host.number, receiver)
+                        self._schedule(delay_s, deliver)
+        effects = host.pending
+        host.pending = []
         for effect in effects:
             if isinstance(effect, ProbeMaster):
                 self._probe_master(host, effect.source)
             elif isinstance(effect, ProbeAddress):
                 self._probe_address(host)
             elif isinstance(effect, (AddAddresses, RemoveAddresses)):
-                self._kernel_answers(host, effect)
+                self._schedule_kernel_reply(host, effect)
 
     def _deliver(self, data: bytes, sender: int, receiver: int) -> None:
         host = self.hosts[receiver]
         host.feed(lambda engine, now: engine.receive_packet(data, origin_of(sender), now), self.now)
-        self._after(host)
+        self._dispatch_output(host)
 
-    def _round_trip(self, asker: int, asked: int) -> float | None:
-        """The time until an answer is back; None: it does not come."""
-        there_and_back = self.network.reaches(asker, asked) and self.network.reaches(asked, asker)
-        if not there_and_back or not (self.network.survives() and self.network.survives()):
+    def _round_trip(self, sender: int, receiver: int) -> float | None:
+        """Return the round-trip time of a request, or None if it or its reply is lost."""
+        is_connected = self.network.reaches(sender, receiver) and self.network.reaches(
+            receiver, sender
+        )
+        if not is_connected or not (self.network.survives() and self.network.survives()):
             return None
         return self.network.delay_s() + self.network.delay_s()
 
     def _probe_master(self, host: Host, source: str) -> None:
+        """Simulate a backup's probes of the master's host and of its daemon."""
         for other in self.hosts.values():
             if other.address != source or not other.alive or other is host:
                 continue
@@ -180,42 +203,45 @@ class World:
                 answers.append(ProbeAnswer.PORT_UNREACHABLE)
             elif not other.stalled:
                 answers.append(ProbeAnswer.PROCESS_ANSWERED)
-            for evidence in answers:
-                self._evidence(host, other, evidence)
+            for answer in answers:
+                self._schedule_probe_answer(host, other, answer)
 
-    def _evidence(self, host: Host, other: Host, evidence: ProbeAnswer) -> None:
+    def _schedule_probe_answer(self, host: Host, other: Host, answer: ProbeAnswer) -> None:
         delay_s = self._round_trip(host.number, other.number)
         if delay_s is not None:
-            self._input(
+            self._schedule_input(
                 delay_s,
                 host,
-                lambda engine, now: engine.receive_probe_answer(evidence, other.address, now),
+                lambda engine, now: engine.receive_probe_answer(answer, other.address, now),
             )
 
     def _probe_address(self, host: Host) -> None:
+        """Simulate an ARP probe, which every other host with the virtual address answers."""
         for other in self.hosts.values():
             delay_s = self._round_trip(host.number, other.number)
             if other is not host and other.alive and other.holds and delay_s is not None:
-                self._input(
-                    delay_s,
-                    host,
-                    lambda engine, _, who=other.address: engine.address_answered(who),  # type: ignore[misc]
-                )
+                self._schedule_address_answer(delay_s, host, other.address)
 
-    def _input(self, delay_s: float, host: Host, give: Callable[[Engine, float], object]) -> None:
+    def _schedule_address_answer(self, delay_s: float, host: Host, source: str) -> None:
+        self._schedule_input(delay_s, host, lambda engine, _: engine.address_answered(source))
+
+    def _schedule_input(
+        self, delay_s: float, host: Host, action: Callable[[Engine, float], object]
+    ) -> None:
         def arrive() -> None:
-            host.feed(give, self.now)
-            self._after(host)
+            host.feed(action, self.now)
+            self._dispatch_output(host)
 
-        self._at(delay_s, arrive)
+        self._schedule(delay_s, arrive)
 
-    def _kernel_answers(self, host: Host, effect: AddAddresses | RemoveAddresses) -> None:
-        asking = host.ownership
-        assert asking is not None
+    def _schedule_kernel_reply(self, host: Host, effect: AddAddresses | RemoveAddresses) -> None:
+        ownership = host.ownership
+        assert ownership is not None
 
         def answer(_: Engine, now: float) -> None:
-            if asking is host.ownership:  # else the process has ended meanwhile
-                host.kernel_answers(effect, asking, now)
+            # Drop the reply if the daemon has exited in the meantime.
+            if ownership is host.ownership:
+                host.kernel_answers(effect, ownership, now)
 
         delay_s = KERNEL_S if host.kernel is KernelBehaviour.SLOW else REFUSAL_S
-        self._input(delay_s, host, answer)
+        self._schedule_input(delay_s, host, answer)
