@@ -213,7 +213,7 @@ class CarpNode:
         report would still look healthy. So the planner raises a roll call whenever a node becomes
         ready. The number of that call is ``ready_since_ms``, so the operator needs no memory of it.
         """
-        return self.answered_roll_call is None or self.answered_roll_call >= node.ready_since_ms
+        return not self.answered_roll_call or self.answered_roll_call >= node.ready_since_ms
 
     def has_own(self, address: str) -> bool:
         """A sidecar leaves its virtual addresses out when it reports the interfaces."""

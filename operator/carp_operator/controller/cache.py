@@ -395,6 +395,8 @@ class Cache(VersionedCache):
             self._changes.written.add(name)
 
         # The answer to a roll call changes no report, but it proves that all reports of the node are current.
+        if known.answered_roll_call is None and now.answered_roll_call is not None:
+            self._changes.written.add(name)  # This agent can get its first roll call.
         if now.answered_roll_call is None:
             has_new_generation = now.observed_generation != known.observed_generation
             answers_roll_call = now.roll_call > 0 and has_new_generation

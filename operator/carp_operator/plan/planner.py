@@ -405,7 +405,8 @@ class Planner:
             ]
             # The number of a roll call never goes down, or the node would seem not to have been asked.
             call = max(draft.calls.get(node, 0), current.roll_call if current else 0)
-            if wanted:  # See ``CarpNode.has_reported_since_ready``.
+            if current and current.answered_roll_call is not None:
+                # See ``CarpNode.has_reported_since_ready``.
                 call = max(call, world.nodes[node].ready_since_ms)
             is_same = (
                 current

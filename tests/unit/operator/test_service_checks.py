@@ -60,6 +60,8 @@ def test_a_node_without_kube_proxy_is_not_the_successor():
 def test_a_node_that_has_not_reported_since_its_reboot_is_not_the_successor():
     world = with_kube_proxy()
     rebooted = world.status("lan-1")["successor"]
+    world.add_node(rebooted, since=world.time)
+    wait(world)
     world.agents[rebooted].reporting = False
     world.add_node(rebooted, since=world.time)
     wait(world)
