@@ -9,7 +9,7 @@ import time
 import pytest
 
 from carp_sidecar.clients import reports
-from carp_sidecar.clients.table import MOST_CONNECTIONS
+from carp_sidecar.clients.table import MAX_CONNECTIONS
 from lab.detour import SOURCES
 from lab.detour_setups import Service, Setup
 from lab.namespace import wait_until
@@ -104,6 +104,26 @@ def test_a_handover_wakes_the_clients_that_cannot_go_on_and_closes_their_sockets
     wait_no_sockets(a.host, VIP4)
     servers["a"].speak()
     wait_outcome(going_on, "answered")
+
+
+@pytest.mark.slow
+def test_an_ipv6_client_outlasts_the_stop_of_the_former_master_but_not_the_death_of_its_host(lab, servers, clients):
+    a, b = start(lab, addresses=BOTH, reset_after="2s")
+    answered = clients.open(VIP6, QUIET)
+    wait_copied(b, len(answered))
+    hand_over(a, b)
+    a.stop()
+    time.sleep(4)
+    servers["a"].speak()
+    wait_outcome(answered, "answered")
+
+    wait_rules(a.start())
+    hand_over(b, a)
+    silent = clients.open(VIP6, QUIET)
+    wait_copied(b, len(silent))
+    hand_over(a, b)
+    lab.kill(a.host)
+    wait_outcome(silent, "reset")
 
 
 @pytest.mark.acceptance
@@ -344,7 +364,7 @@ def test_a_flood_at_the_address_fills_the_list_only_to_its_limit(lab, clients):
     while not a.group()["client_list"]["evicted"]:
         flood(0x10, range(sent, sent + 5000))
         sent += 5000
-    assert max(member.group()["client_list"]["connections"] for member in (a, b)) <= MOST_CONNECTIONS
+    assert max(member.group()["client_list"]["connections"] for member in (a, b)) <= MAX_CONNECTIONS
     assert [member.group()["transitions"] for member in (a, b)] == [2, 1]
 
 

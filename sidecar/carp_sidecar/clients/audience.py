@@ -1,4 +1,7 @@
-"""Decides which backups of a group get its list, and sends it to them."""
+"""Sends a master's list of TCP clients to the backups that have subscribed to it.
+
+Only the two backups that would take over first get a copy. The others are on standby.
+"""
 
 __all__ = ["Audience", "Subscriber"]
 
@@ -7,12 +10,15 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from carp_sidecar.clients.connection import Channel
-from carp_sidecar.clients.stream import MOST_RECORDS, Kind, Message, encode
+from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message, encode
 from carp_sidecar.clients.table import Record, Table
 from carp_sidecar.clients.tasks import Tasks, in_batches
 
-_MOST_COPIES = 2
-"""Each copy costs the master processor time for every connection. Two are enough if the master and one backup die together."""
+_MAX_COPIES = 2
+"""Each copy costs the master processor time for every connection.
+
+Two are enough if the master and one backup die together.
+"""
 
 
 class _Copy(Enum):
@@ -52,7 +58,9 @@ class Audience:
         return sorted(one.peer for one in self.subscribers.values() if one.copy is _Copy.COMPLETE)
 
     def add(self, channel: Channel, peer: str, rank: bytes) -> None:
-        """A new subscriber replaces an earlier one of the same host, whose connection may have died unnoticed."""
+        """A new subscriber replaces an earlier one of the same host, whose connection may have died
+        unnoticed.
+        """
         for earlier in [one for one in self.subscribers.values() if one.peer == peer]:
             self.remove(earlier.channel)
             earlier.channel.refuse()  # If it lives after all, its backup subscribes again.
@@ -63,7 +71,10 @@ class Audience:
             subscriber.stop_sending()
 
     def keep_only(self, keys: tuple[bytes, ...]) -> None:
-        """End the channels that use another key. Their backups subscribe again with the key that they have then."""
+        """End the channels that use another key.
+
+        Their backups subscribe again with the key that they have then.
+        """
         for channel in [channel for channel in self.subscribers if channel.key not in keys]:
             self.remove(channel)
             channel.refuse()
@@ -71,9 +82,9 @@ class Audience:
     def choose(self) -> None:
         """Give the list to the best backups, and take it from the others."""
         ranked = sorted(self.subscribers.values(), key=lambda one: one.rank)
-        for subscriber in ranked[:_MOST_COPIES]:
+        for subscriber in ranked[:_MAX_COPIES]:
             self.supply(subscriber)
-        for subscriber in ranked[_MOST_COPIES:]:
+        for subscriber in ranked[_MAX_COPIES:]:
             if subscriber.copy is not _Copy.STANDBY:
                 subscriber.stop_sending(_Copy.STANDBY)
                 subscriber.channel.send(Message(Kind.STANDBY))
@@ -86,7 +97,10 @@ class Audience:
             subscriber.sending = self._tasks.create(self._send_list(subscriber))
 
     def dismiss(self) -> None:
-        """This member is not master any more. If it becomes master again, every subscriber starts from the beginning."""
+        """This member is not master any more.
+
+        If it becomes master again, every subscriber starts from the beginning.
+        """
         for subscriber in self.subscribers.values():
             subscriber.stop_sending()
 
@@ -111,8 +125,11 @@ class Audience:
                     subscriber.channel.send(Message(Kind.COMPLETE, text=problem))
 
     async def _send_list(self, subscriber: Subscriber) -> None:
-        """Changes are published meanwhile. Each batch is read when it is sent, so it never overwrites a newer change."""
-        async for keys in in_batches(self._table.all_keys(), MOST_RECORDS):
+        """Changes are published meanwhile.
+
+        Each batch is read when it is sent, so it never overwrites a newer change.
+        """
+        async for keys in in_batches(self._table.all_keys(), MAX_RECORDS):
             subscriber.channel.send(
                 Message(Kind.RECORDS, records=[(key, self._table.numbers(key)) for key in keys])
             )

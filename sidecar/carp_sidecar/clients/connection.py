@@ -17,7 +17,7 @@ BROKEN = (OSError, EOFError, BadStream)
 _SILENCE_S = 10
 """The kernel ends a connection whose other host has not acknowledged anything for this long."""
 _KEEP_ALIVE_S = 5
-_MOST_UNSENT = 4 << 20
+_MAX_UNSENT = 4 << 20
 """Bytes. A backup that is further behind loses its connection, and gets the whole list again."""
 _READ_AHEAD = 1 << 14
 
@@ -44,7 +44,10 @@ class Connection:
         return cls(reader, writer, is_master=is_master)
 
     async def greet(self) -> None:
-        """Exchange the nonces. The backup speaks first, so a port scanner gets no byte. The caller sets the deadline."""
+        """Exchange the nonces.
+
+        The backup speaks first, so a port scanner gets no byte. The caller sets the deadline.
+        """
         own = os.urandom(16)
         if not self.is_master:
             self.write(stream.greeting(own))
@@ -56,9 +59,13 @@ class Connection:
         self.nonces = other + own if self.is_master else own + other
 
     async def read(self) -> tuple[Header, bytes]:
-        """Wait for the next frame. An idle connection has none, and TCP's keep-alive notices a dead host."""
-        # A reader with a full buffer never waits, and would keep the event loop. It does not use ``take_turn``,
-        # because it would get one frame for each round of all groups, which wait for these frames.
+        """Wait for the next frame.
+
+        An idle connection has none, and TCP's keep-alive notices a dead host.
+        """
+        # A reader with a full buffer never waits, and would keep the event loop. It does not use
+        # ``take_turn``, because it would get one frame for each round of all groups, which wait for
+        # these frames.
         await asyncio.sleep(0)
         header = stream.parse_header_untrusted(await self._reader.readexactly(stream.HEADER_SIZE))
         return header, await self._reader.readexactly(header.size)
@@ -67,11 +74,14 @@ class Connection:
         if self._writer.is_closing():
             return
         self._writer.write(data)
-        if self._writer.transport.get_write_buffer_size() > _MOST_UNSENT:
+        if self._writer.transport.get_write_buffer_size() > _MAX_UNSENT:
             self.abort()
 
     async def drain(self) -> None:
-        """Wait until there is room for more. This never raises, because the task that reads handles the end of a connection."""
+        """Wait until there is room for more.
+
+        This never raises, because the task that reads handles the end of a connection.
+        """
         try:
             async with asyncio.timeout(_SILENCE_S):
                 await self._writer.drain()
@@ -104,7 +114,7 @@ class Channel:
 
     async def send_records(self, kind: Kind, records: Sequence[Record]) -> None:
         """Send any number of records, as fast as the other side reads them."""
-        async for batch in in_batches(records, stream.MOST_RECORDS):
+        async for batch in in_batches(records, stream.MAX_RECORDS):
             self.send(Message(kind, records=batch))
             await self.connection.drain()
 
@@ -114,5 +124,5 @@ class Channel:
         self.on_refusal()
 
     def open_untrusted(self, sealed: bytes) -> Message | None:
-        """Raises BadStream."""
+        """Verify, decrypt and parse the body of a frame. Raises BadStream."""
         return self._received.open_untrusted(sealed)

@@ -1,4 +1,7 @@
-"""Connects a backup to the hosts of its masters. All groups with the same master share one connection."""
+"""Fetches the list of TCP clients for a backup, over a connection to the host of its master.
+
+All groups with the same master share one connection, and each has its own channel on it.
+"""
 
 __all__ = ["Endpoint", "Follower", "Subscription"]
 
@@ -15,6 +18,7 @@ from carp_sidecar.clients.stream import BadStream, Kind, Message
 from carp_sidecar.clients.tasks import Tasks, take_turn
 
 _CONNECT_S = 3.0
+_PROBE_S = 0.5
 _FIRST_PAUSE_S = 0.2
 _LONGEST_PAUSE_S = 15.0
 """A master that is a BSD refuses every attempt."""
@@ -30,7 +34,7 @@ class Endpoint(NamedTuple):
 
 
 class Subscription:
-    """The wish of one group for the list of one master. It outlasts connections."""
+    """The request of one group for the list of one master. It is renewed after a reconnect."""
 
     def __init__(
         self,
@@ -48,7 +52,7 @@ class Subscription:
         self.receive = receive
         self.channel: Channel | None = None
         self.problem = ""
-        """Why the master has sent nothing since the last failure, a phrase."""
+        """Why the master has sent nothing since the last failure. Empty if all is well."""
 
     def send(self, message: Message) -> None:
         """Without a connection, the message is lost."""
@@ -62,6 +66,26 @@ class Follower:
     def __init__(self) -> None:
         self._masters: dict[Endpoint, _Master] = {}
         self._tasks = Tasks("the connection to a master")
+        self._probes: dict[Endpoint, asyncio.Future[bool]] = {}
+
+    async def probe(self, endpoint: Endpoint) -> bool:
+        """Return whether a host accepts or refuses a connection. All groups share one attempt."""
+        if endpoint not in self._probes:
+            self._probes[endpoint] = asyncio.get_running_loop().create_future()
+            self._tasks.start(self._run_probe(endpoint))
+        return await asyncio.shield(self._probes[endpoint])
+
+    async def _run_probe(self, endpoint: Endpoint) -> None:
+        """A probe always takes the same time, which paces its callers."""
+        loop = asyncio.get_running_loop()
+        ends_at = loop.time() + _PROBE_S
+        try:
+            (await _open_socket(endpoint, _PROBE_S)).close()
+            is_alive = True
+        except OSError as error:
+            is_alive = error.errno == errno.ECONNREFUSED
+        await asyncio.sleep(ends_at - loop.time())
+        self._probes.pop(endpoint).set_result(is_alive)
 
     def subscribe(self, subscription: Subscription) -> None:
         """Begin a subscription, or try it again if the master has refused it."""
@@ -121,7 +145,8 @@ class _Master:
                 await self._follow()
             except BROKEN as error:
                 for subscription in self.subscriptions:
-                    # A master ends a connection on which it has refused every channel. The refusal says more than the end.
+                    # A master ends a connection on which it has refused every channel. The refusal
+                    # says more than the end.
                     if not (subscription.problem and isinstance(error, EOFError)):
                         subscription.problem = _describe(error, self._endpoint)
             await asyncio.sleep(self._backoff.next_s())
@@ -149,7 +174,10 @@ class _Master:
     def _receive(self, subscription: Subscription, sealed: bytes) -> None:
         assert subscription.channel
         if not sealed:
-            subscription.problem = f"{self._endpoint.address} refuses the group: it has another key, or its reset_after is Never"
+            subscription.problem = (
+                f"{self._endpoint.address} refuses the group: "
+                "it has another key, or its reset_after is Never"
+            )
             self._close_channel(subscription)
         elif message := subscription.channel.open_untrusted(sealed):
             self._backoff.reset()
@@ -157,16 +185,24 @@ class _Master:
             subscription.receive(message)
 
 
-async def _connect(endpoint: Endpoint) -> Connection:
+async def _open_socket(endpoint: Endpoint, timeout_s: float) -> socket.socket:
     address, port, scope = endpoint
     is_ipv6 = ":" in address
+    destination = (address, port, 0, scope) if is_ipv6 else (address, port)
     opened = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, socket.SOCK_STREAM)
     try:
         opened.setblocking(False)
-        async with asyncio.timeout(_CONNECT_S):
-            await asyncio.get_running_loop().sock_connect(
-                opened, (address, port, 0, scope) if is_ipv6 else (address, port)
-            )
+        async with asyncio.timeout(timeout_s):
+            await asyncio.get_running_loop().sock_connect(opened, destination)
+    except BaseException:
+        opened.close()
+        raise
+    return opened
+
+
+async def _connect(endpoint: Endpoint) -> Connection:
+    opened = await _open_socket(endpoint, _CONNECT_S)
+    try:
         return await Connection.over(opened, is_master=False)
     except BaseException:
         opened.close()
@@ -181,7 +217,10 @@ def _describe(error: Exception, endpoint: Endpoint) -> str:
     if not isinstance(error, OSError) or error.errno in (errno.ECONNRESET, errno.EPIPE):
         return f"{place} has closed the connection"
     if error.errno == errno.ECONNREFUSED:
-        causes = "it runs another CARP program or a version before 0.4.0, its reset_after is Never, or its firewall refuses the port"
+        causes = (
+            "it runs another CARP program or a version before 0.4.0, "
+            "its reset_after is Never, or its firewall refuses the port"
+        )
         return f"{place} is closed: {causes}"
     cause = os.strerror(error.errno) if error.errno else "no answer"
     return f"{place} cannot be reached ({cause}); allow it in the firewall of that host"

@@ -1,17 +1,23 @@
-"""Decides when the clients of one group are woken, and when its sockets are closed. ``Host`` does the IO.
+"""Decides when the silent TCP clients of one group are woken, and when its sockets are closed.
+
+To wake a client is to send it a *tickle*, a TCP keep-alive that makes it reply and so learn that
+its connection is gone. The package's docstring has the overview, and ``Host`` does the IO.
 
 A member goes through these phases. Each has its own tasks, which end with it.
 
-    backup         It copies the list of the master. Once, it closes the sockets that are left from its
-                   time as master.
-    new master     It asks the former master whether that still serves, and wakes the clients if not.
+    backup         It copies the list of the master. It also closes the sockets that are left from
+                   its own time as master.
+    new master     It asks the former master whether that still serves, and wakes the clients if
+                   not. After a planned handover, it wakes the remaining clients if that host dies.
     master         It keeps the list, and sends it to its best backups.
-    former master  After a planned handover, it names the connections that cannot go on, and closes them.
+    former master  After a planned handover, it tells its successor which connections cannot
+                   continue, and closes their sockets.
 
 Which connections can go on after a handover? Those of a pod or a container have no socket at the
 virtual address, and the detour may keep them. A host cannot send from an IPv4 address that it has
 lost, so its IPv4 sockets are dead. But it can do that with IPv6, and a slow request still gets its
-answer. So an IPv6 socket stays until its client has sent a packet to the new master, which resets it.
+answer. So an IPv6 socket stays until its client has sent a packet to the new master, which resets
+it.
 """
 
 __all__ = ["NO_PASSWORD", "GroupClients", "Host", "Role"]
@@ -26,10 +32,10 @@ from carp_protocol.config import GroupConfig
 from carp_sidecar.clients.audience import Audience, Subscriber
 from carp_sidecar.clients.connection import Channel
 from carp_sidecar.clients.follower import Endpoint, Subscription
-from carp_sidecar.clients.stream import MOST_RECORDS, Kind, Message
+from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.table import (
     CLOSED,
-    MOST_CONNECTIONS,
+    MAX_CONNECTIONS,
     UNKNOWN,
     Quota,
     Record,
@@ -56,9 +62,9 @@ _ROUNDS = (
 )
 """For each round of tickles: whether they have the flag SYN, and how long the clients get to reply.
 
-A host answers only a limited number of SYNs a second, so they come second. Linux replies to only one
-tickle of a connection in half a second. The later rounds reach a client whose switch port did not
-forward at first, which can take 30 s with spanning tree.
+A host answers only a limited number of SYNs a second, so they come second. Linux replies to only
+one tickle of a connection in half a second. The later rounds reach a client whose switch port did
+not forward at first, which can take 30 s with spanning tree.
 """
 _TICKLES_AT_ONCE = 16
 NO_PASSWORD = b"\0"
@@ -89,11 +95,14 @@ class Host(Protocol):
 
     @property
     def kernel_problem(self) -> str:
-        """Why the kernel reports no connections, a phrase."""
+        """Why the kernel reports no connections. Empty if it does."""
 
     def subscribe(self, subscription: Subscription) -> None: ...
 
     def unsubscribe(self, subscription: Subscription) -> None: ...
+
+    async def probe(self, endpoint: Endpoint) -> bool:
+        """Return whether the host answers. This takes half a second."""
 
     def tickle(self, records: Sequence[Record], scope: int, *, with_syn: bool) -> None: ...
 
@@ -137,21 +146,27 @@ class GroupClients:
         self._served_at = 0.0
         self._predecessor_left = asyncio.Event()
         self._named: list[bytes] = []
-        """The connections that another member has named as dead, and whose clients are not woken yet."""
+        """The connections that another member has named as dead, and whose clients are not woken
+        yet.
+        """
 
         self._leaving: asyncio.Task[None] | None = None
         self._successor: Subscriber | None = None
         self._may_have_sockets = True  # An earlier process may have been master.
         self._backup_since = self._loop.time()
         self._lingering: dict[bytes, tuple[bytes, bytes]] = {}
-        """The IPv6 sockets that can still answer their clients, each with its handle and the last numbers that this host knew."""
+        """The IPv6 sockets that can still answer their clients, each with its handle and the last
+        numbers that this host knew.
+        """
         self._ended: dict[bytes, bytes] = {}
-        """The connections that have ended at another master, and for which this host may have sockets."""
+        """The connections that have ended at another master, and for which this host may have
+        sockets.
+        """
 
         host.quota.tables.add(self._table)
         self.configure(config)
 
-    # ---- from the daemon --------------------------------------------------------------------------------------
+    # ---- from the daemon -------------------------------------------------------------------------
 
     def configure(self, config: GroupConfig) -> None:
         self.config = config
@@ -164,7 +179,10 @@ class GroupClients:
         self._audience.keep_only(self.keys)
 
     def review(self, heard: str = "") -> None:
-        """Follow the election. ``heard`` is a master that this member has just followed, and may have preempted since."""
+        """Follow the election.
+
+        ``heard`` is a master that this member has just followed, and may have preempted since.
+        """
         if not self._is_closed:
             self._tasks.call(self._review, heard)
 
@@ -232,7 +250,7 @@ class GroupClients:
             else ("Copied", "")
         )
 
-    # ---- phases -----------------------------------------------------------------------------------------------
+    # ---- phases ----------------------------------------------------------------------------------
 
     def _review(self, heard: str) -> None:
         role = self._role()
@@ -281,7 +299,7 @@ class GroupClients:
             self._audience.dismiss()
             self.review()
 
-    # ---- as a backup ------------------------------------------------------------------------------------------
+    # ---- as a backup -----------------------------------------------------------------------------
 
     def _subscribe(self, role: Role) -> None:
         """Have a subscription with the current master, key and rank."""
@@ -305,7 +323,9 @@ class GroupClients:
         self._host.subscribe(self._subscription)
 
     def _drop_stale_copy(self, role: Role) -> None:
-        """Such a master could not say that it still serves, so a split brain would reset its clients."""
+        """Such a master could not say that it still serves, so a split brain would reset its
+        clients.
+        """
         now = self._loop.time()
         if not (role.master and self._subscription and self._subscription.problem):
             self._in_touch_at = now
@@ -343,10 +363,11 @@ class GroupClients:
                 self._predecessor_left.set()
 
     async def _clean_up(self) -> None:
-        """Close the sockets that are left from this host's time as master, when the move has lasted for ``reset_after``.
+        """Close the sockets that are left from this host's time as master, when the move has lasted
+        for ``reset_after``.
 
-        This begins only when the master has answered. A master without this feature would not wake the
-        clients, and if the addresses came back, they would wait for sockets that are gone.
+        This begins only when the master has answered. A master without this feature would not wake
+        the clients, and if the addresses came back, they would wait for sockets that are gone.
         """
         self._is_unsettled = False
         await self._tell_master(Kind.RESET, self._table.take_reset())
@@ -361,7 +382,9 @@ class GroupClients:
         await self._host.close_sockets(dead)
 
     def _has_ended(self, key: bytes) -> bool:
-        """The master's list says nothing about a connection that this host had not listed either, such as a half-closed one."""
+        """The master's list says nothing about a connection that this host had not listed either,
+        such as a half-closed one.
+        """
         was_unlisted = key in self._lingering and self._lingering[key][1] == CLOSED
         return key not in self._table and not was_unlisted
 
@@ -370,11 +393,13 @@ class GroupClients:
             await self._subscription.channel.send_records(kind, records)
 
     async def _let_linger(self, sockets: dict[bytes, bytes]) -> None:
-        async for batch in in_batches(list(sockets), MOST_RECORDS):
+        async for batch in in_batches(list(sockets), MAX_RECORDS):
             self._lingering |= {key: (sockets[key], self._table.numbers(key)) for key in batch}
 
     def _close_lingering(self, records: Sequence[Record]) -> None:
-        """Other numbers show that the client has reached the new master, perhaps with a new connection from the same port."""
+        """Other numbers show that the client has reached the new master, perhaps with a new
+        connection from the same port.
+        """
         ended = []
         for key, numbers in records if self._lingering else ():
             if key in self._lingering and (numbers == CLOSED or numbers != self._lingering[key][1]):
@@ -383,10 +408,13 @@ class GroupClients:
         if ended:
             self._lasting_tasks.start(self._host.close_sockets(ended))
 
-    # ---- as a new master --------------------------------------------------------------------------------------
+    # ---- as a new master -------------------------------------------------------------------------
 
     async def _settle(self) -> None:
-        """Wake all inherited clients, unless the former master hands over in order. While it still serves, they are fine."""
+        """Wake all inherited clients, unless the former master hands over in order.
+
+        While it still serves, they are fine.
+        """
         self._served_at = self._loop.time()
         while not self._predecessor_left.is_set():
             await take_turn()
@@ -400,10 +428,26 @@ class GroupClients:
                 async with asyncio.timeout(min(left_s, _ASK_S)):
                     await self._predecessor_left.wait()
         self._is_unsettled = False
+        predecessor = self._subscription.endpoint if self._subscription else None
         self._unsubscribe()
+        if predecessor and self._predecessor_left.is_set():
+            await self._watch_predecessor(predecessor)
+
+    async def _watch_predecessor(self, endpoint: Endpoint) -> None:
+        """Wake the clients that have stayed with the former master, if its host falls silent.
+
+        Only the host counts, because its sockets and containers work without a sidecar.
+        """
+        answered_at = self._loop.time()
+        while self._table.inherited:
+            if await self._host.probe(endpoint):
+                answered_at = self._loop.time()
+            elif self._loop.time() - answered_at >= self.config.silence_limit_s:
+                await self._wake(list(self._table.inherited))
+                return
 
     def _wake_named(self, records: Sequence[Record]) -> None:
-        if len(self._named) >= MOST_CONNECTIONS:
+        if len(self._named) >= MAX_CONNECTIONS:
             return
         self._table.inherit([(key, numbers) for key, numbers in records if key not in self._table])
         if not self._named:
@@ -418,7 +462,10 @@ class GroupClients:
         await self._wake(keys)
 
     async def _wake(self, keys: list[bytes]) -> None:
-        """Tickle these clients until they reply, and forget those that do not. A reply takes its key out of ``inherited``."""
+        """Tickle these clients until they reply, and forget those that do not.
+
+        A reply takes its key out of ``inherited``.
+        """
         # A member that does not get the addresses steps down, which ends this task.
         while not self._role().has_addresses:
             await _pause()
@@ -436,12 +483,12 @@ class GroupClients:
             if is_done:
                 return
             await asyncio.sleep(reply_s)
-        async for batch in in_batches(keys, MOST_RECORDS):
+        async for batch in in_batches(keys, MAX_RECORDS):
             self._audience.publish(
                 self._table.inherit([(key, CLOSED) for key in batch if key in inherited])
             )
 
-    # ---- as a master ------------------------------------------------------------------------------------------
+    # ---- as a master -----------------------------------------------------------------------------
 
     def subscribed(self, channel: Channel, peer: str, rank: bytes) -> None:
         """A backup has opened a channel."""
@@ -463,7 +510,8 @@ class GroupClients:
                 if self._is_master:
                     self._audience.choose()
             case Kind.ASK:
-                # The event loop that sends the adverts gives this answer, so a sidecar that hangs gives none.
+                # The event loop that sends the adverts gives this answer, so a sidecar that hangs
+                # gives none.
                 self.review()
                 self._successor = subscriber
                 if self._is_master:
@@ -473,7 +521,7 @@ class GroupClients:
             case Kind.RESET if (
                 self._is_master
                 and not self._host.kernel_problem
-                and len(self._ended) < MOST_CONNECTIONS
+                and len(self._ended) < MAX_CONNECTIONS
             ):
                 if not self._ended:
                     self._tasks.start(self._close_ended())
@@ -490,14 +538,17 @@ class GroupClients:
         dead = await self._take_out(
             sockets, lambda key: key in ended and own.get(key, ended[key]) == ended[key]
         )
-        async for batch in in_batches(dead, MOST_RECORDS):
+        async for batch in in_batches(dead, MAX_RECORDS):
             self._audience.publish(self._table.observe([(key, CLOSED) for key, _ in batch]))
         await self._host.close_sockets(dead)
 
-    # ---- as a former master -----------------------------------------------------------------------------------
+    # ---- as a former master ----------------------------------------------------------------------
 
     async def _leave(self) -> None:
-        """Name the dead connections to the successor, and close them. If no successor asks, ``_clean_up`` does that later."""
+        """Name the dead connections to the successor, and close them.
+
+        If no successor asks, ``_clean_up`` does that later.
+        """
         ends_at = self._loop.time() + _SUCCESSOR_S
         while self._role().has_addresses or not (
             self._successor and self._successor.channel in self._audience.subscribers
@@ -510,25 +561,28 @@ class GroupClients:
         sockets = await self._host.find_sockets(self._host.lacks(self.addresses))
         dead = await self._take_out(sockets, self._is_dead)
         keys = [key for key, _ in dead]
-        if (
-            self._is_unsettled
-        ):  # This member had no time to wake the clients of its own predecessor.
+        # This member had no time to wake the clients of its own predecessor.
+        if self._is_unsettled:
             keys += self._table.inherited
         if successor.sending:
             await asyncio.wait([successor.sending])
-        async for batch in in_batches(keys, MOST_RECORDS):
+        async for batch in in_batches(keys, MAX_RECORDS):
             await successor.channel.send_records(
                 Kind.DEAD, [(key, self._table.numbers(key) or UNKNOWN) for key in batch]
             )
         successor.channel.send(Message(Kind.LEFT))
         await self._let_linger(sockets)
         await self._host.close_sockets(dead)
-        # The successor unsubscribes when it has read everything. A process that ended before would reset the connection.
+        # The successor unsubscribes when it has read everything. A process that ended before would
+        # reset the connection.
         while successor.channel in self._audience.subscribers and self._loop.time() < ends_at:
             await _pause()
 
     def _is_dead(self, key: bytes) -> bool:
-        """Whether a socket is useless without its address. A client on this host has the virtual address at both ends."""
+        """Whether a socket is useless without its address.
+
+        A client on this host has the virtual address at both ends.
+        """
         return is_ipv4(key) or client_of(key) in self.addresses
 
     @staticmethod
@@ -537,7 +591,7 @@ class GroupClients:
     ) -> list[tuple[bytes, bytes]]:
         """Remove some of the sockets from the dictionary, and return them."""
         chosen = []
-        async for batch in in_batches(list(sockets), MOST_RECORDS):
+        async for batch in in_batches(list(sockets), MAX_RECORDS):
             chosen += [(key, sockets.pop(key)) for key in batch if is_chosen(key)]
         return chosen
 
@@ -563,6 +617,6 @@ async def _free(dictionaries: list[dict[bytes, bytes]]) -> None:
     """Empty them in steps."""
     for dictionary in dictionaries:
         while dictionary:
-            for _ in range(min(len(dictionary), 4 * MOST_RECORDS)):
+            for _ in range(min(len(dictionary), 4 * MAX_RECORDS)):
                 dictionary.popitem()
             await take_turn()

@@ -1,4 +1,8 @@
-"""Keeps the rules of ``rules`` in the kernel, and reads what they report through NFLOG."""
+"""Learns from the kernel which TCP connections the virtual IPs have.
+
+This module installs the nftables table of ``rules``, restores it if another program removes it, and
+reads the packet headers that the table logs through NFLOG.
+"""
 
 __all__ = ["Reports", "parse_reports_untrusted"]
 
@@ -33,7 +37,10 @@ _BATCH = 128
 """The kernel sends its reports when it has this many, or after 10 ms."""
 _BATCH_BYTES = 16_384
 _BATCHES_PER_S = 400
-"""Limits the processor time that a flood can take. The kernel drops the reports that do not fit into the socket."""
+"""Limits the processor time that a flood can take.
+
+The kernel drops the reports that do not fit into the socket.
+"""
 _BUFFER_BYTES = 4 << 20
 
 # linux/netlink.h, linux/netfilter/nfnetlink_log.h
@@ -46,7 +53,8 @@ _COMMAND, _MODE, _BUFFER_SIZE, _TIMEOUT, _THRESHOLD = range(1, 6)
 _BIND = 1
 _COPY_PACKET = 2
 _START = struct.Struct("=IH10xB9xB")
-"""The length and kind of a message, the family of its packet, and the hook in its first attribute."""
+"""The length and kind of a message, the family of its packet, and the hook in its first attribute.
+"""
 _PRE_ROUTING = 0
 _ADDRESS_SIZES = {socket.AF_INET.value: 4, socket.AF_INET6.value: 16}
 _IPV4_WITHOUT_OPTIONS = 0x45
@@ -54,9 +62,12 @@ _FIN_OR_RST = 0x1 | 0x4
 
 
 def parse_reports_untrusted(datagram: bytes) -> dict[bytes, bytes]:
-    """Return the last record of each connection in a batch. This never raises, and skips packets with IP options.
+    """Return the last record of each connection in a batch.
 
-    The packet is the last attribute of a message and has a fixed length, so no other attribute is read.
+    This never raises, and skips packets with IP options.
+
+    The packet is the last attribute of a message and has a fixed length, so no other attribute is
+    read.
     """
     records = {}
     end = 0
@@ -86,7 +97,7 @@ class Reports:
 
     def __init__(self, rules: Rules, receive: Callable[[dict[bytes, bytes]], None]) -> None:
         self.problem = ""
-        """Why the kernel reports nothing, a phrase."""
+        """Why the kernel reports nothing. Empty if it reports connections."""
         self._loop = asyncio.get_running_loop()
         self._rules = rules
         self._thread = ThreadPoolExecutor(1, "client-rules")
@@ -102,7 +113,10 @@ class Reports:
         self._budget = TokenBucket(_BATCHES_PER_S, burst=_BATCHES_PER_S)
 
     def watch(self, addresses: frozenset[bytes], log_group: int) -> None:
-        """Report the connections of these addresses from now on. Without addresses, there is no table."""
+        """Report the connections of these addresses from now on.
+
+        Without addresses, there is no table.
+        """
         if (addresses, log_group) != (self._addresses, self._log_group):
             self._addresses = addresses
             self._log_group = log_group
@@ -140,7 +154,9 @@ class Reports:
                 await asyncio.sleep(_PAUSE_S)
 
     async def _reconcile(self, addresses: frozenset[bytes], log_group: int) -> None:
-        """Opening and closing a netfilter socket can wait for other programs, so the thread does that too."""
+        """Opening and closing a netfilter socket can wait for other programs, so the thread does
+        that too.
+        """
         if self._socket and not (addresses and log_group == self._socket_group):
             former = self._socket
             self._socket = None
@@ -217,6 +233,9 @@ def _open_log(group: int) -> socket.socket:
 
 def _describe(error: OSError, log_group: int) -> str:
     if error.errno in (errno.EPERM, errno.EBUSY):
-        return f"the kernel refuses NFLOG group {log_group} ({error.strerror}); if another program uses it, change probe_port"
+        return (
+            f"the kernel refuses NFLOG group {log_group} ({error.strerror}); "
+            "if another program uses it, change probe_port"
+        )
     remedy = "it needs nftables with NFT_LOG, NFT_CT and NETFILTER_NETLINK_LOG"
     return f"the kernel cannot report connections ({error.strerror or 'no answer'}); {remedy}"

@@ -1,4 +1,6 @@
-"""The nftables rules that report the TCP connections of the virtual addresses, as netlink bytes. No IO.
+"""The nftables rules that report the TCP connections of the virtual addresses, as netlink bytes.
+
+No IO.
 
 The rules send the header of a segment to NFLOG when a connection has opened, every 10 s while the
 client uses it, and when it ends. The set ``reported`` keeps the other segments from being reported.
@@ -7,8 +9,8 @@ A SYN is never reported, so a SYN flood costs the sidecar nothing.
 The rules need no connection tracking, and see local servers and pods alike. They are the same on a
 master and on a backup, so a takeover needs no transaction.
 
-The comment above each rule is what ``nft list`` prints for IPv4. CLIENT stands for
-``ip saddr . tcp sport . ip daddr . tcp dport``, and TO_CLIENT for the same with both ends exchanged.
+The comment above each rule is what ``nft list`` prints for IPv4. CLIENT stands for ``ip saddr . tcp
+sport . ip daddr . tcp dport``, and TO_CLIENT for the same with both ends exchanged.
 """
 
 __all__ = ["REPORTED_BYTES", "TICKLE_PRIORITY", "Rules"]
@@ -20,7 +22,7 @@ from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from carp_common.kernel import nft_encoding as nft
-from carp_sidecar.clients.table import MOST_CONNECTIONS
+from carp_sidecar.clients.table import MAX_CONNECTIONS
 
 TICKLE_PRIORITY = struct.pack("=I", 0xCA7B0000)
 """The rules recognise a tickle by this priority, and so do those of the detour."""
@@ -107,7 +109,10 @@ class Rules:
         return self._table.find()
 
     def find(self, addresses: Collection[bytes], log_group: int) -> bytes:
-        """A request that fails unless the table is that of ``build``. An administrator may have loaded an older one."""
+        """A request that fails unless the table is that of ``build``.
+
+        An administrator may have loaded an older one.
+        """
         return self._table.find_chain(_edition(addresses, log_group))
 
     def build(self, addresses: Collection[bytes], log_group: int) -> list[bytes]:
@@ -132,9 +137,7 @@ class Rules:
         yield table.set(virtual, version.address)
         yield from table.elements(virtual, [nft.element(address) for address in addresses])
         connection = version.address.then(nft.PORT).then(version.address).then(nft.PORT)
-        yield table.set(
-            reported, connection, flags=nft.TIMEOUT | nft.DYNAMIC, size=MOST_CONNECTIONS
-        )
+        yield table.set(reported, connection, flags=nft.TIMEOUT | nft.DYNAMIC, size=MAX_CONNECTIONS)
         yield table.chain(chain)
 
         is_tcp = version.is_tcp()
@@ -151,7 +154,8 @@ class Rules:
         # A client may use its port again.
         # nft: tcp flags syn delete @reported4 { CLIENT } accept
         yield table.rule(chain, is_tcp, _has_flag(_SYN), client, _change(reported, _DELETE), accept)
-        # nft: tcp flags fin,rst log group 9112 snaplen 36 update @reported4 { CLIENT timeout 1s } accept
+        # nft: tcp flags fin,rst log group 9112 snaplen 36
+        # nft:     update @reported4 { CLIENT timeout 1s } accept
         yield table.rule(chain, is_tcp, _has_flag(_FIN | _RST), report, client, note_end, accept)
         # If the set is full, the rule ends before the report.
         # nft: CLIENT != @reported4 add @reported4 { CLIENT timeout 10s } log group 9112 snaplen 36
@@ -163,7 +167,8 @@ class Rules:
         is_no_refusal = nft.match(
             nft.payload(nft.TRANSPORT_HEADER, _TCP_SEQUENCE_AT, 4), bytes(4), nft.NOT_EQUAL
         )
-        # nft: tcp flags fin,rst tcp sequence != 0 ip saddr @addresses4 log group 9112 snaplen 36 update @reported4 { TO_CLIENT timeout 1s }
+        # nft: tcp flags fin,rst tcp sequence != 0 ip saddr @addresses4 log group 9112 snaplen 36
+        # nft:     update @reported4 { TO_CLIENT timeout 1s }
         yield table.rule(
             "sent",
             is_tcp,
@@ -175,7 +180,8 @@ class Rules:
             note_end,
         )
 
-        # Connection tracking would take a tickle for a new connection, and then the detour would not pass the reply on.
+        # Connection tracking would take a tickle for a new connection, and then the detour would
+        # not pass the reply on.
         # The reply has to be reported, because it shows that the client is awake.
         is_tickle = nft.match(nft.meta(_META_PRIORITY), TICKLE_PRIORITY)
         # nft: meta priority ca7b:0 notrack delete @reported4 { TO_CLIENT }

@@ -1,7 +1,8 @@
-"""Accepts the connections of backups, and passes their messages to the groups.
+"""Serves the list of TCP clients: accepts backups, and passes their messages to the groups.
 
-Anyone who reaches the port can connect. Until a connection has opened a channel with a group's key,
-it is a *stranger*. Strangers are few, slow and short-lived, so a flood of them costs little.
+Anyone who reaches the port can connect. A connection is unauthenticated until it has opened a
+channel with a group's key. Such connections are limited in number, rate and lifetime, so a flood of
+them costs little.
 """
 
 __all__ = ["Publisher", "Server"]
@@ -22,8 +23,8 @@ from carp_sidecar.clients.tasks import Tasks
 
 _log = logging.getLogger("carp_sidecar.clients")
 
-_MOST_STRANGERS = 16
-_STRANGER_S = 5.0
+_MAX_UNAUTHENTICATED = 16
+_HANDSHAKE_S = 5.0
 _ACCEPT_PAUSE_S = 0.005
 _REFUSAL_PAUSE_S = 0.02
 _BACKLOG = 256
@@ -48,15 +49,18 @@ class Server:
     def __init__(self, groups_with: Callable[[int], Iterable[Publisher]]) -> None:
         """``groups_with`` returns the groups that have a VHID."""
         self.problem = ""
-        """Why no backup can connect, a phrase."""
+        """Why no backup can connect. Empty if the port is open."""
         self._groups_with = groups_with
         self._port = 0
         self._accepting: asyncio.Task[None] | None = None
-        self._strangers: dict[asyncio.Task[None], None] = {}
+        self._unauthenticated: dict[asyncio.Task[None], None] = {}
         self._tasks = Tasks("the connection to a backup")
 
     def listen(self, port: int) -> None:
-        """Listen at this port, or at none if it is 0. Call it again to retry. Open connections stay."""
+        """Listen at this port, or at none if it is 0.
+
+        Call it again to retry. Open connections stay.
+        """
         if self._accepting and not self._accepting.done():
             if port == self._port:
                 return
@@ -69,7 +73,10 @@ class Server:
         try:
             listener = _open_listener(port)
         except OSError as error:
-            problem = f"TCP port {port} cannot be opened ({os.strerror(error.errno or 0)}); free it, or change probe_port"
+            problem = (
+                f"TCP port {port} cannot be opened ({os.strerror(error.errno or 0)}); "
+                "free it, or change probe_port"
+            )
             if problem != self.problem:
                 log_event(
                     _log,
@@ -88,19 +95,17 @@ class Server:
     async def _accept(self, listener: socket.socket) -> None:
         while True:
             await _wait_readable(listener)
-            with contextlib.suppress(
-                OSError
-            ):  # The client has left, or there is no free descriptor.
+            # The client has left, or there is no free descriptor.
+            with contextlib.suppress(OSError):
                 connected, address = listener.accept()
-                if (
-                    len(self._strangers) >= _MOST_STRANGERS
-                ):  # A real backup needs only a moment, so the oldest one goes.
-                    next(iter(self._strangers)).cancel()
+                # A real backup needs only a moment, so the oldest one goes.
+                if len(self._unauthenticated) >= _MAX_UNAUTHENTICATED:
+                    next(iter(self._unauthenticated)).cancel()
                 task = self._tasks.create(
                     self._serve(connected, address[0].removeprefix("::ffff:"))
                 )
-                self._strangers[task] = None
-                task.add_done_callback(lambda ended: self._strangers.pop(ended, None))
+                self._unauthenticated[task] = None
+                task.add_done_callback(lambda ended: self._unauthenticated.pop(ended, None))
             await asyncio.sleep(_ACCEPT_PAUSE_S)
 
     async def _serve(self, connected: socket.socket, peer: str) -> None:
@@ -108,13 +113,13 @@ class Server:
             connection = await Connection.over(connected, is_master=True)
             session = _Session(connection, peer, self._groups_with)
             try:
-                async with asyncio.timeout(_STRANGER_S):
+                async with asyncio.timeout(_HANDSHAKE_S):
                     await connection.greet()
                     while not session.channels:
                         await session.receive()
                 task = asyncio.current_task()
                 assert task
-                self._strangers.pop(task, None)
+                self._unauthenticated.pop(task, None)
                 while True:
                     await session.receive()
             finally:
@@ -132,7 +137,10 @@ class _Session:
         self._peer = peer
         self._groups_with = groups_with
         self._highest = 0
-        """A number is used only once. Otherwise a recorded frame could open its channel again, with the same key stream."""
+        """A number is used only once.
+
+        Otherwise a recorded frame could open its channel again, with the same key stream.
+        """
 
     async def receive(self) -> None:
         """Handle the next frame. Raises one of ``BROKEN``."""
@@ -143,9 +151,8 @@ class _Session:
                 if message.kind is Kind.UNSUBSCRIBE:
                     del self.channels[header.channel]
                 group.from_backup(channel, message)
-        elif (
-            header.channel <= self._highest
-        ):  # The backup has sent this before our refusal arrived.
+        # The backup has sent this before our refusal arrived.
+        elif header.channel <= self._highest:
             await asyncio.sleep(_REFUSAL_PAUSE_S)
         else:
             self._highest = header.channel
@@ -154,7 +161,10 @@ class _Session:
                 await asyncio.sleep(_REFUSAL_PAUSE_S)
 
     def _open_channel(self, header: Header, sealed: bytes) -> bool:
-        """Find the group by its key and an address. Names may differ between members, and two interfaces may have the same VHID."""
+        """Find the group by its key and an address.
+
+        Names may differ between members, and two interfaces may have the same VHID.
+        """
         for group in self._groups_with(header.vhid):
             for key in group.keys:
                 channel = Channel(self._connection, header.channel, header.vhid, key)
@@ -180,7 +190,9 @@ class _Session:
 
 
 async def _wait_readable(listener: socket.socket) -> None:
-    """Python's ``sock_accept`` raises in a callback if it is cancelled just when a client arrives, and that would end the daemon."""
+    """Python's ``sock_accept`` raises in a callback if it is cancelled just when a client arrives,
+    and that would end the daemon.
+    """
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
     loop.add_reader(listener, readable.set)

@@ -1,4 +1,8 @@
-"""Connects the groups of a sidecar with the kernel's reports and with the other members."""
+"""The daemon's entry point to the package that wakes silent TCP clients after a failover.
+
+It keeps one ``GroupClients`` for each group, and connects them to what they share: the kernel's
+reports of connections, the server for backups, and the connections to masters.
+"""
 
 __all__ = ["SilentClients"]
 
@@ -14,12 +18,12 @@ from typing import Any
 from carp_common.logs import log_event
 from carp_protocol.config import GroupConfig
 from carp_sidecar.clients import sockets
-from carp_sidecar.clients.follower import Follower, Subscription
+from carp_sidecar.clients.follower import Endpoint, Follower, Subscription
 from carp_sidecar.clients.group import NO_PASSWORD, GroupClients, Role
 from carp_sidecar.clients.reports import Reports
 from carp_sidecar.clients.rules import Rules
 from carp_sidecar.clients.server import Server
-from carp_sidecar.clients.stream import MOST_RECORDS
+from carp_sidecar.clients.stream import MAX_RECORDS
 from carp_sidecar.clients.table import Quota, Record, server_of
 from carp_sidecar.clients.tasks import Tasks, in_batches
 from carp_sidecar.clients.tickles import send_tickles
@@ -28,7 +32,10 @@ from carp_sidecar.runtime.timers import in_slices
 _log = logging.getLogger("carp_sidecar.clients")
 
 _REVIEW_S = 3.0
-"""Events start a review at once. This one repeats what has failed, and catches changes that have no event."""
+"""Events start a review at once.
+
+This one repeats what has failed, and catches changes that have no event.
+"""
 _GROUPS_AT_ONCE = 8
 _CLOSE_LIMIT_S = 2.5
 
@@ -46,7 +53,10 @@ class SilentClients:
         role_of: Callable[[str], Role],
         lacks: Callable[[Collection[bytes]], list[bytes]],
     ) -> None:
-        """``role_of`` takes the name of a group. ``lacks`` returns those of some addresses that no interface has."""
+        """``role_of`` takes the name of a group.
+
+        ``lacks`` returns those of some addresses that no interface has.
+        """
         self.port = 0
         self.quota = Quota()
         self.lacks = lacks
@@ -64,21 +74,27 @@ class SilentClients:
         self._reviewing: asyncio.Task[None] | None = None
         self._cannot_close = False
 
-    # ---- for the daemon ---------------------------------------------------------------------------------------
+    # ---- for the daemon --------------------------------------------------------------------------
 
     @property
     def removal(self) -> list[bytes]:
-        """The nftables messages that remove our table, for the program that outlives this process."""
+        """The nftables messages that remove our table, for the cleanup after a crash."""
         return self._rules.removal()
 
     def configure(self, groups: Sequence[GroupConfig], port: int) -> None:
-        """Work for these groups from now on. ``port`` is also the number of the NFLOG group, so that two sidecars differ in both."""
+        """Work for these groups from now on.
+
+        ``port`` is also the number of the NFLOG group, so that two sidecars differ in both.
+        """
         if self._reviewing:
             self._reviewing.cancel()
         self._reviewing = self._tasks.create(self._run(groups, port))
 
     def review(self, name: str, heard: str = "") -> None:
-        """The role of a group may have changed. ``heard`` is the master that it has begun to follow."""
+        """The role of a group may have changed.
+
+        ``heard`` is the master that it has begun to follow.
+        """
         if group := self._groups.get(name):
             group.review(heard)
 
@@ -110,7 +126,10 @@ class SilentClients:
         return status | {"reset_after_s": None if math.isinf(limit_s) else limit_s}
 
     async def close(self) -> None:
-        """Finish the handovers that have begun, and remove everything. Call it when the groups have left."""
+        """Finish the handovers that have begun, and remove everything.
+
+        Call it when the groups have left.
+        """
         self._tasks.cancel()
         for name in list(self._groups):
             self._remove(name)
@@ -119,10 +138,15 @@ class SilentClients:
         self._follower.close()
         self._socket_thread.shutdown(wait=False, cancel_futures=True)
 
-    # ---- the groups -------------------------------------------------------------------------------------------
+    # ---- the groups ------------------------------------------------------------------------------
 
     async def _run(self, configs: Sequence[GroupConfig], port: int) -> None:
-        """Apply a configuration, then review it until the next one comes."""
+        """Apply a configuration, then review it until the next one comes.
+
+        A reload can move an address to another group. Its connections follow it, because the
+        kernel reports an idle connection only once. The review repeats whatever has failed, such
+        as opening the port.
+        """
         self.port = port
         enabled = {config.name: config for config in configs if port and _wants_list(config)}
         for name, group in list(self._groups.items()):
@@ -156,8 +180,8 @@ class SilentClients:
             await asyncio.sleep(_REVIEW_S)
 
     async def _move_clients(self, former: GroupClients) -> None:
-        """Pass the connections of addresses that have left a group on to their new group, if any."""
-        async for batch in in_batches(former.connections(), MOST_RECORDS):
+        """Move the connections of addresses that have left a group to their new group."""
+        async for batch in in_batches(former.connections(), MAX_RECORDS):
             moved = [key for key in batch if self._by_address.get(server_of(key)) is not former]
             self._distribute(former.give_up(moved))
 
@@ -173,10 +197,10 @@ class SilentClients:
             by_group[self._by_address.get(server_of(record[0]))].append(record)
         for group, own in by_group.items():
             if group:
-                for start in range(0, len(own), MOST_RECORDS):
-                    group.observe(own[start : start + MOST_RECORDS])
+                for start in range(0, len(own), MAX_RECORDS):
+                    group.observe(own[start : start + MAX_RECORDS])
 
-    # ---- for the groups: see ``Host`` -------------------------------------------------------------------------
+    # ---- for the groups: see ``Host`` ------------------------------------------------------------
 
     @property
     def kernel_problem(self) -> str:
@@ -187,6 +211,9 @@ class SilentClients:
 
     def unsubscribe(self, subscription: Subscription) -> None:
         self._follower.unsubscribe(subscription)
+
+    async def probe(self, endpoint: Endpoint) -> bool:
+        return await self._follower.probe(endpoint)
 
     def tickle(self, records: Sequence[Record], scope: int, *, with_syn: bool) -> None:
         send_tickles(records, scope, with_syn=with_syn)
@@ -202,9 +229,11 @@ class SilentClients:
         return {}
 
     async def close_sockets(self, chosen: Sequence[tuple[bytes, bytes]]) -> None:
-        """The thread gets a few at a time, so that this ends soon if the member becomes master again."""
+        """The thread gets a few at a time, so that this ends soon if the member becomes master
+        again.
+        """
         try:
-            async for batch in in_batches(chosen, MOST_RECORDS):
+            async for batch in in_batches(chosen, MAX_RECORDS):
                 await self._loop.run_in_executor(self._socket_thread, sockets.close_sockets, batch)
         except OSError as error:
             self._note_cannot_close(error)
@@ -216,5 +245,6 @@ class SilentClients:
             log_event(
                 _log,
                 logging.WARNING,
-                f"the kernel cannot close the sockets of a former master ({error.strerror}); {remedy}",
+                f"the kernel cannot close the sockets of a former master ({error.strerror}); "
+                f"{remedy}",
             )

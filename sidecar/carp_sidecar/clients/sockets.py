@@ -1,4 +1,7 @@
-"""Finds and closes the TCP sockets that this host has at virtual addresses, as ``ss --kill`` does. Both block."""
+"""Finds and closes the TCP sockets that this host has at virtual addresses, as ``ss --kill`` does.
+
+Both block.
+"""
 
 __all__ = ["close_sockets", "find_sockets"]
 
@@ -10,7 +13,7 @@ from collections.abc import Collection, Iterable
 
 from carp_common.kernel import netlink
 from carp_common.kernel.netfilter import Netfilter
-from carp_sidecar.clients.table import MOST_CONNECTIONS, client_of, is_ipv4, server_of
+from carp_sidecar.clients.table import MAX_CONNECTIONS, client_of, is_ipv4, server_of
 
 # linux/sock_diag.h, linux/inet_diag.h, net/tcp_states.h
 _NETLINK_SOCK_DIAG = 4
@@ -20,7 +23,10 @@ _REQUEST = struct.Struct("=BB2xI2s2s16s16s12s")
 """Family, protocol, states, both ports, both addresses, and the handle."""
 _ANSWER = struct.Struct("=B3x2s2s16s16s12s20x")
 _OPEN_STATES = 1 << 1 | 1 << 4 | 1 << 5 | 1 << 8 | 1 << 9 | 1 << 11
-"""ESTABLISHED, FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING. A listener is never among them."""
+"""ESTABLISHED, FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING.
+
+A listener is never among them.
+"""
 _FILTER = 1
 _OPERATION = struct.Struct("=BBH")
 """A code, and how far to jump if the condition holds and if it does not."""
@@ -34,9 +40,12 @@ _MAPPED_PREFIX = bytes(10) + b"\xff\xff"
 
 
 def find_sockets(addresses: Collection[bytes]) -> dict[bytes, bytes]:
-    """Return the connections at these local addresses, each with the handle of its socket. Raises OSError.
+    """Return the connections at these local addresses, each with the handle of its socket.
 
-    The sockets of a transparent proxy are left out, because they work on a host that lacks their address.
+    Raises OSError.
+
+    The sockets of a transparent proxy are left out, because they work on a host that lacks their
+    address.
     """
     found: dict[bytes, bytes] = {}
     source_filter = netlink.attribute(_FILTER, _any_source_of(addresses))
@@ -49,24 +58,26 @@ def find_sockets(addresses: Collection[bytes]) -> dict[bytes, bytes]:
                 _, port, client_port, server, client, handle = _ANSWER.unpack_from(answer)
                 if family == socket.AF_INET:
                     ends = client[:4] + server[:4]
-                elif server.startswith(
-                    _MAPPED_PREFIX
-                ):  # A server that listens at :: has IPv4 clients too.
+                # A server that listens at :: has IPv4 clients too.
+                elif server.startswith(_MAPPED_PREFIX):
                     ends = client[-4:] + server[-4:]
                 else:
                     ends = client + server
                 options = dict(netlink.attributes(answer[_ANSWER.size :])).get(
                     _SOCKET_OPTIONS, b"\0"
                 )
-                if not options[0] & _TRANSPARENT and len(found) < MOST_CONNECTIONS:
+                if not options[0] & _TRANSPARENT and len(found) < MAX_CONNECTIONS:
                     found[ends + client_port + port] = handle
     return found
 
 
 def close_sockets(sockets: Iterable[tuple[bytes, bytes]]) -> None:
-    """Abort these connections, so that their programs get an error. Raises OSError if the kernel cannot do that.
+    """Abort these connections, so that their programs get an error.
 
-    A handle contains the socket's cookie, so the kernel never takes a later socket or a listener for it.
+    Raises OSError if the kernel cannot do that.
+
+    A handle contains the socket's cookie, so the kernel never takes a later socket or a listener
+    for it.
     """
     with contextlib.closing(Netfilter(_NETLINK_SOCK_DIAG)) as kernel:
         for key, handle in sockets:
@@ -84,15 +95,19 @@ def close_sockets(sockets: Iterable[tuple[bytes, bytes]]) -> None:
             try:
                 kernel.ask(netlink.request(_DESTROY, netlink.ACK, body))
             except OSError as error:
+                # With these, the socket has gone meanwhile.
                 if error.errno not in (
                     errno.ENOENT,
                     errno.ESTALE,
-                ):  # With these, the socket has gone meanwhile.
+                ):
                     raise
 
 
 def _any_source_of(addresses: Collection[bytes]) -> bytes:
-    """Return a filter program for the kernel. A jump to its end accepts a socket, and a jump beyond its end rejects it."""
+    """Return a filter program for the kernel.
+
+    A jump to its end accepts a socket, and a jump beyond its end rejects it.
+    """
     program = b""
     for address in addresses:
         family = socket.AF_INET if len(address) == 4 else socket.AF_INET6

@@ -1,15 +1,27 @@
-"""The bytes that a backup and a master exchange about their clients. No IO.
+"""The wire format in which a master sends its list of TCP clients to a backup. No IO.
 
-Both sides begin with a greeting that has a random nonce. Frames follow. Each belongs to a *channel*,
-which a backup opens for one group, and is encrypted and signed with keys that are derived from the
-group's key, both nonces, the channel and the direction. docs/reference/protocol.md has the format.
+Both sides begin with a greeting that has a random nonce. Frames follow. Each belongs to a
+*channel*, which a backup opens for one group, and is encrypted and signed with keys that are
+derived from the group's key, both nonces, the channel and the direction. docs/reference/protocol.md
+has the format.
 """
 
 __all__ = [
-    "GREETING_SIZE", "HEADER_SIZE", "MOST_RECORDS",
-    "BadStream", "Cipher", "Header", "Kind", "Message", "encode", "encode_refusal", "greeting", "parse_greeting_untrusted",
-    "parse_header_untrusted", "parse_message_untrusted",
-]  # fmt: skip
+    "GREETING_SIZE",
+    "HEADER_SIZE",
+    "MAX_RECORDS",
+    "BadStream",
+    "Cipher",
+    "Header",
+    "Kind",
+    "Message",
+    "encode",
+    "encode_refusal",
+    "greeting",
+    "parse_greeting_untrusted",
+    "parse_header_untrusted",
+    "parse_message_untrusted",
+]
 
 import hashlib
 import hmac
@@ -27,7 +39,7 @@ GREETING_SIZE = len(_MAGIC) + _NONCE_SIZE
 _HEADER = struct.Struct("!IBH")
 HEADER_SIZE = _HEADER.size
 _TAG_SIZE = 16
-MOST_RECORDS = 256
+MAX_RECORDS = 256
 """In one message, so that it is handled in a fraction of a millisecond."""
 _LONGEST_FRAME = 12_000
 _RANK_SIZE = 11
@@ -39,7 +51,7 @@ _LONGEST_TEXT = 200
 
 
 class BadStream(CarpError):
-    """The other side has sent bytes that are not allowed. The text is a phrase."""
+    """The other side has sent bytes that violate the protocol."""
 
 
 class Kind(IntEnum):
@@ -47,7 +59,10 @@ class Kind(IntEnum):
 
     # From a backup.
     SUBSCRIBE = 1
-    """I want the list of the group with these addresses, and I have this rank. It is repeated when the rank changes."""
+    """I want the list of the group with these addresses, and I have this rank.
+
+    It is repeated when the rank changes.
+    """
     UNSUBSCRIBE = 2
     ASK = 3
     """I have become master. Do you still serve?"""
@@ -95,6 +110,7 @@ class Header(NamedTuple):
 
 
 def greeting(nonce: bytes) -> bytes:
+    """Return the first bytes that each side of a connection sends."""
     return _MAGIC + nonce
 
 
@@ -106,7 +122,7 @@ def parse_greeting_untrusted(data: bytes) -> bytes:
 
 
 def parse_header_untrusted(data: bytes) -> Header:
-    """Raises BadStream."""
+    """Parse the header of a frame. Raises BadStream."""
     if len(data) != HEADER_SIZE:
         raise BadStream("a header is cut off")
     header = Header(*_HEADER.unpack(data))
@@ -116,6 +132,7 @@ def parse_header_untrusted(data: bytes) -> Header:
 
 
 def encode_refusal(channel: int, vhid: int) -> bytes:
+    """Return the empty frame with which a master refuses or ends a channel."""
     return _HEADER.pack(channel, vhid, 0)
 
 
@@ -165,7 +182,7 @@ def _parse_records_untrusted(body: bytes) -> list[Record]:
         if key_size not in _KEY_SIZES or end > len(body):
             raise BadStream("a record has a wrong length")
         records.append((body[key_at:numbers_at], CLOSED if is_closed else body[numbers_at:end]))
-    if len(records) > MOST_RECORDS:
+    if len(records) > MAX_RECORDS:
         raise BadStream("a message has too many records")
     return records
 
@@ -186,9 +203,10 @@ def _parse_addresses_untrusted(body: bytes) -> frozenset[bytes]:
 class Cipher:
     """Encrypts and signs the frames of one channel in one direction.
 
-    Python's standard library has no cipher, and the daemon loads no library for one. So the key stream
-    is SHAKE-256 of a secret and the number of the frame, and HMAC-SHA-256 signs the encrypted frame with
-    another secret. Both sides count the frames, so none can be repeated, left out or moved.
+    Python's standard library has no cipher, and the daemon loads no library for one. So the key
+    stream is SHAKE-256 of a secret and the number of the frame, and HMAC-SHA-256 signs the
+    encrypted frame with another secret. Both sides count the frames, so none can be repeated, left
+    out or moved.
     """
 
     def __init__(

@@ -7,7 +7,7 @@ client's segments. Both stay as the packet has them, because plain bytes take th
 
 __all__ = [
     "CLOSED",
-    "MOST_CONNECTIONS",
+    "MAX_CONNECTIONS",
     "UNKNOWN",
     "Quota",
     "Record",
@@ -26,35 +26,44 @@ CLOSED = b""
 UNKNOWN = bytes(8)
 """The numbers of a connection of which only the socket is known."""
 
-MOST_CONNECTIONS = 131_072
+MAX_CONNECTIONS = 131_072
 """The limit for all groups of a sidecar together."""
-_MOST_RESET = 16_384
+_MAX_RESET = 16_384
 _EVICTED_AT_ONCE = 256
 _PORTS_SIZE = 4
 
 
 def is_ipv4(key: bytes) -> bool:
+    """Return whether the connection with this key uses IPv4."""
     return len(key) == 2 * 4 + _PORTS_SIZE
 
 
 def client_of(key: bytes) -> bytes:
+    """Return the packed address of the client."""
     return key[: (len(key) - _PORTS_SIZE) // 2]
 
 
 def server_of(key: bytes) -> bytes:
+    """Return the packed virtual IP."""
     return key[(len(key) - _PORTS_SIZE) // 2 : -_PORTS_SIZE]
 
 
 class Quota:
-    """Limits the tables of a sidecar. The largest one gives way, so a flood at one address spares the other groups."""
+    """Limits the tables of a sidecar.
 
-    def __init__(self, limit: int = MOST_CONNECTIONS) -> None:
+    The largest one gives way, so a flood at one address spares the other groups.
+    """
+
+    def __init__(self, limit: int = MAX_CONNECTIONS) -> None:
         self.tables: set[Table] = set()
         self._limit = limit
         self._room = 0
 
     def added(self, count: int) -> None:
-        """Note that a table has grown. The tables are counted only when the limit may have been reached."""
+        """Note that a table has grown.
+
+        The tables are counted only when the limit may have been reached.
+        """
         self._room -= count
         while self._room < 0:
             self._room = self._limit - sum(map(len, self.tables))
@@ -63,7 +72,8 @@ class Quota:
 
 
 class Table:
-    """Keeps the connections that this host has seen apart from those that it has inherited from another master.
+    """Keeps the connections that this host has seen apart from those that it has inherited from
+    another master.
 
     Both dictionaries are ordered by the time of the last report, and no key is in both.
     """
@@ -97,7 +107,7 @@ class Table:
             inherited = self.inherited.pop(key, None)
             if numbers:
                 self.own[key] = numbers
-            elif inherited and len(self._reset) < _MOST_RESET:
+            elif inherited and len(self._reset) < _MAX_RESET:
                 self._reset[key] = inherited
             if numbers or seen or inherited:
                 changes.append((key, numbers))
@@ -105,7 +115,10 @@ class Table:
         return changes
 
     def inherit(self, records: Iterable[Record]) -> list[Record]:
-        """Take the records of another member, and return those that count. What this host has seen itself is newer."""
+        """Take the records of another member, and return those that count.
+
+        What this host has seen itself is newer.
+        """
         changes = [record for record in records if record[0] not in self.own]
         for key, numbers in changes:
             self.inherited.pop(key, None)
@@ -123,7 +136,10 @@ class Table:
         return removed
 
     def take_reset(self) -> list[Record]:
-        """Return and forget the inherited connections that have ended here. Their former master may still have their sockets."""
+        """Return and forget the inherited connections that have ended here.
+
+        Their former master may still have their sockets.
+        """
         records = list(self._reset.items())
         self._reset.clear()
         return records
@@ -136,7 +152,11 @@ class Table:
             self.evicted += 1
 
     def clear(self) -> list[dict[bytes, bytes]]:
-        """Empty the table. It takes milliseconds to free a full one, so the caller gets the content and frees it in steps."""
+        """Empty the table.
+
+        It takes milliseconds to free a full one, so the caller gets the content and frees it in
+        steps.
+        """
         content = [self.own, self.inherited]
         self.own = {}
         self.inherited = {}

@@ -1,4 +1,6 @@
-"""Runs the tasks and callbacks of this package so that they neither end the daemon nor delay its adverts."""
+"""Runs the tasks and callbacks of this package so that they neither end the daemon nor delay its
+adverts.
+"""
 
 __all__ = ["Tasks", "in_batches", "take_turn"]
 
@@ -17,7 +19,10 @@ class Tasks:
 
     def __init__(self, subject: str) -> None:
         self.problem = ""
-        """A phrase about the first unexpected error. Only that one is logged, because a peer could repeat it."""
+        """The message of the first unexpected error.
+
+        Only that one is logged, because a peer could repeat it.
+        """
         self._subject = subject
         self._running: set[asyncio.Task[None]] = set()
 
@@ -34,7 +39,7 @@ class Tasks:
     def call(self, function: Callable[..., object], *arguments: object) -> None:
         try:
             function(*arguments)
-        except Exception as error:  # noqa: BLE001 - the daemon would end, and its addresses would move
+        except Exception as error:  # noqa: BLE001 - it would end the daemon
             self._report(error)
 
     def cancel(self) -> None:
@@ -69,8 +74,8 @@ def _turns(_loop: asyncio.AbstractEventLoop) -> asyncio.Lock:
 async def take_turn() -> None:
     """Wait for a turn of the event loop that no other caller gets.
 
-    With a plain ``sleep(0)``, the tasks of 255 groups would all make their next step in the same turn,
-    and an advert would wait for all of them.
+    With a plain ``sleep(0)``, the tasks of 255 groups would all make their next step in the same
+    turn, and an advert would wait for all of them.
     """
     async with _turns(asyncio.get_running_loop()):
         await asyncio.sleep(0)

@@ -1,7 +1,8 @@
 """Sends tickles: TCP segments without data that make a client reply.
 
 A tickle has a sequence number that the client has acknowledged before, like a keep-alive. A living
-connection takes no harm from it. Its numbers are true, so firewalls that follow connections pass it.
+connection takes no harm from it. Its numbers are true, so firewalls that follow connections pass
+it.
 """
 
 __all__ = ["encode_tickle", "send_tickles"]
@@ -29,7 +30,10 @@ _BUFFER_BYTES = 1 << 20
 
 
 def encode_tickle(key: bytes, numbers: bytes, *, with_syn: bool) -> bytes:
-    """Return the IP packet. Linux firewalls pass one ``with_syn`` even if its numbers are old or unknown."""
+    """Return the IP packet.
+
+    Linux firewalls pass one ``with_syn`` even if its numbers are old or unknown.
+    """
     client = client_of(key)
     server = server_of(key)
     sent, received = _NUMBERS.unpack(numbers)
@@ -43,14 +47,16 @@ def encode_tickle(key: bytes, numbers: bytes, *, with_syn: bool) -> bytes:
 
 
 def send_tickles(records: Iterable[Record], scope: int, *, with_syn: bool) -> None:
-    """Tickle these clients without blocking. ``scope`` is the index of the interface for link-local addresses."""
+    """Tickle these clients without blocking.
+
+    ``scope`` is the index of the interface for link-local addresses.
+    """
     with contextlib.ExitStack() as stack:
         senders: dict[bytes, socket.socket] = {}
         for key, numbers in records:
             server = server_of(key)
-            with contextlib.suppress(
-                OSError
-            ):  # A firewall or a missing route is the same as a loss on the way.
+            # A firewall or a missing route is the same as a loss on the way.
+            with contextlib.suppress(OSError):
                 if server not in senders:
                     senders[server] = _open_sender(stack, server, scope)
                 senders[server].sendto(
@@ -66,9 +72,8 @@ def _open_sender(stack: contextlib.ExitStack, server: bytes, scope: int) -> sock
     )
     sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, TICKLE_PRIORITY)
     enlarge_buffers(sender, send=_BUFFER_BYTES)
-    sender.bind(
-        _socket_address(server, scope)
-    )  # Only a bound socket obeys the rules that route by source.
+    # Only a bound socket obeys the rules that route by source.
+    sender.bind(_socket_address(server, scope))
     return sender
 
 

@@ -134,6 +134,10 @@ class Member:
             self.group.observe, [(key, CLOSED) for key, _ in records if key not in self.deaf]
         )
 
+    async def probe(self, endpoint):
+        await asyncio.sleep(0.5)
+        return not self._others[endpoint.address].is_cut_off
+
     def lacks(self, addresses):
         return [] if self.role.has_addresses else list(addresses)
 
@@ -234,6 +238,22 @@ async def test_a_handover_wakes_only_the_clients_that_cannot_go_on():
     b.group.observe([(V6, CLOSED)])
     await asyncio.sleep(0.1)
     assert a.sockets == set()
+
+
+@on_virtual_clock
+async def test_the_clients_that_stay_after_a_handover_are_woken_when_that_host_dies():
+    a, b = await members()
+    b.take_over()
+    a.follow(b, has_handed_over=True)
+    await asyncio.sleep(60)
+    a.is_cut_off = True
+    await asyncio.sleep(2)
+    a.is_cut_off = False
+    await asyncio.sleep(60)
+    assert b.woken == {V4, LOCAL6}
+    a.is_cut_off = True
+    await asyncio.sleep(3.6)
+    assert b.woken == {V4, LOCAL6, V6, POD}
 
 
 @on_virtual_clock

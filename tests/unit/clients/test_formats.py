@@ -38,7 +38,7 @@ def test_messages_arrive_as_they_were_sent_and_no_record_is_readable():
 
 
 def test_the_largest_message_fits_into_a_frame():
-    frame = cipher().seal(stream.encode(Message(Kind.RECORDS, records=[RECORDS[1]] * stream.MOST_RECORDS)))
+    frame = cipher().seal(stream.encode(Message(Kind.RECORDS, records=[RECORDS[1]] * stream.MAX_RECORDS)))
     assert stream.parse_header_untrusted(frame[: stream.HEADER_SIZE]).size == len(frame) - stream.HEADER_SIZE
 
 
