@@ -406,11 +406,11 @@ def test_doctor_notes_a_firewall_that_drops_the_port(lab):
     lab["b"].namespace.run(
         "nft", "table inet wall { chain input { type filter hook input priority 0; tcp dport 9112 drop; }; }"
     )
-    code = "import sys; from carp_sidecar.doctor.client_port import *; print(*check_client_port(dict(b=sys.argv[1], c=sys.argv[2])))"
+    code = "import sys; from carp_sidecar.doctor.client_port import *; print(*check_client_port([*zip('bc', sys.argv[1:])]))"
     said = lab["a"].namespace.run(
         "env", f"PYTHONPATH={SOURCES}", sys.executable, "-c", code, lab["b"].address(), lab["c"].address()
     )
-    assert said.startswith("TCP port 9112 of b cannot be reached.")
+    assert said.startswith(f"TCP port 9112 of b ({lab['b'].address()}) cannot be reached.")
 
 
 # ---- Services -------------------------------------------------------------------------------------------------------

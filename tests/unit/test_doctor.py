@@ -1,4 +1,7 @@
-"""The diagnosis of a network, and the reports that members send each other. `netns/test_doctor.py` runs the test on real hosts."""
+"""The diagnosis of a network, and the reports that members send each other.
+
+``netns/test_doctor.py`` runs the command itself on hosts in network namespaces.
+"""
 
 import json
 import math
@@ -6,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from carp_sidecar.doctor import client_port
 from carp_sidecar.doctor.diagnosis import FrameKind, Report, diagnose
 
 ADDRESS = "10.0.0.9"
@@ -39,7 +43,7 @@ def test_only_the_members_concerned_are_named() -> None:
     assert problem.startswith("Multicast to 224.0.0.18 from a does not reach b (10.0.0.2).")
 
 
-def test_what_is_lost_with_everything_else_is_no_problem_of_its_own() -> None:
+def test_a_loss_that_a_more_basic_loss_explains_is_not_reported_separately() -> None:
     reports = healthy()
     for kind in FrameKind:
         reports[1].received[kind] -= {mac(0)}
@@ -89,3 +93,12 @@ def test_a_bad_report_raises_what_the_receiver_expects(field: dict[str, Any]) ->
     fields = healthy()[0].to_json() | {"time": 0.0} | field
     with pytest.raises((AttributeError, KeyError, OverflowError, TypeError, ValueError)):
         Report.of_json_untrusted(fields, 0.0)
+
+
+def test_the_note_about_the_client_port_names_each_host_with_its_address(monkeypatch) -> None:
+    """Host names need not be unique, so the name alone may not tell the user which firewall to open."""
+    monkeypatch.setattr(client_port, "_is_filtered", lambda address: address != "10.0.0.3")
+    members = [("localhost", "10.0.0.2"), ("localhost", "10.0.0.3"), ("d", "10.0.0.4")]
+    [note] = client_port.check_client_port(members)
+    assert note.startswith("TCP port 9112 of d (10.0.0.4), localhost (10.0.0.2) cannot be reached.")
+    assert client_port.check_client_port([("localhost", "10.0.0.3")]) == []

@@ -1,37 +1,43 @@
-"""Tests whether this host could fetch the list of clients from the other members."""
+"""Tests whether this host can reach the TCP port at which other members share their client list.
+
+A master keeps a list of its clients' TCP connections, and the backups fetch a copy. After a
+failover, the new master uses the copy to tell idle clients that their connection is dead.
+"""
 
 __all__ = ["check_client_port"]
 
 import socket
-from collections.abc import Mapping
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from carp_protocol.config import SidecarConfig
 
 _PORT = SidecarConfig.probe_port
 _CONNECT_S = 2.0
-"""Long enough for TCP to repeat a lost SYN."""
+"""Long enough for TCP to retransmit a lost SYN."""
 
 
-def check_client_port(members: Mapping[str, str]) -> list[str]:
-    """Return a note if a firewall closes the port. ``members`` has the address of each other host, by its name.
+def check_client_port(members: Sequence[tuple[str, str]]) -> list[str]:
+    """Return a note if a firewall blocks the port on any member, and otherwise an empty list.
 
-    That is no problem of the network, because a group works without the list.
+    ``members`` has the name and the address of each other host. A blocked port is only a note and
+    not a problem, because a group also works without the client list.
     """
     with ThreadPoolExecutor(max(1, len(members))) as threads:
-        filtered = [
-            name
-            for name, is_filtered in zip(
-                members, threads.map(_is_filtered, members.values()), strict=True
-            )
-            if is_filtered
-        ]
-    if not filtered:
+        results = list(threads.map(_is_filtered, [address for _, address in members]))
+    unreachable = sorted(
+        f"{name} ({address})"
+        for (name, address), is_filtered in zip(members, results, strict=True)
+        if is_filtered
+    )
+    if not unreachable:
         return []
-    consequence = "As a backup, this host would lack the list of clients, and those that only listen would not learn of a failover"
-    return [
-        f"TCP port {_PORT} of {', '.join(sorted(filtered))} cannot be reached. {consequence}. Allow the port in the firewall."
-    ]
+    note = (
+        f"TCP port {_PORT} of {', '.join(unreachable)} cannot be reached. "
+        "As a backup, this host would lack the list of clients, and those that only listen "
+        "would not learn of a failover. Allow the port in the firewall."
+    )
+    return [note]
 
 
 def _is_filtered(address: str) -> bool:

@@ -1,4 +1,7 @@
-"""``carp-sidecar doctor``: tests what a group with an address will need of the network."""
+"""The command ``carp-sidecar doctor``, which tests the network before a CARP group is set up.
+
+The user runs it on all future members at the same time, with the address that the group will have.
+"""
 
 __all__ = ["doctor"]
 
@@ -8,28 +11,32 @@ import sys
 from argparse import Namespace
 from ipaddress import IPv4Address, IPv4Network
 
+from carp_common.output import printable
 from carp_protocol.errors import CarpError
-from carp_sidecar.console.tables import clean
 from carp_sidecar.console.views import vhid_list
 from carp_sidecar.doctor.client_port import check_client_port
 from carp_sidecar.doctor.diagnosis import diagnose
 from carp_sidecar.doctor.exchange import exchange, interface_ioctl
 
 _TEST_S = 3.0
-_SIOCGIFADDR, _SIOCGIFNETMASK = 0x8915, 0x891B  # linux/sockios.h
-_PROBLEMS = 1
+# linux/sockios.h
+_SIOCGIFADDR = 0x8915
+_SIOCGIFNETMASK = 0x891B
+_EXIT_PROBLEMS = 1
 
 
 class CannotTest(CarpError):
-    """The test cannot begin; the text says why."""
+    """The test cannot be run. The message says why."""
 
 
 def doctor(arguments: Namespace) -> int:
-    """Print the problems of the network. Returns the exit code, which is 1 if there are any. Raises CannotTest."""
-    interface, source = _place(arguments.address)
-    announced = (
-        "" if _is_here(arguments.address) else arguments.address
-    )  # An address that is in use here must keep its MAC.
+    """Test the network and print its problems. Return the exit code, which is 1 if there are any.
+
+    Raises CannotTest.
+    """
+    interface, source = _find_interface(arguments.address)
+    # If this host has the address, we must not announce it, because it has to keep its MAC.
+    announced = "" if _is_own_address(arguments.address) else arguments.address
     if arguments.output == "table":
         sys.stdout.write(f"testing {interface}; run the same command on the other hosts now\n")
         sys.stdout.flush()
@@ -43,54 +50,55 @@ def doctor(arguments: Namespace) -> int:
         raise CannotTest(f"{interface} cannot be tested: {error.strerror}") from error
     own, *others = reports
     if not others:
-        problems = [
-            f"No other host answered on {interface} within {arguments.wait:g} s. Run this command on all of them at the same time."
-        ]
+        problem = (
+            f"No other host answered on {interface} within {arguments.wait:g} s. "
+            "Run this command on all of them at the same time."
+        )
+        problems = [problem]
     else:
         problems = diagnose(reports, arguments.address, arguments.vhid)
-    names = sorted(clean(report.name) for report in reports)
+    names = sorted(printable(report.name) for report in reports)
     in_use = own.vhids_in_use
-    notes = check_client_port({clean(report.name): report.source for report in others})
+    notes = check_client_port([(printable(report.name), report.source) for report in others])
     if arguments.output == "json":
-        sys.stdout.write(
-            json.dumps(
-                {"members": names, "problems": problems, "notes": notes, "vhids_in_use": in_use},
-                indent=2,
-            )
-            + "\n"
-        )
+        document = {"members": names, "problems": problems, "notes": notes, "vhids_in_use": in_use}
+        sys.stdout.write(json.dumps(document, indent=2) + "\n")
     else:
         if problems:  # They contain text from other hosts, which must not control the terminal.
-            sys.stdout.write("".join(f"- {clean(problem)}\n" for problem in problems))
+            sys.stdout.write("".join(f"- {printable(problem)}\n" for problem in problems))
         else:
             sys.stdout.write(f"{', '.join(names)}: no problem was found\n")
         sys.stdout.write("".join(f"Note: {note}\n" for note in notes))
         if in_use:
             sys.stdout.write(f"VHIDs in use on {interface}: {vhid_list(in_use)}\n")
-    return _PROBLEMS if problems else 0
+    return _EXIT_PROBLEMS if problems else 0
 
 
-def _place(address: str) -> tuple[str, str]:
-    """The interface in whose subnet the address is, and the host's own address there. Interfaces of groups have the address itself."""
-    wanted, is_own = IPv4Address(address), False
+def _find_interface(address: str) -> tuple[str, str]:
+    """Return the interface whose subnet contains the address, and the host's own address on it.
+
+    The macvlan of a running group has the address itself, and is skipped.
+    """
+    virtual_ip = IPv4Address(address)
+    is_own = False
     for _, name in socket.if_nameindex():
         try:
             own, mask = (
-                socket.inet_ntoa(interface_ioctl(name, what)[4:8])
-                for what in (_SIOCGIFADDR, _SIOCGIFNETMASK)
+                socket.inet_ntoa(interface_ioctl(name, ioctl)[4:8])
+                for ioctl in (_SIOCGIFADDR, _SIOCGIFNETMASK)
             )
         except OSError:
-            continue  # it has no IPv4 address
+            continue  # The interface has no IPv4 address.
         is_own |= own == address
-        if wanted in IPv4Network(f"{own}/{mask}", strict=False) and own != address:
+        if virtual_ip in IPv4Network(f"{own}/{mask}", strict=False) and own != address:
             return name, own
     if is_own:
         raise CannotTest(f"{address} is the address of this host; choose a free one")
     raise CannotTest(f"no interface of this host is in the subnet of {address}")
 
 
-def _is_here(address: str) -> bool:
-    """Whether this host has the address. Then nothing may announce it with another MAC."""
+def _is_own_address(address: str) -> bool:
+    """Return whether this host has the address."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.connect((address, 9))  # sends nothing: the kernel only chooses the source
+        probe.connect((address, 9))  # This sends nothing, but makes the kernel choose a source.
         return bool(probe.getsockname()[0] == address)
