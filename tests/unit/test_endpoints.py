@@ -1,4 +1,4 @@
-"""The HTTP endpoints: real requests on loopback, a loop that hangs, an address that is taken."""
+"""The HTTP endpoints, with real requests on the loopback interface, a hung event loop and an address in use."""
 
 import asyncio
 import logging
@@ -56,7 +56,7 @@ async def get(address: tuple[str, int], path: str, method: str = "GET") -> tuple
     return await asyncio.to_thread(exchange, address, f"{method} {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
 
 
-async def test_pages() -> None:
+async def test_each_endpoint_responds() -> None:
     daemon = FakeDaemon()
     async with served(daemon) as address:
         assert await get(address, "/healthz") == (200, "ok\n")
@@ -73,16 +73,16 @@ async def test_pages() -> None:
 
 
 async def test_not_ready_names_the_group_and_the_interface() -> None:
-    sentence = "interface vmx1 does not exist yet; the group starts when it does"
+    message = "interface vmx1 does not exist yet; the group starts when it does"
     daemon = FakeDaemon(
-        group_status(), group_status("uplink", interface="vmx1", interface_state="missing", warnings=[sentence])
+        group_status(), group_status("uplink", interface="vmx1", interface_state="missing", warnings=[message])
     )
     async with served(daemon) as address:
-        assert await get(address, "/readyz") == (503, f"group uplink: {sentence}\n")
+        assert await get(address, "/readyz") == (503, f"group uplink: {message}\n")
         assert (await get(address, "/healthz"))[0] == 200
 
 
-async def test_who_is_master() -> None:
+async def test_the_master_endpoint_reports_the_state() -> None:
     here = {"source": "172.27.27.3", "local": True}
     held, missing = ({"address": "172.27.27.13", "held": held} for held in (True, False))
     daemon = FakeDaemon(
@@ -128,7 +128,7 @@ async def test_a_kernel_that_does_not_answer_does_not_stop_a_scrape(caplog: pyte
     assert "so the metrics may be out of date" in caplog.text
 
 
-async def test_a_defect_in_a_page_is_a_500_and_a_log_line(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_bug_in_a_handler_is_a_500_and_a_log_line(caplog: pytest.LogCaptureFixture) -> None:
     daemon = FakeDaemon()
     async with served(daemon) as address:
         daemon.document = {}
@@ -137,29 +137,42 @@ async def test_a_defect_in_a_page_is_a_500_and_a_log_line(caplog: pytest.LogCapt
     assert "/metrics failed because of an internal error" in caplog.text
 
 
-@pytest.mark.parametrize("everywhere, near, far", [("0.0.0.0", "127.0.0.1", "127.0.0.2"), ("[::]", "::1", "127.0.0.1")])
-async def test_strangers_keep_this_host_out_of_nothing(everywhere: str, near: str, far: str) -> None:
-    """``far``, which is no less on this host, comes in where strangers do."""
+def has_ipv6_loopback() -> bool:
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
+
+
+WILDCARD_CASES = [("0.0.0.0", "127.0.0.1", "127.0.0.2")]
+if has_ipv6_loopback():  # Without ::1, the server has no separate IPv6 socket for this host that could be tested.
+    WILDCARD_CASES.append(("[::]", "::1", "127.0.0.1"))
+
+
+@pytest.mark.parametrize("everywhere, near, far", WILDCARD_CASES)
+async def test_idle_remote_clients_do_not_block_local_ones(everywhere: str, near: str, far: str) -> None:
+    """``far`` is on this host too, but its connections reach the socket that remote clients use."""
     server = Endpoints(f"{everywhere}:0", FakeDaemon(), Measurements())
     server.start()
-    strangers: list[socket.socket] = []
+    remote_clients: list[socket.socket] = []
     try:
         _, port = await bound(server)
         for address in (near, far):
             assert await get((address, port), "/healthz") == (200, "ok\n")
-        strangers += [
+        remote_clients += [
             await asyncio.to_thread(socket.create_connection, (far, port), DEADLINE_S)
             for _ in range(2 * webserver._CLIENTS)
         ]
         assert await get((near, port), "/healthz") == (200, "ok\n")
         assert await get((far, port), "/healthz") == (200, "ok\n")
     finally:
-        for stranger in strangers:
-            stranger.close()
+        for remote_client in remote_clients:
+            remote_client.close()
         await server.close()
 
 
-async def test_a_door_is_shared_with_no_other_program() -> None:
+async def test_the_port_is_shared_with_no_other_program() -> None:
     server = Endpoints("0.0.0.0:0", FakeDaemon(), Measurements())
     server.start()
     try:
@@ -171,7 +184,7 @@ async def test_a_door_is_shared_with_no_other_program() -> None:
         await server.close()
 
 
-async def test_a_client_that_drips_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_client_that_sends_too_slowly_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(webserver, "_CONNECTION_S", 0.3)
 
     def drip(address: tuple[str, int]) -> float:
@@ -249,7 +262,7 @@ def test_bad_addresses_are_problems_of_the_configuration(text: str) -> None:
 
 
 def test_everything_is_loaded_before_the_first_election() -> None:
-    """Importing takes the interpreter from the event loop. A new master with adverts every 10 ms stepped down because of that."""
+    """An import takes the GIL from the event loop. That once made a new master with adverts every 10 ms step down."""
     libraries = ("http.server", "prometheus_client")
     script = (
         f"import sys, carp_sidecar.daemon.process; print([name for name in {libraries} if name not in sys.modules])"
