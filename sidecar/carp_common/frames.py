@@ -266,7 +266,7 @@ def neighbor_solicitation(
     source = IPv6Address(sender)
     target_address = IPv6Address(target)
     source_mac = mac_to_bytes(sender_mac)
-    body = struct.pack("!BBHI16s", _SOLICITATION, 0, 0, 0, target_address.packed)
+    body = neighbor_solicitation_message(target_address)
     if not source.is_unspecified:
         body += struct.pack("!BB6s", _SOURCE_LINK_ADDRESS, 1, source_mac)
     if destination_mac is not None:

@@ -24,7 +24,7 @@ ROOT = HERE.parents[1]
 CORPUS, REGRESSIONS = HERE / "corpus", HERE / "regressions"
 FOUND = ROOT / "build" / "fuzz"
 MAX_LENGTH = 4096
-"""Bytes of an input: every door has its own limit, and what is behind it is found with less."""
+"""The most bytes of an input. Every parser has its own size limit, and shorter inputs reach the code behind it."""
 SLOWEST_S = 25
 """An input that takes longer is a finding."""
 HYPOTHESIS = ["tests/fuzz", "tests/simulation/test_machine.py", "--hypothesis-profile=fuzz", "--timeout=14400"]
@@ -32,7 +32,7 @@ _STATS = re.compile(r"#(\d+)\s+\S+\s+cov: (\d+) ft: (\d+)(?: corp: (\d+)/)?")
 
 
 def main() -> int:
-    """0 when nothing was found."""
+    """Run the search, and return 0 if nothing was found."""
     parser = argparse.ArgumentParser(prog="make fuzz", description=__doc__)
     parser.add_argument(
         "--target",
@@ -70,7 +70,7 @@ def main() -> int:
 
 
 def replay(path: Path, name: str) -> int:
-    """Let the input do what it does: a bug shows its traceback."""
+    """Run one input without catching anything, so that a bug shows its traceback."""
     if name not in TARGETS:
         sys.exit(f"{name} is no target; name one with --target: {', '.join(TARGETS)}")
     TARGETS[name].run(path.read_bytes())
@@ -79,17 +79,24 @@ def replay(path: Path, name: str) -> int:
 
 
 def fuzz(name: str, seconds: float) -> int:
-    """How many findings one target gave."""
+    """Fuzz one target, and return the number of findings."""
     with tempfile.TemporaryDirectory(prefix="kubecarp-fuzz-") as folder:
         work, crashes = FOUND / name, Path(folder)
         work.mkdir(parents=True, exist_ok=True)
         for number, seed in enumerate(seeds(name)):
             (work / f"seed-{number}").write_bytes(seed)
         command = [
-            sys.executable, str(HERE / "driver.py"), name, str(work), *([str(CORPUS / name)] if (CORPUS / name).is_dir() else []),
-            f"-max_total_time={max(seconds, 1):.0f}", f"-max_len={MAX_LENGTH}", f"-timeout={SLOWEST_S}", f"-artifact_prefix={crashes}/",
+            sys.executable,
+            str(HERE / "driver.py"),
+            name,
+            str(work),
+            *([str(CORPUS / name)] if (CORPUS / name).is_dir() else []),
+            f"-max_total_time={max(seconds, 1):.0f}",
+            f"-max_len={MAX_LENGTH}",
+            f"-timeout={SLOWEST_S}",
+            f"-artifact_prefix={crashes}/",
             "-rss_limit_mb=4096",
-        ]  # fmt: skip
+        ]
         began, last = time.monotonic(), (0, 0, 0, 0)
         with subprocess.Popen(
             command, cwd=ROOT, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True, errors="replace"
@@ -99,7 +106,8 @@ def fuzz(name: str, seconds: float) -> int:
             for line in running.stderr:
                 said = [*said[-60:], line]
                 if match := _STATS.match(line):
-                    last = tuple(int(one or was) for one, was in zip(match.groups(), last, strict=True))  # type: ignore[assignment]
+                    pairs = zip(match.groups(), last, strict=True)
+                    last = tuple(int(new or old) for new, old in pairs)  # type: ignore[assignment]
                     show(name, time.monotonic() - began, last, 0)
         kept = [keep(name, path) for path in sorted(crashes.iterdir())]
         show(name, time.monotonic() - began, last, len(kept), end="\n")
@@ -111,7 +119,7 @@ def fuzz(name: str, seconds: float) -> int:
 
 
 def show(name: str, seconds: float, stats: tuple[int, ...], findings: int, end: str = "") -> None:
-    """One row of the table, drawn again as it grows."""
+    """Print one row of the table, which is redrawn as its numbers grow."""
     runs, coverage, features, corpus = stats
     row = f"{name:12}{seconds:6.0f} s {runs:>11,} runs"
     row += f"  coverage {coverage:>5}  features {features:>6}  corpus {corpus:>5}  findings {findings}"
@@ -122,7 +130,7 @@ def show(name: str, seconds: float, stats: tuple[int, ...], findings: int, end: 
 
 
 def keep(name: str, crash: Path) -> Path:
-    """A finding becomes a regression: a test runs it from now on."""
+    """Store a finding as a regression, which a test runs from now on."""
     folder = REGRESSIONS / name
     folder.mkdir(parents=True, exist_ok=True)
     return Path(shutil.copy(crash, folder / crash.name[:24]))

@@ -1,4 +1,4 @@
-"""Doors for the files of the BSDs, the firewalls and ucarp, as ``carp-sidecar import`` reads them."""
+"""Fuzz targets for the files of the BSDs, the firewalls and ucarp, which ``carp-sidecar import`` reads."""
 
 from carp_protocol.errors import ConfigError
 from carp_protocol.user_text import to_text
@@ -7,7 +7,10 @@ from lab import bsd_files as files
 
 
 def _import(name: str, data: bytes, **others: str) -> None:
-    """The output can run, whatever the input was. No sentence repeats the password of the seeds, wherever a mutation has moved it."""
+    """Assert that the output is a valid configuration, whatever the input was.
+
+    No message may repeat the password of the seeds, wherever a mutation has moved it.
+    """
     try:
         texts = {**others, name: to_text(data)}
     except ValueError:
@@ -16,11 +19,11 @@ def _import(name: str, data: bytes, **others: str) -> None:
         documents, host = convert(texts, joins=len(data) % 2 == 0)
         manifests, _ = convert(texts, kubernetes=True)
     except ConfigError as error:
-        sentences = str(error)
+        messages = str(error)
     else:
         assert len(files.read_groups(documents)) == len(files.read_carp_groups(manifests.text)) > 0
-        sentences = " ".join(why for _, _, why in host.left)
-    assert files.PASSWORD not in sentences
+        messages = " ".join(why for _, _, why in host.left)
+    assert files.PASSWORD not in messages
 
 
 def rc_conf(data: bytes) -> None:
@@ -29,8 +32,10 @@ def rc_conf(data: bytes) -> None:
 
 def rc_conf_seeds() -> list[bytes]:
     seldom = (
-        'ifconfig_carp0="vhid 2 pass hunter2 192.0.2.1/24"\nipv6_ifconfig_carp0="fe80::1%carp0"\nipv4_addrs_carp0="192.0.2.3-4/32"\n'
-        'if [ `id -u` = 0 ]; then a="${b:-$(c)}"; fi\ncat <<E\n\'\nE\nifconfig_e0_alias0="inet 10.0.0.1/8 vhid 3 peer 10.0.0.2 pass $a"\n'
+        'ifconfig_carp0="vhid 2 pass hunter2 192.0.2.1/24"\nipv6_ifconfig_carp0="fe80::1%carp0"\n'
+        'ipv4_addrs_carp0="192.0.2.3-4/32"\n'
+        'if [ `id -u` = 0 ]; then a="${b:-$(c)}"; fi\ncat <<E\n\'\nE\n'
+        'ifconfig_e0_alias0="inet 10.0.0.1/8 vhid 3 peer 10.0.0.2 pass $a"\n'
         'ifconfig_carp1="create; vhid 4 carpdev wm0; inet 10.1.0.1/16"\nucarp_addr=10.2.0.1 ucarp_pass=hunter2\n'
     )
     return [files.RC_CONF.encode(), seldom.encode()]
@@ -41,7 +46,10 @@ def interface_file(data: bytes) -> None:
 
 
 def interface_file_seeds() -> list[bytes]:
-    seldom = "vhid 3 carppeer 10.0.0.2 pass hunter2 -group carp\ninet 10.0.0.1/8\ninet 10.0.0.3/8\n!route add default 10.0.0.9\n"
+    seldom = (
+        "vhid 3 carppeer 10.0.0.2 pass hunter2 -group carp\n"
+        "inet 10.0.0.1/8\ninet 10.0.0.3/8\n!route add default 10.0.0.9\n"
+    )
     return [text.encode() for text in (files.HOSTNAME_CARP, files.IFCONFIG_CARP, seldom)]
 
 

@@ -1,4 +1,4 @@
-"""What comes to the list of clients: the stream of another member, and the kernel's reports about packets."""
+"""Fuzz targets for the list of clients: the stream from another member, and the kernel's packet reports."""
 
 import contextlib
 import socket

@@ -1,4 +1,7 @@
-"""Doors for documents: configurations, CarpNodes as the agent reads them, objects as the operator and ``kubectl carp`` read them."""
+"""Fuzz targets for documents.
+
+These are configurations, CarpNodes as the agent reads them, and objects as the operator and ``kubectl carp`` read them.
+"""
 
 import contextlib
 import copy
@@ -38,8 +41,8 @@ Json = dict[str, Any]
 
 NAME = "a"
 HOSTILE: tuple[Any, ...] = (
-    None, True, False, 0, -1, 2**63, 2**200, 1.5, float("inf"), float("nan"), "", "*", "a", "\x1b[2J", "\ud800", "x" * 300, "10.0.0.1/33",
-    "fe80::1%eth0", "1970-01-01T00:00:00Z",
+    None, True, False, 0, -1, 2**63, 2**200, 1.5, float("inf"), float("nan"), "", "*", "a", "\x1b[2J", "\ud800",
+    "x" * 300, "10.0.0.1/33", "fe80::1%eth0", "1970-01-01T00:00:00Z",
     "9999-99-99", "99999999999999999999h", "[bold]", [], {}, [[]], [None], [{}], {"": None}, {"name": None},
 )  # fmt: skip
 
@@ -52,22 +55,22 @@ def _places(value: Any) -> Iterator[tuple[Any, Any]]:
 
 
 def bend(document: Any, data: bytes) -> Any:
-    """The document with some of its values replaced, removed or doubled, as the bytes say."""
+    """Return the document with some values replaced, removed or duplicated, as the input bytes dictate."""
     bent = copy.deepcopy(document)
     for at in range(0, len(data) - 2, 3):
         places = list(_places(bent))
         if not places:
             break
-        holder, key = places[(data[at] << 8 | data[at + 1]) % len(places)]
+        container, key = places[(data[at] << 8 | data[at + 1]) % len(places)]
         what = data[at + 2] % (len(HOSTILE) + 2)
         if what < len(HOSTILE):
-            holder[key] = copy.deepcopy(HOSTILE[what])
+            container[key] = copy.deepcopy(HOSTILE[what])
         elif what == len(HOSTILE):
-            del holder[key]
-        elif isinstance(holder, list):
-            holder.append(copy.deepcopy(holder[key]))
+            del container[key]
+        elif isinstance(container, list):
+            container.append(copy.deepcopy(container[key]))
         else:
-            holder[f"{key}2"] = copy.deepcopy(holder[key])
+            container[f"{key}2"] = copy.deepcopy(container[key])
     return bent
 
 
@@ -95,7 +98,8 @@ def _written_and_read(config: SidecarConfig) -> None:
     try:
         written = to_document(config, key_texts)
     except ValueError as error:
-        assert "password" in str(error) or "text" in str(error)  # noqa: PT017  a password that is no text has no document
+        # A password that is not text cannot be written to a document.
+        assert "password" in str(error) or "text" in str(error)  # noqa: PT017
         return
     assert read_document(json.loads(json.dumps(written)), load_key=_no_file) == config
 
@@ -130,7 +134,7 @@ def json_seeds() -> list[bytes]:
 
 
 def json_configuration(data: bytes) -> None:
-    """Bytes that are no JSON bend the configuration that has everything."""
+    """Input that is not JSON is used to mutate a configuration that has every setting."""
     try:
         document = json.loads(data.decode())
     except (ValueError, RecursionError):
@@ -190,7 +194,7 @@ def carp_node_seeds() -> list[bytes]:
 
 
 def carp_node(data: bytes) -> None:
-    """As a list, as a line of a watch, and bent as an object of the API server."""
+    """The input is tried as a list, as a line of a watch, and as mutations of an object from the API server."""
     with contextlib.suppress(BadResponse):
         parse_list_untrusted(data, NAME)
     with contextlib.suppress(BadResponse):
@@ -228,7 +232,7 @@ def object_seeds() -> list[bytes]:
 
 
 def objects(data: bytes) -> None:
-    """Spec and status are bent: what Kubernetes itself defines, metadata among it, the API server has checked."""
+    """Only spec and status are mutated. The API server has validated what Kubernetes defines, such as metadata."""
     body = _objects()
     own = bend([{part: body[kind][part] for part in ("spec", "status")} for kind in ("group", "carpNode")], data)
     for kind, parts in zip(("group", "carpNode"), own, strict=False):
@@ -257,7 +261,7 @@ def objects(data: bytes) -> None:
 
 
 def keepalived(data: bytes) -> None:
-    """What is written can run, whatever was read."""
+    """The output must be a valid configuration, whatever the input was."""
     with contextlib.suppress(NotKeepalived):
         read_toml(
             convert("a", data.decode("utf-8", "replace"), host="a", read_files=lambda _: [("b", "priority 1")])[0]
@@ -265,7 +269,13 @@ def keepalived(data: bytes) -> None:
 
 
 def keepalived_seeds() -> Iterator[bytes]:
-    """Real ones, and what they seldom use."""
+    """Yield real configurations, and samples of rarely used syntax."""
     yield from (path.read_bytes() for path in CONFIGURATIONS)
-    yield b"$A= \\\n vrrp_instance V$I { \\\n @a virtual_router_id $I \\\n virtual_ipaddress { 10.0.0.$I/24 dev e$I } }\n~SEQ(I, 1, 3) $A\n"
-    yield b"include b\nvrrp_instance $_BANG { ~LST({I, J}, {1, 2}, {3, 4}) priority ${I}$J\nvirtual_routes { src ::1 to ::2 gw fe80::1 } }"
+    yield (
+        b"$A= \\\n vrrp_instance V$I { \\\n @a virtual_router_id $I \\\n"
+        b" virtual_ipaddress { 10.0.0.$I/24 dev e$I } }\n~SEQ(I, 1, 3) $A\n"
+    )
+    yield (
+        b"include b\nvrrp_instance $_BANG { ~LST({I, J}, {1, 2}, {3, 4}) priority ${I}$J\n"
+        b"virtual_routes { src ::1 to ::2 gw fe80::1 } }"
+    )

@@ -1,4 +1,7 @@
-"""The process that atheris drives: one target, watched for coverage. ``python driver.py TARGET [CORPUS...] [-libfuzzer=options]``."""
+"""The process that atheris drives, which fuzzes one target with coverage feedback.
+
+Usage: ``python driver.py TARGET [CORPUS...] [-libfuzzer=options]``
+"""
 
 import logging
 import sys

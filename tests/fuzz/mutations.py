@@ -1,4 +1,4 @@
-"""How hypothesis bends a sample."""
+"""A hypothesis strategy that mutates sample inputs."""
 
 __all__ = ["mutated"]
 

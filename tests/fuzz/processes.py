@@ -1,4 +1,4 @@
-"""Doors on the host: control socket, HTTP endpoint, state file."""
+"""Fuzz targets for input on the host: the control socket, the HTTP endpoints and the state file."""
 
 import asyncio
 import atexit
@@ -35,7 +35,7 @@ def control_seeds() -> list[bytes]:
 
 
 class _Daemon(FakeDaemon):
-    """Its refusal quotes what was asked, as that of the real one."""
+    """Its error message quotes the request, as that of the real daemon does."""
 
     async def handover(self, group: str | None, to: str | None, *, force: bool = False) -> str | None:
         return f"group {group} knows no member {to}" if to else None
@@ -62,7 +62,7 @@ def control(data: bytes) -> None:
 
 
 async def _converse(data: bytes) -> bytes:
-    """Everything at once, and the end; then what the server says until it hangs up."""
+    """Send all input at once and close, then read the responses until the server disconnects."""
     ours, theirs = socket.socketpair()
     server = ControlSocket("unused", _Daemon(group_status("a"), group_status("b")))
     reader, writer = await asyncio.open_connection(sock=theirs, limit=65_536)
@@ -128,7 +128,7 @@ def state_seeds() -> list[bytes]:
 
 
 def state(data: bytes) -> None:
-    """Whatever the file holds, a member starts, and what it then saves is what the next start finds, one epoch further."""
+    """A member starts whatever the file holds. The next start finds what it has saved, one epoch further."""
     (_folder() / "state.json").write_bytes(data)
     directory = StateDir(str(_folder()))
     try:

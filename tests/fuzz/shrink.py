@@ -1,4 +1,4 @@
-"""Chooses the inputs that are worth a place in git: those that reach a line of the product that no other input reaches."""
+"""Chooses the inputs that are worth keeping in git: those that reach a line which no other input reaches."""
 
 import sys
 from pathlib import Path
@@ -10,7 +10,7 @@ PRODUCT = (str(ROOT / "sidecar"), str(ROOT / "operator"))
 
 
 def lines_reached(inputs):
-    """The files and line numbers of the product that these inputs execute. An input is the name of a target and its bytes."""
+    """Return the files and lines of the product that these inputs execute. Each is a target's name and its bytes."""
     lines = set()
 
     def trace(frame, event, _argument):

@@ -1,6 +1,7 @@
-"""What is fuzzed: one function for each door through which bytes of others come. Each takes bytes and lets nothing out but a bug.
+"""The fuzz targets: one function for each place at which untrusted bytes enter a program.
 
-atheris and hypothesis share them: what a door may raise on purpose is caught here, and what it promises is asserted here.
+Each target takes bytes, and raises an exception only if there is a bug. It catches the exceptions that the parser may
+raise on purpose, and asserts what the parser promises. Both atheris and hypothesis use these targets.
 """
 
 __all__ = ["TARGETS", "seeds"]
@@ -14,7 +15,7 @@ Run = Callable[[bytes], None]
 
 
 class Target(NamedTuple):
-    """``promise``: what is asserted beside the exceptions."""
+    """A fuzz target. ``promise`` describes what it asserts, besides which exceptions may be raised."""
 
     run: Run
     seeds: Callable[[], Iterable[bytes]]
@@ -22,7 +23,7 @@ class Target(NamedTuple):
 
 
 _CONFIGURATION = "only ConfigError, each problem with its place; written and read again it is equal"
-_IMPORT = "import: only ConfigError; what is written can run, and fits the CRD; no sentence has the password"
+_IMPORT = "import: only ConfigError; what is written can run, and fits the CRD; no message has the password"
 _ELECTION = "frame to engine: an unsigned packet changes nothing of the engine"
 
 TARGETS: dict[str, Target] = {
@@ -30,26 +31,38 @@ TARGETS: dict[str, Target] = {
     "header": Target(wire.header, wire.payloads, "only BadPacket; decode(encode(x)) is x"),
     "strict": Target(wire.strict, wire.strict_payloads, _ELECTION),
     "compatible": Target(wire.compatible, wire.compatible_payloads, _ELECTION),
-    "probe": Target(wire.probe, wire.probes, "a question is answered with its own token, everything else with silence"),
-    "clients": Target(clients.client_stream, clients.stream_seeds, "only BadStream; nothing opens without the key; records can be used"),
+    "probe": Target(wire.probe, wire.probes, "a request is answered with its own token, everything else with silence"),
+    "clients": Target(
+        clients.client_stream,
+        clients.stream_seeds,
+        "only BadStream; nothing opens without the key; records can be used",
+    ),
     "client-reports": Target(clients.client_reports, clients.report_seeds, "no exception; records can be used"),
     "health": Target(wire.health, wire.status_lines, "only BadPacket; the status of an HTTP check is a number"),
     "json": Target(documents.json_configuration, documents.json_seeds, _CONFIGURATION),
     "toml": Target(documents.toml_configuration, documents.toml_seeds, _CONFIGURATION),
-    "keepalived": Target(documents.keepalived, documents.keepalived_seeds, "import: only NotKeepalived; what is written can run"),
+    "keepalived": Target(
+        documents.keepalived, documents.keepalived_seeds, "import: only NotKeepalived; what is written can run"
+    ),
     "rc-conf": Target(bsd.rc_conf, bsd.rc_conf_seeds, _IMPORT),
     "hostname-if": Target(bsd.interface_file, bsd.interface_file_seeds, _IMPORT),
     "config-xml": Target(bsd.firewall, bsd.firewall_seeds, _IMPORT),
     "ucarp": Target(bsd.ucarp, bsd.ucarp_seeds, _IMPORT),
-    "carpnode": Target(documents.carp_node, documents.carp_node_seeds, "only BadAnswer, BadNode; what is rendered is read or refused"),
+    "carpnode": Target(
+        documents.carp_node, documents.carp_node_seeds, "only BadAnswer, BadNode; what is rendered is read or refused"
+    ),
     "sealed": Target(documents.sealed, documents.sealed_seeds, "agent: an encrypted key that is none opens nothing"),
-    "objects": Target(documents.objects, documents.object_seeds, "operator, kubectl carp: only OperatorError; no terminal command"),
+    "objects": Target(
+        documents.objects, documents.object_seeds, "operator, kubectl carp: only OperatorError; no terminal command"
+    ),
     "control": Target(processes.control, processes.control_seeds, "every line is answered with a line of JSON"),
     "http": Target(processes.http, processes.http_seeds, "an answer is HTTP or silence"),
-    "state": Target(processes.state, processes.state_seeds, "a damaged file never stops a start; what is saved is loaded"),
-}  # fmt: skip
+    "state": Target(
+        processes.state, processes.state_seeds, "a damaged file never stops a start; what is saved is loaded"
+    ),
+}
 
 
 def seeds(name: str) -> list[bytes]:
-    """Where a search begins: what is right, so that it gets behind the first door."""
+    """Return valid inputs from which a search starts, so that it gets past the first validation."""
     return list(TARGETS[name].seeds())

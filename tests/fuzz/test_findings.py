@@ -1,4 +1,4 @@
-"""What fuzzing found, said as a person would: one test each. The inputs themselves are in ``regressions``."""
+"""One readable test for each bug that fuzzing has found. The inputs themselves are in ``regressions``."""
 
 import json
 from pathlib import Path
@@ -29,7 +29,7 @@ STRICT = {"key": "9f" * 32}
         ({HALF: 1}, "group[0].?"),
     ],
 )
-def test_a_text_that_nothing_can_hold_is_a_problem_with_its_place(fields: dict[str, Any], place: str) -> None:
+def test_a_text_that_cannot_be_stored_is_a_problem_that_names_its_setting(fields: dict[str, Any], place: str) -> None:
     table = {"name": "web", "vhid": 1, "addresses": ["10.0.0.1"], "authentication": STRICT} | fields
     with pytest.raises(ConfigError) as caught:
         read_document({"group": [table]}, load_key=lambda _path: b"")
@@ -38,7 +38,7 @@ def test_a_text_that_nothing_can_hold_is_a_problem_with_its_place(fields: dict[s
 
 
 @pytest.mark.parametrize("amount", ["1e999", "-1", "255", "true", '"5"', "1.5"])
-def test_a_state_file_with_a_demotion_that_nobody_sets_is_set_aside(tmp_path: Path, amount: str) -> None:
+def test_a_state_file_with_an_impossible_demotion_is_set_aside(tmp_path: Path, amount: str) -> None:
     (tmp_path / "state.json").write_text(f'{{"sender_id":7,"epoch":3,"demotions":{{"web":{amount}}}}}')
     directory = StateDir(str(tmp_path))
     assert directory.load().demotions == {}
@@ -46,26 +46,26 @@ def test_a_state_file_with_a_demotion_that_nobody_sets_is_set_aside(tmp_path: Pa
     directory.close()
 
 
-def test_a_state_file_with_demotions_that_somebody_set_is_kept(tmp_path: Path) -> None:
+def test_a_state_file_with_valid_demotions_is_kept(tmp_path: Path) -> None:
     (tmp_path / "state.json").write_text('{"sender_id":7,"epoch":3,"demotions":{"web":254,"db":1,"old":null}}')
     directory = StateDir(str(tmp_path))
     assert (directory.load().sender_id, directory.load().demotions) == (7, {"web": 254, "db": 1, "old": None})
     directory.close()
 
 
-def test_a_sentence_with_half_a_character_is_a_line_of_json_all_the_same() -> None:
+def test_a_message_with_a_lone_surrogate_is_still_a_line_of_json() -> None:
     assert json.loads(_line({"ok": False, "error": f"knows no member {HALF}"}))["error"] == f"knows no member {HALF}"
 
 
 @pytest.mark.parametrize(
     "status", [{"members": [None]}, {"conditions": ["x"]}, {"transitions": "many"}, {"master": "node-a"}]
 )
-def test_a_status_of_another_shape_is_a_sentence_of_kubectl_carp(status: dict[str, Any]) -> None:
+def test_a_status_of_another_shape_is_an_error_message_of_kubectl_carp(status: dict[str, Any]) -> None:
     with pytest.raises(BadObject, match="a CarpGroup cannot be read"):
         read_group_snapshot({"metadata": {"name": "web"}, "spec": {}, "status": status})
 
 
-def test_a_number_beyond_all_bounds_is_a_refused_object() -> None:
+def test_an_object_with_a_huge_number_is_refused() -> None:
     endless = json.loads("1e999")
     with pytest.raises(BadObject):
         read_carp_node({"metadata": {"name": "a"}, "spec": {"rollCall": endless}})

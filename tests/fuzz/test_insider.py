@@ -1,4 +1,4 @@
-"""A member that holds the key and sends nonsense: it can disturb an election, but break nobody."""
+"""A member that has the key and sends nonsense can disturb an election, but cannot crash another member."""
 
 import struct
 from typing import Any
@@ -68,7 +68,7 @@ def test_nonsense_with_the_right_digest(mode: Mode, data: st.DataObject) -> None
 
 
 def answer(data: Any, challenge: int) -> bytes:
-    """What the member asked for, so that it believes the rest."""
+    """Return the challenge that the member has sent, so that it accepts the packet."""
     extension: Extension = data.draw(EXTENSIONS)
     fields = {"kind": extension.kind, "interval_ms": extension.interval_ms, "sender_id": 2, "generation": 0}
     return strict_packet(

@@ -1,4 +1,4 @@
-"""Every door with every input that was kept, with mutations that hypothesis makes of them, and for a moment with atheris."""
+"""Runs every fuzz target with the stored inputs, with hypothesis's mutations of them, and briefly with atheris."""
 
 import importlib.util
 import subprocess
@@ -15,12 +15,12 @@ from fuzz.targets import TARGETS, seeds
 HERE = Path(__file__).resolve().parent
 RUNS = 300
 DRIVEN = ("strict", "json", "control")
-"""Each start of atheris costs a second and more; ``make fuzz`` drives all."""
+"""Each start of atheris takes more than a second. ``make fuzz`` runs all targets."""
 NAMES = pytest.mark.parametrize("name", TARGETS)
 
 
 def kept(name: str) -> list[bytes]:
-    """Regressions first, then what reaches far."""
+    """Return the stored inputs: first the regressions, and then the corpus."""
     return [
         path.read_bytes() for folder in ("regressions", "corpus") for path in sorted((HERE / folder / name).glob("*"))
     ]
@@ -31,12 +31,12 @@ def regressions() -> list[Path]:
 
 
 @pytest.mark.parametrize("path", regressions(), ids=lambda path: f"{path.parent.name}-{path.name}")
-def test_what_was_found_once(path: Path) -> None:
+def test_regressions_pass(path: Path) -> None:
     TARGETS[path.parent.name].run(path.read_bytes())
 
 
 @NAMES
-def test_what_is_kept(name: str) -> None:
+def test_the_corpus_passes(name: str) -> None:
     for data in [*seeds(name), *kept(name)]:
         TARGETS[name].run(data)
 
@@ -44,7 +44,7 @@ def test_what_is_kept(name: str) -> None:
 @NAMES
 @settings(max_examples=25)
 @given(data=st.data())
-def test_what_is_nearly_right(name: str, data: st.DataObject) -> None:
+def test_mutated_inputs_pass(name: str, data: st.DataObject) -> None:
     TARGETS[name].run(data.draw(st.one_of(st.binary(max_size=200), mutated([*seeds(name), *kept(name)]))))
 
 
@@ -53,7 +53,7 @@ def test_what_is_nearly_right(name: str, data: st.DataObject) -> None:
 )
 @pytest.mark.parametrize("name", DRIVEN)
 @pytest.mark.slow
-def test_atheris_drives(name: str, tmp_path: Path) -> None:
+def test_atheris_runs_a_target(name: str, tmp_path: Path) -> None:
     for number, seed in enumerate(seeds(name)):
         (tmp_path / str(number)).write_bytes(seed)
     command = [

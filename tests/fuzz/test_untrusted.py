@@ -1,4 +1,4 @@
-"""Every function that reads bytes of others: whatever comes, only the one exception it promises gets out."""
+"""Each function that parses untrusted bytes raises only its one documented exception, whatever the input is."""
 
 import json
 import struct
@@ -34,7 +34,7 @@ MAC = "02:00:00:00:00:01"
 
 
 def frames_of_ours() -> list[bytes]:
-    """One of every kind that this program sends or receives."""
+    """Return one sample of every kind that this program sends or receives."""
     payload = Member.make().start().packets()[0]
     return [
         AdvertHeader(MAC, "10.0.0.1").frame(payload),
@@ -47,7 +47,7 @@ def frames_of_ours() -> list[bytes]:
 
 
 def with_checksum(data: bytes) -> bytes:
-    """So that the fuzz gets behind the first door."""
+    """Valid checksums let the mutated input get past the first validation."""
     return data[:6] + struct.pack("!H", checksum(data[:6] + b"\0\0" + data[8:])) + data[8:] if len(data) > 8 else data
 
 
@@ -132,8 +132,8 @@ SAID = {mode: list(genuine(mode)) for mode in Mode}
 
 @pytest.mark.parametrize("mode", Mode)
 @given(data=st.data())
-def test_engines_live_on(mode: Mode, data: st.DataObject) -> None:
-    """An engine in any state, fed what is nearly right: it raises nothing, keeps a deadline, and does not spin."""
+def test_engines_survive_mutated_packets(mode: Mode, data: st.DataObject) -> None:
+    """An engine in any state that gets almost valid packets raises nothing, keeps a deadline, and does not spin."""
     member = Member.make(3, mode, advskew=50)
     steps: dict[str, Callable[[], object]] = {
         "mutate": lambda: member.hear(

@@ -1,4 +1,4 @@
-"""What comes from the network: frames, adverts, probes."""
+"""Fuzz targets for input from the network: frames, adverts and probes."""
 
 import contextlib
 import socket
@@ -32,7 +32,7 @@ SOURCES = ("10.0.0.9", "fe80::9")
 
 
 def frames() -> list[bytes]:
-    """Captured ones, and one of every kind that this program sends or receives."""
+    """Return captured frames, and one of every kind that this program sends or receives."""
     captured = [frame for path in sorted(VECTORS.glob("*.pcap")) for frame in frames_of(path)]
     said = Member.make().start().packets()[0]
     ours = [AdvertHeader(MAC, source).frame(said) for source in SOURCES]
@@ -73,7 +73,7 @@ def header(data: bytes) -> None:
 
 @cache
 def genuine(mode: Mode) -> tuple[bytes, ...]:
-    """What two members say to each other: all that the key has signed."""
+    """Return the signed packets that two members exchange."""
     master, backup = Member.make(1, mode).become_master(), Member.make(2, mode, advskew=100)
     backup.now = master.now
     backup.start()
@@ -98,14 +98,14 @@ def compatible_payloads() -> Iterable[bytes]:
 
 
 def _engine_state(member: Member) -> tuple[Any, ...]:
-    """All that decides anything later; refusals may be counted and told."""
+    """Return all state that affects later decisions. Counters and reports of rejected packets are left out."""
     engine = member.engine
     peers = repr(engine.strict.peers) if engine.strict else ""
     return engine.state, engine.next_timer(), peers, engine.master
 
 
 def _hear(data: bytes, mode: Mode, signed: bool) -> None:
-    """``signed``: somebody who has the key may have made it."""
+    """``signed`` means that somebody who has the key may have made the packet."""
     with contextlib.suppress(BadPacket):
         heard = decode_frame_untrusted(data)
         if not isinstance(heard, ReceivedAdvert):
@@ -133,7 +133,7 @@ def _digest() -> CompatibleDigest:
 
 
 def compatible(data: bytes) -> None:
-    """Its digest covers the counter only: the other fields of what was signed can be altered, which is CARP's own hole."""
+    """The digest covers only the counter. So the other fields can be altered, which is a weakness of CARP itself."""
     signed = False
     with contextlib.suppress(BadPacket):
         heard = decode_frame_untrusted(data)

@@ -1,4 +1,4 @@
-"""A daemon without network: one status document, and a memory of what it was asked to do."""
+"""A fake daemon without a network. It has one status document, and records the commands that it receives."""
 
 __all__ = ["DEADLINE_S", "FakeDaemon", "group_status", "status_document", "transition", "until"]
 
@@ -119,7 +119,7 @@ def transition(
 
 
 class FakeDaemon:
-    """Answers like the daemon; ``calls`` holds what it was asked, ``refusal`` what it says to it."""
+    """Responds like the daemon. ``calls`` records the commands, and ``refusal`` is the error that they return."""
 
     def __init__(self, *groups: dict[str, Any]) -> None:
         self.document = status_document(*(groups or (group_status(),)))

@@ -1,4 +1,4 @@
-"""Address plans, the choice of interface and source, and what is found of a predecessor: without any kernel."""
+"""Address plans, the choice of interface and source address, and the leftovers of an earlier run. No kernel is used."""
 
 import errno
 import struct
@@ -73,7 +73,7 @@ def kinds(encoded: tuple[bytes, ...]) -> list[int]:
     return [struct.unpack_from("=IH", request)[1] for request in encoded]
 
 
-def test_without_its_device_a_plan_asks_for_nothing() -> None:
+def test_a_plan_has_no_requests_until_its_device_exists() -> None:
     plan = address_plan.plan_addresses(group(), ETH0, snapshot(ETH0), MARK)
     assert (plan.device, plan.device_name, plan.mac) == (None, "carp7-2", "00:00:5e:00:01:07")
     assert plan.addresses == ("10.0.0.9", "fd77::9")
@@ -92,7 +92,7 @@ def test_with_its_device_a_plan_takes_renews_and_releases() -> None:
 @pytest.mark.parametrize(
     "fence, interval_s, lease_ms", [(Fence.AUTO, 0.05, 125), (Fence.AUTO, 0.049, 0), (Fence.LIFETIME, 1.0, 0)]
 )
-def test_a_short_interval_has_no_lease_like_a_group_that_wants_none(fence, interval_s, lease_ms) -> None:
+def test_a_group_with_a_short_interval_has_no_lease_like_an_unfenced_one(fence, interval_s, lease_ms) -> None:
     config = replace(group(), fence=fence, advertisement_interval_s=interval_s)
     assert address_plan.plan_addresses(config, ETH0, snapshot(ETH0, macvlan()), MARK).fenced.lease_ms == lease_ms
 
@@ -116,7 +116,7 @@ def test_a_device_that_does_not_fit_is_not_used(device: Link) -> None:
     assert address_plan.plan_addresses(group(), ETH0, snapshot(ETH0, device), MARK).device is None
 
 
-def test_names_and_marks_fit_the_kernels_limits() -> None:
+def test_names_and_aliases_fit_the_kernels_limits() -> None:
     assert len(device_name(255, 1_234_567_890)) == 15
     longest = DeviceAlias(owner("/" + "v" * 126), "x" * 63, ArpSettings(2**31 - 1, 2**31 - 1))
     assert DeviceAlias.read(longest.alias) == longest
@@ -124,7 +124,7 @@ def test_names_and_marks_fit_the_kernels_limits() -> None:
     assert len(owner("/very" * 60)) == 16
 
 
-def test_held_is_what_the_kernel_shows_on_a_device_that_is_up() -> None:
+def test_an_address_is_held_if_the_kernel_has_it_on_a_device_that_is_up() -> None:
     addresses = [address("10.0.0.9/32", 5, ours=True), address("fd77::9/64", 5)]
     plan = address_plan.plan_addresses(group(), ETH0, snapshot(ETH0, macvlan()), MARK)
     assert address_plan.held_addresses(snapshot(ETH0, macvlan(), *addresses), plan) == frozenset()
@@ -142,7 +142,7 @@ def test_the_longest_subnet_chooses_the_interface() -> None:
     assert address_plan.choose_interface(links, group(interface="eth0")) == ETH0
 
 
-def test_of_two_cards_in_one_subnet_the_group_runs_on_the_one_with_a_carrier() -> None:
+def test_of_two_nics_in_one_subnet_the_group_runs_on_the_one_with_a_carrier() -> None:
     eth1 = link(3, "eth1")
     links = snapshot(replace(ETH0, running=False), eth1, address("10.0.0.1/24", 2), address("10.0.0.2/24", 3))
     assert address_plan.choose_interface(links, group(interface=None)) == eth1
@@ -168,7 +168,7 @@ def test_a_pattern_chooses_by_subnet_and_then_by_name() -> None:
     assert "^vmx matches" in missing.reason
 
 
-def test_a_pattern_never_means_a_virtual_mac_or_the_loopback() -> None:
+def test_a_pattern_never_selects_a_virtual_mac_or_the_loopback() -> None:
     loopback, young = (
         link(1, "lo", mac="00:00:00:00:00:00"),
         link(6, "carp9-2", mac="00:00:5e:00:01:09", kind="macvlan", parent=2),
@@ -177,16 +177,26 @@ def test_a_pattern_never_means_a_virtual_mac_or_the_loopback() -> None:
     assert address_plan.choose_interface(links, group(pattern=".")) == ETH0
 
 
-def test_the_interfaces_of_the_status_are_those_with_a_subnet_and_then_the_other_cards() -> None:
+def test_the_interfaces_of_the_status_are_those_with_a_subnet_and_then_the_other_nics() -> None:
     held = macvlan(up=True)
     others = [link(3, "tunl0", kind="ipip"), link(4, "docker0", running=False), link(8, "cali1", kind="veth")]
     others += [link(9, "bond0.7", kind="vlan"), link(10, "eth2", port_of=4)]
     links = snapshot(
-        link(1, "lo", mac="00:00:00:00:00:00"), ETH0, held, *others,
-        address("127.0.0.1/8", 1), address("192.0.2.1/24", 1), address("fd77::1/64"), address("10.0.0.1/24"), address("fe80::1/64"),
-        address("10.0.0.7/32"), address("10.0.0.9/32", 5, ours=True), address("10.244.0.1/32", 3), address("172.17.0.1/16", 4),
+        link(1, "lo", mac="00:00:00:00:00:00"),
+        ETH0,
+        held,
+        *others,
+        address("127.0.0.1/8", 1),
+        address("192.0.2.1/24", 1),
+        address("fd77::1/64"),
+        address("10.0.0.1/24"),
+        address("fe80::1/64"),
+        address("10.0.0.7/32"),
+        address("10.0.0.9/32", 5, ours=True),
+        address("10.244.0.1/32", 3),
+        address("172.17.0.1/16", 4),
         address("169.254.1.1/16", 8),
-    )  # fmt: skip
+    )
     assert interfaces(links) == [
         {"name": "docker0", "state": "down", "addresses": ["172.17.0.1/16"]},
         {"name": "eth0", "state": "up", "addresses": ["10.0.0.1/24", "fd77::1/64"]},
@@ -204,22 +214,22 @@ def test_an_interface_that_is_missing_is_named() -> None:
     assert "vmx0 does not exist" in found.reason
 
 
-def test_an_interface_that_cannot_carry_the_group_is_refused_with_what_to_change() -> None:
+def test_an_unusable_interface_is_refused_with_advice() -> None:
     vrf, tunnel = (
         replace(ETH0, index=3, name="red", kind="vrf"),
         Link(index=4, name="a-wg0", mac="", up=True, running=True),
     )
     infiniband = replace(ETH0, index=5, name="ib0", mac=":".join(["80"] * 20))
     links = snapshot(ETH0, vrf, tunnel, infiniband)
-    sentences = {
+    messages = {
         "red": "name an interface that belongs to it",
         "a-wg0": 'mode = "Unicast" and set mac_address',
         "ib0": "not an Ethernet",
     }
-    for name, sentence in sentences.items():
+    for name, message in messages.items():
         found = address_plan.choose_interface(links, group(interface=name))
         assert isinstance(found, address_plan.NoInterface)
-        assert sentence in found.reason
+        assert message in found.reason
     assert address_plan.choose_interface(links, group(pattern="0$")) == ETH0, "a tunnel is the last choice"
     adverts = replace(group(), advert_interface="a-wg0", peers=Peers(mode=PeerMode.UNICAST, addresses=("10.0.0.2",)))
     assert address_plan.choose_advert_interface(links, adverts, ETH0) == tunnel
@@ -241,7 +251,7 @@ def test_the_source_of_adverts_is_the_hosts_own(addresses: list[Address], family
     assert address_plan.advert_source(snapshot(ETH0, *addresses), 2, family, vips={"10.0.0.50"}) == expected
 
 
-def test_the_sweep_keeps_what_fits_and_removes_the_rest() -> None:
+def test_the_cleanup_keeps_reusable_devices_and_removes_the_rest() -> None:
     links = snapshot(
         ETH0,
         macvlan(up=True),
@@ -264,7 +274,7 @@ def test_the_sweep_keeps_what_fits_and_removes_the_rest() -> None:
     assert found.parents == {2: ArpSettings(0, 1)}
 
 
-def test_an_address_that_exists_was_added_and_one_that_is_missing_removed() -> None:
+def test_adding_an_existing_address_and_removing_a_missing_one_are_no_errors() -> None:
     add, remove = (
         encode(2, ip_address("10.0.0.9")) for encode in (requests.encode_address_add, requests.encode_address_del)
     )
@@ -282,7 +292,7 @@ def test_an_address_that_exists_was_added_and_one_that_is_missing_removed() -> N
     assert [requests.effective_errno(routes.drop[0], error) for error in (errno.ESRCH, errno.EPERM)] == [0, errno.EPERM]
 
 
-def test_links_tell_what_changed() -> None:
+def test_the_snapshot_reports_its_changes() -> None:
     links = snapshot(ETH0, address("10.0.0.1/24"))
     down = Link(index=2, name="lan0", mac=ETH0.mac, up=True, running=False)
     assert links.put_link(ETH0) is None
@@ -312,7 +322,7 @@ def test_links_tell_what_changed() -> None:
         ("10.0.0.9/32", NOPREFIXROUTE | DEPRECATED, 18, False),
     ],
 )
-def test_whose_an_address_is_can_be_told_on_a_kernel_that_keeps_no_protocol(
+def test_our_addresses_are_recognised_on_a_kernel_without_ifa_proto(
     text: str, flags: int, protocol: int, ours: bool
 ) -> None:
     assert replace(address(text, flags=flags), protocol=protocol).ours is ours
@@ -323,7 +333,7 @@ NO_IPV6 = "this kernel runs without IPv6: start it with IPv6, or remove the addr
 
 
 @pytest.mark.parametrize(
-    "errnos, sentence",
+    "errnos, message",
     [
         ([0, 0, 0], ""),
         ([errno.ENODEV, 0, 0], "the kernel refused carp7-2: No such device"),
@@ -332,15 +342,15 @@ NO_IPV6 = "this kernel runs without IPv6: start it with IPv6, or remove the addr
         ([0, 0, errno.EOPNOTSUPP], f"the kernel refused fd77::9: Operation not supported; {NO_IPV6}"),
     ],
 )
-def test_what_the_kernel_refused_is_said_with_what_helps(errnos: list[int], sentence: str) -> None:
+def test_a_takeover_error_includes_advice(errnos: list[int], message: str) -> None:
     assert (
         address_plan.takeover_error(address_plan.plan_addresses(group(), ETH0, snapshot(ETH0, macvlan()), MARK), errnos)
-        == sentence
+        == message
     )
 
 
-def test_other_cards_that_may_be_on_the_same_segment_do_not_answer() -> None:
-    """Linux answers ARP on every interface, also on a card without an address. Devices of pods are not touched."""
+def test_other_nics_that_may_be_on_the_same_segment_do_not_answer_arp() -> None:
+    """Linux answers ARP on every interface, even on a NIC without an address. The devices of pods are not changed."""
     same, bare, pod = (
         Link(index=index, name=f"x{index}", mac=f"02:00:00:00:00:0{index}", up=True, running=True)
         for index in (3, 4, 5)
@@ -350,7 +360,10 @@ def test_other_cards_that_may_be_on_the_same_segment_do_not_answer() -> None:
 
 
 def test_a_group_follows_the_subnet_on_which_it_was_placed_and_no_other() -> None:
-    """DHCP may take the address away for a moment. Then another interface with a wider subnet, or any that the pattern allows, is wrong."""
+    """DHCP may remove the host's address for a moment.
+
+    The group must not move then to an interface with a wider subnet, or to another one that the pattern allows.
+    """
     eth1 = Link(index=3, name="eth1", mac="02:00:00:00:00:03", up=True, running=True)
     narrow = address("10.0.0.1/24")
     for one, other in ((group(interface=None), "10.0.0.2/8"), (group(pattern="^eth"), "192.168.5.2/24")):

@@ -1,4 +1,4 @@
-"""The ARP settings of an interface below virtual MACs: who sets them, who puts them back, and what is remembered. Without any kernel."""
+"""Which daemon changes and restores the ARP settings of an interface below virtual MACs. No kernel is used."""
 
 import pytest
 
@@ -35,7 +35,7 @@ NEEDED = request(1, 2)
 OF_ANOTHER = macvlan(DeviceAlias("/other", "web", ArpSettings(0, 1)).alias)
 
 
-def test_groups_share_them_and_the_last_puts_them_back() -> None:
+def test_groups_share_the_settings_and_the_last_one_restores_them() -> None:
     settings = ArpSysctls(snapshot(parent()))
     assert settings.claim(parent(), "one") == (NEEDED,)
     assert settings.claim(parent(1, 2), "two") == ()
@@ -47,7 +47,7 @@ def test_groups_share_them_and_the_last_puts_them_back() -> None:
     assert settings.put_back() == ()
 
 
-def test_while_another_sidecar_has_a_device_there_they_stay() -> None:
+def test_the_settings_stay_while_another_sidecar_has_a_macvlan_there() -> None:
     links = snapshot(parent(), OF_ANOTHER)
     settings = ArpSysctls(links)
     settings.claim(parent(), "one")
@@ -57,7 +57,7 @@ def test_while_another_sidecar_has_a_device_there_they_stay() -> None:
     assert settings.put_back() == (), "who removed the last device has done it"
 
 
-def test_what_another_sidecar_set_is_not_taken_for_the_hosts() -> None:
+def test_the_settings_of_another_sidecar_are_not_taken_for_the_original_ones() -> None:
     links = snapshot(parent(1, 2), OF_ANOTHER)
     settings = ArpSysctls(links)
     settings.claim(parent(1, 2), "one")
@@ -66,7 +66,7 @@ def test_what_another_sidecar_set_is_not_taken_for_the_hosts() -> None:
     assert settings.put_back() == (request(0, 1),)
 
 
-def test_one_that_came_between_removal_and_putting_back_is_told_what_was_before() -> None:
+def test_a_sidecar_that_starts_between_removal_and_restoration_learns_the_original_settings() -> None:
     links = snapshot(parent(1, 2), macvlan(DeviceAlias("/other", "web", ArpSettings(1, 2)).alias))
     leaving, coming = ArpSysctls(links), ArpSysctls(snapshot(parent(1, 2)))
     leaving.remember({2: ArpSettings(0, 1)})
@@ -78,7 +78,9 @@ def test_one_that_came_between_removal_and_putting_back_is_told_what_was_before(
 
 
 @pytest.mark.parametrize("written, before", [((0, 0), (0, 0)), ((1, 0), (0, 0)), ((2, 2), (2, 1))])
-def test_what_somebody_writes_meanwhile_is_for_afterwards(written: tuple[int, int], before: tuple[int, int]) -> None:
+def test_settings_that_somebody_else_writes_are_restored_in_the_end(
+    written: tuple[int, int], before: tuple[int, int]
+) -> None:
     settings = ArpSysctls(snapshot(parent()))
     assert settings.changed(2, parent()) == (), "nobody needs it"
     settings.claim(parent(), "one")
@@ -88,7 +90,7 @@ def test_what_somebody_writes_meanwhile_is_for_afterwards(written: tuple[int, in
     assert settings.put_back() == (request(*before),)
 
 
-def test_what_a_dead_predecessor_changed_is_put_back_unless_it_is_needed_again() -> None:
+def test_settings_of_a_killed_sidecar_are_restored_unless_they_are_needed_again() -> None:
     settings = ArpSysctls(snapshot(parent(1, 2)))
     settings.remember({2: ArpSettings(0, 1)})
     assert settings.put_back() == (request(0, 1),)
@@ -99,7 +101,7 @@ def test_what_a_dead_predecessor_changed_is_put_back_unless_it_is_needed_again()
     assert settings.put_back() == (request(0, 1),)
 
 
-def test_an_interface_that_went_is_forgotten() -> None:
+def test_a_removed_interface_is_forgotten() -> None:
     settings = ArpSysctls(snapshot(parent()))
     settings.claim(parent(), "one")
     assert settings.changed(2, None) == ()

@@ -1,4 +1,6 @@
-"""``check`` says what would keep the service from starting, and which addresses were probably not meant."""
+"""``carp-sidecar check`` reports what would keep the service from starting, and addresses that are probably
+mistakes.
+"""
 
 import json
 import os
@@ -44,7 +46,7 @@ def test_the_shipped_sandbox_is_that_of_the_unit():
     assert read_sandbox(settings | {"CapabilityBoundingSet": settings["CapabilityBoundingSet"].lower()}) == SHIPPED
 
 
-def test_what_a_drop_in_allows_is_no_obstacle():
+def test_what_a_drop_in_allows_is_no_problem():
     shown = {
         "ProtectHome": "yes",
         "BindReadOnlyPaths": "/root/keys",
@@ -54,7 +56,7 @@ def test_what_a_drop_in_allows_is_no_obstacle():
     assert read_sandbox(shown) == Sandbox(("/home", "/run/user"), ("/root/keys",), obeys_permissions=False)
 
 
-def state_obstacles(folder, sandbox):
+def state_problems(folder, sandbox):
     """Who owns the fake root does not count."""
     problems = start_problems(SidecarConfig(state_dir=folder), [], replace(sandbox, obeys_permissions=False))
     return [problem.message for problem in problems]
@@ -66,7 +68,7 @@ def test_an_exception_for_one_folder_leaves_the_others_as_they_are():
         shown | {"BindPaths": "/root/x:/srv/x:rbind /srv/y:/tmp/y:rbind", "ReadWritePaths": "-/usr/lib"}
     )
     assert sandbox.hidden == (*HOMES, "/var/tmp")
-    assert [bool(state_obstacles(folder, sandbox)) for folder in ("/usr/lib/carp", "/etc/carp", "/usr/carp")] == [
+    assert [bool(state_problems(folder, sandbox)) for folder in ("/usr/lib/carp", "/etc/carp", "/usr/carp")] == [
         False,
         True,
         True,
@@ -85,16 +87,16 @@ def test_an_exception_for_one_folder_leaves_the_others_as_they_are():
         ({"ProtectSystem": "full", "ReadWritePaths": "/"}, "/etc/carp", "/etc"),
     ],
 )
-def test_what_a_drop_in_makes_read_only_is_an_obstacle(drop_in, folder, read_only):
-    (said,) = state_obstacles(folder, read_sandbox(drop_in))
+def test_what_a_drop_in_makes_read_only_is_a_problem(drop_in, folder, read_only):
+    (said,) = state_problems(folder, read_sandbox(drop_in))
     assert f"makes {read_only} read-only" in said
     assert list(start_problems(SidecarConfig(), [], read_sandbox(drop_in))) == [], "the default folders stay writable"
 
 
-def test_a_read_only_folder_inside_a_writable_one_is_an_obstacle(fake_root):
+def test_a_read_only_folder_inside_a_writable_one_is_a_problem(fake_root):
     (fake_root / "srv/old").mkdir()
     sandbox = read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": "/srv", "ReadOnlyPaths": "/srv/old"})
-    (said,) = state_obstacles("/srv/old/carp", sandbox)
+    (said,) = state_problems("/srv/old/carp", sandbox)
     assert "makes /srv/old read-only" in said
     assert list(start_problems(SidecarConfig(), [], sandbox)) == [], "the default folders stay writable"
 
@@ -108,22 +110,20 @@ def test_a_read_only_folder_inside_a_writable_one_is_an_obstacle(fake_root):
         ({"ProtectHome": "no"}, "/home/no-carp"),
     ],
 )
-def test_what_a_strict_unit_leaves_writable_is_no_obstacle(drop_in, folder):
-    assert state_obstacles(folder, read_sandbox({"ProtectSystem": "strict"} | drop_in)) == []
+def test_what_a_strict_unit_leaves_writable_is_no_problem(drop_in, folder):
+    assert state_problems(folder, read_sandbox({"ProtectSystem": "strict"} | drop_in)) == []
 
 
 def test_the_folders_of_a_drop_in_may_be_links(tmp_path):
     (tmp_path / "run").mkdir()
     (link := tmp_path / "link").symlink_to("run")
-    assert (
-        state_obstacles(f"{link}/state", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": str(link)})) == []
-    )
-    (said,) = state_obstacles(f"{link}/state", read_sandbox({"ReadOnlyPaths": str(link)}))
+    assert state_problems(f"{link}/state", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": str(link)})) == []
+    (said,) = state_problems(f"{link}/state", read_sandbox({"ReadOnlyPaths": str(link)}))
     assert "read-only" in said
 
 
-def test_a_drop_in_that_names_a_missing_folder_is_an_obstacle():
-    (said,) = state_obstacles(
+def test_a_drop_in_that_names_a_missing_folder_is_a_problem():
+    (said,) = state_problems(
         "/srv/no-carp", read_sandbox({"ProtectSystem": "strict", "ReadWritePaths": "-/srv/no-carp"})
     )
     assert "makes / read-only" in said
@@ -152,7 +152,10 @@ def test_only_a_shell_reads_a_tilde_as_the_home_folder(words, paths):
         (
             {},
             ["/root/key"],
-            "/root/key: the service cannot read it, because the systemd unit hides /root; move the file to /etc/kubecarp",
+            (
+                "/root/key: the service cannot read it, because the systemd unit hides /root; "
+                "move the file to /etc/kubecarp"
+            ),
         ),
         (
             {"state_dir": "/home/carp"},
@@ -164,7 +167,7 @@ def test_only_a_shell_reads_a_tilde_as_the_home_folder(words, paths):
         ({"control_socket": "/run/kubecarp/" + "x" * 100}, [], "control_socket: is longer than the 107 bytes"),
     ],
 )
-def test_what_the_unit_keeps_from_the_sidecar_is_an_obstacle(settings, files, said):
+def test_what_the_unit_keeps_from_the_sidecar_is_a_problem(settings, files, said):
     (problem,) = start_problems(SidecarConfig(**settings), files, SHIPPED)
     assert said in str(problem)
 
@@ -175,7 +178,7 @@ ONLY_PERMISSIONS = Sandbox((), (), obeys_permissions=True)
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
 @pytest.mark.parametrize("foreign", [".", "lock"])
-def test_a_state_folder_in_which_the_service_cannot_open_its_lock_is_an_obstacle(tmp_path, foreign):
+def test_a_state_folder_in_which_the_service_cannot_open_its_lock_is_a_problem(tmp_path, foreign):
     config = SidecarConfig(state_dir=str(tmp_path))
     assert list(start_problems(config, [], ONLY_PERMISSIONS)) == []
     (tmp_path / foreign).touch()
@@ -196,7 +199,7 @@ def test_a_state_folder_in_which_the_service_cannot_open_its_lock_is_an_obstacle
         ({"control_socket": "/srv/no-carp", "state_dir": "/srv/no-carp/state"}, "is not a socket"),
     ],
 )
-def test_a_file_of_the_wrong_kind_is_an_obstacle(settings, said):
+def test_a_file_of_the_wrong_kind_is_a_problem(settings, said):
     (problem,) = start_problems(SidecarConfig(**settings), [], NO_LIMITS)
     assert said in problem.message
 
@@ -214,14 +217,14 @@ def test_a_group_from_a_drop_in_may_open_the_files_of_others(setting):
     assert not read_sandbox({setting: "admins"}).obeys_permissions
 
 
-def test_a_link_into_a_hidden_folder_is_an_obstacle(tmp_path):
+def test_a_link_into_a_hidden_folder_is_a_problem(tmp_path):
     (tmp_path / "key").symlink_to("/home/admin/key")
     (problem,) = start_problems(SidecarConfig(), [str(tmp_path / "key")], Sandbox(HOMES, (), obeys_permissions=False))
     assert "hides /home" in problem.message
 
 
 @pytest.mark.parametrize("way", ["chain", "home/../key", "home/link"])
-def test_a_hidden_folder_on_the_way_is_an_obstacle(tmp_path, way):
+def test_a_hidden_folder_on_the_way_is_a_problem(tmp_path, way):
     (tmp_path / "home").mkdir()
     (tmp_path / "key").touch()
     (tmp_path / "home/link").symlink_to("../key")
@@ -233,7 +236,7 @@ def test_a_hidden_folder_on_the_way_is_an_obstacle(tmp_path, way):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
-def test_a_link_in_a_closed_folder_is_an_obstacle(tmp_path):
+def test_a_link_in_a_closed_folder_is_a_problem(tmp_path):
     (tmp_path / "closed").mkdir(0o700)
     (tmp_path / "closed/key").symlink_to("/etc/passwd")
     os.chown(tmp_path / "closed", 1000, 1000)
@@ -242,7 +245,7 @@ def test_a_link_in_a_closed_folder_is_an_obstacle(tmp_path):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
-def test_no_advice_takes_a_file_away_from_the_server_that_is_checked(tmp_path):
+def test_the_advice_never_changes_the_owner_of_a_file_of_the_checked_server(tmp_path):
     (tmp_path / "postmaster.pid").touch(0o600)
     os.chown(tmp_path / "postmaster.pid", 1000, 1000)
     (note,) = notes_about("cat", tmp_path / "postmaster.pid", sandbox=ONLY_PERMISSIONS)
@@ -251,7 +254,7 @@ def test_no_advice_takes_a_file_away_from_the_server_that_is_checked(tmp_path):
 
 
 @pytest.mark.parametrize("target", ["gone/state", "state"])
-def test_a_state_folder_that_is_a_link_to_nothing_is_an_obstacle(tmp_path, target):
+def test_a_state_folder_that_is_a_link_to_nothing_is_a_problem(tmp_path, target):
     (tmp_path / "state").symlink_to(target)
     (problem,) = start_problems(SidecarConfig(state_dir=str(tmp_path / "state")), [], NO_LIMITS)
     assert f"{tmp_path}/state is not a folder" in problem.message
@@ -302,7 +305,7 @@ def test_a_sidecar_outside_the_unit_and_a_socket_that_the_unit_does_not_know_are
         assert "control_socket" not in capsys.readouterr().err
 
 
-def test_a_state_that_each_start_loses_is_a_note(config, unit, capsys):
+def test_a_state_directory_that_each_start_empties_is_a_note(config, unit, capsys):
     unit |= {"PrivateTmp": "yes", "BindPaths": str(config.parent)}
     private = next(folder for folder in TEMPORARY if not config.is_relative_to(folder))
     config.write_text(f'state_dir = "{private}/carp"\n{CONFIG}')
@@ -362,7 +365,7 @@ def test_a_file_in_a_line_for_a_shell_counts_too(tmp_path):
     )
 
 
-def test_the_defaults_and_the_programs_of_the_system_are_no_obstacle():
+def test_the_defaults_and_the_programs_of_the_system_are_no_problem():
     config = SidecarConfig(groups=(group(hook=("sh", "-c", "true")),))
     assert [*start_problems(config, ["/etc/passwd"], SHIPPED), *program_problems(config, SHIPPED)] == []
 
@@ -371,8 +374,14 @@ def test_programs_in_hidden_folders_are_named():
     alive = HealthCheck(name="alive", action=Exec(command=("/bin/sh", "/home/admin/alive.sh")))
     config = SidecarConfig(groups=(group(hook=("/root/hook.sh",), health_checks=(alive,)),))
     assert list(map(str, program_problems(config, SHIPPED))) == [
-        "group[0].hook: the service cannot run /root/hook.sh, because the systemd unit hides /root; move the file to /usr/local/bin",
-        "group[0].health_checks[0]: names /home/admin/alive.sh, but the systemd unit hides /home; move the file to /usr/local/bin",
+        (
+            "group[0].hook: the service cannot run /root/hook.sh, because the systemd unit hides /root; "
+            "move the file to /usr/local/bin"
+        ),
+        (
+            "group[0].health_checks[0]: names /home/admin/alive.sh, but the systemd unit hides /home; "
+            "move the file to /usr/local/bin"
+        ),
     ]
 
 
@@ -414,7 +423,7 @@ def test_check_reads_the_addresses_of_this_host(config, capsys, monkeypatch):
         (group("192.0.2.10", interface="eth0"), "clients reach it only if a router leads there"),
     ],
 )
-def test_doubtful_addresses(one, said):
+def test_suspicious_addresses_get_notes(one, said):
     links = Links()
     links.put_link(Link(index=2, name="eth0", mac="02:00:00:00:00:01", up=True, running=True, mtu=1500))
     links.put_link(Link(index=3, name="vpn0", mac="", up=True, running=True, kind="tun"))
@@ -475,7 +484,10 @@ def test_import_lists_the_scripts_that_the_unit_hides(tmp_path, capsys):
     ],
 )
 def test_import_lists_a_hidden_script_wherever_the_configuration_is(script, hidden):
-    text = f"vrrp_instance web {{\ninterface eth0\nvirtual_router_id 7\nvirtual_ipaddress {{\n10.77.0.100\n}}\nnotify {script}\n}}"
+    text = (
+        "vrrp_instance web {\ninterface eth0\nvirtual_router_id 7\n"
+        f"virtual_ipaddress {{\n10.77.0.100\n}}\nnotify {script}\n}}"
+    )
     _, report = convert("/tmp/keepalived.conf", text, host="a", read_files=lambda _: iter(()))
     ((_, _, said),) = report.left
     assert f"does not see {hidden}." in said

@@ -1,4 +1,4 @@
-"""The control socket over a real unix socket: requests, refusals, watchers, bounds, and who owns the path."""
+"""The control socket, over a real Unix socket: requests, errors, watchers, limits and the ownership of its path."""
 
 import asyncio
 import json
@@ -21,7 +21,7 @@ from unit.fake_daemon import DEADLINE_S, FakeDaemon, group_status, transition
 
 
 class Connection:
-    """A client that speaks lines."""
+    """A client that sends and reads JSON lines."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
@@ -90,7 +90,7 @@ async def test_many_groups_are_described_in_steps(tmp_path: Path) -> None:
     assert daemon.calls == [(0,)] + [(8,)] * 5
 
 
-async def test_a_kernel_that_does_not_answer_does_not_keep_the_status(
+async def test_the_status_is_sent_even_if_the_kernel_does_not_answer(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     daemon = FakeDaemon()
@@ -123,14 +123,14 @@ async def test_commands_reach_the_daemon(tmp_path: Path, request_: dict[str, Any
     assert daemon.calls == [call]
 
 
-async def test_a_refusal_is_a_sentence(tmp_path: Path) -> None:
+async def test_a_refused_command_gets_an_error_message(tmp_path: Path) -> None:
     daemon = FakeDaemon()
     daemon.refusal = "this host is not the master"
     async with client_of(tmp_path, daemon) as client:
         assert await client.ask(command="handover") == {"ok": False, "error": "this host is not the master"}
 
 
-async def test_a_daemon_that_knows_no_force_can_hand_over(tmp_path: Path) -> None:
+async def test_handover_works_with_a_daemon_that_lacks_the_argument_force(tmp_path: Path) -> None:
     class OldDaemon(FakeDaemon):
         async def handover(self, group, to):
             return None
@@ -174,7 +174,7 @@ async def test_reload_with_problems(tmp_path: Path) -> None:
         (b'{"command":"demote","exclude":1}\n', "exclude is 1"),
     ],
 )
-async def test_malformed_requests_get_a_sentence_and_the_connection_lives(
+async def test_malformed_requests_get_an_error_and_the_connection_stays_open(
     tmp_path: Path, line: bytes, words: str
 ) -> None:
     daemon = FakeDaemon()
@@ -186,10 +186,16 @@ async def test_malformed_requests_get_a_sentence_and_the_connection_lives(
     assert daemon.calls == []
 
 
-@given(st.binary(max_size=200) | st.text().map(str.encode) | st.recursive(
-    st.none() | st.booleans() | st.integers() | st.floats() | st.text() | st.sampled_from(["demote", "watch", "*"]),
-    lambda inner: st.dictionaries(st.sampled_from(["command", "group", "amount", "exclude", "to"]), inner) | st.lists(inner),
-).map(lambda value: json.dumps(value).encode()))  # fmt: skip
+@given(
+    st.binary(max_size=200)
+    | st.text().map(str.encode)
+    | st.recursive(
+        st.none() | st.booleans() | st.integers() | st.floats() | st.text() | st.sampled_from(["demote", "watch", "*"]),
+        lambda inner: (
+            st.dictionaries(st.sampled_from(["command", "group", "amount", "exclude", "to"]), inner) | st.lists(inner)
+        ),
+    ).map(lambda value: json.dumps(value).encode())
+)
 @pytest.mark.slow
 def test_parsing_raises_only_bad_request(line: bytes) -> None:
     try:
@@ -205,7 +211,7 @@ async def test_a_line_that_is_too_long_ends_the_connection(tmp_path: Path) -> No
         assert await client.ended()
 
 
-async def test_a_last_line_without_its_end_is_answered(tmp_path: Path) -> None:
+async def test_a_last_line_without_a_newline_is_answered(tmp_path: Path) -> None:
     async with client_of(tmp_path, FakeDaemon()) as client:
         client.writer.write(b'{"command":"status"}')
         client.writer.write_eof()
@@ -252,7 +258,7 @@ async def test_a_slow_watcher_is_dropped_and_the_others_are_not(
             assert await good.line() == transition()
 
 
-async def test_the_client_that_was_silent_longest_makes_room(tmp_path, monkeypatch):
+async def test_the_client_that_was_idle_longest_is_evicted(tmp_path, monkeypatch):
     monkeypatch.setattr(control, "_MAX_CLIENTS", 2)
     path = tmp_path / "control.sock"
     async with opened(path, FakeDaemon()), connect(path) as first, connect(path) as second:
@@ -264,7 +270,7 @@ async def test_the_client_that_was_silent_longest_makes_room(tmp_path, monkeypat
             assert (await first.ask(command="status"))["ok"]
 
 
-async def test_watchers_stay_and_keep_no_command_out(tmp_path, monkeypatch):
+async def test_watchers_are_not_evicted_and_block_no_command(tmp_path, monkeypatch):
     monkeypatch.setattr(control, "_MAX_CLIENTS", 1)
     path, daemon = tmp_path / "control.sock", FakeDaemon()
     async with opened(path, daemon), connect(path) as watcher:
@@ -277,7 +283,7 @@ async def test_watchers_stay_and_keep_no_command_out(tmp_path, monkeypatch):
         assert await watcher.line() == transition()
 
 
-async def test_a_client_that_waits_for_its_answer_keeps_its_place(tmp_path, monkeypatch):
+async def test_a_client_that_waits_for_its_response_is_not_evicted(tmp_path, monkeypatch):
     monkeypatch.setattr(control, "_MAX_CLIENTS", 1)
     path, daemon = tmp_path / "control.sock", FakeDaemon()
 
@@ -291,7 +297,7 @@ async def test_a_client_that_waits_for_its_answer_keeps_its_place(tmp_path, monk
 
 
 @pytest.mark.usefixtures("virtual_time")
-async def test_a_silent_client_is_dropped_and_a_watcher_is_not(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_idle_client_is_dropped_and_a_watcher_is_not(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(control, "_IDLE_S", 0.1)
     path, daemon = tmp_path / "control.sock", FakeDaemon()
     async with opened(path, daemon), connect(path) as watcher, connect(path) as silent:
@@ -320,7 +326,7 @@ async def test_only_the_owner_may_use_it(tmp_path: Path) -> None:
     assert not path.exists()
 
 
-async def test_a_group_may_use_it_too(tmp_path: Path) -> None:
+async def test_a_unix_group_may_use_it_too(tmp_path: Path) -> None:
     path, group = tmp_path / "run" / "control.sock", os.getgid()
     server = ControlSocket(path, FakeDaemon(), group=group)
     await server.open()
@@ -349,7 +355,7 @@ async def test_the_socket_of_a_dead_process_is_replaced(tmp_path: Path) -> None:
         assert (await client.ask(command="status"))["ok"]
 
 
-async def test_a_living_one_is_left_alone(tmp_path: Path) -> None:
+async def test_the_socket_of_a_running_process_is_left_alone(tmp_path: Path) -> None:
     path = tmp_path / "control.sock"
     async with opened(path, FakeDaemon()):
         with pytest.raises(ControlSocketError, match="another sidecar answers"):
@@ -377,7 +383,7 @@ async def test_a_path_that_is_too_long(tmp_path: Path) -> None:
         await ControlSocket(tmp_path / ("x" * 110), FakeDaemon()).open()
 
 
-async def test_close_hangs_up_unsubscribes_and_spares_a_successor(tmp_path: Path) -> None:
+async def test_close_disconnects_unsubscribes_and_keeps_the_socket_of_a_successor(tmp_path: Path) -> None:
     path, daemon = tmp_path / "control.sock", FakeDaemon()
     server = ControlSocket(path, daemon)
     await server.open()
@@ -401,7 +407,7 @@ async def test_nothing_is_logged_for_ordinary_clients(tmp_path: Path, caplog: py
 
 
 @pytest.mark.slow
-async def test_who_reads_late_and_says_no_more_gets_whole_answers(tmp_path: Path) -> None:
+async def test_a_client_that_closes_its_side_and_reads_late_gets_complete_responses(tmp_path: Path) -> None:
     """``printf ... | nc -N -U``: the end of the requests is there before the first answer has been read."""
     daemon = FakeDaemon(*(group_status(f"group-{number}") for number in range(300)))
     path = tmp_path / "run" / "control.sock"

@@ -1,4 +1,4 @@
-"""Frames to and from bytes: against frames of other programs, against hand-made ones, and against noise."""
+"""Encoding and decoding frames, tested with frames of other programs, hand-made frames and random bytes."""
 
 import struct
 from ipaddress import IPv4Address, IPv6Address
@@ -48,7 +48,7 @@ def reason(frame: bytes) -> str:
 
 
 def changed(frame: bytes, place: int, value: bytes, *, checksum: bool = True) -> bytes:
-    """The IPv4 frame with some bytes replaced and, unless unwanted, a header checksum that fits again."""
+    """Return the IPv4 frame with some bytes replaced, and optionally with a corrected header checksum."""
     new = bytearray(frame)
     new[place : place + len(value)] = value
     if checksum:
@@ -81,7 +81,7 @@ addresses = st.one_of(
 
 
 @given(addresses, st.binary(max_size=300))
-def test_an_advert_comes_back_whole(source: IPv4Address | IPv6Address, payload: bytes) -> None:
+def test_an_advert_survives_a_round_trip(source: IPv4Address | IPv6Address, payload: bytes) -> None:
     frame = AdvertHeader(VMAC, str(source)).frame(payload)
     group = "224.0.0.18" if source.version == 4 else "ff02::12"
     whole = ReceivedAdvert(str(source), group, 255, payload, bytes.fromhex(VMAC.replace(":", "")))
@@ -127,7 +127,7 @@ def test_ip_options_are_skipped() -> None:
     assert advert.payload == b"the payload"
 
 
-def test_a_ttl_is_reported_and_not_judged() -> None:
+def test_the_ttl_is_reported_and_not_validated() -> None:
     advert = decode_frame_untrusted(changed(ADVERT, 22, b"\x01"))
     assert isinstance(advert, ReceivedAdvert)
     assert advert.ttl == 1
@@ -135,7 +135,8 @@ def test_a_ttl_is_reported_and_not_judged() -> None:
 
 def test_arp_frames() -> None:
     assert frames.arp_request(MAC, "10.0.0.1", "10.0.0.9").hex(" ") == (
-        "ff ff ff ff ff ff 02 00 00 00 00 01 08 06 00 01 08 00 06 04 00 01 02 00 00 00 00 01 0a 00 00 01 00 00 00 00 00 00 0a 00 00 09"
+        "ff ff ff ff ff ff 02 00 00 00 00 01 08 06 "
+        "00 01 08 00 06 04 00 01 02 00 00 00 00 01 0a 00 00 01 00 00 00 00 00 00 0a 00 00 09"
     )
     assert frames.arp_request(MAC, "0.0.0.0", "10.0.0.9", VMAC)[:6] == frames.mac_to_bytes(VMAC)
     request, reply = frames.gratuitous_arp_request(VMAC, "10.0.0.9"), frames.gratuitous_arp_reply(VMAC, "10.0.0.9")
@@ -196,7 +197,9 @@ def rfc1071_fix(frame: bytes) -> int:
     st.data(),
 )
 @example(b"", b"", None)
-def test_noise_raises_nothing_but_a_known_reason(noise: bytes, start: bytes, data: st.DataObject | None) -> None:
+def test_random_bytes_raise_only_bad_packet_with_a_known_reason(
+    noise: bytes, start: bytes, data: st.DataObject | None
+) -> None:
     kept = data.draw(st.integers(0, len(start))) if data else 0
     assert reason_or_none(start[:kept] + noise) in REASONS | {None}
 

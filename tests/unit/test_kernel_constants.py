@@ -94,7 +94,7 @@ STRUCTURES = {
     "carp_sidecar.kernel.requests._ADDRESS": "ifaddrmsg ifa_family ifa_prefixlen ifa_flags ifa_scope ifa_index",
     "carp_sidecar.kernel.socket_options._INSTRUCTION": "sock_filter code jt jf k",
     "carp_sidecar.kernel.socket_options._MEMBERSHIP": "packet_mreq mr_ifindex mr_type mr_alen mr_address",
-    "carp_sidecar.packets.probe._V4_ANY_ADDRESS": "in_pktinfo ipi_ifindex ipi_spec_dst ipi_addr",
+    "carp_sidecar.packets.probe._PKTINFO": "in_pktinfo ipi_ifindex ipi_spec_dst ipi_addr",
 }
 """For a ``struct.Struct``: the structure in C, and the members that it does not skip as padding."""
 

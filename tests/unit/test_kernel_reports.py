@@ -1,4 +1,4 @@
-"""What the kernel reports: odd and broken messages, and which groups a change concerns."""
+"""Notifications of the kernel: unusual and malformed messages, and which groups a change concerns."""
 
 import asyncio
 import random
@@ -53,7 +53,7 @@ async def test_unreadable_messages_are_counted_and_the_next_one_is_read(caplog):
     assert len(caplog.records) == 1
 
 
-async def test_after_any_damaged_messages_a_whole_list_repairs_the_table():
+async def test_a_complete_dump_repairs_the_snapshot_after_damaged_messages():
     chance, damaged = random.Random(1), []
     for _ in range(2000):
         data = bytearray(chance.choice((LINK, ADDRESS)))
@@ -103,7 +103,7 @@ def concerned(change, links):
         ({"kind": ""}, {config.name for config in GROUPS}),
     ],
 )
-def test_a_link_concerns_groups_by_what_it_is_and_by_what_it_was(fields, names):
+def test_a_link_change_concerns_groups_by_its_old_and_new_properties(fields, names):
     links = Links()
     assert concerned(links.put_link(replace(POD, **fields)), links) == names
     assert concerned(links.put_link(POD), links) == names

@@ -1,4 +1,4 @@
-"""The metrics page: what a status document becomes, and that the documentation lists exactly that."""
+"""The metrics that a status document yields, and that the documentation lists exactly those."""
 
 import re
 from collections.abc import Callable
@@ -97,7 +97,7 @@ def test_histograms() -> None:
     assert got[key("carp_takeover_step_seconds_sum", step="decision")] == pytest.approx(0.02)
 
 
-def test_a_copy_does_not_move() -> None:
+def test_a_copy_of_the_measurements_does_not_change() -> None:
     histogram = Histogram((1.0,))
     copy = histogram.copy()
     histogram.observe(0.5)
@@ -111,7 +111,7 @@ def test_openmetrics_when_asked() -> None:
     assert body.endswith(b"# EOF\n")
 
 
-def test_no_groups_is_a_page() -> None:
+def test_metrics_are_rendered_without_groups() -> None:
     assert samples(status_document())[key("carp_config_generation")] == 4
 
 

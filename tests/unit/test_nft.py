@@ -1,4 +1,4 @@
-"""The nftables transactions of the fence, as bytes. What the rules do is tested with a kernel, in ``tests/netns/test_fence.py``."""
+"""The encoding of the fence's nftables transactions. ``netns/test_fence.py`` tests the rules in a real kernel."""
 
 import errno
 import struct
@@ -10,7 +10,7 @@ TABLES = Tables("/var/lib/kubecarp")
 
 
 def messages(transaction: bytes) -> list[tuple[int, int, bytes]]:
-    """Type, flags and body of each."""
+    """Return the type, the flags and the body of each message."""
     found, place = [], 0
     while place < len(transaction):
         length, kind, flags, _, _ = struct.unpack_from("=IHHII", transaction, place)
@@ -20,7 +20,7 @@ def messages(transaction: bytes) -> list[tuple[int, int, bytes]]:
     return found
 
 
-def test_only_the_last_message_of_a_transaction_asks_for_an_answer() -> None:
+def test_only_the_last_message_of_a_transaction_asks_for_an_acknowledgement() -> None:
     for transaction in (TABLES.remove, TABLES.build([], set())):
         first, *middle, last = messages(transaction)
         assert (first[0], last[0]) == (16, 17), "NFNL_MSG_BATCH_BEGIN and END"
@@ -34,7 +34,7 @@ def test_long_lists_are_divided() -> None:
     assert all(len(body) < 1 << 16 for _, _, body in messages(TABLES.build(groups, {1})))
 
 
-def test_what_the_kernel_answers() -> None:
+def test_acknowledgements_are_decoded_to_errnos() -> None:
     answers = b"".join(struct.pack("=IHHIIi16x", 36, 2, 0, 0, 0, -number) for number in (0, errno.ENOENT))
     assert list(errnos(answers)) == [0, errno.ENOENT]
     assert list(errnos(b"short")) == []

@@ -24,7 +24,7 @@ def lines_of(*arguments, encoding):
 
 
 @pytest.mark.parametrize("word", [TEXT, "", "a b", "$(echo x)`echo y`", "it's", "it's\n\\n\x01f", "*"])
-def test_a_shell_reads_a_word_as_it_was(word):
+def test_a_shell_reads_a_quoted_argument_unchanged(word):
     assert shell_quote(word).isprintable()
     assert subprocess.check_output(["bash", "-c", f"printf %s {shell_quote(word)}"]) == os.fsencode(word)
 

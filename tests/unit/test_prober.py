@@ -1,4 +1,4 @@
-"""Questions to other hosts, where this one cannot even ask."""
+"""Probes of other hosts and the responder, in unusual situations."""
 
 import asyncio
 import errno
@@ -13,8 +13,8 @@ from carp_sidecar.packets.probe import Prober, Responder
 from carp_sidecar.packets.sockets import PacketSockets
 
 
-async def test_a_family_that_this_host_does_not_have_is_not_asked_in(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The packet socket hears adverts over IPv6 also where the kernel has none: that must cost no group of another family anything."""
+async def test_no_probe_is_sent_in_an_address_family_that_this_host_lacks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The packet socket receives IPv6 adverts even if the kernel has no IPv6. That must not affect IPv4 groups."""
 
     def refuse(*_: Any) -> None:
         raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
@@ -28,8 +28,8 @@ async def test_a_family_that_this_host_does_not_have_is_not_asked_in(monkeypatch
     prober.close()
 
 
-async def test_an_answer_in_another_family_finds_no_member() -> None:
-    """Anyone on the segment can read the question and answer it. An IPv6 address in an ARP question would end the sidecar."""
+async def test_a_reply_in_another_address_family_finds_no_member() -> None:
+    """Any host on the segment can reply to the broadcast. An IPv6 address in an ARP probe would crash the daemon."""
     responder, found = Responder(asyncio.get_running_loop(), 0), list[str]()
     here, there = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     with here, there, responder.finder(2, "10.77.0.1", found.append):

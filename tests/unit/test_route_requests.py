@@ -1,4 +1,4 @@
-"""Which routes and rules a master adds, and what is said if the kernel refuses one."""
+"""Which routes and rules a master adds, and the error message if the kernel refuses one."""
 
 import errno
 from ipaddress import ip_interface, ip_network
@@ -50,7 +50,7 @@ def test_a_route_is_on_the_device_of_the_addresses_unless_it_names_another_inter
     assert found.problem([0]) == "the route 10.9.0.0/16 dev wg1 is missing, because there is no interface wg1"
 
 
-def test_an_ipv6_gateway_in_a_subnet_of_the_host_is_behind_its_interface() -> None:
+def test_a_route_via_an_ipv6_gateway_in_a_subnet_of_the_host_uses_the_lower_interface() -> None:
     """The kernel refuses such a route on the macvlan."""
     for gateway, own, elsewhere in (
         ("2001:db8::1", "2001:db8::/64", True),
@@ -62,7 +62,7 @@ def test_an_ipv6_gateway_in_a_subnet_of_the_host_is_behind_its_interface() -> No
         assert (plan(route, own=(own,)).add != plan(route).add) is elsewhere
 
 
-def test_what_the_kernel_refused_has_a_name() -> None:
+def test_the_error_names_the_route_that_the_kernel_refused() -> None:
     found = plan("default via 198.51.100.9", rules=("from 198.51.100.10 table 100",))
     assert len(found.add) == len(found.drop) == 2
     assert found.problem([0, 0]) == ""

@@ -1,4 +1,4 @@
-"""The filter of an interface, run by the kernel on a pair of sockets: how many addresses there are makes no difference."""
+"""The BPF filter of an interface, which the kernel runs here on a socket pair, with few and with many addresses."""
 
 import socket
 import struct
@@ -11,7 +11,7 @@ from carp_sidecar.kernel.socket_options import _MOST_ADDRESSES, attach, frame_fi
 
 MAC = bytes.fromhex("020000000001")
 OTHER_MAC = bytes.fromhex("0200000000ff")
-STRANGERS = ["10.77.9.9", "fd77::9:9"]
+OTHER_HOSTS = ["10.77.9.9", "fd77::9:9"]
 
 
 def addresses(ipv4: int, ipv6: int) -> list[str]:
@@ -19,7 +19,7 @@ def addresses(ipv4: int, ipv6: int) -> list[str]:
 
 
 def passing(program: Sequence[bytes], frames: list[bytes]) -> list[bytes]:
-    """Those of the frames that the kernel lets through."""
+    """Return those of the frames that the filter accepts."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
     with ours, theirs:
         attach(ours, program)
@@ -46,7 +46,7 @@ def advert(source: str, protocol: int = 112) -> bytes:
 
 
 def claim(claimed: str, to: bytes = OTHER_MAC) -> bytes:
-    """An ARP request of somebody who says that he has the address, or a neighbour advertisement of it."""
+    """Return an ARP request or a neighbor advertisement in which another host claims the address."""
     address = ip_address(claimed)
     if address.version == 4:
         return (
@@ -60,11 +60,11 @@ def claim(claimed: str, to: bytes = OTHER_MAC) -> bytes:
 
 
 @pytest.mark.parametrize("ipv4, ipv6", [(0, 0), (1, 1), (_MOST_ADDRESSES, 0), (0, _MOST_ADDRESSES), (20, 8), (12, 20)])
-def test_adverts_answers_and_claims_of_watched_addresses_pass(ipv4: int, ipv6: int) -> None:
+def test_adverts_replies_and_claims_of_watched_addresses_pass(ipv4: int, ipv6: int) -> None:
     watched = addresses(ipv4, ipv6)
-    adverts, claims = [advert(source) for source in STRANGERS], [claim(address) for address in watched]
-    noise = [claim(address) for address in STRANGERS] + [advert(source, protocol=17) for source in STRANGERS]
-    answer = claim(STRANGERS[1], to=MAC)
+    adverts, claims = [advert(source) for source in OTHER_HOSTS], [claim(address) for address in watched]
+    noise = [claim(address) for address in OTHER_HOSTS] + [advert(source, protocol=17) for source in OTHER_HOSTS]
+    answer = claim(OTHER_HOSTS[1], to=MAC)
     assert passing(frame_filter(MAC, watched), [*noise, *adverts, *claims, answer, *noise]) == [
         *adverts,
         *claims,
@@ -74,7 +74,7 @@ def test_adverts_answers_and_claims_of_watched_addresses_pass(ipv4: int, ipv6: i
 
 def test_with_too_many_addresses_for_a_filter_every_announcement_passes() -> None:
     watched = addresses(20, 20)
-    asks = claim(STRANGERS[0])
+    asks = claim(OTHER_HOSTS[0])
     announces = asks[:38] + asks[28:32]
-    neighbor = claim(STRANGERS[1])
+    neighbor = claim(OTHER_HOSTS[1])
     assert passing(frame_filter(MAC, watched), [asks, announces, neighbor]) == [announces, neighbor]

@@ -1,4 +1,4 @@
-"""Tables, durations and the sentences built on them."""
+"""Tables, durations, and the views of the status that are built on them."""
 
 import pytest
 
@@ -66,7 +66,7 @@ def test_paint_adds_no_width() -> None:
         (99, "\x1b[32mMASTER\x1b[0m x y"),
     ],
 )
-def test_cut_counts_what_is_seen(width: int, text: str) -> None:
+def test_truncate_counts_only_visible_characters(width: int, text: str) -> None:
     assert truncate("\x1b[32mMASTER\x1b[0m x y", width) == text
 
 
@@ -170,7 +170,7 @@ def test_the_own_node_is_named_as_master() -> None:
 
 
 @pytest.mark.parametrize("reason", Reason)
-def test_every_reason_has_a_phrase(reason: Reason) -> None:
+def test_every_reason_has_a_description(reason: Reason) -> None:
     assert describe_reason(reason.value) != reason.value
 
 
@@ -210,7 +210,7 @@ INTERFACES = [
         ({"event": "something-new"}, "something-new"),
     ],
 )
-def test_changes_as_sentences(change: dict[str, object], text: str) -> None:
+def test_changes_are_described_in_one_line(change: dict[str, object], text: str) -> None:
     assert describe_change(change) == text
 
 
@@ -219,5 +219,5 @@ def test_refused_configuration_names_its_problems() -> None:
     assert "group[0].vhid: is 300" in text
 
 
-def test_address_conflict_names_the_culprit() -> None:
+def test_address_conflict_names_the_other_host() -> None:
     assert "02:00:00:00:00:01" in describe_change({"event": "address-conflict", "mac": "02:00:00:00:00:01"})

@@ -1,4 +1,4 @@
-"""Files as people save them: each gives the result of the clean file, or a sentence that names the cause."""
+"""Files as people really save them. Each gives the same result as a clean file, or an error that names the cause."""
 
 import json
 import os
@@ -113,7 +113,7 @@ def test_check_reports_old_spellings(saved, capsys):
     "name, cause",
     [(".", "a directory"), ("/dev/zero", "a device"), ("pipe", "no program writes"), ("a\0", "characters")],
 )
-def test_what_is_no_file_is_named(saved, tmp_path, name, cause):
+def test_a_path_that_is_not_a_file_is_explained(saved, tmp_path, name, cause):
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(ConfigError, match=cause):
         load(str(tmp_path / name))
@@ -193,7 +193,7 @@ def test_kubeconfigs_from_windows_are_merged(saved, tmp_path):
         ("current-context: \u201cx\u201d", "quotes"),
     ],
 )
-def test_a_bad_kubeconfig_gets_a_sentence(saved, text, cause):
+def test_a_bad_kubeconfig_gets_an_error_message(saved, text, cause):
     with pytest.raises(ApiError, match=cause):
         Api(saved(text))
 

@@ -1,1 +1,4 @@
-"""``carp-sidecar check``: says what a configuration would run on this host, and what would keep it from starting."""
+"""``carp-sidecar check``, which validates a configuration file against this host.
+
+It shows which groups would run, and what would keep the systemd service from starting.
+"""

@@ -1,4 +1,7 @@
-"""Finds addresses that were probably not meant, such as one from an example or the host's own, and interfaces that cannot have them."""
+"""Warns about configured addresses that are probably mistakes, and about unusable interfaces.
+
+Typical mistakes are an address that was copied from an example, and the host's own address.
+"""
 
 __all__ = ["address_notes", "read_links"]
 
@@ -13,11 +16,14 @@ from carp_sidecar.kernel.address_plan import NoInterface, choose_interface, own_
 from carp_sidecar.kernel.links import Links
 
 _POINT_TO_POINT = 31
-"""A subnet with this prefix or a longer one has no broadcast address."""
+"""A subnet with this prefix length or a longer one has no broadcast address."""
 
 
 def read_links() -> Links | None:
-    """The interfaces and addresses of this host. None if it cannot report them, as ``check`` also runs on a laptop."""
+    """Return the interfaces and addresses of this host, or None if they cannot be read.
+
+    The command ``check`` also runs on a laptop, which may have no netlink.
+    """
     if sys.platform != "linux":
         return None
     from carp_sidecar.kernel.netlink import Netlink, NetlinkFailed
@@ -36,7 +42,11 @@ def read_links() -> Links | None:
 
 
 def address_notes(groups: Sequence[GroupConfig], links: Links) -> Iterator[Problem]:
-    """These are only notes, because the file may be for another host, or a router may lead to the address."""
+    """Yield a note for each address or interface of the groups that does not suit this host.
+
+    These are not errors, because the file may be meant for another host, or a router may provide a
+    route to the address.
+    """
     subnets = {own.network for link in links for own in own_subnets(links, link)}
     interfaces = {
         ip_address(own.address): link.name
@@ -44,39 +54,48 @@ def address_notes(groups: Sequence[GroupConfig], links: Links) -> Iterator[Probl
         for own in links.host_addresses(link.index)
     }
     for index, group in enumerate(groups):
-        if (group.interface or group.interface_pattern) and isinstance(
-            found := choose_interface(links, group), NoInterface
-        ):
-            yield Problem(f"group[{index}].interface", found.reason)
-        place = f"group[{index}].addresses"
+        if group.interface or group.interface_pattern:
+            interface = choose_interface(links, group)
+            if isinstance(interface, NoInterface):
+                yield Problem(f"group[{index}].interface", interface.reason)
+        setting = f"group[{index}].addresses"
         for address in group.addresses:
             if address in interfaces:
                 yield Problem(
-                    place,
-                    f"this host has {address} already, on {interfaces[address]}; if it is its own, choose a free one",
+                    setting,
+                    f"this host has {address} already, on {interfaces[address]}; "
+                    "if it is its own, choose a free one",
                 )
             if subnet := _subnet_with_broadcast(address, subnets):
                 yield Problem(
-                    place, f"{address} is the broadcast address of {subnet}; choose a free one"
+                    setting, f"{address} is the broadcast address of {subnet}; choose a free one"
                 )
-        # The first address chooses the interface, and any other one needs a route, so each of them is worth a note.
+        # The first address selects the interface, and any other one needs a route. So each address
+        # outside the host's subnets is worth a note.
         outside = [
             address
             for address in group.addresses
             if not any(address in subnet for subnet in subnets)
         ]
-        if strays := [address for address in outside if not _brings_its_subnet(group, address)]:
-            names = ", ".join(map(str, strays))
+        if unreachable := [
+            address for address in outside if not _needs_no_host_subnet(group, address)
+        ]:
+            names = ", ".join(map(str, unreachable))
             yield Problem(
-                place,
-                f"no interface of this host is in the subnet of {names}; {_consequence(group, strays)}",
+                setting,
+                f"no interface of this host is in the subnet of {names}; "
+                f"{_consequence(group, unreachable)}",
             )
 
 
 def _subnet_with_broadcast(
     address: IPv4Address | IPv6Address, subnets: Iterable[IPv4Network | IPv6Network]
 ) -> IPv4Network | None:
-    """Only the widest subnet counts, because in there the last address of a smaller one is an ordinary address."""
+    """Return the subnet whose broadcast address this is, if there is one.
+
+    Only the widest subnet counts, because within it the last address of a smaller subnet is an
+    ordinary address.
+    """
     widest = min(
         (subnet for subnet in subnets if address in subnet),
         key=lambda subnet: subnet.prefixlen,
@@ -91,7 +110,7 @@ def _subnet_with_broadcast(
     return None
 
 
-def _brings_its_subnet(group: GroupConfig, address: IPv4Address | IPv6Address) -> bool:
+def _needs_no_host_subnet(group: GroupConfig, address: IPv4Address | IPv6Address) -> bool:
     return (
         address.is_link_local
         or bool(group.network)
@@ -99,8 +118,11 @@ def _brings_its_subnet(group: GroupConfig, address: IPv4Address | IPv6Address) -
     )
 
 
-def _consequence(group: GroupConfig, strays: Sequence[IPv4Address | IPv6Address]) -> str:
+def _consequence(group: GroupConfig, unreachable: Sequence[IPv4Address | IPv6Address]) -> str:
     finds_interface_by_subnet = not (group.interface or group.interface_pattern)
-    if finds_interface_by_subnet and group.addresses[0] in strays:
-        return "the group would wait for one. Choose a free address of the host's subnet, or name the `interface`"
+    if finds_interface_by_subnet and group.addresses[0] in unreachable:
+        return (
+            "the group would wait for one. "
+            "Choose a free address of the host's subnet, or name the `interface`"
+        )
     return "clients reach it only if a router leads there"

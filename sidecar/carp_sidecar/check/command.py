@@ -1,4 +1,7 @@
-"""Collects the problems and notes about a configuration, and prints them."""
+"""The command ``carp-sidecar check``, which prints the problems and notes about a configuration.
+
+A problem would keep the daemon from starting. A note is a warning, and does not fail the command.
+"""
 
 __all__ = ["check"]
 
@@ -22,16 +25,16 @@ from carp_sidecar.console.views import check_table, expected_side_effects
 from carp_sidecar.daemon.config_file import DEFAULT_PATH, load
 from carp_sidecar.runtime.sandbox import SHIPPED, Sandbox, folder_around
 
-_UNUSABLE = 2
+_EXIT_UNUSABLE = 2
 
 
 def check(path: str, *, as_json: bool) -> int:
-    """Print what would run, or every problem. Returns the exit code."""
+    """Print the groups that would run, or else all problems. Return the exit code."""
     try:
-        config = _examine(path)
+        config = _load_and_check(path)
     except ConfigError as error:
         _show_problems(path, error.problems, as_json=as_json)
-        return _UNUSABLE
+        return _EXIT_UNUSABLE
     if as_json:
         _show_document(config)
     else:
@@ -39,23 +42,28 @@ def check(path: str, *, as_json: bool) -> int:
     return 0
 
 
-def _examine(path: str) -> SidecarConfig:
-    """The configuration, with the notes about this host among its ``notices``. Raises ConfigError."""
+def _load_and_check(path: str) -> SidecarConfig:
+    """Load the configuration, and add notes about this host to its ``notices``.
+
+    Raises ConfigError if there are problems.
+    """
     unit = installed_unit()
     file_of_unit = unit.configuration if unit else DEFAULT_PATH
     if _is_same_file(path, file_of_unit):
-        path = file_of_unit  # The service finds the file and its keys by this name, whichever link the user has named.
+        # The service opens the file and its keys by this path, even if the user has named a link.
+        path = file_of_unit
         sandbox = unit.sandbox if unit else SHIPPED
     else:
         unit = None
-        sandbox = _sandbox_of_a_draft(path)
+        sandbox = _sandbox_for_other_file(path)
     key_files: list[str] = []
     config = load(path, on_key_file=key_files.append)
-    obstacles = list(start_problems(config, dict.fromkeys([path, *key_files]), sandbox))
-    # Only the installed unit is sure to fail. Any other file may be meant for a container, or for `run` in a terminal.
-    if unit and obstacles:
-        raise ConfigError(obstacles)
-    notes = [*config.notices, *obstacles, *program_problems(config, sandbox)]
+    problems_at_start = list(start_problems(config, dict.fromkeys([path, *key_files]), sandbox))
+    # Only the file of the installed unit is sure to fail. Any other file may be meant for a
+    # container, or for `carp-sidecar run` in a terminal.
+    if unit and problems_at_start:
+        raise ConfigError(problems_at_start)
+    notes = [*config.notices, *problems_at_start, *program_problems(config, sandbox)]
     if unit:
         notes += unit_notes(config, unit)
     if (links := read_links()) is not None:
@@ -63,17 +71,18 @@ def _examine(path: str) -> SidecarConfig:
     return replace(config, notices=tuple(notes))
 
 
-def _is_same_file(one: str, other: str) -> bool:
+def _is_same_file(first: str, other: str) -> bool:
     try:
-        return Path(one).samefile(other)
+        return Path(first).samefile(other)
     except (OSError, ValueError):  # Reading the file reports why.
         return False
 
 
-def _sandbox_of_a_draft(path: str) -> Sandbox:
-    """The limits that are worth a note for a file that the unit does not read where it is now.
+def _sandbox_for_other_file(path: str) -> Sandbox:
+    """Return the restrictions worth a note for a file that the unit does not read from its place.
 
-    Its user will move it anyway, so it does not matter that its own folder is hidden, or that it belongs to that user.
+    The user will have to move the file anyway. So it does not matter that its present directory is
+    hidden from the service, or that it belongs to that user.
     """
     own_folder = folder_around(str(Path(path).absolute()), SHIPPED.hidden)
     hidden = tuple(folder for folder in SHIPPED.hidden if folder != own_folder)
@@ -109,8 +118,8 @@ def _show_table(config: SidecarConfig) -> None:
     ]
     missing = [program for program in programs if not shutil.which(program)]
     _print(check_table(config.groups, interfaces, missing))
-    _print(f"Side effect: {sentence}" for sentence in expected_side_effects(config.groups))
-    sys.stdout.flush()  # The notes come last, also where both streams go to one pipe.
+    _print(f"Side effect: {effect}" for effect in expected_side_effects(config.groups))
+    sys.stdout.flush()  # The notes must come last, even if both streams go to one pipe.
     sys.stderr.write(
         "".join(f"carp-sidecar: note: {printable(notice)}\n" for notice in config.notices)
     )

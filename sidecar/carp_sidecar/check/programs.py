@@ -1,4 +1,8 @@
-"""Finds hooks and checks that the service could not run. It would start, but a check that fails keeps the addresses away."""
+"""Finds the hooks and health check programs that the daemon could not run as a systemd service.
+
+The service would still start. But a health check that always fails keeps the addresses away from
+this host.
+"""
 
 __all__ = ["program_problems"]
 
@@ -17,19 +21,30 @@ from carp_sidecar.runtime.sandbox import HOMES, Sandbox, folder_around, paths_in
 _BETTER_PLACE = "/usr/local/bin"
 _INTERPRETER = re.compile(rb"#![ \t]*([^ \t\n\0]+)")
 _FIRST_LINE_BYTES = 256
-"""Linux reads no more of a script to find its interpreter."""
+"""Linux reads no more than this of a script to find its interpreter."""
+
+
+class _CannotExecute(Exception):
+    """The service cannot execute a file. The message is worded to follow "because"."""
+
+
+class _BadCommand(Exception):
+    """A configured command would fail. The message is the note for the user."""
 
 
 def program_problems(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
-    """At most one note for each command."""
+    """Yield at most one note for each command in the configuration."""
     for index, group in enumerate(config.groups):
         for setting, (program, *arguments) in _commands(group):
-            if sentence := _about_program(program, sandbox) or _about_arguments(arguments, sandbox):
-                yield Problem(f"group[{index}].{setting}", sentence)
+            try:
+                _check_program(program, sandbox)
+                _check_arguments(arguments, sandbox)
+            except _BadCommand as error:
+                yield Problem(f"group[{index}].{setting}", str(error))
 
 
 def _commands(group: GroupConfig) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Each command of the group, with its setting."""
+    """Yield the name of the setting and the command line for each command of the group."""
     if group.hook:
         yield "hook", group.hook
     if group.prepare:
@@ -39,58 +54,78 @@ def _commands(group: GroupConfig) -> Iterator[tuple[str, tuple[str, ...]]]:
             yield f"health_checks[{index}]", check.action.command
 
 
-def _about_program(program: str, sandbox: Sandbox) -> str:
-    """The sidecar starts programs in the root folder and with its own PATH, so those of the user do not count."""
-    found = program if "/" in program else shutil.which(program, path=sandbox.search_path)
-    if not found:
-        return f"the service cannot run {program}, because it is not in the PATH of the service; install it, or give its whole path"
-    path = Path("/", found)
-    reason = _why_not_executable(path, sandbox) or _why_no_interpreter(path, sandbox)
-    return f"the service cannot run {path}, because {reason}" if reason else ""
+def _check_program(program: str, sandbox: Sandbox) -> None:
+    """Raise _BadCommand if the service cannot find or execute the program.
 
-
-def _why_not_executable(path: Path, sandbox: Sandbox) -> str:
-    if reason := access_problem(path, os.X_OK, sandbox, better_place=_BETTER_PLACE):
-        return reason
-    try:
-        return (
-            ""
-            if stat.S_ISREG(path.stat().st_mode)
-            else "it is not a file; give the path of a program"
+    The daemon starts programs in the root directory and with its own PATH, so the user's working
+    directory and PATH do not count.
+    """
+    location = program if "/" in program else shutil.which(program, path=sandbox.search_path)
+    if not location:
+        raise _BadCommand(
+            f"the service cannot run {program}, because it is not in the PATH of the service; "
+            "install it, or give its whole path"
         )
+    path = Path("/", location)
+    try:
+        _check_executable(path, sandbox)
+        _check_interpreter(path, sandbox)
+    except _CannotExecute as error:
+        raise _BadCommand(f"the service cannot run {path}, because {error}") from error
+
+
+def _check_executable(path: Path, sandbox: Sandbox) -> None:
+    if reason := access_problem(path, os.X_OK, sandbox, better_place=_BETTER_PLACE):
+        raise _CannotExecute(reason)
+    try:
+        mode = path.stat().st_mode
     except PermissionError:
-        return ""  # This user may not look.
-    except (OSError, ValueError):
-        return "it does not exist; install it, or correct the path"
+        return  # The user who runs the check may not examine it.
+    except (OSError, ValueError) as error:
+        raise _CannotExecute("it does not exist; install it, or correct the path") from error
+    if not stat.S_ISREG(mode):
+        raise _CannotExecute("it is not a file; give the path of a program")
 
 
-def _why_no_interpreter(script: Path, sandbox: Sandbox) -> str:
+def _check_interpreter(script: Path, sandbox: Sandbox) -> None:
+    """If the file is a script, raise _CannotExecute unless its interpreter can run."""
     try:
         with script.open("rb") as file:
-            named = _INTERPRETER.match(file.read(_FIRST_LINE_BYTES))
+            shebang = _INTERPRETER.match(file.read(_FIRST_LINE_BYTES))
     except OSError:
-        return ""  # This user may not read it.
-    if not named:
-        return ""
-    if named[1].endswith(b"\r"):
-        return "it has the line endings of Windows; save it with those of Unix"
-    interpreter = Path("/", os.fsdecode(named[1]))
-    reason = _why_not_executable(interpreter, sandbox)
-    return f"it needs {interpreter}, and {reason}" if reason else ""
+        return  # The user who runs the check may not read it.
+    if not shebang:
+        return
+    if shebang[1].endswith(b"\r"):
+        raise _CannotExecute("it has the line endings of Windows; save it with those of Unix")
+    interpreter = Path("/", os.fsdecode(shebang[1]))
+    try:
+        _check_executable(interpreter, sandbox)
+    except _CannotExecute as error:
+        raise _CannotExecute(f"it needs {interpreter}, and {error}") from error
 
 
-def _about_arguments(arguments: Sequence[str], sandbox: Sandbox) -> str:
-    """The script may be an argument, as in `sh /root/check.sh`."""
+def _check_arguments(arguments: Sequence[str], sandbox: Sandbox) -> None:
+    """Raise _BadCommand if an argument names a file that the service cannot access.
+
+    The script itself may be an argument, as in ``sh /root/check.sh``. We use ``os.path`` here,
+    because the methods of ``Path`` raise an error in a directory without permission.
+    """
     for path in paths_in(arguments):
-        # What does not exist may be no file at all, or one that the command makes, which works in a private /tmp too.
-        is_needed = os.path.exists(path) or folder_around(path, HOMES)  # noqa: PTH110 - Path.exists raises in a closed folder
+        # An argument that does not exist may not be a file at all. Or the command may create it,
+        # which works in the unit's private /tmp too.
+        is_needed = os.path.exists(path) or folder_around(path, HOMES)  # noqa: PTH110
         if not is_needed:
             continue
         if hidden := first_hidden_folder(Path(path), sandbox):
-            return f"names {path}, but the systemd unit hides {hidden}; move the file to {_BETTER_PLACE}"
-        access = os.R_OK if os.path.isfile(path) else os.F_OK  # noqa: PTH113 - as above
-        if closed := first_inaccessible(
-            Path(path), access, sandbox
-        ):  # It may be the file of a server, which has to stay its owner.
-            return f"names {path}, but {closed} is closed to root under the systemd unit; open it to the group root, or do without it"
-    return ""
+            raise _BadCommand(
+                f"names {path}, but the systemd unit hides {hidden}; "
+                f"move the file to {_BETTER_PLACE}"
+            )
+        access = os.R_OK if os.path.isfile(path) else os.F_OK  # noqa: PTH113
+        if blocker := first_inaccessible(Path(path), access, sandbox):
+            # We do not suggest chown, because the file may have to belong to another server.
+            raise _BadCommand(
+                f"names {path}, but {blocker} is closed to root under the systemd unit; "
+                "open it to the group root, or do without it"
+            )

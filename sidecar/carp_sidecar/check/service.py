@@ -1,4 +1,9 @@
-"""Finds what works for the user who runs ``check``, but not for the service, because the systemd unit allows less."""
+"""Finds settings that work for the user who runs ``check``, but not for the systemd service.
+
+The unit runs the daemon in a sandbox, in which some directories are hidden or read-only. In several
+places this module uses ``os.path``, because the methods of ``Path`` raise an error in a directory
+without permission.
+"""
 
 __all__ = ["start_problems", "unit_notes"]
 
@@ -20,79 +25,92 @@ from carp_sidecar.runtime.sandbox import HOMES, TEMPORARY, Sandbox, folder_aroun
 
 _CONFIGURATION_FOLDER = "/etc/kubecarp"
 _RUNTIME_FOLDER = Path(DEFAULT_CONTROL_SOCKET).parent
-"""The unit's RuntimeDirectory, which systemd makes at each start."""
-_REMOVE = "remove the setting"
+"""The unit's RuntimeDirectory, which systemd creates at each start."""
+_REMOVE_SETTING = "remove the setting"
 _CONNECT_S = 1.0
+
+
+class _UnusablePath(Exception):
+    """The service cannot use a path. The message is worded to follow "because"."""
 
 
 def start_problems(
     config: SidecarConfig, files: Iterable[str], sandbox: Sandbox
 ) -> Iterator[Problem]:
-    """What would end the service at its start. ``files``: the configuration and its keys."""
+    """Yield the problems that would make the service fail at its start.
+
+    ``files`` are the paths of the configuration and of its key files.
+    """
     for file in files:
-        if sentence := access_problem(
-            Path(file), os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER
-        ):
-            yield Problem(file, f"the service cannot read it, because {sentence}")
+        reason = access_problem(Path(file), os.R_OK, sandbox, better_place=_CONFIGURATION_FOLDER)
+        if reason:
+            yield Problem(file, f"the service cannot read it, because {reason}")
     for path in sandbox.required:
-        if (
-            _is_missing(path) and path not in sandbox.made
-        ):  # systemd makes its own folders before it looks for these.
+        # systemd creates its own directories before it looks for the required paths.
+        if _is_missing(path) and path not in sandbox.made:
             yield Problem(
                 path,
-                "the systemd unit names it, but it does not exist; create it, or remove it from the drop-in",
+                "the systemd unit names it, but it does not exist; "
+                "create it, or remove it from the drop-in",
             )
+
     state_dir = Path(sandbox.working_folder, config.state_dir)
-    if not _is_prepared_by_systemd(state_dir) and (sentence := _why_no_state(state_dir, sandbox)):
-        yield Problem("state_dir", f"the service cannot use {config.state_dir}, because {sentence}")
+    try:
+        _check_state_dir(state_dir, sandbox)
+    except _UnusablePath as error:
+        yield Problem("state_dir", f"the service cannot use {config.state_dir}, because {error}")
+
     if len(os.fsencode(config.control_socket)) > SOCKET_PATH_BYTES:
         yield Problem(
             "control_socket",
-            f"is longer than the {SOCKET_PATH_BYTES} bytes that Linux allows; choose a shorter path",
+            f"is longer than the {SOCKET_PATH_BYTES} bytes that Linux allows; "
+            "choose a shorter path",
         )
     control_socket = Path(sandbox.working_folder, config.control_socket)
-    if control_socket.parent != _RUNTIME_FOLDER and (
-        sentence := _why_no_socket(control_socket, state_dir, sandbox)
-    ):
-        yield Problem(
-            "control_socket", f"the service cannot make {config.control_socket}, because {sentence}"
-        )
+    try:
+        _check_control_socket(control_socket, state_dir, sandbox)
+    except _UnusablePath as error:
+        message = f"the service cannot make {config.control_socket}, because {error}"
+        yield Problem("control_socket", message)
 
 
 def unit_notes(config: SidecarConfig, unit: Unit) -> Iterator[Problem]:
-    """What else the user of the installed unit has to know."""
+    """Yield warnings about the installed unit that do not come from an error in the file."""
     state_dir = Path(unit.sandbox.working_folder, config.state_dir)
     if (hidden := first_hidden_folder(state_dir, unit.sandbox)) in TEMPORARY:
         yield Problem(
             "state_dir",
-            f"the systemd unit empties {hidden} at each start, so the service would lose its state; {_REMOVE}",
+            f"the systemd unit empties {hidden} at each start, "
+            f"so the service would lose its state; {_REMOVE_SETTING}",
         )
     control_socket = Path(unit.sandbox.working_folder, config.control_socket)
     if control_socket != Path(DEFAULT_CONTROL_SOCKET) and unit.reloads_at_default_socket:
         yield Problem(
             "control_socket",
-            f"`systemctl reload` fails, because the unit expects {DEFAULT_CONTROL_SOCKET}; {_REMOVE}",
+            f"`systemctl reload` fails, because the unit expects {DEFAULT_CONTROL_SOCKET}; "
+            f"{_REMOVE_SETTING}",
         )
-    # This is no problem of the file, because the user may never mean to start the unit.
+    # This is only a note, because the user may never intend to start the unit.
     if unit.is_stopped and _is_listening(control_socket):
         yield Problem(
             "control_socket",
-            "a sidecar runs outside the unit, and the service cannot start before you stop that one",
+            "a sidecar runs outside the unit, "
+            "and the service cannot start before you stop that one",
         )
 
 
 def _is_listening(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.settimeout(_CONNECT_S)
+    with socket.socket(socket.AF_UNIX) as client:
+        client.settimeout(_CONNECT_S)
         try:
-            probe.connect(str(path))
+            client.connect(str(path))
         except OSError:
             return False
     return True
 
 
 def _is_missing(path: str) -> bool:
-    """False if this user may not look."""
+    """Return whether the path does not exist. A path that we may not examine is not missing."""
     try:
         Path(path).stat()
     except OSError as error:
@@ -101,64 +119,81 @@ def _is_missing(path: str) -> bool:
 
 
 def _is_prepared_by_systemd(folder: Path) -> bool:
-    """systemd makes the default folder. It gives the files in there to root only if the folder itself belongs to another user."""
+    """Return whether systemd will create the state directory, or fix its ownership.
+
+    systemd does that only for the default directory. It gives the files in it to root only if the
+    directory itself belongs to another user.
+    """
     if folder != Path(DEFAULT_STATE_DIR):
         return False
     try:
-        found = folder.stat()
+        status = folder.stat()
     except OSError:
         return True
-    return stat.S_ISDIR(found.st_mode) and found.st_uid != 0
+    return stat.S_ISDIR(status.st_mode) and status.st_uid != 0
 
 
-def _why_no_state(folder: Path, sandbox: Sandbox) -> str:
-    """The sidecar has to open its lock for writing. Only on a read-only disk does it run without that, and without writing its state."""
+def _check_state_dir(folder: Path, sandbox: Sandbox) -> None:
+    """Raise _UnusablePath if the daemon could not use its state directory.
+
+    The daemon has to open the lock file in it for writing. Only on a read-only file system does it
+    run without the lock, and without saving its state.
+    """
+    if _is_prepared_by_systemd(folder):
+        return
     lock = folder / "lock"
-    has_lock = os.path.exists(lock)  # noqa: PTH110 - Path.exists raises in a closed folder
-    stays_as_it_is = has_lock or (os.path.isdir(folder) and _read_only_around(folder, sandbox))  # noqa: PTH112 - as above
-    if sentence := _why_no_folder(folder, os.R_OK if stays_as_it_is else os.W_OK, sandbox):
-        return sentence
-    return (
-        permission_problem(lock, os.R_OK | os.W_OK, sandbox)
-        if has_lock and not first_hidden_folder(lock, sandbox)
-        else ""
-    )
+    has_lock = os.path.exists(lock)  # noqa: PTH110
+    is_read_only = os.path.isdir(folder) and _read_only_around(folder, sandbox)  # noqa: PTH112
+    _check_folder(folder, os.R_OK if has_lock or is_read_only else os.W_OK, sandbox)
+    if not has_lock or first_hidden_folder(lock, sandbox):
+        return
+    if reason := permission_problem(lock, os.R_OK | os.W_OK, sandbox):
+        raise _UnusablePath(reason)
 
 
-def _why_no_socket(path: Path, state_dir: Path, sandbox: Sandbox) -> str:
-    """The sidecar replaces only a socket."""
-    with contextlib.suppress(OSError):  # It is missing, or this user may not look.
+def _check_control_socket(path: Path, state_dir: Path, sandbox: Sandbox) -> None:
+    """Raise _UnusablePath if the daemon could not create its control socket.
+
+    The daemon replaces an old socket, but no other kind of file.
+    """
+    if path.parent == _RUNTIME_FOLDER:
+        return
+    with contextlib.suppress(OSError):  # The path is missing, or we may not examine it.
         if not stat.S_ISSOCK(path.lstat().st_mode) and not folder_around(str(path), sandbox.hidden):
-            return f"{path} exists and is not a socket; {_REMOVE}"
+            raise _UnusablePath(f"{path} exists and is not a socket; {_REMOVE_SETTING}")
     if path == _RUNTIME_FOLDER or state_dir.is_relative_to(path):
-        return f"the start makes a folder there, which is not a socket; {_REMOVE}"
-    return _why_no_folder(path.parent, os.W_OK, sandbox)
+        raise _UnusablePath(
+            f"the start makes a folder there, which is not a socket; {_REMOVE_SETTING}"
+        )
+    _check_folder(path.parent, os.W_OK, sandbox)
 
 
-def _why_no_folder(folder: Path, access: int, sandbox: Sandbox) -> str:
-    """Why the service cannot use a folder, or make it if it is missing, and what to do; empty if it can."""
-    # A private /tmp is no obstacle here, because the service can make its folder in there.
+def _check_folder(folder: Path, access: int, sandbox: Sandbox) -> None:
+    """Raise _UnusablePath if the service can neither use nor create the directory."""
     if hidden := first_hidden_folder(folder, sandbox):
-        return f"the systemd unit hides {hidden}; {_REMOVE}" if hidden in HOMES else ""
+        if hidden in HOMES:
+            raise _UnusablePath(f"the systemd unit hides {hidden}; {_REMOVE_SETTING}")
+        return  # The service has a private /tmp, in which it can create the directory.
     if access == os.W_OK and (read_only := _read_only_around(folder, sandbox)):
-        return f"the systemd unit makes {read_only} read-only; {_REMOVE}"
-    # A link to nothing counts as well, because no folder can be made in its place.
-    nearest = next(place for place in (folder, *folder.parents) if os.path.lexists(place))
-    if not os.path.isdir(nearest):  # noqa: PTH112 - as above
-        return f"{nearest} is not a folder; choose another path"
-    sentence = permission_problem(nearest, access | os.X_OK, sandbox)
-    if (
-        sentence and nearest != folder
-    ):  # That folder has other uses, so its owner and mode should stay.
-        return f"it may not make a folder in {nearest}; run: install -d -m 700 {shell_quote(str(folder))}"
-    return sentence
+        raise _UnusablePath(f"the systemd unit makes {read_only} read-only; {_REMOVE_SETTING}")
+    # A dangling symlink counts as existing, because no directory can be created in its place.
+    nearest = next(path for path in (folder, *folder.parents) if os.path.lexists(path))
+    if not os.path.isdir(nearest):  # noqa: PTH112
+        raise _UnusablePath(f"{nearest} is not a folder; choose another path")
+    reason = permission_problem(nearest, access | os.X_OK, sandbox)
+    if reason and nearest != folder:
+        # The parent directory has other uses, so its owner and mode should stay.
+        command = f"install -d -m 700 {shell_quote(str(folder))}"
+        raise _UnusablePath(f"it may not make a folder in {nearest}; run: {command}")
+    if reason:
+        raise _UnusablePath(reason)
 
 
-def _read_only_around(path: Path, sandbox: Sandbox) -> str:
-    """The folder that the unit makes read-only and that has the path in it; empty if there is none."""
+def _read_only_around(path: Path, sandbox: Sandbox) -> str | None:
+    """Return the directory around ``path`` that the unit makes read-only, if there is one."""
     target = os.path.realpath(path)
     exceptions = [*sandbox.made, *filterfalse(_is_missing, sandbox.writable)]
     read_only = folder_around(target, map(os.path.realpath, sandbox.read_only))
     writable = folder_around(target, map(os.path.realpath, exceptions))
-    # systemd obeys the innermost folder. If it has both settings, it is read-only.
-    return "" if len(writable) > len(read_only) else read_only
+    # The setting of the innermost directory wins. A directory with both settings is read-only.
+    return read_only if read_only and len(read_only) >= len(writable) else None

@@ -1,4 +1,4 @@
-"""Asks systemd how the unit on this host runs the sidecar."""
+"""Reads from systemd how the installed unit ``carp-sidecar.service`` runs the daemon."""
 
 __all__ = ["Unit", "installed_unit"]
 
@@ -18,32 +18,35 @@ _PLAIN_RELOAD = "carp-sidecar reload ;"
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """The installed unit, with its drop-ins."""
+    """The settings of the installed unit, including its drop-ins."""
 
     sandbox: Sandbox
     configuration: str
+    """The path of the configuration file that the unit passes to the daemon."""
     is_stopped: bool
     reloads_at_default_socket: bool
+    """Whether ``systemctl reload`` expects the control socket at its default path."""
 
 
 def installed_unit() -> Unit | None:
-    """None if systemd does not know the unit."""
+    """Return the installed unit, or None if systemd does not know it."""
     properties = _show()
     if properties.get("LoadState") != "loaded":
         return None
     sandbox = read_sandbox(properties)
-    named = _NAMED_FILE.search(properties.get("ExecStart", ""))
+    file_argument = _NAMED_FILE.search(properties.get("ExecStart", ""))
     return Unit(
         sandbox,
-        posixpath.join(sandbox.working_folder, named[1]) if named else DEFAULT_PATH,
+        posixpath.join(sandbox.working_folder, file_argument[1]) if file_argument else DEFAULT_PATH,
         is_stopped=properties.get("ActiveState") in ("inactive", "failed"),
         reloads_at_default_socket=_PLAIN_RELOAD in properties.get("ExecReload", ""),
     )
 
 
 def _show() -> dict[str, str]:
+    """Return the properties of the unit. They are empty if systemctl is missing or hangs."""
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             _SHOW_UNIT,
             capture_output=True,
             text=True,
@@ -54,5 +57,6 @@ def _show() -> dict[str, str]:
     except (OSError, subprocess.TimeoutExpired):
         return {}
     return {
-        name: value for name, _, value in (line.partition("=") for line in done.stdout.splitlines())
+        name: value
+        for name, _, value in (line.partition("=") for line in process.stdout.splitlines())
     }

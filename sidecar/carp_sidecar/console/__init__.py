@@ -1,1 +1,1 @@
-"""What people and programs see and say: control socket, command line, tables, metrics."""
+"""The daemon's interfaces for people and programs: control socket, commands, tables and metrics."""

@@ -1,6 +1,7 @@
-"""The client commands: status, watch, handover and their kin, over the control socket of a running sidecar.
+"""The commands that talk to a running daemon, such as ``status``, ``watch`` and ``handover``.
 
-Blocking and single-threaded; knows the control socket's language, not how its answers look (views).
+They send requests over the daemon's control socket, and block until the response arrives. Each
+takes the parsed command line and returns the exit code. ``views`` formats the output.
 """
 
 __all__ = ["Client", "CommandFailed", "act", "handover", "reload", "status", "watch"]
@@ -23,32 +24,35 @@ from carp_sidecar.console.demotion_effects import demotion_effects
 from carp_sidecar.console.tables import truncate
 
 _ANSWER_S = 5.0
-"""Seconds a daemon may take for an answer; a hung one must not hang the command."""
+"""Seconds that the daemon may take to respond. A hung daemon must not hang the command."""
 _RELOAD_S = 35.0
-"""Longer than the daemon's own limit for a reload."""
-_PREPARED_S = 40.0
-"""Seconds ``handover`` and ``demote`` may take, because the successor may run its program ``prepare`` for 30 s."""
+"""This is longer than the daemon's own timeout for a reload."""
+_PREPARE_S = 40.0
+"""Seconds that ``handover`` and ``demote`` may take.
+
+The successor may first run its ``prepare`` program for up to 30 s.
+"""
 _HANDOVER_S = 10.0
-"""Seconds ``handover`` waits for the group to leave MASTER: three dead times at the default interval."""
+"""Seconds that ``handover`` waits for a new master: three dead times at the default interval."""
 _CORRECTION_S = 0.5
-"""A BSD takes over at once, whatever its rank is. A better member corrects that within this time."""
+"""A BSD host takes over at once, whatever its priority. A better member preempts it this soon."""
 _POLL_S = 0.05
 _REDRAW_S = 1.0
-"""Seconds between two pictures of ``watch`` when nothing changes: its times count in seconds."""
-_MAX_ANSWER_BYTES = 64 * 1024 * 1024
-"""More is no status of any sidecar."""
+"""Seconds between redraws of ``watch`` when nothing changes, so that its times keep counting."""
+_MAX_RESPONSE_BYTES = 64 * 1024 * 1024
+"""No daemon has a larger status than this."""
 _SHOWN_CHANGES = 6
 
 
 class CommandFailed(CarpError):
-    """The command could not be carried out; the text says why."""
+    """The command could not be carried out. The message says why."""
 
 
 class Client(Connection):
-    """One connection to the control socket. Raises CommandFailed."""
+    """A connection to the control socket. All its errors are raised as CommandFailed."""
 
     def __init__(self, path: str) -> None:
-        super().__init__(path, _ANSWER_S, _MAX_ANSWER_BYTES)
+        super().__init__(path, _ANSWER_S, _MAX_RESPONSE_BYTES)
 
     def _unreachable(self, error: OSError | ValueError) -> Exception:
         return CommandFailed(_why_no_connection(self._path, error))
@@ -56,7 +60,8 @@ class Client(Connection):
     def _gone(self, silence: str = "") -> Exception:
         if silence:
             return CommandFailed(
-                f"{silence}; if it hangs, kill the process carp-sidecar, and its guardian starts a new one"
+                f"{silence}; "
+                "if it hangs, kill the process carp-sidecar, and its guardian starts a new one"
             )
         return CommandFailed("the sidecar has gone away")
 
@@ -64,23 +69,29 @@ class Client(Connection):
         return CommandFailed(f"what listens on {self._path} is not a sidecar")
 
     def request(self, **fields: Any) -> Any:
-        """The result of a request; a refusal raises CommandFailed."""
+        """Send a request and return its result. Raises CommandFailed if the daemon refuses it."""
         return result_of(self.ask(**fields))
 
 
-def result_of(answer: dict[str, Any]) -> Any:
-    """The result in an answer; a refusal raises CommandFailed with its sentence."""
-    if not answer.get("ok"):
-        raise CommandFailed(str(answer.get("error", "the sidecar refused")))
-    return answer["result"]
+def result_of(response: dict[str, Any]) -> Any:
+    """Return the result in a response, or raise CommandFailed with its error message."""
+    if not response.get("ok"):
+        raise CommandFailed(str(response.get("error", "the sidecar refused")))
+    return response["result"]
 
 
 def _why_no_connection(path: str, error: OSError | ValueError) -> str:
     if isinstance(error, FileNotFoundError):
-        remedy = "`systemctl status carp-sidecar` shows which, and if its socket is elsewhere, use --socket"
+        remedy = (
+            "`systemctl status carp-sidecar` shows which, and if its socket is elsewhere, "
+            "use --socket"
+        )
         return f"{path} does not exist: no sidecar runs here, or it has just been started; {remedy}"
     if isinstance(error, ConnectionRefusedError):
-        return f"the sidecar of {path} is not running; wait 3 s if it was killed, or start it with `carp-sidecar run`"
+        return (
+            f"the sidecar of {path} is not running; "
+            "wait 3 s if it was killed, or start it with `carp-sidecar run`"
+        )
     if isinstance(error, PermissionError):
         return f"{path} may be used by its owner only; run this command as root"
     return f"{path} cannot be used: {getattr(error, 'strerror', None) or error}"
@@ -91,7 +102,7 @@ def _print(*lines: str) -> None:
 
 
 def _print_formatted(*lines: str) -> None:
-    """For tables and JSON, which have escaped their values and have colours or lines of their own."""
+    """Print without escaping. Tables and JSON escape their own values, and may have colours."""
     sys.stdout.write("".join(f"{line}\n" for line in lines))
     sys.stdout.flush()
 
@@ -100,12 +111,12 @@ def _print_json(document: Any) -> None:
     _print_formatted(json_text(document, indent=2))
 
 
-def _colour() -> bool:
+def _use_colour() -> bool:
     return sys.stdout.isatty() and not os.environ.get("NO_COLOR")
 
 
 def status(arguments: Namespace) -> int:
-    """The table of all groups, or one group in detail."""
+    """Print the table of all groups, or one group in detail."""
     with Client(arguments.socket) as client:
         document = client.request(command="status", group=arguments.group)
     if arguments.output == "json":
@@ -120,8 +131,8 @@ def status(arguments: Namespace) -> int:
 
 
 def _print_overview(document: dict[str, Any], *, wide: bool) -> None:
-    """The table of the groups, and below it what concerns the whole host."""
-    paint = views.paint_status if _colour() else None
+    """Print the table of the groups, followed by the notes that concern the whole host."""
+    paint = views.paint_status if _use_colour() else None
     _print_formatted(*views.status_table(document, wide=wide, paint=paint))
     if others := views.vhids_of_others(document):
         _print("", *others)
@@ -142,13 +153,13 @@ def _print_overview(document: dict[str, Any], *, wide: bool) -> None:
 
 
 def act(arguments: Namespace) -> int:
-    """demote, undemote and resign: ask, and say that it was done."""
+    """Run ``demote``, ``undemote`` or ``resign``, and print a confirmation."""
     fields: dict[str, Any] = {"command": arguments.command, "group": arguments.group}
     if arguments.command == "demote":
         fields |= {"amount": arguments.amount, "exclude": arguments.exclude or None}
         if arguments.output != "json":
             return _demote(arguments, fields)
-    return _finish(
+    return _run_command(
         arguments, fields, {"undemote": "not demoted by hand any more", "resign": "resigned"}
     )
 
@@ -156,55 +167,61 @@ def act(arguments: Namespace) -> int:
 def _demote(arguments: Namespace, fields: dict[str, Any]) -> int:
     """Demote this host, and print which addresses will move."""
     before = _groups_if_known(arguments.socket)
-    code = _finish(arguments, fields, {"demote": "demoted"})
+    code = _run_command(arguments, fields, {"demote": "demoted"})
     _print(*demotion_effects(arguments.group, before, _groups_if_known(arguments.socket)))
     return code
 
 
 def _groups_if_known(path: str) -> dict[str, dict[str, Any]]:
-    """The status only explains a demotion, so an error here must not make the command fail."""
+    """Return the status of all groups, or nothing if the request fails.
+
+    The status only helps to explain a demotion, so an error must not make the command fail.
+    """
     with contextlib.suppress(CommandFailed), Client(path) as client:
         return _groups(client, "*")
     return {}
 
 
 def reload(arguments: Namespace) -> int:
-    """Read the configuration again; its problems are exit code 2, as for ``check``."""
+    """Make the daemon read its configuration again.
+
+    The exit code is 2 if the file has problems, as it is for ``check``.
+    """
     with Client(arguments.socket) as client:
-        answer = client.ask(_RELOAD_S, command="reload")
-        running = len(client.request(command="status")["groups"]) if answer.get("ok") else 0
+        response = client.ask(_RELOAD_S, command="reload")
+        running = len(client.request(command="status")["groups"]) if response.get("ok") else 0
     if arguments.output == "json":
-        _print_json(answer)
-    problems = answer.get("problems", [])
+        _print_json(response)
+    problems = response.get("problems", [])
     if not problems:
         if arguments.output != "json":
-            result_of(answer)
-            _print(
-                f"the configuration was read again: {running or 'no'} group{'' if running == 1 else 's'} on this host"
-            )
-        return 0 if answer.get("ok") else 1
+            result_of(response)
+            groups = "1 group" if running == 1 else f"{running or 'no'} groups"
+            _print(f"the configuration was read again: {groups} on this host")
+        return 0 if response.get("ok") else 1
     if arguments.output != "json":
-        _print(*map(str, problems), f"{answer['error']}")
+        _print(*map(str, problems), f"{response['error']}")
     return 2
 
 
-def _finish(arguments: Namespace, fields: dict[str, Any], done: dict[str, str]) -> int:
+def _run_command(
+    arguments: Namespace, fields: dict[str, Any], confirmations: dict[str, str]
+) -> int:
+    """Send the request ``fields``, and print the JSON response or the command's confirmation."""
+    timeout_s = _PREPARE_S if arguments.command in {"handover", "demote"} else _ANSWER_S
     with Client(arguments.socket) as client:
-        answer = client.ask(
-            _PREPARED_S if arguments.command in {"handover", "demote"} else _ANSWER_S, **fields
-        )
+        response = client.ask(timeout_s, **fields)
     if arguments.output == "json":
-        _print_json(answer)
-        return 0 if answer.get("ok") else 1
-    result_of(answer)
-    _print(
-        f"{'all groups' if arguments.group == '*' else arguments.group}: {done[arguments.command]}"
-    )
+        _print_json(response)
+        return 0 if response.get("ok") else 1
+    result_of(response)
+    subject = "all groups" if arguments.group == "*" else arguments.group
+    _print(f"{subject}: {confirmations[arguments.command]}")
     return 0
 
 
 def handover(arguments: Namespace) -> int:
-    """Begin the handover and wait until this host is not the master any more."""
+    """Hand a group over to another member, and wait until this host is no longer its master."""
     fields = {
         "command": "handover",
         "group": arguments.group,
@@ -212,35 +229,34 @@ def handover(arguments: Namespace) -> int:
         "force": arguments.force or None,
     }
     if arguments.no_wait or arguments.output == "json":
-        return _finish(arguments, fields, {"handover": "handover begun"})
+        return _run_command(arguments, fields, {"handover": "handover begun"})
     with Client(arguments.socket) as client:
         before = _groups(client, arguments.group)
         masters = [name for name, group in before.items() if group["state"] == "MASTER"]
-        result_of(
-            client.ask(_PREPARED_S, **fields)
-        )  # The answer says only that the handover has begun.
+        # The response says only that the handover has begun.
+        result_of(client.ask(_PREPARE_S, **fields))
         after = _wait_until_settled(client, arguments.group, before, masters)
         if any(before[name].get("mode") == "Compatible" for name in masters):
-            # A BSD takes over at once, whatever its rank is. We report the master that remains after a better member has corrected that.
+            # A BSD host takes over at once, whatever its priority. We report the master that
+            # remains after a better member has had time to preempt it.
             time.sleep(_CORRECTION_S)
             after = _groups(client, arguments.group)
-    outcomes = {
-        name: after[name] for name in masters if name in after
-    }  # A reload may have removed a group meanwhile.
-    has_kept_one = any(group["state"] in {"MASTER", "HANDOVER"} for group in outcomes.values())
-    _print(*(f"{name}: {_successor(group)}" for name, group in outcomes.items()))
-    return 1 if has_kept_one else 0
+    # A reload may have removed a group meanwhile.
+    outcomes = {name: after[name] for name in masters if name in after}
+    is_still_master = any(group["state"] in {"MASTER", "HANDOVER"} for group in outcomes.values())
+    _print(*(f"{name}: {_describe_handover(group)}" for name, group in outcomes.items()))
+    return 1 if is_still_master else 0
 
 
 def _wait_until_settled(
     client: Client, group: str, before: dict[str, dict[str, Any]], masters: list[str]
 ) -> dict[str, dict[str, Any]]:
-    """The groups when the handovers of all ``masters`` are over, or when the time is up."""
+    """Return the groups' status when the handovers of all ``masters`` are over, or on timeout."""
     deadline = time.monotonic() + _HANDOVER_S
     while True:
         after = _groups(client, group)
         waiting = [
-            name for name in masters if name in after and not _settled(before[name], after[name])
+            name for name in masters if name in after and not _is_settled(before[name], after[name])
         ]
         if not waiting or time.monotonic() > deadline:
             return after
@@ -252,14 +268,14 @@ def _groups(client: Client, group: str) -> dict[str, dict[str, Any]]:
     return {entry["name"]: entry for entry in document["groups"]}
 
 
-def _settled(before: dict[str, Any], after: dict[str, Any]) -> bool:
-    """Whether the handover is over: left MASTER and knows the new one, or came back."""
+def _is_settled(before: dict[str, Any], after: dict[str, Any]) -> bool:
+    """Return whether the handover is over: this host knows the new master, or is master again."""
     if after["transitions"] == before["transitions"] or after["state"] == "HANDOVER":
         return False
     return after["state"] == "MASTER" or bool(after["master"])
 
 
-def _successor(group: dict[str, Any]) -> str:
+def _describe_handover(group: dict[str, Any]) -> str:
     if group["state"] == "MASTER" and group["reason"] in (
         Reason.MASTER_DEMOTED.value,
         Reason.PREEMPTED_WORSE.value,
@@ -272,14 +288,17 @@ def _successor(group: dict[str, Any]) -> str:
     master = group["master"]
     if not master:
         return f"{group['state']} here; no new master sends adverts yet"
-    sentence = f"{master['source']} is the master now"
+    message = f"{master['source']} is the master now"
     if master["demotion"]:
-        sentence += f", but it is demoted by {master['demotion']} and may not serve clients; run `carp-sidecar status` there"
-    return sentence
+        message += (
+            f", but it is demoted by {master['demotion']} and may not serve clients; "
+            "run `carp-sidecar status` there"
+        )
+    return message
 
 
 def watch(arguments: Namespace) -> int:
-    """Changes as they happen, until interrupted: a live table on a terminal, lines otherwise."""
+    """Show changes until interrupted, as a live table on a terminal and otherwise as lines."""
     with Client(arguments.socket) as client:
         document = client.request(command="watch")
         if arguments.output == "json":
@@ -312,18 +331,20 @@ def _watch_live(client: Client, document: dict[str, Any], *, wide: bool) -> None
 
 
 def _draw(document: dict[str, Any], changes: deque[str], drawn: int, *, wide: bool) -> int:
-    """Replace the last ``drawn`` lines of the terminal by a new picture; its height."""
+    """Replace the last ``drawn`` lines of the terminal with the table, and return its height."""
     columns, rows = shutil.get_terminal_size()
-    lines = views.status_table(document, wide=wide, paint=views.paint_status if _colour() else None)
+    lines = views.status_table(
+        document, wide=wide, paint=views.paint_status if _use_colour() else None
+    )
     room = max(1, rows - 2 - _SHOWN_CHANGES)
     if len(lines) > room:
         lines = [*lines[:room], f"... and {len(lines) - room} more"]
     if changes:
         lines += ["", *changes]
-    # A line that wraps would spoil the count of lines to go back.
+    # A line that wraps would make the number of lines to erase wrong.
     lines = [truncate(line, columns - 1) for line in lines]
-    sys.stdout.write(
-        (f"\x1b[{drawn}A\r" if drawn else "") + "\x1b[J" + "".join(f"{line}\n" for line in lines)
-    )
+    cursor_up = f"\x1b[{drawn}A\r" if drawn else ""
+    erase_below = "\x1b[J"
+    sys.stdout.write(cursor_up + erase_below + "".join(f"{line}\n" for line in lines))
     sys.stdout.flush()
     return len(lines)

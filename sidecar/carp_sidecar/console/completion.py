@@ -1,4 +1,4 @@
-"""Completion scripts for bash and zsh, made from the command line's own parser. No IO."""
+"""Generates completion scripts for bash and zsh from the argparse parsers of the subcommands."""
 
 __all__ = ["script"]
 
@@ -25,11 +25,11 @@ _ZSH = """\
 autoload -U +X bashcompinit && bashcompinit
 {bash}"""
 _PATHS = {"FILE": "-f", "PATH": "-f", "DIR": "-d"}
-"""The argument of compgen, by what the help calls the value of an option."""
+"""The option of ``compgen`` that completes a value, by the value's metavar."""
 
 
 def script(shell: str, program: str, parsers: dict[str, argparse.ArgumentParser]) -> str:
-    """The script for ``bash`` or ``zsh`` (which runs the bash one in its own compatibility mode)."""
+    """Return the script for ``bash`` or ``zsh``. zsh runs that of bash in a compatibility mode."""
     cases = "".join(
         f'        {name}) COMPREPLY=($(compgen {_candidates(parser, program)} -- "$current"));;\n'
         for name, parser in parsers.items()
@@ -46,10 +46,18 @@ def script(shell: str, program: str, parsers: dict[str, argparse.ArgumentParser]
     return bash if shell == "bash" else _ZSH.format(program=program, bash=bash)
 
 
+def _actions(parser: argparse.ArgumentParser) -> list[argparse.Action]:
+    """Return the arguments of a parser, for which argparse has no public interface."""
+    return parser._actions  # noqa: SLF001
+
+
 def _value_cases(command: str, parser: argparse.ArgumentParser) -> str:
-    """A case for each option that takes a value. It offers the choices of the option, or files, or nothing."""
+    """Return a shell ``case`` branch for each option that takes a value.
+
+    The branch offers the choices of the option, or file names, or nothing.
+    """
     cases = []
-    for action in parser._actions:  # noqa: SLF001  argparse has no public way to ask a parser what it takes
+    for action in _actions(parser):
         if not action.option_strings or action.nargs == 0:
             continue
         if action.choices:
@@ -64,15 +72,15 @@ def _value_cases(command: str, parser: argparse.ArgumentParser) -> str:
 
 
 def _candidates(parser: argparse.ArgumentParser, program: str) -> str:
-    """Arguments of compgen: the options of a command, and its groups, files or choices."""
+    """Return the ``compgen`` arguments that offer a command's options and positional arguments."""
     words = []
-    more = ""
-    for action in parser._actions:  # noqa: SLF001  argparse has no public way to ask a parser what it takes
+    files = ""
+    for action in _actions(parser):
         words += [option for option in action.option_strings if option.startswith("--")]
         if action.dest == "group":
             words.append(f"$({program} status -o name 2>/dev/null)")
         elif not action.option_strings and action.choices:
             words += map(str, action.choices)
         elif not action.option_strings and action.dest == "file":
-            more = "-f "
-    return f'{more}-W "{" ".join(words)}"'
+            files = "-f "
+    return f'{files}-W "{" ".join(words)}"'

@@ -1,4 +1,9 @@
-"""The control socket: newline-delimited JSON over a unix socket of mode 0600, or 0660 for an agent (docs/reference/control-socket.md)."""
+"""The server of the control socket, through which commands and the node agent talk to the daemon.
+
+The protocol is newline-delimited JSON over a Unix socket. Each request gets one response. After a
+``watch`` request, the client (a "watcher") also receives a line for each change. The socket has
+mode 0600, or 0660 if it is shared with the agent.
+"""
 
 __all__ = [
     "DEFAULT_DEMOTION",
@@ -31,26 +36,29 @@ from carp_protocol.errors import CarpError
 from carp_sidecar.runtime.permissions import CannotShare, give_to_group, share_folder
 
 DEFAULT_DEMOTION = 128
-"""What ``demote`` adds when no amount is given; the default of a failing health check."""
+"""What ``demote`` adds if no amount is given. A failing health check has the same default."""
 _MAX_DEMOTION = 254
 _MAX_LINE_BYTES = 65_536
-"""Longest request: the longest useful one has a few hundred bytes."""
+"""The limit for a request. The longest useful one has a few hundred bytes."""
 _MAX_CLIENTS = 32
 """This many clients may watch, and as many others may be connected."""
 _WATCHER_BACKLOG_BYTES = 1_048_576
-"""What a watcher may leave unread: a status of 255 groups and some thousand events. Beyond it the watcher is dropped."""
+"""A watcher that leaves more than this unread is disconnected.
+
+It is enough for the status of 255 groups and some thousand events.
+"""
 _IDLE_S = 300.0
-"""Seconds a client that does not watch may stay silent."""
+"""Seconds after which an idle client is disconnected, unless it is a watcher."""
 _SEND_S = 10.0
-"""Seconds a client may take to read an answer."""
+"""Seconds that a client may take to read a response."""
 _RELOAD_S = 30.0
-"""Seconds a reload may take: it reads files and moves addresses of up to 255 groups."""
+"""Seconds that a reload may take. It reads files, and moves the addresses of up to 255 groups."""
 _KERNEL_S = 2.0
-"""Seconds a status waits for the kernel."""
+"""Seconds that a status request waits for the kernel."""
 _GROUPS_AT_ONCE = 8
-"""The status describes this many groups before the loop handles packets again."""
+"""We build the status of this many groups, and then let the event loop handle packets again."""
 SOCKET_PATH_BYTES = 107
-"""Linux: sun_path holds 108 bytes with its end."""
+"""The longest path of a Unix socket. On Linux, sun_path has 108 bytes including the final NUL."""
 
 _FIELDS = {
     "status": {"group"},
@@ -61,6 +69,7 @@ _FIELDS = {
     "undemote": {"group"},
     "resign": {"group"},
 }
+"""The commands, each with the fields that its request may have."""
 
 _log = logging.getLogger(__name__)
 
@@ -68,65 +77,81 @@ Callback = Callable[[Mapping[str, Any]], None]
 
 
 class BadRequest(CarpError):
-    """A request that cannot be carried out; the text is the sentence the client gets."""
+    """A request is invalid. The message is sent to the client."""
 
 
 class ControlSocketError(CarpError):
-    """The control socket cannot be opened; the text says why and what to do."""
+    """The control socket cannot be opened. The message says why, and what to do."""
 
 
 class StatusSource(Protocol):
-    """Describes the groups; for the thread of the event loop."""
+    """Provides the status of the groups. Call it only in the thread of the event loop."""
 
     def group_names(self) -> list[str]:
-        """The groups that run, in the order of the configuration."""
+        """Return the names of the running groups, in the order of the configuration."""
 
     def status(self, names: Collection[str] | None = None) -> dict[str, Any]:
-        """The status document. With ``names`` only ``groups``, of those that exist, and with no names all but the groups."""
+        """Return the status document.
+
+        With ``names``, only the entry ``groups`` is needed, for those of the names that exist. With
+        an empty ``names``, the document has everything except the groups.
+        """
 
 
 async def groups_in_steps(
     source: StatusSource, names: Sequence[str]
 ) -> AsyncIterator[list[dict[str, Any]]]:
-    """The entries of these groups in the status document, some at a time."""
+    """Yield the status entries of these groups in small batches, yielding to the loop in
+    between.
+    """
     for first in range(0, len(names), _GROUPS_AT_ONCE):
         yield source.status(names[first : first + _GROUPS_AT_ONCE])["groups"]
         await asyncio.sleep(0)
 
 
 class Daemon(StatusSource, Protocol):
-    """What the control socket needs from the daemon. If a group is given, it exists; None means all groups."""
+    """What the control socket needs from the daemon.
+
+    A ``group`` is the name of an existing group, or None for all groups. The commands return None
+    on success, or a message that says why they were refused.
+    """
 
     async def catch_up(self, timeout_s: float) -> bool:
-        """Bring the status up to date with the kernel. False: the kernel does not answer."""
+        """Bring the status up to date with the kernel. Return False if it does not answer."""
 
     def reload(self) -> Awaitable[list[str]]:
-        """Read the configuration again, even if the client leaves. Gives its problems; none: it runs now."""
+        """Read the configuration again, even if the client disconnects meanwhile.
+
+        The result lists its problems. If there are none, the new configuration is running.
+        """
 
     async def handover(
         self, group: str | None, to: str | None, *, force: bool = False
     ) -> str | None:
-        """Begin to hand the group over, when its successor has prepared. None, or a sentence why not.
+        """Begin to hand the group over, as soon as its successor has prepared.
 
-        ``force``: also to a member that cannot serve.
+        With ``force``, the successor may be a member that cannot serve clients.
         """
 
     async def demote(self, group: str | None, amount: int | None) -> str | None:
-        """Set the demotion for maintenance; an amount of None takes the group out of the election. Returns when a restart would keep it."""
+        """Demote the group for maintenance, and return when the demotion would survive a restart.
+
+        An ``amount`` of None takes the group out of the election.
+        """
 
     async def undemote(self, group: str | None) -> str | None:
-        """Take back what ``demote`` and ``resign`` did. Returns when a restart would not bring it back."""
+        """Undo ``demote`` and ``resign``, and return when that would survive a restart."""
 
     def resign(self, group: str | None) -> str | None:
         """Step down at once and stay out of the election until ``undemote`` or a restart."""
 
     def subscribe(self, callback: Callback) -> Callable[[], None]:
-        """Call ``callback`` with every change from now on; the result ends it."""
+        """Call ``callback`` with every change from now on. Return a function that unsubscribes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request, checked."""
+    """A validated request. For ``demote``, an ``amount`` of None means ``exclude``."""
 
     command: str
     group: str | None = None
@@ -136,7 +161,7 @@ class Request:
 
 
 def parse_request_untrusted(line: bytes) -> Request:
-    """A line of a client as a request; raises BadRequest and nothing else."""
+    """Parse and validate one line from a client. Raises only BadRequest."""
     try:
         document = json.loads(line.decode())
     except (ValueError, RecursionError) as error:
@@ -187,7 +212,8 @@ def _amount(document: dict[str, Any]) -> int | None:
     exclude = _flag(document, "exclude")
     if exclude and "amount" in document:
         raise BadRequest(
-            "amount and exclude are both given; a group is demoted by an amount or taken out of the election"
+            "amount and exclude are both given; "
+            "a group is demoted by an amount or taken out of the election"
         )
     amount = document.get("amount", DEFAULT_DEMOTION)
     if type(amount) is not int or not 1 <= amount <= _MAX_DEMOTION:
@@ -198,21 +224,23 @@ def _amount(document: dict[str, Any]) -> int | None:
 
 
 def _line(document: Mapping[str, Any]) -> bytes:
-    # A request may contain half a character (a surrogate), which UTF-8 cannot encode. JSON has an escape for it.
-    return (
-        json.dumps(document, ensure_ascii=False, separators=(",", ":"), default=str).encode(
-            errors="backslashreplace"
-        )
-        + b"\n"
-    )
+    text = json.dumps(document, ensure_ascii=False, separators=(",", ":"), default=str)
+    # A response may quote a lone surrogate from the request, which UTF-8 cannot encode. The
+    # backslash escape for it is valid JSON.
+    return text.encode(errors="backslashreplace") + b"\n"
 
 
-def _refusal(sentence: str, **fields: Any) -> dict[str, Any]:
-    return {"ok": False, "error": sentence, **fields}
+def _error_response(message: str, **fields: Any) -> dict[str, Any]:
+    return {"ok": False, "error": message, **fields}
 
 
 class ControlSocket:
-    """The server. ``open`` it once, early: it also proves that no other sidecar uses the path."""
+    """The server of the control socket.
+
+    Call ``open`` once and early, because it also proves that no other daemon uses the path.
+    ``group`` is a Unix group that may connect besides the owner. Requests wait until ``ready`` is
+    set, so that none of them misses a CARP group that is still starting.
+    """
 
     def __init__(
         self,
@@ -222,7 +250,6 @@ class ControlSocket:
         group: int | None = None,
         ready: asyncio.Event | None = None,
     ) -> None:
-        """``group``: besides the owner, this group may connect. ``ready``: requests wait for it, so that none misses a group."""
         self._ready = ready
         self._path = Path(path)
         self._daemon = daemon
@@ -230,13 +257,13 @@ class ControlSocket:
         self._server: asyncio.Server | None = None
         self._clients: dict[asyncio.Task[None], asyncio.StreamWriter] = {}
         self._watchers: set[asyncio.StreamWriter] = set()
-        self._silent: dict[asyncio.StreamWriter, None] = {}
-        """The clients for whose next request we wait, without the watchers. The first has been silent longest."""
+        self._idle: dict[asyncio.StreamWriter, None] = {}
+        """The clients whose next request we are waiting for, without watchers, the oldest first."""
         self._unsubscribe: Callable[[], None] | None = None
         self._inode: int | None = None
 
     async def open(self) -> None:
-        """Listen; raises ControlSocketError."""
+        """Start listening. Raises ControlSocketError."""
         listening = _bind(self._path, self._group)
         self._inode = self._path.stat().st_ino
         self._server = await asyncio.start_unix_server(
@@ -245,7 +272,7 @@ class ControlSocket:
         self._unsubscribe = self._daemon.subscribe(self._publish)
 
     async def close(self) -> None:
-        """Hang up on every client and remove the socket."""
+        """Disconnect every client, and remove the socket file unless it has been replaced."""
         if self._server is None:
             return
         if self._unsubscribe:
@@ -264,7 +291,7 @@ class ControlSocket:
             return
 
     def _publish(self, change: Mapping[str, Any]) -> None:
-        """Send a change to every watcher; never waits for one."""
+        """Send a change to every watcher, without waiting for any of them."""
         if not self._watchers:
             return
         line = _line(change)
@@ -284,27 +311,23 @@ class ControlSocket:
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
-        if (
-            len(self._clients) - len(self._watchers) >= _MAX_CLIENTS
-            and not self._end_silent_client()
-        ):
-            writer.write(
-                _line(_refusal(f"{_MAX_CLIENTS} clients are connected already; close one of them"))
-            )
+        is_full = len(self._clients) - len(self._watchers) >= _MAX_CLIENTS
+        if is_full and not self._evict_idle_client():
+            message = f"{_MAX_CLIENTS} clients are connected already; close one of them"
+            writer.write(_line(_error_response(message)))
             writer.close()
             return
         self._clients[task] = writer
-        writer.transport.set_write_buffer_limits(
-            0
-        )  # so that ``drain`` waits until the kernel has the whole answer
+        # With a limit of 0, ``drain`` waits until the kernel has the whole response.
+        writer.transport.set_write_buffer_limits(0)
         try:
             if self._ready:
                 await self._ready.wait()
-            await self._converse(reader, writer)
+            await self._handle_requests(reader, writer)
         except (OSError, TimeoutError):
-            pass  # the client went away or stopped reading
+            pass  # The client has disconnected or stopped reading.
         except asyncio.CancelledError:
-            pass  # close() hung up; asyncio's stream code would log the cancellation as an error
+            pass  # ``close`` cancelled us, which asyncio's stream code would log as an error.
         finally:
             self._watchers.discard(writer)
             del self._clients[task]
@@ -313,21 +336,23 @@ class ControlSocket:
             else:
                 writer.close()
 
-    def _end_silent_client(self) -> bool:
-        """Make room for a new client. False: all clients wait for an answer."""
-        if not self._silent:
+    def _evict_idle_client(self) -> bool:
+        """Disconnect the client that has been idle longest. Return False if none is idle."""
+        if not self._idle:
             return False
-        writer = next(iter(self._silent))
-        del self._silent[writer]
-        # We only stop receiving, so a request that has just arrived still gets its answer.
+        writer = next(iter(self._idle))
+        del self._idle[writer]
+        # We only stop receiving, so a request that has just arrived still gets its response.
         with contextlib.suppress(OSError):
             writer.get_extra_info("socket").shutdown(socket.SHUT_RD)
         return True
 
-    async def _converse(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handle_requests(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         while True:
             if writer not in self._watchers:
-                self._silent[writer] = None
+                self._idle[writer] = None
             async with asyncio.timeout(None if writer in self._watchers else _IDLE_S):
                 try:
                     line = await reader.readuntil(b"\n")
@@ -337,15 +362,18 @@ class ControlSocket:
                         return
                 except asyncio.LimitOverrunError:
                     await self._send(
-                        writer, _refusal(f"the request is longer than {_MAX_LINE_BYTES} bytes")
+                        writer,
+                        _error_response(f"the request is longer than {_MAX_LINE_BYTES} bytes"),
                     )
                     return
                 finally:
-                    self._silent.pop(writer, None)
+                    self._idle.pop(writer, None)
             await self._send(writer, await self._answer(line, writer))
 
-    async def _send(self, writer: asyncio.StreamWriter, answer: Mapping[str, Any] | bytes) -> None:
-        writer.write(answer if isinstance(answer, bytes) else _line(answer))
+    async def _send(
+        self, writer: asyncio.StreamWriter, response: Mapping[str, Any] | bytes
+    ) -> None:
+        writer.write(response if isinstance(response, bytes) else _line(response))
         async with asyncio.timeout(_SEND_S):
             await writer.drain()
 
@@ -353,32 +381,31 @@ class ControlSocket:
         try:
             request = parse_request_untrusted(line)
             if request.group is not None:
-                self._must_exist(request.group)
+                self._check_group_exists(request.group)
             match request.command:
                 case "status":
                     await self._catch_up()
-                    return await self._status(
-                        self._daemon.group_names() if request.group is None else [request.group]
-                    )
+                    names = self._daemon.group_names() if request.group is None else [request.group]
+                    return await self._status(names)
                 case "watch":
                     await self._catch_up()
                     if len(self._watchers - {writer}) >= _MAX_CLIENTS:
-                        return _refusal(
+                        return _error_response(
                             f"{_MAX_CLIENTS} clients are watching already; close one of them"
                         )
-                    self._watchers.add(
-                        writer
-                    )  # in the same step as the answer, so that no change is lost or sent twice
+                    # There is no await between subscribing and taking the status, so no change is
+                    # lost or sent twice.
+                    self._watchers.add(writer)
                     return {"ok": True, "result": self._daemon.status()}
                 case "reload":
                     return await self._reload()
                 case _:
-                    refusal = await self._act(request)
+                    error_message = await self._run_command(request)
         except BadRequest as error:
-            return _refusal(str(error))
-        return _refusal(refusal) if refusal else {"ok": True, "result": None}
+            return _error_response(str(error))
+        return _error_response(error_message) if error_message else {"ok": True, "result": None}
 
-    async def _act(self, request: Request) -> str | None:
+    async def _run_command(self, request: Request) -> str | None:
         log_event(
             _log,
             logging.INFO,
@@ -387,12 +414,15 @@ class ControlSocket:
         )
         match request.command:
             case "handover":
-                options = (
-                    {"force": True} if request.force else {}
-                )  # A Daemon that was written for 0.2.0 does not know the argument.
-                if refusal := await self._daemon.handover(request.group, request.to, **options):
-                    log_event(_log, logging.INFO, f"it was refused: {refusal}", group=request.group)
-                return refusal
+                # A Daemon that was written for 0.2.0 does not accept the argument ``force``.
+                options = {"force": True} if request.force else {}
+                if error_message := await self._daemon.handover(
+                    request.group, request.to, **options
+                ):
+                    log_event(
+                        _log, logging.INFO, f"it was refused: {error_message}", group=request.group
+                    )
+                return error_message
             case "demote":
                 return await self._daemon.demote(request.group, request.amount)
             case "undemote":
@@ -400,7 +430,7 @@ class ControlSocket:
             case _:
                 return self._daemon.resign(request.group)
 
-    def _must_exist(self, group: str) -> None:
+    def _check_group_exists(self, group: str) -> None:
         names = self._daemon.group_names()
         if group not in names:
             raise BadRequest(
@@ -416,7 +446,11 @@ class ControlSocket:
             )
 
     async def _status(self, names: Sequence[str]) -> bytes:
-        """The answer to ``status``, encoded in steps."""
+        """Return the response to ``status``.
+
+        The groups are encoded in batches and spliced into the document, because encoding all of
+        them at once would block the event loop.
+        """
         document = self._daemon.status(())
         del document["groups"]
         entries = [
@@ -434,22 +468,27 @@ class ControlSocket:
             async with asyncio.timeout(_RELOAD_S):
                 problems = await self._daemon.reload()
         except TimeoutError:
-            return _refusal(
-                f"the reload took more than {_RELOAD_S:g} s; it goes on, and the log says how it ended"
+            return _error_response(
+                f"the reload took more than {_RELOAD_S:g} s; "
+                "it goes on, and the log says how it ended"
             )
         if problems:
             count = "1 problem" if len(problems) == 1 else f"{len(problems)} problems"
-            return _refusal(
+            return _error_response(
                 f"the new configuration has {count}; the old one runs on", problems=problems
             )
         return {"ok": True, "result": self._daemon.status(())["config"]}
 
 
 def _bind(path: Path, group: int | None) -> socket.socket:
-    """A listening socket at ``path`` that only its owner and ``group`` may use; raises ControlSocketError."""
+    """Return a listening socket that only its owner and the Unix group ``group`` may use.
+
+    Raises ControlSocketError.
+    """
     if len(os.fsencode(path)) > SOCKET_PATH_BYTES:
         raise ControlSocketError(
-            f"control_socket {path} is longer than the {SOCKET_PATH_BYTES} bytes Linux allows; choose a shorter path"
+            f"control_socket {path} is longer than the {SOCKET_PATH_BYTES} bytes Linux allows; "
+            "choose a shorter path"
         )
     listening = socket.socket(socket.AF_UNIX)
     try:
@@ -458,18 +497,19 @@ def _bind(path: Path, group: int | None) -> socket.socket:
         else:
             share_folder(path.parent, group, 0o750)
         _remove_stale(path)
-        before = os.umask(0o177 if group is None else 0o117)
+        old_umask = os.umask(0o177 if group is None else 0o117)
         try:
             listening.bind(str(path))
         finally:
-            os.umask(before)
+            os.umask(old_umask)
         if group is not None:
             give_to_group(path, group)
         listening.listen(_MAX_CLIENTS)
     except OSError as error:
         listening.close()
         raise ControlSocketError(
-            f"control_socket {path} cannot be opened: {error.strerror}; choose a path this user may write"
+            f"control_socket {path} cannot be opened: {error.strerror}; "
+            "choose a path this user may write"
         ) from error
     except CannotShare as error:
         listening.close()
@@ -482,7 +522,7 @@ def _bind(path: Path, group: int | None) -> socket.socket:
 
 
 def _remove_stale(path: Path) -> None:
-    """Remove the socket of a dead process; refuse to touch anything else."""
+    """Remove the socket of a dead process. Raise ControlSocketError for anything else there."""
     try:
         mode = path.lstat().st_mode
     except FileNotFoundError:
@@ -491,15 +531,15 @@ def _remove_stale(path: Path) -> None:
         raise ControlSocketError(
             f"control_socket {path} exists and is not a socket; move it away or choose another path"
         )
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.settimeout(1.0)
+    with socket.socket(socket.AF_UNIX) as client:
+        client.settimeout(1.0)
         try:
-            probe.connect(str(path))
+            client.connect(str(path))
         except ConnectionRefusedError:
             path.unlink()
             return
         except TimeoutError:
-            pass  # another sidecar listens and is busy
+            pass  # Another daemon is listening, but it is busy.
     raise ControlSocketError(
         f"another sidecar answers on control_socket {path}; stop it or choose another path"
     )

@@ -1,7 +1,8 @@
-"""Describes which addresses a demotion moves, from the status before and after it. No IO.
+"""Tells the user of ``carp-sidecar demote`` which addresses will move to another host.
 
-The other members make the decision, and this host does not know everything about them. So each
-sentence names the condition under which the addresses move.
+It compares the status before and after the demotion. The other members decide whether to take over,
+and this host does not know everything about them. So each message names the condition under which
+the addresses move.
 """
 
 __all__ = ["demotion_effects"]
@@ -12,7 +13,7 @@ from typing import Any
 from carp_protocol.election import DEMOTED_ADVSKEW
 
 _Group = Mapping[str, Any]
-_MOST_ADDRESSES = 3
+_MAX_LISTED_ADDRESSES = 3
 
 
 def demotion_effects(
@@ -20,7 +21,8 @@ def demotion_effects(
 ) -> Iterator[str]:
     """Yield a line for each demoted group of which this host was the master.
 
-    ``named`` is the group of the command, or ``*``. A sync group demotes further groups with it.
+    ``named`` is the group in the command, or ``*`` for all. Further groups are demoted with it if
+    they are in the same sync group.
     """
     for name, old in before.items():
         new = after.get(name)
@@ -47,12 +49,18 @@ def _effect(group: _Group) -> str:
             f" (with the dialect OpenBSD: if it {is_less_demoted})"
         )
     if any(peer["demotion"] < total for peer in group["peers"]):
-        return f"{addresses} will move to a member that can serve and {is_less_demoted}, whatever its priority"
-    return f"{addresses} will probably stay here, because this host knows no member that {is_less_demoted}"
+        return (
+            f"{addresses} will move to a member that can serve and {is_less_demoted}, "
+            "whatever its priority"
+        )
+    return (
+        f"{addresses} will probably stay here, "
+        f"because this host knows no member that {is_less_demoted}"
+    )
 
 
 def _list_addresses(group: _Group) -> str:
     addresses = [entry["address"] for entry in group["addresses"]]
-    shown = ", ".join(addresses[:_MOST_ADDRESSES])
-    more = len(addresses) - _MOST_ADDRESSES
+    shown = ", ".join(addresses[:_MAX_LISTED_ADDRESSES])
+    more = len(addresses) - _MAX_LISTED_ADDRESSES
     return f"{shown} and {more} more" if more > 0 else shown

@@ -1,4 +1,8 @@
-"""/metrics, /healthz, /readyz and /groups/NAME/master, and the thread that serves them."""
+"""The daemon's HTTP endpoints: /metrics, /healthz, /readyz and /groups/NAME/master.
+
+They are served from threads of their own, so that a slow client cannot delay an election. Each
+request fetches its data from the event loop, and gets status 503 if the loop hangs.
+"""
 
 __all__ = ["Endpoints", "LoopHangs", "ServedDaemon", "parse_address"]
 
@@ -22,15 +26,18 @@ from carp_sidecar.runtime.measurements import Measurements
 from carp_sidecar.runtime.timers import in_slices
 
 _LOOP_ANSWER_S = 2.0
-"""Seconds after which a loop that does not answer counts as hung: far above any delay after which a master may stay master."""
+"""Seconds after which an event loop that does not respond counts as hung.
+
+This is far longer than any delay that a master survives as master.
+"""
 _KERNEL_ANSWER_S = 0.5
-"""Seconds a scrape waits for the kernel."""
+"""Seconds that a scrape waits for the kernel."""
 _KERNEL_LIMIT_S = 1.0
-"""Seconds in which /healthz expects an answer from the thread that changes addresses."""
+"""Seconds within which /healthz expects a response from the thread that changes addresses."""
 _BIND_RETRY_S = 10.0
-"""Seconds between attempts to bind: the address may belong to an interface that comes later."""
+"""Seconds between attempts to bind. The address may belong to an interface that appears later."""
 _STOP_S = 2.0
-"""Seconds ``close`` waits for the thread."""
+"""Seconds that ``close`` waits for the thread."""
 
 _MASTER = re.compile(r"/groups/([^/]+)/master")
 
@@ -39,10 +46,13 @@ _T = TypeVar("_T")
 
 
 class ServedDaemon(StatusSource, Protocol):
-    """What the pages are made of; called in the event loop."""
+    """What the endpoints need from the daemon. They call it in the event loop."""
 
     async def catch_up(self, timeout_s: float) -> bool:
-        """Bring the status up to date with the kernel. False: the kernel does not answer, so no address can be added or removed."""
+        """Bring the status up to date with the kernel.
+
+        Return False if the kernel does not answer, so that no address can be added or removed.
+        """
 
 
 class LoopHangs(Exception):
@@ -50,18 +60,24 @@ class LoopHangs(Exception):
 
 
 def parse_address(text: str) -> tuple[str, int] | None:
-    """``HOST:PORT`` or ``[IPV6]:PORT``; None for an empty text (no endpoints). Raises ConfigError."""
+    """Parse ``HOST:PORT`` or ``[IPV6]:PORT``. Raises ConfigError.
+
+    An empty text turns the endpoints off, and gives None.
+    """
     if not text:
         return None
     try:
         return parse_host_port(text)
     except ValueError as error:
-        sentence = f'"{text}" is not HOST:PORT; write for example "127.0.0.1:10112", "[::1]:10112", or "" for no endpoints'
-        raise ConfigError([Problem("metrics_address", sentence)]) from error
+        message = (
+            f'"{text}" is not HOST:PORT; '
+            'write for example "127.0.0.1:10112", "[::1]:10112", or "" for no endpoints'
+        )
+        raise ConfigError([Problem("metrics_address", message)]) from error
 
 
 class Endpoints:
-    """Serves the pages from a thread of its own; a failure here is logged and never reaches the election."""
+    """Serves the endpoints in the background. An error here is logged, and affects no election."""
 
     def __init__(
         self,
@@ -78,13 +94,13 @@ class Endpoints:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop = threading.Event()
         self._wake = -1
-        """A file descriptor that wakes the thread when it should stop."""
+        """An eventfd that wakes the thread when it should stop."""
         self._thread: threading.Thread | None = None
         self.bound: tuple[str, int] | None = None
-        """Where it listens, once it does."""
+        """The address and the port, as soon as the server is listening."""
 
     def start(self) -> None:
-        """Begin to serve, if that has not begun; call it in the event loop that runs the daemon."""
+        """Start serving, unless that has been done. Call this in the daemon's event loop."""
         if self._address is None or self._thread is not None:
             return
         self._loop = asyncio.get_running_loop()
@@ -95,8 +111,9 @@ class Endpoints:
         self._thread.start()
 
     async def close(self) -> None:
-        """Stop serving; waits for the thread, but not for long."""
-        thread, self._thread = self._thread, None
+        """Stop serving, and wait briefly for the thread to end."""
+        thread = self._thread
+        self._thread = None
         if thread is None:
             return
         self._stop.set()
@@ -106,9 +123,9 @@ class Endpoints:
             os.close(self._wake)
 
     def _serve(self, host: str, port: int) -> None:
-        complain = partial(log_event, _log, logging.WARNING, retry_s=self._bind_retry_s)
+        warn = partial(log_event, _log, logging.WARNING, retry_s=self._bind_retry_s)
         server = listen_when_possible(
-            host, port, self.page, retry_s=self._bind_retry_s, stop=self._stop, complain=complain
+            host, port, self.page, retry_s=self._bind_retry_s, stop=self._stop, complain=warn
         )
         if server is None:
             return
@@ -119,29 +136,30 @@ class Endpoints:
         server.run(self._wake)
 
     def page(self, path: str, accept: str) -> HttpResponse:
-        """The answer to GET ``path``; called by the server's threads."""
-        pages: dict[str, Callable[[str], HttpResponse]] = {
+        """Return the response to a GET of ``path``. The threads of the server call this."""
+        handlers: dict[str, Callable[[str], HttpResponse]] = {
             "/metrics": self._metrics,
             "/healthz": self._healthz,
             "/readyz": self._readyz,
         }
         group = _MASTER.fullmatch(path)
-        make = (lambda _: self._master(group[1])) if group else pages.get(path)
-        if make is None:
+        handler = (lambda _: self._master(group[1])) if group else handlers.get(path)
+        if handler is None:
             return HttpResponse(
                 404,
                 b"not found; this server has /metrics, /healthz, /readyz and /groups/NAME/master\n",
             )
         try:
-            return make(accept)
+            return handler(accept)
         except LoopHangs as error:
             return HttpResponse(503, f"{error}\n".encode())
-        except Exception:  # noqa: BLE001  a defect in a page must not kill its thread with a traceback
+        except Exception:  # noqa: BLE001
+            # A bug in a handler must not kill its thread with a traceback.
             _log.exception("the page %s failed because of an internal error", path)
             return HttpResponse(500, b"internal error; the log of the sidecar says more\n")
 
     def _healthz(self, _accept: str) -> HttpResponse:
-        if self._ask(partial(self._daemon.catch_up, _KERNEL_LIMIT_S)):
+        if self._call_in_loop(partial(self._daemon.catch_up, _KERNEL_LIMIT_S)):
             return HttpResponse(200, b"ok\n")
         return HttpResponse(
             503,
@@ -149,27 +167,24 @@ class Endpoints:
         )
 
     def _readyz(self, _accept: str) -> HttpResponse:
-        problems = _not_ready(self._ask(self._status))
-        return (
-            HttpResponse(503, "".join(f"{problem}\n" for problem in problems).encode())
-            if problems
-            else HttpResponse(200, b"ok\n")
-        )
+        problems = _readiness_problems(self._call_in_loop(self._status))
+        if problems:
+            return HttpResponse(503, "".join(f"{problem}\n" for problem in problems).encode())
+        return HttpResponse(200, b"ok\n")
 
     def _master(self, name: str) -> HttpResponse:
-        """200 if this host is the master of the group and its kernel has the addresses."""
+        """Respond with 200 if this host is the group's master and the kernel has its addresses."""
 
-        async def look() -> tuple[bool, list[dict[str, Any]]]:
-            # This also lets the loop handle its timers first: after a pause of the process, they end the time as master.
-            return await self._daemon.catch_up(_KERNEL_ANSWER_S), self._daemon.status([name])[
-                "groups"
-            ]
+        async def snapshot() -> tuple[bool, list[dict[str, Any]]]:
+            # Waiting for the kernel also lets the loop run its timers first. If the process was
+            # paused, those timers end its time as master.
+            kernel_answers = await self._daemon.catch_up(_KERNEL_ANSWER_S)
+            return kernel_answers, self._daemon.status([name])["groups"]
 
-        answers, groups = self._ask(look)
+        kernel_answers, groups = self._call_in_loop(snapshot)
         if not groups:
             return HttpResponse(404, b"no group of this name runs on this host\n")
-        problem = "" if answers else "the kernel does not answer"
-        return HttpResponse(*_describe_master(groups[0], problem))
+        return _describe_master(groups[0], kernel_answers=kernel_answers)
 
     def _metrics(self, accept: str) -> HttpResponse:
         async def snapshot() -> tuple[dict[str, Any], Measurements]:
@@ -177,29 +192,30 @@ class Endpoints:
                 log_event(
                     _log,
                     logging.WARNING,
-                    "the kernel does not answer netlink requests, so the metrics may be out of date",
+                    "the kernel does not answer netlink requests, "
+                    "so the metrics may be out of date",
                 )
             return await self._status(), self._measurements.copy()
 
-        status, measurements = self._ask(snapshot)
-        assert self._loop  # It has just answered.
+        status, measurements = self._call_in_loop(snapshot)
+        assert self._loop  # The loop has just responded.
         body, content_type = in_slices(self._loop, render, status, measurements, accept)
         return HttpResponse(200, body, content_type)
 
     async def _status(self) -> dict[str, Any]:
-        """The status document, made in steps."""
+        """Return the status document, built in batches so that the loop stays responsive."""
         groups = [
             entry
-            async for some in groups_in_steps(self._daemon, self._daemon.group_names())
-            for entry in some
+            async for batch in groups_in_steps(self._daemon, self._daemon.group_names())
+            for entry in batch
         ]
         return self._daemon.status(()) | {"groups": groups}
 
-    def _ask(self, question: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
-        """Run ``question`` in the event loop and wait for its answer in this thread."""
+    def _call_in_loop(self, coroutine: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+        """Run ``coroutine()`` in the event loop, and wait in this thread for its result."""
         if self._loop is None or self._loop.is_closed():
             raise LoopHangs("the sidecar is not running")
-        future = asyncio.run_coroutine_threadsafe(question(), self._loop)
+        future = asyncio.run_coroutine_threadsafe(coroutine(), self._loop)
         try:
             return future.result(_LOOP_ANSWER_S)
         except concurrent.futures.TimeoutError as error:
@@ -209,8 +225,11 @@ class Endpoints:
             raise LoopHangs("the sidecar is stopping") from error
 
 
-def _not_ready(status: dict[str, Any]) -> list[str]:
-    """Why this sidecar cannot do its work yet; a refused reload is not a reason, the old configuration runs on."""
+def _readiness_problems(status: dict[str, Any]) -> list[str]:
+    """Return why the daemon cannot do its work yet.
+
+    A refused reload is not among the reasons, because the old configuration keeps running.
+    """
     return [
         f"group {group['name']}: {group['warnings'][0]}"
         for group in status["groups"]
@@ -218,17 +237,18 @@ def _not_ready(status: dict[str, Any]) -> list[str]:
     ]
 
 
-def _describe_master(group: dict[str, Any], problem: str) -> tuple[int, bytes]:
-    """Status and line of /groups/NAME/master. ``problem``: why it is not known whether the kernel has the addresses."""
-    state, master = group["state"], group["master"]
-    if missing := ", ".join(entry["address"] for entry in group["addresses"] if not entry["held"]):
-        problem = problem or f"the kernel does not have {missing}"
-    if state == "MASTER" and problem:
-        return 503, f"{state}, but {problem}\n".encode()
+def _describe_master(group: dict[str, Any], *, kernel_answers: bool) -> HttpResponse:
+    """Return the response of /groups/NAME/master for the status entry of a group."""
+    state = group["state"]
+    master = group["master"]
+    missing = [entry["address"] for entry in group["addresses"] if not entry["held"]]
+    if state == "MASTER" and not kernel_answers:
+        return HttpResponse(503, b"MASTER, but the kernel does not answer\n")
+    if state == "MASTER" and missing:
+        text = f"MASTER, but the kernel does not have {', '.join(missing)}\n"
+        return HttpResponse(503, text.encode())
+    text = state
     # During a handover, the status still names this host as the master.
-    known = (
-        f": the master is {master['source']}"
-        if master and master["source"] and state != "HANDOVER"
-        else ""
-    )
-    return 200 if state == "MASTER" else 503, f"{state}{known}\n".encode()
+    if master and master["source"] and state != "HANDOVER":
+        text += f": the master is {master['source']}"
+    return HttpResponse(200 if state == "MASTER" else 503, f"{text}\n".encode())

@@ -1,4 +1,4 @@
-"""The metrics page: turns a status document and measurements into Prometheus families (docs/reference/metrics.md lists them)."""
+"""Renders the daemon's status document and its measurements as Prometheus metrics."""
 
 __all__ = ["render"]
 
@@ -27,17 +27,21 @@ _Samples = Iterable[tuple[tuple[str, ...], float]]
 
 @dataclass(frozen=True, slots=True)
 class _Family:
-    """One metric of every group: ``samples(group)`` gives the values of ``labels`` and the number."""
+    """A metric that each group has.
+
+    ``samples`` takes the status entry of a group, and returns pairs of label values and a number.
+    """
 
     kind: type[CounterMetricFamily | GaugeMetricFamily]
     name: str
-    text: str
+    help_text: str
     samples: Callable[[dict[str, Any]], _Samples]
     labels: tuple[str, ...] = ()
 
 
-def _single(pick: Callable[[dict[str, Any]], float]) -> Callable[[dict[str, Any]], _Samples]:
-    return lambda group: [((), pick(group))]
+def _single(value_of: Callable[[dict[str, Any]], float]) -> Callable[[dict[str, Any]], _Samples]:
+    """Return a ``samples`` function for a metric that has no label except the group."""
+    return lambda group: [((), value_of(group))]
 
 
 _FAMILIES = (
@@ -45,137 +49,151 @@ _FAMILIES = (
         GaugeMetricFamily,
         "carp_state",
         "1 for the state the group is in.",
-        lambda g: [((state.value,), g["state"] == state.value) for state in State],
+        lambda group: [((state.value,), group["state"] == state.value) for state in State],
         ("state",),
     ),
     _Family(
         CounterMetricFamily,
         "carp_transitions",
         "State changes, by reason.",
-        lambda g: [
-            ((reason,), n) for reason, n in ({"stalled": 0} | g["transitions_by_reason"]).items()
-        ],  # an alert needs its first increase
+        # "stalled" starts at 0, so that an alert can see its first increase.
+        lambda group: [
+            ((reason,), count)
+            for reason, count in ({"stalled": 0} | group["transitions_by_reason"]).items()
+        ],
         ("reason",),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_masters_seen",
         "Masters whose adverts arrived lately, this member included. More than 1 is a split brain.",
-        _single(lambda g: g["masters_seen"]),
+        _single(lambda group: group["masters_seen"]),
     ),
     _Family(
         CounterMetricFamily,
         "carp_split_brains",
         "Times an advert of another master arrived while this member was one.",
-        _single(lambda g: g["split_brains"]),
+        _single(lambda group: group["split_brains"]),
     ),
     _Family(
         CounterMetricFamily,
         "carp_address_conflicts",
-        "Times a host that sends no adverts answered for an address of the group, or claimed it, while this member took or held it.",
-        _single(lambda g: g["address_conflicts"]),
+        "Times a host that sends no adverts answered for an address of the group, or claimed it, "
+        "while this member took or held it.",
+        _single(lambda group: group["address_conflicts"]),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_demotion",
         "Sum of the demotions of the group.",
-        _single(lambda g: g["demotion"]["total"]),
+        _single(lambda group: group["demotion"]["total"]),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_excluded",
         "1 if the group is out of the election here.",
-        _single(lambda g: g["demotion"]["excluded"]),
+        _single(lambda group: group["demotion"]["excluded"]),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_fenced",
-        "1 if a lease in nftables silences this member when it hangs, 0 if only the lifetime of its addresses does.",
-        _single(lambda g: g["fence"]["active"] == "Nftables"),
+        "1 if a lease in nftables silences this member when it hangs, "
+        "0 if only the lifetime of its addresses does.",
+        _single(lambda group: group["fence"]["active"] == "Nftables"),
     ),
     _Family(
         CounterMetricFamily,
         "carp_advertisements_sent",
         "Adverts sent.",
-        _single(lambda g: g["adverts"]["sent"]),
+        _single(lambda group: group["adverts"]["sent"]),
     ),
     _Family(
         CounterMetricFamily,
         "carp_advertisements_received",
         "Packets for the group that were received, the rejected ones too.",
-        _single(lambda g: g["adverts"]["received"]),
+        _single(lambda group: group["adverts"]["received"]),
     ),
     _Family(
         CounterMetricFamily,
         "carp_packets_rejected",
         "Packets that changed nothing, by reason.",
-        lambda g: [((reason,), n) for reason, n in g["adverts"]["rejected"].items()],
+        lambda group: [
+            ((reason,), count) for reason, count in group["adverts"]["rejected"].items()
+        ],
         ("reason",),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_last_advert_age_seconds",
-        "Age of the newest advert of the master. Absent while this member is the master or there is none.",
-        lambda g: (
-            [((), g["master"]["advert_age_s"])] if g["master"] and not g["master"]["local"] else []
+        "Age of the newest advert of the master. "
+        "Absent while this member is the master or there is none.",
+        lambda group: (
+            [((), group["master"]["advert_age_s"])]
+            if group["master"] and not group["master"]["local"]
+            else []
         ),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_interface_up",
         "1 if the interface exists and has a carrier.",
-        lambda g: [((g["interface"] or "",), g["interface_state"] == "up")],
+        lambda group: [((group["interface"] or "",), group["interface_state"] == "up")],
         ("interface",),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_address_held",
         "1 if the kernel of this host holds the address.",
-        lambda g: [((a["address"].partition("/")[0],), a["held"]) for a in g["addresses"]],
+        lambda group: [
+            ((entry["address"].partition("/")[0],), entry["held"]) for entry in group["addresses"]
+        ],
         ("address",),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_health_check_passing",
         "1 if the check passes, 0 if it fails or has not passed yet.",
-        lambda g: [((c["name"],), c["passing"] is True) for c in g["health_checks"]],
+        lambda group: [
+            ((check["name"],), check["passing"] is True) for check in group["health_checks"]
+        ],
         ("check",),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_client_list_state",
-        "1 for the state of the list of TCP clients. Shared on a master and Copied on a backup mean that a backup has it.",
-        lambda g: [((g["client_list"]["state"],), 1)],
+        "1 for the state of the list of TCP clients. "
+        "Shared on a master and Copied on a backup mean that a backup has it.",
+        lambda group: [((group["client_list"]["state"],), 1)],
         ("state",),
     ),
     _Family(
         GaugeMetricFamily,
         "carp_client_connections",
         "TCP connections in the list of this master, or in the copy of this backup.",
-        _single(lambda g: g["client_list"]["connections"]),
+        _single(lambda group: group["client_list"]["connections"]),
     ),
     _Family(
         CounterMetricFamily,
         "carp_clients_woken",
         "Connections of a former master to whose clients this member has sent a keep-alive.",
-        _single(lambda g: g["client_list"]["woken"]),
+        _single(lambda group: group["client_list"]["woken"]),
     ),
     _Family(
         CounterMetricFamily,
         "carp_clients_evicted",
         "Connections that were forgotten because the list was full.",
-        _single(lambda g: g["client_list"]["evicted"]),
+        _single(lambda group: group["client_list"]["evicted"]),
     ),
 )
 _BY_NAME = {family.name: family for family in _FAMILIES}
 _OLD_FAMILIES = tuple(
-    replace(_BY_NAME[current], name=old, text=f"The old name of {current}.")
+    replace(_BY_NAME[current], name=old, help_text=f"The old name of {current}.")
     for old, current in OLD_METRICS.items()
 )
 
 
 class _StatusCollector(Collector):
-    """One scrape: families over one status document."""
+    """Collects the metrics of one scrape from one status document."""
 
     def __init__(self, status: dict[str, Any], measurements: Measurements) -> None:
         self._status = status
@@ -184,7 +202,7 @@ class _StatusCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         yield from self._process()
         for family in (*_FAMILIES, *_OLD_FAMILIES):
-            metric = family.kind(family.name, family.text, labels=("group", *family.labels))
+            metric = family.kind(family.name, family.help_text, labels=("group", *family.labels))
             for group in self._status["groups"]:
                 for values, number in family.samples(group):
                     metric.add_metric((group["name"], *values), number)
@@ -231,7 +249,7 @@ class _StatusCollector(Collector):
 def render(
     status: dict[str, Any], measurements: Measurements, accept: str = ""
 ) -> tuple[bytes, str]:
-    """The page and its content type, in the format the client accepts."""
+    """Return the body and the content type of /metrics, in a format that the client accepts."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_StatusCollector(status, measurements))
     ProcessCollector(registry=registry)

@@ -1,4 +1,7 @@
-"""What a group changes on its host besides its addresses, also on a backup. ``check`` and the status show these sentences. No IO."""
+"""Describes what a CARP group changes on its host besides its addresses, even as a backup.
+
+The commands ``check`` and ``status`` show these messages.
+"""
 
 __all__ = ["side_effects"]
 
@@ -10,15 +13,30 @@ from carp_protocol.config import GroupConfig, MacAddress
 def side_effects(
     config: GroupConfig, interface: str, neighbors: Sequence[str] = ()
 ) -> Iterator[str]:
-    """``neighbors``: the other interfaces of the host that may be on the same segment."""
+    """Yield a message for each side effect of a group on ``interface``.
+
+    ``neighbors`` are the other interfaces of the host that may be on the same segment.
+    """
     if config.has_virtual_mac:
         condition = (
             "if Auto chooses the virtual MAC"
             if config.mac_address is MacAddress.AUTO
             else "because of the virtual MAC"
         )
-        yield f'{condition}, {interface} can have no ipvlan and cannot join a bridge or bond; mac_address = "Interface" avoids that'
-        yield f"{condition}, {interface} answers ARP only for its own addresses (arp_ignore 1, arp_announce 2)"
-        yield f"{condition}, requests arrive on a device carp*, so firewall rules and servers that name {interface} miss them"
+        yield (
+            f"{condition}, {interface} can have no ipvlan and cannot join a bridge or bond; "
+            'mac_address = "Interface" avoids that'
+        )
+        yield (
+            f"{condition}, {interface} answers ARP only for its own addresses (arp_ignore 1, "
+            "arp_announce 2)"
+        )
+        yield (
+            f"{condition}, requests arrive on a device carp*, "
+            f"so firewall rules and servers that name {interface} miss them"
+        )
     for name in neighbors:
-        yield f"{name} may be on the same segment, so it answers ARP only for its own addresses (arp_ignore 1, arp_announce 2)"
+        yield (
+            f"{name} may be on the same segment, "
+            "so it answers ARP only for its own addresses (arp_ignore 1, arp_announce 2)"
+        )

@@ -1,4 +1,4 @@
-"""Plain text out of rows and seconds: aligned columns and durations. Pure; knows nothing of what it shows."""
+"""Formats aligned text tables and durations for the terminal."""
 
 __all__ = ["clean", "format_duration", "format_interval", "format_table", "truncate"]
 
@@ -13,10 +13,10 @@ _UNITS = ((86_400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
 def truncate(line: str, width: int) -> str:
-    """The first ``width`` visible characters of a painted line, with all of its colour codes."""
+    """Shorten a line to ``width`` visible characters, keeping all of its ANSI colour codes."""
     parts = []
-    for number, part in enumerate(_COLOUR_CODE.split(line)):
-        if number % 2:
+    for position, part in enumerate(_COLOUR_CODE.split(line)):
+        if position % 2:
             parts.append(part)
         else:
             parts.append(part[:width])
@@ -30,16 +30,18 @@ def format_table(
     *,
     paint: Callable[[str, str], str] | None = None,
 ) -> list[str]:
-    """Lines of a table, header first; an empty cell is ``-``. ``paint(header, padded cell)`` may add colour, but no width."""
+    """Return the lines of a table, beginning with the headers. An empty cell is shown as ``-``.
+
+    ``paint(header, padded_cell)`` may add colour codes to a cell, but must not change its width.
+    """
     cells = [[clean(cell) or "-" for cell in row] for row in rows]
     widths = [max(len(row[column]) for row in (headers, *cells)) for column in range(len(headers))]
 
     def line(row: Sequence[str], *, painted: bool) -> str:
         padded = [cell.ljust(width) for cell, width in zip(row, widths, strict=True)]
         padded[-1] = padded[-1].rstrip()
-        if (
-            paint and painted
-        ):  # Colour comes after the padding, because ``ljust`` would count its codes as width.
+        # We add colour after the padding, because ``ljust`` would count the codes as width.
+        if paint and painted:
             padded = [paint(header, cell) for header, cell in zip(headers, padded, strict=True)]
         return _GAP.join(padded)
 
@@ -47,7 +49,7 @@ def format_table(
 
 
 def format_duration(seconds: float) -> str:
-    """How long ago, in at most two units, as kubectl does: ``4s``, ``3m12s``, ``2h5m``, ``9d4h``."""
+    """Format an age with at most two units, as kubectl does: ``4s``, ``3m12s`` or ``9d4h``."""
     rest = max(0, int(seconds))
     parts: list[str] = []
     for size, unit in _UNITS:
@@ -60,7 +62,7 @@ def format_duration(seconds: float) -> str:
 
 
 def format_interval(seconds: float) -> str:
-    """A configured or measured time: ``250us``, ``1.2ms``, ``200ms``, ``1s``, ``1m30s``."""
+    """Format a short time with three digits: ``250us``, ``1.2ms``, ``1s`` or ``1m30s``."""
     if seconds >= 60:
         return format_duration(seconds)
     if seconds >= 1 or seconds == 0:

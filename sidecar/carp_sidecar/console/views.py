@@ -1,4 +1,7 @@
-"""Makes the lines that the command line shows out of status documents, changes and configurations. No IO."""
+"""Formats status documents, change events and configurations as lines for the terminal.
+
+The status may come from a daemon of an earlier release, so newer fields are treated as optional.
+"""
 
 __all__ = [
     "change_line",
@@ -16,9 +19,10 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
+from carp_common.output import printable
 from carp_protocol.config import GroupConfig, MacAddress
 from carp_sidecar.console.side_effects import side_effects
-from carp_sidecar.console.tables import clean, format_duration, format_interval, format_table
+from carp_sidecar.console.tables import format_duration, format_interval, format_table
 from carp_sidecar.runtime.event_text import describe_change, describe_reason
 from carp_sidecar.runtime.old_names import current_fence_name
 
@@ -39,28 +43,33 @@ _STATE_COLOURS = {
     "HANDOVER": "\x1b[35m",
     "INIT": "\x1b[33m",
 }
-_WARNING, _RESET = "\x1b[33m", "\x1b[0m"
+_WARNING = "\x1b[33m"
+_RESET = "\x1b[0m"
 
 _Group = Mapping[str, Any]
 
 
 def paint_status(header: str, cell: str) -> str:
-    """Colour for a cell of the status table."""
+    """Return a cell of the status table with its colour codes."""
     text = cell.strip()
-    colour = ""
+    is_warning = header == "NOTE" or (header == "HEALTH" and _has_failing_checks(text))
+    colour = None
     if header == "STATE":
-        colour = _STATE_COLOURS.get(text, "")
-    elif text != "-" and (
-        header == "NOTE" or (header == "HEALTH" and len(set(text.split("/"))) > 1)
-    ):
+        colour = _STATE_COLOURS.get(text)
+    elif text != "-" and is_warning:
         colour = _WARNING
     return f"{colour}{cell}{_RESET}" if colour else cell
+
+
+def _has_failing_checks(health: str) -> bool:
+    """Return whether the numbers in a cell such as "1/2" (passing/total) differ."""
+    return len(set(health.split("/"))) > 1
 
 
 def status_table(
     status: Mapping[str, Any], *, wide: bool = False, paint: Callable[[str, str], str] | None = None
 ) -> list[str]:
-    """One line per group."""
+    """Return the table of ``carp-sidecar status``, with one row per group."""
     rows = []
     for group in status["groups"]:
         row = [
@@ -82,25 +91,21 @@ def status_table(
                 len(group["peers"]),
                 group["transitions"],
             ]
-        provisional = _provisional(group) if group["state"] == "MASTER" else ""
-        rows.append(
-            [
-                "" if cell is None else cell
-                for cell in (*row, "; ".join(filter(None, [provisional, *_notes(group)])))
-            ]
-        )
+        provisional = _provisional(group) if group["state"] == "MASTER" else []
+        row.append("; ".join(filter(None, [*provisional, *_notes(group)])))
+        rows.append(["" if cell is None else cell for cell in row])
     if not rows:
         return ["no groups are configured"]
     return format_table(_WIDE_HEADERS if wide else _HEADERS, rows, paint=paint)
 
 
 def vhid_list(users: Sequence[Mapping[str, Any]]) -> str:
-    """Such as ``1 (VRRP, 192.0.2.1), 7 (CARP, 192.0.2.9)``."""
+    """Format the VHIDs in use, such as ``1 (VRRP, 192.0.2.1), 7 (CARP, 192.0.2.9)``."""
     return ", ".join(f"{user['vhid']} ({user['protocol']}, {user['source']})" for user in users)
 
 
 def vhids_of_others(status: Mapping[str, Any]) -> list[str]:
-    """One line for each interface on which others advertise. Earlier releases do not report that."""
+    """Return a line for each interface on which foreign routers send CARP or VRRP adverts."""
     return [
         f"VHIDs that others use on {name}: {vhid_list(users)}"
         for name, users in status.get("vhids_in_use", {}).items()
@@ -108,17 +113,15 @@ def vhids_of_others(status: Mapping[str, Any]) -> list[str]:
 
 
 def _fence_detail(fence: Mapping[str, str]) -> str:
-    """What silences the member if it hangs as master."""
-    name = (
-        "nftables"
-        if current_fence_name(fence["active"]) == "Nftables"
-        else "lifetime of the addresses"
-    )
-    return f"{name} ({fence['wanted']}{': ' if fence['reason'] else ''}{fence['reason']})"
+    """Describe the fence, which is the mechanism that silences a master if its daemon hangs."""
+    uses_nftables = current_fence_name(fence["active"]) == "Nftables"
+    name = "nftables" if uses_nftables else "lifetime of the addresses"
+    reason = f": {fence['reason']}" if fence["reason"] else ""
+    return f"{name} ({fence['wanted']}{reason})"
 
 
 def _clients_detail(clients: Mapping[str, Any]) -> str:
-    """Whether the clients that only listen would learn of a failover."""
+    """Describe the list of TCP clients, which a new master needs to notify idle clients."""
     count = (
         "1 connection" if clients["connections"] == 1 else f"{clients['connections']} connections"
     )
@@ -133,14 +136,14 @@ def _clients_detail(clients: Mapping[str, Any]) -> str:
 
 
 def missing_client_lists(status: Mapping[str, Any]) -> list[str]:
-    """One line for each reason why this backup lacks the list of a master's clients."""
+    """Return a line for each reason why this backup has no copy of a master's client list."""
     names: dict[str, list[str]] = {}
     for group in status["groups"]:
         clients = group.get("client_list")
         if clients and clients["state"] == "Missing" and group["master"]:
             names.setdefault(clients["reason"], []).append(group["name"])
     return [
-        f"No list of the clients of {', '.join(groups)}: {clean(reason)}"
+        f"No list of the clients of {', '.join(groups)}: {printable(reason)}"
         for reason, groups in names.items()
     ]
 
@@ -152,10 +155,10 @@ def _addresses(group: _Group, *, wide: bool) -> str:
     return f"{addresses[0]} +{len(addresses) - 1}"
 
 
-def _master(group: _Group, node: str) -> str:
+def _master(group: _Group, node: str) -> str | None:
     master = group["master"]
     if not master:
-        return ""
+        return None
     return node if master["local"] else str(master["source"])
 
 
@@ -165,20 +168,22 @@ def _health(group: _Group) -> str:
 
 
 def _notes(group: _Group) -> list[str]:
-    """What a person should know at a glance; the daemon's own warnings say what else is wrong."""
+    """Return short notes about what is unusual in a group, followed by the daemon's warnings."""
     notes = []
     if group["interface_state"] == "down":
         notes.append("interface is down")
     if group["masters_seen"] > 1:
         notes.append(f"{group['masters_seen']} masters (split brain)")
-    if seen := group.get("wrong_key"):
-        # The signature of a Compatible advert covers the addresses too, so a receiver cannot know which of the two differs.
+    if sighting := group.get("wrong_key"):
+        # The signature of a Compatible advert covers the addresses too, so a receiver cannot tell
+        # whether the key or the addresses differ.
         other = "another key" if group["mode"] == "Strict" else "another key or other addresses"
-        notes.append(f"{seen['host']} sends adverts with {other}")
-    if seen := group.get("other_owner"):
-        # A master with another key does send adverts, and it is probably this host. One is known by its MAC, the other by its address.
+        notes.append(f"{sighting['host']} sends adverts with {other}")
+    if sighting := group.get("other_owner"):
+        # A master with another key does send adverts, and is probably the same host as this one. We
+        # cannot be sure, because we know one by its MAC and the other by its IP address.
         silently = "" if group.get("wrong_key") else ", without sending adverts"
-        notes.append(f"{seen['host']} has an address of the group, too{silently}")
+        notes.append(f"{sighting['host']} has an address of the group, too{silently}")
     demotion = group["demotion"]
     names = ", ".join(reason["name"] for reason in demotion["reasons"])
     reasons = f" ({names})" if names else ""
@@ -191,17 +196,15 @@ def _notes(group: _Group) -> list[str]:
     return notes + list(group["warnings"])
 
 
-def _provisional(group: _Group) -> str:
-    """Empty if the master is established, or if the sidecar is of a version that does not say."""
-    return (
-        f"provisional for another {format_duration(group['provisional_s'])}"
-        if group.get("provisional_s")
-        else ""
-    )
+def _provisional(group: _Group) -> list[str]:
+    """Return a note if the master is still provisional, which means not yet established."""
+    if not group.get("provisional_s"):
+        return []
+    return [f"provisional for another {format_duration(group['provisional_s'])}"]
 
 
 def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
-    """Everything about one group, a fact per line."""
+    """Return the detailed description of one group, with one fact per line."""
     held = sum(entry["held"] for entry in group["addresses"])
     facts: list[tuple[str, object]] = [
         ("Group", f"{group['name']} (VHID {group['vhid']})"),
@@ -225,16 +228,11 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
         ("Split brains", group["split_brains"]),
         ("Conflicts", group["address_conflicts"]),
         ("Adverts", _adverts_detail(group["adverts"])),
-        (
-            "Takeover",
-            "none yet"
-            if group["takeover_s"] is None
-            else f"last one took {format_interval(group['takeover_s'])}",
-        ),
+        ("Takeover", _takeover_detail(group["takeover_s"])),
     ]
     if "client_list" in group:  # A sidecar of an earlier version has none.
         facts.append(("Clients", _clients_detail(group["client_list"])))
-    lines = [f"{name + ':':<14}{clean(value)}" for name, value in facts]
+    lines = [f"{name + ':':<14}{printable(value)}" for name, value in facts]
     lines += _section(
         f"Addresses ({held} of {len(group['addresses'])} held)",
         ("ADDRESS", "HELD"),
@@ -250,8 +248,8 @@ def group_detail(status: Mapping[str, Any], group: _Group) -> list[str]:
         ("SOURCE", "ID", "ADVSKEW", "DEMOTION", "SEEN"),
         [_peer_row(peer) for peer in group["peers"]],
     )
-    lines += [f"Side effect: {clean(sentence)}" for sentence in group.get("side_effects", ())]
-    lines += [f"Warning: {clean(note)}" for note in _notes(group)]
+    lines += [f"Side effect: {printable(effect)}" for effect in group.get("side_effects", ())]
+    lines += [f"Warning: {printable(note)}" for note in _notes(group)]
     return lines
 
 
@@ -283,30 +281,32 @@ def _master_detail(group: _Group, node: str) -> str:
     if not master:
         return "none heard"
     if master["local"]:
-        name, facts = node, ["this host"]
+        name = node
+        facts = ["this host"]
     else:
-        name, facts = (
-            master["source"],
-            [
-                f"advskew {master['advskew']}",
-                f"last advert {format_interval(master['advert_age_s'])} ago",
-            ],
-        )
-    if provisional := _provisional(group):
-        facts.append(provisional)
+        name = master["source"]
+        facts = [
+            f"advskew {master['advskew']}",
+            f"last advert {format_interval(master['advert_age_s'])} ago",
+        ]
+    facts += _provisional(group)
     return f"{name} ({', '.join(facts)})"
 
 
+def _takeover_detail(takeover_s: float | None) -> str:
+    return "none yet" if takeover_s is None else f"last one took {format_interval(takeover_s)}"
+
+
 def _preemption(group: _Group) -> str:
-    return (
-        "suspended" if group.get("preemption_suspended") else "on" if group["preemption"] else "off"
-    )
+    if group.get("preemption_suspended"):
+        return "suspended"
+    return "on" if group["preemption"] else "off"
 
 
 def _demotion_detail(demotion: Mapping[str, Any]) -> str:
     reasons = [
-        f"{r['name']} {'excludes' if r['amount'] is None else r['amount']}"
-        for r in demotion["reasons"]
+        f"{reason['name']} {'excludes' if reason['amount'] is None else reason['amount']}"
+        for reason in demotion["reasons"]
     ]
     total = "out of the election" if demotion["excluded"] else str(demotion["total"])
     return f"{total} ({', '.join(reasons)})" if reasons else total
@@ -314,27 +314,31 @@ def _demotion_detail(demotion: Mapping[str, Any]) -> str:
 
 def _adverts_detail(adverts: Mapping[str, Any]) -> str:
     rejected = adverts["rejected"]
-    return f"{adverts['sent']} sent, {adverts['received']} received, {sum(rejected.values())} rejected{_counts(rejected)}"
-
-
-def _counts(counts: Mapping[str, int]) -> str:
     return (
-        f" ({', '.join(f'{name} {count}' for name, count in sorted(counts.items()))})"
-        if counts
-        else ""
+        f"{adverts['sent']} sent, {adverts['received']} received, "
+        f"{sum(rejected.values())} rejected{_counts(rejected)}"
     )
 
 
+def _counts(counts: Mapping[str, int]) -> str:
+    """Return a suffix such as " (a 1, b 2)", which is empty if there are no counts."""
+    listed = ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
+    return f" ({listed})" if counts else ""
+
+
 def change_line(change: Mapping[str, Any]) -> str:
-    """One change on one line."""
+    """Format one change event as a line."""
     group = f"{change['group']}: " if change.get("group") else ""
-    return clean(f"{change.get('time', '')} {group}{describe_change(change)}".strip())
+    return printable(f"{change.get('time', '')} {group}{describe_change(change)}".strip())
 
 
 def check_table(
     groups: Sequence[GroupConfig], interfaces: set[str], missing: Collection[str] = ()
 ) -> list[str]:
-    """What a configuration would run on a host with these interfaces. ``missing``: programs that cannot be executed there."""
+    """Return the table of ``carp-sidecar check``: what would run on a host with these interfaces.
+
+    ``missing`` has the programs that cannot be executed on that host.
+    """
     headers = (
         "GROUP",
         "VHID",
@@ -360,7 +364,7 @@ def check_table(
             _mac(group),
             ",".join(group.peers.addresses) or group.peers.mode.value,
             ",".join(check.name for check in group.health_checks),
-            "; ".join(_obstacles(group, interfaces, missing)),
+            "; ".join(_missing_on_host(group, interfaces, missing)),
         )
         for group in groups
     ]
@@ -368,19 +372,23 @@ def check_table(
 
 
 def expected_side_effects(groups: Sequence[GroupConfig]) -> list[str]:
-    """What a configuration would change on a host besides the addresses. Groups on one interface have the same effects."""
-    return [
-        *dict.fromkeys(
-            sentence
-            for group in groups
-            for sentence in side_effects(group, group.interface or "the interface")
-        )
-    ]
+    """Return what a configuration would change on a host besides the addresses.
+
+    Groups on the same interface have the same effects, so duplicates are removed.
+    """
+    effects = (
+        effect
+        for group in groups
+        for effect in side_effects(group, group.interface or "the interface")
+    )
+    return list(dict.fromkeys(effects))
 
 
-def _obstacles(group: GroupConfig, interfaces: set[str], missing: Collection[str]) -> Iterator[str]:
-    """What the configuration names and this host does not have."""
-    if not _is_there(group, interfaces):
+def _missing_on_host(
+    group: GroupConfig, interfaces: set[str], missing: Collection[str]
+) -> Iterator[str]:
+    """Yield a note for each interface or program that the group needs and this host lacks."""
+    if not _has_interfaces(group, interfaces):
         yield "waits: no such interface here yet"
     for name, program in (("hook", group.hook), ("prepare program", group.prepare)):
         if program and program[0] in missing:
@@ -393,7 +401,7 @@ def _mac(group: GroupConfig) -> str:
     return group.virtual_mac_address if group.has_virtual_mac else "interface"
 
 
-def _is_there(group: GroupConfig, interfaces: set[str]) -> bool:
+def _has_interfaces(group: GroupConfig, interfaces: set[str]) -> bool:
     if group.advert_interface is not None and group.advert_interface not in interfaces:
         return False
     if group.interface_pattern is not None:

@@ -1,1 +1,4 @@
-"""Tests the network between the members: ``exchange`` sends and receives, ``diagnosis`` says what is wrong."""
+"""``carp-sidecar doctor``, which tests whether the network between several hosts can carry CARP.
+
+``exchange`` sends and receives the test frames, and ``diagnosis`` explains the results.
+"""

@@ -1,1 +1,3 @@
-"""What leaves and enters the interfaces: frames, sockets, questions to other hosts, announcements."""
+"""Sends and receives the daemon's packets: CARP adverts, probes of other hosts and gratuitous
+ARP.
+"""

@@ -1,11 +1,15 @@
-"""Finds out whether the network carries virtual MACs. Many hypervisors and switches drop frames of a MAC that is not that of the port.
+"""Tests whether the network carries virtual MACs, so that a group can choose its MAC automatically.
 
-First it looks for another member: the sidecars of the segment answer a datagram. Then it asks that member by ARP, from a MAC that no host
-has. If the answer arrives, the network carries frames from and to such a MAC. The question claims no address (RFC 5227), and no group uses
-the MAC, so this disturbs no other host.
+Many hypervisors and switches drop frames whose MAC is not the one that they know for the port.
 
-Both members may be guests of one hypervisor, of which only the uplink filters. So it asks the default gateway in the same way. Some routers
-ignore such questions, so their silence counts only if they answer the same question from the MAC of the interface.
+We first look for another member, with a broadcast datagram that the kubecarp daemons on the segment
+answer. Then we send that member an ARP probe from a random MAC. If the reply arrives, the network
+carries frames from and to such a MAC. An ARP probe claims no address (RFC 5227), and no group uses
+the MAC, so the test disturbs no other host.
+
+Both members may be guests of one hypervisor that filters only at its uplink. So we also probe the
+default gateway. Some routers ignore ARP probes, so the gateway's silence counts only if it answers
+the same probe from the interface's own MAC.
 """
 
 __all__ = ["NO_OTHER_MEMBER", "check_virtual_macs"]
@@ -23,139 +27,155 @@ from carp_sidecar.kernel.socket_options import attach, receive_mac, reply_filter
 from carp_sidecar.packets.probe import Responder
 
 NO_OTHER_MEMBER = "no other member was there to test virtual MACs with"
-"""The obstacle that says nothing about the network."""
+"""The result of a test that was inconclusive, and that is worth repeating later."""
+_PASSED = ""
 _NOT_CARRIED = "the network does not carry frames from or to a virtual MAC (tested with {})"
-_ROUNDS, _ROUND_S = 5, 0.05
-"""A member answers within a millisecond. Others that start at the same time may need a little longer."""
-_MOST_MEMBERS = 3
-_MOST_FRAMES = 64
-"""A turn of the loop reads at most this many replies, so that a flood cannot hold it up."""
+_ROUNDS = 5
+_ROUND_S = 0.05
+"""A member replies within a millisecond. One that is just starting may need a few rounds."""
+_MAX_MEMBERS = 3
+_MAX_FRAMES = 64
+"""We read at most this many replies per iteration of the loop, so that a flood cannot block it."""
 _NO_ADDRESS = "0.0.0.0"
-_SENDER, _TARGET = slice(28, 32), slice(38, 42)
-"""In an ARP reply: the address of the host that answers, and the address from which it was asked."""
+
+# Where an ARP reply has the address of the replying host, and the address that the request came
+# from.
+_SENDER = slice(28, 32)
+_TARGET = slice(38, 42)
 _ETH_P_ARP = 0x0806  # linux/if_ether.h
 
 
-async def check_virtual_macs(interface: str, own: str, responder: Responder) -> str:
-    """Why groups on ``interface`` should answer from its own MAC, a phrase. Empty: virtual MACs work.
+class _TestFailed(Exception):
+    """Virtual MACs were not shown to work. The message says why."""
 
-    ``own`` is the IPv4 address of the interface. ``responder`` finds the other members.
+
+async def check_virtual_macs(interface: str, own: str, responder: Responder) -> str:
+    """Return why groups on ``interface`` should not use virtual MACs, or "" if these work.
+
+    ``own`` is the host's IPv4 address on the interface. ``responder`` finds the other members.
     """
     if not responder.port:
         return "virtual MACs cannot be tested without probe_port"
-    mac = b"\x02\x00\x5e" + secrets.token_bytes(
-        3
-    )  # hosts that test at the same time need different ones
+    # The MAC is random, because hosts that test at the same time need different ones.
+    mac = b"\x02\x00\x5e" + secrets.token_bytes(3)
     try:
-        frames = _open_frames(interface, mac)
+        sock = _open_socket(interface, mac)
     except OSError as error:
         return f"virtual MACs cannot be tested here ({error.strerror})"
     try:
-        obstacle = await _ask_members(interface, own, responder, frames, mac)
-        return obstacle or await _ask_gateway(interface, frames, mac)
-    except OSError as error:  # the interface has just been removed
+        await _probe_members(interface, own, responder, sock, mac)
+        await _probe_gateway(interface, sock, mac)
+    except _TestFailed as failure:
+        return str(failure)
+    except OSError as error:  # The interface has just been removed.
         return f"virtual MACs cannot be tested here ({error.strerror})"
     finally:
-        Thread(
-            target=frames.close
-        ).start()  # the kernel takes up to 16 ms, and a master must not wait
+        # Closing a packet socket takes the kernel up to 16 ms, which must not delay any adverts.
+        Thread(target=sock.close).start()
+    return _PASSED
 
 
-async def _ask_members(
-    interface: str, own: str, responder: Responder, frames: socket.socket, mac: bytes
-) -> str:
+async def _probe_members(
+    interface: str, own: str, responder: Responder, sock: socket.socket, mac: bytes
+) -> None:
+    """Raise _TestFailed unless another member replies to an ARP probe from ``mac``."""
     members: set[str] = set()
     has_found = asyncio.Event()
 
-    def found(member: str) -> None:
-        if len(members) < _MOST_MEMBERS:
+    def on_found(member: str) -> None:
+        if len(members) < _MAX_MEMBERS:
             members.add(member)
         has_found.set()
 
-    with responder.finder(socket.if_nametoindex(interface), own, found) as search:
+    with responder.finder(socket.if_nametoindex(interface), own, on_found) as search:
         if not await _repeat_until(has_found, search):
-            return NO_OTHER_MEMBER
-        # The questions get rounds of their own, so that a member that is found late has the time to answer. More may join meanwhile.
-        return (
-            ""
-            if await _any_answers(members, frames, mac, search)
-            else _NOT_CARRIED.format(min(members))
-        )
+            raise _TestFailed(NO_OTHER_MEMBER)
+        # The probes get rounds of their own, so that a member that was found late has time to
+        # reply. The search goes on meanwhile.
+        if not await _any_replies(members, sock, mac, search):
+            raise _TestFailed(_NOT_CARRIED.format(min(members)))
 
 
-async def _ask_gateway(interface: str, frames: socket.socket, mac: bytes) -> str:
+async def _probe_gateway(interface: str, sock: socket.socket, mac: bytes) -> None:
+    """Raise _TestFailed if the gateway replies to the interface's own MAC, but not to ``mac``."""
     gateway = default_gateway(interface)
-    if gateway is None or await _any_answers({gateway}, frames, mac):
-        return ""
-    own_mac = frames.getsockname()[4]
-    attach(frames, reply_filter(own_mac))
-    return (
-        _NOT_CARRIED.format(f"the gateway {gateway}")
-        if await _any_answers({gateway}, frames, own_mac)
-        else ""
-    )
+    if gateway is None or await _any_replies({gateway}, sock, mac):
+        return
+    own_mac = sock.getsockname()[4]
+    attach(sock, reply_filter(own_mac))
+    if await _any_replies({gateway}, sock, own_mac):
+        raise _TestFailed(_NOT_CARRIED.format(f"the gateway {gateway}"))
 
 
-async def _any_answers(
-    hosts: set[str], frames: socket.socket, mac: bytes, search: Callable[[], None] = lambda: None
+async def _any_replies(
+    hosts: set[str], sock: socket.socket, mac: bytes, search: Callable[[], None] = lambda: None
 ) -> bool:
-    """Whether one of ``hosts`` answers a question from ``mac``. ``search`` may add hosts for the next round."""
-    has_answered = asyncio.Event()
+    """Return whether one of ``hosts`` replies to an ARP probe from ``mac``.
 
-    def ask() -> None:
+    ``search`` is called in each round, and may add hosts for the next one.
+    """
+    has_replied = asyncio.Event()
+
+    def send_probes() -> None:
         for host in hosts:
-            with contextlib.suppress(OSError):  # a filter of this host may drop the frame
-                frames.send(arp_request(mac_from_bytes(mac), _NO_ADDRESS, host))
+            with contextlib.suppress(OSError):  # A filter of this host may drop the frame.
+                sock.send(arp_request(mac_from_bytes(mac), _NO_ADDRESS, host))
         search()
 
     def read() -> None:
-        with contextlib.suppress(OSError):  # nothing more to read, or the interface is down
-            for _ in range(_MOST_FRAMES):
-                if _is_answer(frames.recv(_TARGET.stop), hosts, mac):
-                    has_answered.set()
+        with contextlib.suppress(OSError):  # The socket is empty, or the interface is down.
+            for _ in range(_MAX_FRAMES):
+                if _is_probe_reply(sock.recv(_TARGET.stop), hosts, mac):
+                    has_replied.set()
 
     loop = asyncio.get_running_loop()
-    loop.add_reader(frames, read)
+    loop.add_reader(sock, read)
     try:
-        return await _repeat_until(has_answered, ask)
+        return await _repeat_until(has_replied, send_probes)
     finally:
-        loop.remove_reader(frames)
+        loop.remove_reader(sock)
 
 
-async def _repeat_until(wanted: asyncio.Event, ask: Callable[[], None]) -> bool:
-    """Whether it has happened within the rounds."""
+async def _repeat_until(done: asyncio.Event, action: Callable[[], None]) -> bool:
+    """Call ``action`` once per round until ``done`` is set, and return whether it was."""
     for _ in range(_ROUNDS):
-        ask()
+        action()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_ROUND_S):
-                await wanted.wait()
-        if wanted.is_set():  # In a busy loop, the answer and the timeout come in the same turn.
+                await done.wait()
+        # In a busy event loop, the reply and the timeout may come in the same iteration.
+        if done.is_set():
             return True
     return False
 
 
-def _is_answer(reply: bytes, hosts: set[str], mac: bytes) -> bool:
-    """The kernel asks from the MAC of the interface too, but with an address. And a reply to the other MAC may still wait in the socket."""
+def _is_probe_reply(reply: bytes, hosts: set[str], mac: bytes) -> bool:
+    """Return whether an ARP reply answers our probe from ``mac``.
+
+    The kernel also sends requests from the interface's own MAC, but those have a sender address.
+    And a reply to the random MAC may still be waiting in the socket.
+    """
     if len(reply) < _TARGET.stop:
         return False
     sender = socket.inet_ntoa(reply[_SENDER])
+    # Some hosts put their own address into the target field of the reply.
     answers_a_probe = socket.inet_ntoa(reply[_TARGET]) in (
         _NO_ADDRESS,
         sender,
-    )  # Some hosts repeat their own address there.
+    )
     return reply.startswith(mac) and sender in hosts and answers_a_probe
 
 
-def _open_frames(interface: str, mac: bytes) -> socket.socket:
-    """A socket that sends frames, and receives ARP replies to ``mac``."""
-    opened = socket.socket(
+def _open_socket(interface: str, mac: bytes) -> socket.socket:
+    """Open a packet socket that sends frames, and receives the ARP replies to ``mac``."""
+    sock = socket.socket(
         socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0
     )
     try:
-        attach(opened, reply_filter(mac))
-        opened.bind((interface, _ETH_P_ARP))
-        receive_mac(opened, socket.if_nametoindex(interface), mac)
+        attach(sock, reply_filter(mac))
+        sock.bind((interface, _ETH_P_ARP))
+        receive_mac(sock, socket.if_nametoindex(interface), mac)
     except OSError:
-        opened.close()
+        sock.close()
         raise
-    return opened
+    return sock

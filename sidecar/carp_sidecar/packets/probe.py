@@ -1,6 +1,12 @@
-"""Asks the host of a late master whether it is alive, by ARP or neighbor solicitation, and its sidecar by a datagram. Answers others.
+"""Probes a CARP master whose advert is late, and answers the probes of other members.
 
-The datagram is not signed, because a forged answer can only make a backup wait for the dead time, as CARP does anyway.
+In plain CARP, a backup takes over only after the dead time of about three advert intervals. Probes
+let it decide sooner. An ARP request or a neighbor solicitation shows whether the master's host is
+alive. A UDP datagram shows whether its daemon (the sidecar) is: the daemon replies, or the kernel
+reports that the port is closed.
+
+The datagram is not signed. A forged reply can only make a backup wait for the dead time, as plain
+CARP does anyway.
 """
 
 __all__ = ["Prober", "Responder"]
@@ -24,24 +30,33 @@ from carp_sidecar.packets.sockets import PacketSockets
 _log = logging.getLogger(__name__)
 
 _DATAGRAM = struct.Struct("!4sB3x8s")
-"""Magic, 0 for a question or 1 for an answer, and the asker's random bytes."""
+"""The UDP probe: the magic bytes, ``_REQUEST`` or ``_REPLY``, and the prober's random token."""
 _MAGIC = b"carp"
-_QUESTION, _ANSWER = 0, 1
+_REQUEST = 0
+_REPLY = 1
 _MIN_GAP_S = 0.0015
-"""All groups with the same master ask at the same time. One question is enough for them."""
+"""The least time between two probes of a host.
+
+All groups with the same master probe it at the same moment, and one probe serves them all.
+"""
 _DRAIN_LIMIT = 64
+"""How many datagrams are read from a socket in one callback."""
 _PAUSE_S = 0.002
-"""This many questions are answered at once. Any host may ask, and this limits what a flood of questions costs to a third of a core."""
+"""How long the responder pauses after ``_DRAIN_LIMIT`` requests.
+
+Any host may send requests, and the pause limits the cost of a flood to a third of a core.
+"""
 _MAX_TARGETS = 64
-"""How many masters can be late at the same time. The one that was asked first is forgotten."""
-_RECEIVE_BUFFER = (
-    1 << 20
-)  # bytes: a host with hundreds of interfaces looks for members on all of them at once
+"""How many hosts can be probed at a time. The least recently probed one is evicted."""
+_RECEIVE_BUFFER = 1 << 20
+"""In bytes. A host with hundreds of interfaces searches for members on all of them at once."""
 _REOPEN_S = 10.0
-"""Between attempts at a port that another program has."""
+"""The time between attempts to bind a port that another program uses."""
 _RETIRED_S = 600.0
-"""In which the other members get the new port, too."""
-_V4_ANY_ADDRESS = struct.Struct("=i4s4s")
+"""How long the old port stays open after a change, so that all members can get the new setting."""
+_IP_PKTINFO = 8  # linux/in.h
+_PKTINFO = struct.Struct("=i4s4s")
+"""``struct in_pktinfo``: the interface index, the local address and the destination address."""
 
 _CONSEQUENCE = "other members will wait for the dead time when this sidecar dies"
 
@@ -49,7 +64,7 @@ OnAnswer = Callable[[ProbeAnswer, str], None]
 
 
 class _Target:
-    """One host that is asked."""
+    """One probed host, with a connected UDP socket and its MAC, once that is known."""
 
     def __init__(
         self,
@@ -64,21 +79,20 @@ class _Target:
         self._on_probe_answer = on_answer
         self._token = secrets.token_bytes(8)
         self.mac: str | None = None
-        self.asked_at = 0.0
+        self.probed_at = 0.0
         family = socket.AF_INET6 if ":" in source else socket.AF_INET
         self._socket = socket.socket(
             family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
         )
         address = (source, port, 0, index) if family == socket.AF_INET6 else (source, port)
-        with contextlib.suppress(
-            OSError
-        ):  # without a route it never answers, and its silence does not count
+        # Without a route, the socket never gets a reply. Silence on it proves nothing anyway.
+        with contextlib.suppress(OSError):
             self._socket.connect(address)
         loop.add_reader(self._socket, self._read)
 
-    def ask(self) -> None:
+    def send_request(self) -> None:
         with contextlib.suppress(OSError):  # ``_read`` gets ECONNREFUSED
-            self._socket.send(_DATAGRAM.pack(_MAGIC, _QUESTION, self._token))
+            self._socket.send(_DATAGRAM.pack(_MAGIC, _REQUEST, self._token))
 
     def _read(self) -> None:
         for _ in range(_DRAIN_LIMIT):
@@ -90,8 +104,8 @@ class _Target:
                 self._on_probe_answer(ProbeAnswer.PORT_UNREACHABLE, self._source)
                 continue
             except OSError:
-                return  # the host or its network is unreachable, which is the same as no answer
-            if data == _DATAGRAM.pack(_MAGIC, _ANSWER, self._token):
+                return  # The host or its network is unreachable, which counts as no reply.
+            if data == _DATAGRAM.pack(_MAGIC, _REPLY, self._token):
                 self._on_probe_answer(ProbeAnswer.PROCESS_ANSWERED, self._source)
 
     def close(self) -> None:
@@ -100,7 +114,10 @@ class _Target:
 
 
 class Prober:
-    """Questions that leave through one interface; every answer goes to ``on_answer(answer, source)``."""
+    """Sends probes through one interface, and passes each result to ``on_answer(answer, source)``.
+
+    If ``port`` is 0, only the host is probed, and not its daemon.
+    """
 
     def __init__(
         self,
@@ -116,25 +133,25 @@ class Prober:
         self._targets: dict[str, _Target] = {}
 
     def ask_host(self, source: str, own: str) -> None:
-        """Ask the host at ``source``, from our own address on this interface."""
+        """Probe the host at ``source`` and its daemon. ``own`` is our address on this interface."""
         try:
             target = self._targets.get(source) or self._new_target(source)
-        except OSError as error:  # without IPv6, the dead time decides
+        except OSError as error:  # For example, IPv6 is off. The dead time then decides.
             _log.debug("%s cannot be asked whether it lives: %s", source, error.strerror)
             return
         now = self._loop.time()
-        if now - target.asked_at < _MIN_GAP_S:
+        if now - target.probed_at < _MIN_GAP_S:
             return
-        target.asked_at = now
-        self._ask_address(source, own, target.mac)
+        target.probed_at = now
+        self._send_neighbor_probe(source, own, target.mac)
         if self.port:
-            target.ask()
+            target.send_request()
 
     def ask_address(self, address: str) -> None:
-        """Ask whether a host has ``address``, without claiming it (RFC 5227)."""
-        self._ask_address(address, "::" if ":" in address else "0.0.0.0", None)
+        """Probe whether any host has ``address``, without claiming it ourselves (RFC 5227)."""
+        self._send_neighbor_probe(address, "::" if ":" in address else "0.0.0.0", None)
 
-    def _ask_address(self, address: str, own: str, mac: str | None) -> None:
+    def _send_neighbor_probe(self, address: str, own: str, mac: str | None) -> None:
         if ":" in address:
             self._sockets.send(neighbor_solicitation(self._sockets.mac, own, address, mac))
         elif mac:
@@ -143,7 +160,11 @@ class Prober:
             self._sockets.send(arp_request(self._sockets.mac, own, address))
 
     def answered(self, address: str, mac: str) -> None:
-        """An ARP reply or neighbor advertisement has arrived. If we asked that host, it is alive, and we ask its MAC from now on."""
+        """Handle an ARP reply or a neighbor advertisement.
+
+        If we have probed that host, this shows that it is alive. Later probes are unicast to its
+        MAC.
+        """
         target = self._targets.get(address)
         if target:
             target.mac = mac
@@ -151,28 +172,31 @@ class Prober:
 
     def _new_target(self, source: str) -> _Target:
         if len(self._targets) >= _MAX_TARGETS:
-            self._targets.pop(
-                min(self._targets, key=lambda known: self._targets[known].asked_at)
-            ).close()
+            oldest = min(self._targets, key=lambda address: self._targets[address].probed_at)
+            self._targets.pop(oldest).close()
         self._targets[source] = _Target(
             self._loop, source, self.port, self._sockets.index, self._on_probe_answer
         )
         return self._targets[source]
 
     def close(self) -> None:
+        """Close the sockets of all probed hosts."""
         for target in self._targets.values():
             target.close()
         self._targets.clear()
 
 
 class Responder:
-    """Answers the questions of other hosts' probers, each from the address that was asked. Also finds the other sidecars of a segment."""
+    """Answers the UDP probes of other members, each from the address at which it arrived.
+
+    It can also discover the other kubecarp daemons on a segment. Port 0 turns both off.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, port: int) -> None:
         self._loop = loop
         self.port = port
         self._finders: dict[bytes, Callable[[str], None]] = {}
-        """What to call with the address of each sidecar that answers to these random bytes."""
+        """By the token of each running search, the callback for the daemons that reply to it."""
         self._sockets: list[socket.socket] = []
         self._reopen: asyncio.TimerHandle | None = None
         if port:
@@ -182,139 +206,128 @@ class Responder:
     def finder(
         self, index: int, own: str, on_found: Callable[[str], None]
     ) -> Iterator[Callable[[], None]]:
-        """Gives a function that asks all sidecars on the interface ``index``, from its address ``own``.
+        """Yield a function that broadcasts a probe on the interface ``index``, from ``own``.
 
-        ``on_found`` gets the address of each that answers. Question and answer go from port to port, so that firewalls let them pass.
+        ``on_found`` receives the address of each daemon that replies. Request and reply both have
+        the probe port as source and destination, so that firewalls which allow the port pass them.
         """
         token = secrets.token_bytes(8)
 
-        def ask() -> None:
-            place = (
-                socket.IPPROTO_IP,
-                _IP_PKTINFO,
-                _V4_ANY_ADDRESS.pack(index, socket.inet_aton(own), bytes(4)),
-            )
-            for opened in self._sockets:
-                if opened.family == socket.AF_INET:
-                    with contextlib.suppress(OSError):  # the interface may have no carrier yet
-                        opened.sendmsg(
-                            [_DATAGRAM.pack(_MAGIC, _QUESTION, token)],
-                            [place],
-                            0,
-                            ("255.255.255.255", self.port),
-                        )
+        def broadcast() -> None:
+            request = _DATAGRAM.pack(_MAGIC, _REQUEST, token)
+            origin = _PKTINFO.pack(index, socket.inet_aton(own), bytes(4))
+            ancillary = [(socket.IPPROTO_IP, _IP_PKTINFO, origin)]
+            for sock in self._sockets:
+                if sock.family == socket.AF_INET:
+                    with contextlib.suppress(OSError):  # The interface may have no carrier yet.
+                        sock.sendmsg([request], ancillary, 0, ("255.255.255.255", self.port))
 
         self._finders[token] = lambda source: None if source == own else on_found(source)
         try:
-            yield ask
+            yield broadcast
         finally:
             del self._finders[token]
 
     def _open(self, families: Sequence[socket.AddressFamily], *, again: bool) -> None:
-        taken = []
+        """Bind the port in these families, and retry later where another program uses it."""
+        in_use = []
         for family in families:
             try:
-                opened = close_early(
-                    _open(family, self.port)
-                )  # "port unreachable" tells backups that this process is dead
+                # If this process dies, the port must close at once, because "port unreachable"
+                # tells the backups to take over.
+                sock = close_early(_open(family, self.port))
             except OSError as error:
                 if error.errno == errno.EADDRINUSE:
-                    taken.append(family)
+                    in_use.append(family)
                 else:
-                    sentence = (
+                    message = (
                         f"UDP port {self.port} cannot be opened: {error.strerror}; {_CONSEQUENCE}"
                     )
-                    log_event(
-                        _log,
-                        logging.WARNING if family == socket.AF_INET else logging.INFO,
-                        sentence,
-                    )
+                    level = logging.WARNING if family == socket.AF_INET else logging.INFO
+                    log_event(_log, level, message)
                 continue
-            self._sockets.append(opened)
-            self._loop.add_reader(opened, self._read, opened)
-        if taken and not again:
+            self._sockets.append(sock)
+            self._loop.add_reader(sock, self._read, sock)
+        if in_use and not again:
             remedy = "give each sidecar of this host its own probe_port, the same on every host"
             log_event(
                 _log,
                 logging.WARNING,
-                f"UDP port {self.port} is used by another program: {remedy}. Until then {_CONSEQUENCE}",
+                f"UDP port {self.port} is used by another program: {remedy}. "
+                f"Until then {_CONSEQUENCE}",
             )
-        elif again and not taken:
+        elif again and not in_use:
             log_event(_log, logging.INFO, f"UDP port {self.port} is open now")
-        self._reopen = (
-            self._loop.call_later(_REOPEN_S, lambda: self._open(taken, again=True))
-            if taken
-            else None
-        )
+        self._reopen = None
+        if in_use:
+            self._reopen = self._loop.call_later(_REOPEN_S, lambda: self._open(in_use, again=True))
 
-    def _read(self, opened: socket.socket) -> None:
+    def _read(self, sock: socket.socket) -> None:
         for _ in range(_DRAIN_LIMIT):
             try:
-                data, ancillary, _, sender = opened.recvmsg(64, 128)
-            except OSError:  # nothing more to read, or an ICMP error of an earlier answer
+                data, ancillary, _, sender = sock.recvmsg(64, 128)
+            except OSError:  # The socket is empty, or an earlier reply caused an ICMP error.
                 return
             if len(data) != _DATAGRAM.size:
                 continue
             magic, kind, token = _DATAGRAM.unpack(data)
-            if token in self._finders:  # our own question came back, or another sidecar answers it
-                if kind == _ANSWER and opened.family == socket.AF_INET:
+            if token in self._finders:  # It is a reply to our broadcast, or the broadcast itself.
+                if kind == _REPLY and sock.family == socket.AF_INET:
                     self._finders[token](sender[0])
-            elif magic == _MAGIC and kind == _QUESTION:
+            elif magic == _MAGIC and kind == _REQUEST:
+                reply = _DATAGRAM.pack(_MAGIC, _REPLY, token)
                 with contextlib.suppress(OSError):
-                    opened.sendmsg(
-                        [_DATAGRAM.pack(_MAGIC, _ANSWER, token)],
-                        _from_same_address(ancillary),
-                        0,
-                        sender,
-                    )
-        self._loop.remove_reader(opened)
-        self._loop.call_later(_PAUSE_S, self._resume, opened)
+                    sock.sendmsg([reply], _from_same_address(ancillary), 0, sender)
+        self._loop.remove_reader(sock)
+        self._loop.call_later(_PAUSE_S, self._resume, sock)
 
-    def _resume(self, opened: socket.socket) -> None:
-        if opened in self._sockets:
-            self._loop.add_reader(opened, self._read, opened)
+    def _resume(self, sock: socket.socket) -> None:
+        if sock in self._sockets:
+            self._loop.add_reader(sock, self._read, sock)
 
     def retire(self) -> None:
-        """Another responder answers for this process now. This one answers a little longer, for members whose configuration is older."""
+        """Close after a grace period, because a responder on a new port has replaced this one.
+
+        Until then, members that still have the old configuration get their replies.
+        """
         if self._reopen:
             self._reopen.cancel()
         self._reopen = self._loop.call_later(_RETIRED_S, self.close)
 
     def close(self) -> None:
+        """Close the sockets."""
         if self._reopen:
             self._reopen.cancel()
-        closing, self._sockets = self._sockets, []
-        for opened in closing:
-            self._loop.remove_reader(opened)
-            opened.close()
+        closing = self._sockets
+        self._sockets = []
+        for sock in closing:
+            self._loop.remove_reader(sock)
+            sock.close()
 
 
 def _open(family: socket.AddressFamily, port: int) -> socket.socket:
-    opened = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
+    sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
     try:
         if family == socket.AF_INET:
-            opened.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
-            enlarge_buffers(opened, receive=_RECEIVE_BUFFER)
+            sock.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+            enlarge_buffers(sock, receive=_RECEIVE_BUFFER)
         else:
-            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
-        opened.bind(("", port))
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
+        sock.bind(("", port))
     except OSError:
-        opened.close()
+        sock.close()
         raise
-    return opened
-
-
-_IP_PKTINFO = 8  # linux/in.h
+    return sock
 
 
 def _from_same_address(ancillary: list[tuple[int, int, bytes]]) -> list[tuple[int, int, bytes]]:
-    """Ancillary data that sends an answer from the address the question came to."""
+    """Return the ancillary data that sends a reply from the address at which a request arrived."""
     for level, kind, data in ancillary:
         if (level, kind) == (socket.IPPROTO_IP, _IP_PKTINFO):
-            _, local, _ = _V4_ANY_ADDRESS.unpack(data)
-            return [(level, kind, _V4_ANY_ADDRESS.pack(0, local, bytes(4)))]
+            _, local, _ = _PKTINFO.unpack(data)
+            return [(level, kind, _PKTINFO.pack(0, local, bytes(4)))]
         if (level, kind) == (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO):
             return [(level, kind, data)]
     return []

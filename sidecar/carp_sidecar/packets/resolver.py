@@ -1,7 +1,7 @@
-"""Looks up the names of hosts in threads of its own.
+"""Resolves host names for health checks, in a thread pool of its own.
 
-asyncio has few threads for this. If a resolver does not answer, each lookup holds one of them for many seconds, and then other names, even
-``localhost``, have to wait too.
+The default executor of asyncio has few threads. If a DNS server does not answer, each lookup
+occupies one of them for many seconds, and then other names, even ``localhost``, have to wait too.
 """
 
 __all__ = ["look_up"]
@@ -11,31 +11,34 @@ import socket
 from concurrent.futures import Future, ThreadPoolExecutor
 
 _threads = ThreadPoolExecutor(256, "names")
-"""They are started when needed. 256 is more than the names in any sensible configuration."""
+"""Threads start on demand. No sensible configuration has more than 256 names."""
 _lookups: dict[str, Future[list[str] | OSError | UnicodeError]] = {}
-"""The last one of each name."""
+"""The latest lookup of each name."""
 
 
 async def look_up(host: str) -> list[str]:
-    """The addresses of a host, best first. An address is its own. Each name is looked up only once at a time.
+    """Return the IP addresses of a host, the best first. ``host`` may be an address itself.
 
-    Raises OSError or UnicodeError.
+    Concurrent calls for one name share a single lookup. Raises OSError or UnicodeError.
     """
     try:
         socket.getaddrinfo(host, None, flags=socket.AI_NUMERICHOST)
     except socket.gaierror:
         lookup = _lookups.get(host)
         if lookup is None or lookup.done():
-            lookup = _lookups[host] = _threads.submit(_ask_resolver, host)
-        found = await asyncio.shield(asyncio.wrap_future(lookup))
-        if isinstance(found, Exception):
-            raise found from None
-        return found
+            lookup = _lookups[host] = _threads.submit(_resolve_blocking, host)
+        result = await asyncio.shield(asyncio.wrap_future(lookup))
+        if isinstance(result, Exception):
+            raise result from None
+        return result
     return [host]
 
 
-def _ask_resolver(host: str) -> list[str] | OSError | UnicodeError:
-    """The error is a result, because asyncio logs exceptions that no task waits for any more."""
+def _resolve_blocking(host: str) -> list[str] | OSError | UnicodeError:
+    """Return the addresses or the error.
+
+    We do not raise the error, because asyncio logs an exception for which no task waits any more.
+    """
     try:
         return [
             str(address[0])

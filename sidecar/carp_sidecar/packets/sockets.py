@@ -1,7 +1,10 @@
-"""The sockets of one interface. They receive frames through a filter, and send frames and unicast adverts.
+"""The raw sockets through which the daemon sends and receives CARP adverts on one interface.
 
-A packet socket receives before everything else does: before a macvlan of ours that has the sender's MAC, and before the firewall of the
-host. Nothing here blocks, and no error of the network reaches the caller as an exception.
+A packet socket with a BPF filter receives adverts, ARP and neighbor discovery, and sends complete
+frames. It sees a frame before everything else does: before the host's firewall, and before one of
+our macvlans that has the same MAC as the sender. Raw IP sockets send unicast adverts.
+
+Nothing here blocks, and sending or receiving never raises an error of the network.
 """
 
 __all__ = [
@@ -53,13 +56,19 @@ from carp_sidecar.kernel.socket_options import (
 log = logging.getLogger(__name__)
 
 _DRAIN_LIMIT = 64
-"""Frames for each turn of the loop. Each takes some microseconds, so timers are late by less than a millisecond."""
-_CLAIM_WORK = 1 / 8
-"""Other frames count as this share of an advert. Adverts wait behind them, and a large master announces thousands of addresses."""
+"""How many adverts are read per iteration of the event loop.
+
+Each takes some microseconds, so this delays timers by less than a millisecond.
+"""
+_OTHER_FRAME_COST = 1 / 8
+"""Any other frame counts as this fraction of an advert towards ``_DRAIN_LIMIT``.
+
+A master may announce thousands of addresses at once, and adverts wait behind those frames.
+"""
 _RECEIVE_BUFFER = 1 << 20
-"""Bytes: a burst of 1000 adverts fits. Of these, the default of 212992 bytes lost two thirds."""
+"""In bytes. It holds a burst of 1000 adverts, of which the default of 212992 lost two thirds."""
 _FRAME_LIMIT = 1 << 14
-"""Bytes. Adverts are shorter than 200; a longer frame is rejected as truncated."""
+"""In bytes. Adverts have fewer than 200. A frame above the limit is rejected as truncated."""
 CONTROL_PRIORITY = 7  # TC_PRIO_CONTROL: adverts leave before the bulk traffic of a busy host
 
 _ETH_P_ALL = 0x0003
@@ -72,12 +81,14 @@ _IP_PKTINFO = 8
 _SOLICITED_NODE = IPv6Address("ff02::1:ff00:0").packed[:13]
 
 _FILES_PER_INTERFACE = 5
-"""Three sockets of its own, one for questions to the master, and one for the multicast groups of IPv6 addresses."""
+"""Three sockets of this module, one for probes of the master, and one for IPv6 multicast groups."""
 _OTHER_FILES = 192
-"""These stay free for clients, health checks and hooks."""
-_MORE_FILES = "raise the hard limit of open files (LimitNOFILE in systemd), or use fewer interfaces"
+"""This many file descriptors are reserved for clients, health checks and hooks."""
+_RAISE_FILE_LIMIT = (
+    "raise the hard limit of open files (LimitNOFILE in systemd), or use fewer interfaces"
+)
 _REMEDIES = {
-    errno.EMFILE: _MORE_FILES,
+    errno.EMFILE: _RAISE_FILE_LIMIT,
     errno.ENODEV: "it was just removed or renamed, or it needs a name in UTF-8",
 }
 
@@ -92,9 +103,11 @@ class CannotListen(CarpError):
 
 
 class PacketSockets:
-    """One interface: open from construction (or CannotListen), receiving from ``start``, until ``close``.
+    """The sockets of one interface.
 
-    A tunnel has no ``mac``. It carries unicast adverts, but neither frames nor multicast.
+    The constructor opens them or raises CannotListen, and ``start`` begins to receive. For a
+    tunnel, ``mac`` is empty. A tunnel carries unicast adverts, but neither Ethernet frames nor
+    multicast.
     """
 
     def __init__(self, name: str, index: int, mac: str) -> None:
@@ -105,18 +118,18 @@ class PacketSockets:
         self.is_reflected = False
         """Whether the switch has sent a frame of this host back to it."""
         self.errors: Counter[str] = Counter()
-        """Errors of sending and receiving by their name, such as ENOBUFS."""
+        """The number of send and receive errors by their name, such as "ENOBUFS"."""
         self.last_error = ""
-        """What the kernel said to the last of them."""
+        """The description of the most recent error."""
         self._loop: asyncio.AbstractEventLoop | None = None
         self._on_frame: OnFrame = _ignore
         self._on_rejected: OnRejected = _ignore
         self._on_gone: Callable[[], None] = lambda: None
         with contextlib.ExitStack() as undo:
             try:
-                self._packets = undo.enter_context(
-                    _open_packets(name, index, self._filter(()), GROUP_MACS if mac else ())
-                )
+                macs = GROUP_MACS if mac else ()
+                packets = _open_packets(name, index, self._filter(()), macs)
+                self._packets = undo.enter_context(packets)
                 self._raw = {
                     version: undo.enter_context(_open_raw(version, name)) for version in _families()
                 }
@@ -137,25 +150,25 @@ class PacketSockets:
         on_rejected: OnRejected,
         on_gone: Callable[[], None],
     ) -> None:
-        """Hands every frame that passes the filter to ``on_frame``, or the reason why it was rejected to ``on_rejected``.
+        """Pass each received frame to ``on_frame``, or its decoding error to ``on_rejected``.
 
-        ``on_gone`` is called if the interface was removed. One that returns with the same index needs new sockets.
+        ``on_gone`` is called if the interface was removed. An interface that returns needs new
+        sockets, even if it has the same index.
         """
-        self._loop, self._on_frame, self._on_rejected, self._on_gone = (
-            loop,
-            on_frame,
-            on_rejected,
-            on_gone,
-        )
+        self._loop = loop
+        self._on_frame = on_frame
+        self._on_rejected = on_rejected
+        self._on_gone = on_gone
         loop.add_reader(self._packets, self._read)
 
     def use_mac(self, mac: str, addresses: Collection[str]) -> None:
-        """The interface has another MAC now, so questions come from there, and answers go there."""
-        self.mac, self._own_mac = mac, mac_to_bytes(mac)
+        """Adopt the interface's new MAC, from which probes are sent and to which replies come."""
+        self.mac = mac
+        self._own_mac = mac_to_bytes(mac)
         self.watch(addresses)
 
     def watch(self, addresses: Collection[str]) -> None:
-        """Receive every claim of one of ``addresses`` from now on."""
+        """From now on, receive each ARP or neighbor advertisement that claims one of these IPs."""
         attach(self._packets, self._filter(addresses))
 
     def _filter(self, addresses: Collection[str]) -> Sequence[bytes]:
@@ -168,8 +181,8 @@ class PacketSockets:
                 frame = self._packets.recv(_FRAME_LIMIT)
             except BlockingIOError:
                 return
-            except OSError as error:  # ENETDOWN once when the interface goes down
-                self._count(error)
+            except OSError as error:  # We get ENETDOWN once when the interface goes down.
+                self._count_error(error)
                 return
             if frame[6:12] == self._own_mac:
                 self.is_reflected = True
@@ -179,57 +192,51 @@ class PacketSockets:
                 work += 1
                 self._on_rejected(reason)
             else:
-                work += 1 if isinstance(received, ReceivedAdvert) else _CLAIM_WORK
+                work += 1 if isinstance(received, ReceivedAdvert) else _OTHER_FRAME_COST
                 self._on_frame(received)
-            if self._loop is None:  # the frame made a group close the interface
+            if self._loop is None:  # The callback has closed these sockets.
                 return
 
     def send(self, frame: bytes) -> bool:
-        """Sends a whole Ethernet frame; False if it did not leave, the reason is counted in ``errors``."""
+        """Send a complete Ethernet frame. On an error, count it in ``errors`` and return False."""
         if not self.mac:
             return False
         try:
             self._packets.send(frame)
         except OSError as error:
-            self._count(error)
+            self._count_error(error)
             return False
         return True
 
     def send_unicast(self, payload: bytes, address: str, source: str | None = None) -> bool:
-        """Sends an advert to one host, from ``source`` if given; the kernel finds the way."""
+        """Send an advert to one host, from ``source`` if given. Return whether it was sent.
+
+        The kernel routes the packet and resolves the MAC of the next hop.
+        """
         target = ip_address(address)
         raw = self._raw.get(target.version)
         if raw is None:
             self.errors["EAFNOSUPPORT"] += 1
             return False
+        destination: tuple[str, int] | tuple[str, int, int, int]
+        if target.version == 4:
+            origin = IPv4Address(source).packed if source else bytes(4)
+            pktinfo = struct.pack("=i4s4x", self.index, origin)
+            ancillary = (socket.IPPROTO_IP, _IP_PKTINFO, pktinfo)
+            destination = (address, 0)
+        else:
+            origin = IPv6Address(source).packed if source else bytes(16)
+            pktinfo = struct.pack("=16si", origin, self.index)
+            ancillary = (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, pktinfo)
+            destination = (address, 0, 0, self.index if target.is_link_local else 0)
         try:
-            if target.version == 4:
-                origin = IPv4Address(source).packed if source else bytes(4)
-                raw.sendmsg(
-                    [payload],
-                    [(socket.IPPROTO_IP, _IP_PKTINFO, struct.pack("=i4s4x", self.index, origin))],
-                    0,
-                    (address, 0),
-                )
-            else:
-                origin = IPv6Address(source).packed if source else bytes(16)
-                extra = (
-                    socket.IPPROTO_IPV6,
-                    socket.IPV6_PKTINFO,
-                    struct.pack("=16si", origin, self.index),
-                )
-                raw.sendmsg(
-                    [payload],
-                    [extra],
-                    0,
-                    (address, 0, 0, self.index if target.is_link_local else 0),
-                )
+            raw.sendmsg([payload], [ancillary], 0, destination)
         except OSError as error:
-            self._count(error)
+            self._count_error(error)
             return False
         return True
 
-    def _count(self, error: OSError) -> None:
+    def _count_error(self, error: OSError) -> None:
         if error.errno == errno.ENXIO and self._loop:
             self._loop.call_soon(self._on_gone)
         name = errno.errorcode.get(error.errno or 0, "unknown")
@@ -237,37 +244,41 @@ class PacketSockets:
         self.errors[name] += 1
         if self.errors[name] == 1:
             log.warning(
-                "%s: %s (%s); further ones are only counted",
-                self.name,
-                os.strerror(error.errno or 0),
-                name,
+                "%s: %s (%s); further ones are only counted", self.name, self.last_error, name
             )
 
     def close(self) -> None:
-        """Leaves the groups and closes everything."""
+        """Close all sockets, which also leaves the multicast groups."""
         if self._loop is not None:
             self._loop.remove_reader(self._packets)
             self._loop = None
         for raw in self._raw.values():
             raw.close()
-        try:  # The kernel needs 10 ms to close a packet socket, but no longer for many at the same time.
+        # The kernel needs 10 ms to close a packet socket, but no longer for many in parallel. So we
+        # close it in a thread.
+        try:
             threading.Thread(target=self._packets.close, name="close", daemon=True).start()
         except RuntimeError:  # The host allows no further thread.
             self._packets.close()
 
 
 def check_file_limit(name: str, others: int) -> None:
-    """Raises CannotListen if the interface does not fit beside ``others``. Without free files, all groups and the status would fail."""
+    """Raise CannotListen if the limit of open files does not allow one more interface.
+
+    ``others`` is the number of interfaces in use. If the process ran out of file descriptors, all
+    groups and the status command would fail.
+    """
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    most = max(1, (limit - _OTHER_FILES) // _FILES_PER_INTERFACE)
-    if others >= most:
+    capacity = max(1, (limit - _OTHER_FILES) // _FILES_PER_INTERFACE)
+    if others >= capacity:
         raise CannotListen(
-            f"interface {name} does not fit, because {limit} open files are enough for {most} interfaces: {_MORE_FILES}"
+            f"interface {name} does not fit, "
+            f"because {limit} open files are enough for {capacity} interfaces: {_RAISE_FILE_LIMIT}"
         )
 
 
 def _ignore(_: object) -> None:
-    """Until ``start``."""
+    """Stand in for the callbacks until ``start`` is called."""
 
 
 def _families() -> list[int]:
@@ -277,7 +288,8 @@ def _families() -> list[int]:
 def _open_packets(
     name: str, index: int, program: Sequence[bytes], macs: Sequence[bytes]
 ) -> socket.socket:
-    # Protocol 0 receives nothing until bind: no frame can slip in before the filter is attached.
+    # With protocol 0, the socket receives nothing until it is bound. So no frame can arrive before
+    # the filter is attached.
     packets = socket.socket(
         socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0
     )
@@ -296,7 +308,11 @@ def _open_packets(
 
 
 def _open_raw(version: int, name: str) -> socket.socket:
-    """Sends unicast adverts. It receives none, but because it exists, the kernel does not answer "protocol unreachable"."""
+    """Open the raw IP socket that sends unicast adverts.
+
+    It receives nothing. But because it exists, the kernel does not answer incoming adverts with
+    ICMP "protocol unreachable".
+    """
     family = socket.AF_INET if version == 4 else socket.AF_INET6
     raw = socket.socket(
         family, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, PROTOCOL_CARP
@@ -318,17 +334,20 @@ def _open_raw(version: int, name: str) -> socket.socket:
     return raw
 
 
-def _join_group(member: socket.socket, version: int, name: str, index: int) -> None:
-    """Join CARP's multicast group. Without IGMP and MLD reports, switches that snoop withhold adverts."""
+def _join_group(sock: socket.socket, version: int, name: str, index: int) -> None:
+    """Join the multicast group of CARP.
+
+    Without IGMP and MLD reports, switches that snoop on them would withhold the adverts.
+    """
     try:
         if version == 4:
-            member.setsockopt(
+            sock.setsockopt(
                 socket.IPPROTO_IP,
                 socket.IP_ADD_MEMBERSHIP,
                 struct.pack("=4s4si", GROUP_IPV4.packed, bytes(4), index),
             )
         else:
-            member.setsockopt(
+            sock.setsockopt(
                 socket.IPPROTO_IPV6,
                 socket.IPV6_JOIN_GROUP,
                 struct.pack("=16si", GROUP_IPV6.packed, index),
@@ -338,10 +357,13 @@ def _join_group(member: socket.socket, version: int, name: str, index: int) -> N
 
 
 def join_solicited_nodes(name: str, index: int, addresses: Collection[str]) -> socket.socket | None:
-    """Join the multicast groups at which neighbors ask for the IPv6 ``addresses`` (RFC 4291, 2.7.1), until the socket is closed.
+    """Join the solicited-node multicast groups of the IPv6 ``addresses`` (RFC 4291, 2.7.1).
 
-    The host reports them with the interface's own MAC. The device with the virtual MAC cannot do that: when its sidecar is dead, the
-    kernel would go on, and switches would send the packets for the new master to the old one.
+    Return the socket that holds the memberships, or None if none are needed.
+
+    We join on the interface itself, so that the MLD reports have its own MAC. The macvlan with the
+    virtual MAC must not report. If the daemon died, the kernel would go on reporting from that MAC,
+    and switches would send the packets for the new master to the old one.
     """
     groups = {
         _SOLICITED_NODE + IPv6Address(address).packed[-3:]
@@ -350,10 +372,10 @@ def join_solicited_nodes(name: str, index: int, addresses: Collection[str]) -> s
     }
     if not groups or 6 not in _families():
         return None
-    member = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
+    sock = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
     for group in groups:
         try:
-            member.setsockopt(
+            sock.setsockopt(
                 socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, struct.pack("=16si", group, index)
             )
         except OSError as error:
@@ -363,4 +385,4 @@ def join_solicited_nodes(name: str, index: int, addresses: Collection[str]) -> s
                 IPv6Address(group),
                 error.strerror,
             )
-    return member
+    return sock

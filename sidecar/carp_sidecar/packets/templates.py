@@ -1,4 +1,4 @@
-"""The frames that a group sends, encoded before they are needed: headers of adverts, and announcements."""
+"""Pre-encodes the frames of a CARP group: the headers of its adverts, and its gratuitous ARP."""
 
 __all__ = ["FrameTemplates", "backup_templates", "forwards_ipv6", "make_templates"]
 
@@ -21,34 +21,45 @@ _UNSPECIFIED = {4: "0.0.0.0", 6: "::"}
 
 @dataclass(frozen=True, slots=True)
 class FrameTemplates:
-    """The frames of one group on one interface. They are made again when an address or a MAC changes."""
+    """The pre-encoded frames of one group on one interface.
+
+    They are rebuilt when an address or a MAC changes.
+    """
 
     sources: Sequence[str]
-    """Our own address in each family that is used, or the unspecified one."""
+    """The source address of adverts in each family. It is unspecified if the host has none."""
     announcements: Mapping[str, Sequence[bytes]]
-    """By address."""
+    """The gratuitous ARP or unsolicited neighbor advertisements of each virtual IP."""
     is_router: bool
-    """Whether those of IPv6 addresses have the router flag."""
+    """Whether the neighbor advertisements have the router flag."""
     _as_master: Sequence[AdvertHeader]
     _as_backup: Sequence[AdvertHeader]
 
     def frames(self, packet: bytes, *, master: bool) -> list[bytes]:
-        """A packet as frames of every family. Only a master uses the virtual MAC, because switches send its traffic to the last sender."""
+        """Return a CARP packet as one frame per address family.
+
+        Only a master sends from the virtual MAC, because a switch forwards the traffic for a MAC to
+        the port on which it last saw that MAC.
+        """
         return [header.frame(packet) for header in (self._as_master if master else self._as_backup)]
 
     def frames_of_compatible(self, packets: Sequence[bytes], *, master: bool) -> list[bytes]:
-        """Only the first frame has the virtual MAC. A BSD may take over because of it, and a later one would take the MAC back here."""
+        """Return the frames for packets in Compatible mode, the protocol of the BSDs.
+
+        Only the first frame has the virtual MAC. A BSD may take over as soon as it receives that
+        frame, and a later frame from the virtual MAC would attract the traffic back to this host.
+        """
         first = self.frames(packets[0], master=master)[0]
         _, *others = (frame for packet in packets for frame in self.frames(packet, master=False))
         return [first, *others]
 
     def lost_header(self, newer: "FrameTemplates") -> AdvertHeader | None:
-        """That of the family in which ``newer`` does not send any more."""
+        """Return the header of an address family in which ``newer`` no longer sends, if any."""
         remaining = {6 if ":" in source else 4 for source in newer.sources}
         return next((header for header in self._as_backup if header.family not in remaining), None)
 
     def source_towards(self, peer: str) -> str:
-        """The source of a question to ``peer``."""
+        """Return the source address for a probe of ``peer``."""
         version = 6 if ":" in peer else 4
         return next(
             (source for source in self.sources if (":" in source) == (version == 6)),
@@ -59,48 +70,44 @@ class FrameTemplates:
 def make_templates(
     config: GroupConfig, plan: AddressPlan, link: Link, advert_link: Link, snapshot: Links
 ) -> FrameTemplates:
-    """Encode everything ``plan`` needs on ``link``, which has the addresses, and ``advert_link``, which may be the same."""
+    """Encode the frames of a group.
+
+    ``link`` has the addresses, and ``advert_link`` carries the adverts. They may be the same.
+    """
     versions = dict.fromkeys(address.version for address in config.addresses)
     if config.authentication.mode is Mode.STRICT:
-        versions = {
-            config.addresses[0].version: None
-        }  # one advert says it all; carp(4) wants one in each family
+        # A Strict advert covers all addresses, whereas carp(4) expects one in each family.
+        versions = {config.addresses[0].version: None}
     vips = set(plan.addresses)
     sources = [
         advert_source(snapshot, advert_link.index, version, vips) or _UNSPECIFIED[version]
         for version in versions
     ]
     is_router = forwards_ipv6(plan, link)
+    master_mac = plan.mac if advert_link.index == link.index else advert_link.mac
     return FrameTemplates(
         sources,
-        _announcements(plan, router=is_router),
+        {address: _announcements(plan.mac, address, is_router) for address in plan.addresses},
         is_router,
-        [
-            AdvertHeader(plan.mac if advert_link.index == link.index else advert_link.mac, source)
-            for source in sources
-        ],
+        [AdvertHeader(master_mac, source) for source in sources],
         [AdvertHeader(advert_link.mac, source) for source in sources],
     )
 
 
 def backup_templates(config: GroupConfig, advert_link: Link, snapshot: Links) -> FrameTemplates:
-    """Only what a Strict backup sends."""
+    """Encode only the header that a backup needs in Strict mode, kubecarp's own protocol."""
     version = config.addresses[0].version
     source = advert_source(snapshot, advert_link.index, version) or _UNSPECIFIED[version]
     return FrameTemplates([source], {}, False, (), [AdvertHeader(advert_link.mac, source)])
 
 
-def _announcements(plan: AddressPlan, *, router: bool) -> dict[str, list[bytes]]:
-    return {
-        address: [unsolicited_neighbor_advert(plan.mac, address, router=router)]
-        if ":" in address
-        else [gratuitous_arp_request(plan.mac, address), gratuitous_arp_reply(plan.mac, address)]
-        for address in plan.addresses
-    }
+def _announcements(mac: str, address: str, is_router: bool) -> list[bytes]:
+    if ":" in address:
+        return [unsolicited_neighbor_advert(mac, address, router=is_router)]
+    return [gratuitous_arp_request(mac, address), gratuitous_arp_reply(mac, address)]
 
 
 def forwards_ipv6(plan: AddressPlan, link: Link) -> bool:
-    """Whether the group has an IPv6 address, and the host is a router on ``link`` at this moment."""
-    return any(":" in address for address in plan.addresses) and bool(
-        read_sysctl(f"ipv6/conf/{link.name}/forwarding")
-    )
+    """Return whether the group has an IPv6 address, and IPv6 forwarding is on for ``link``."""
+    has_ipv6 = any(":" in address for address in plan.addresses)
+    return has_ipv6 and bool(read_sysctl(f"ipv6/conf/{link.name}/forwarding"))
