@@ -1,4 +1,9 @@
-"""The Kubernetes operator of kubecarp: it turns CarpGroups into what each node runs, and reports what the nodes see."""
+"""The Kubernetes operator of kubecarp, and the plugin ``kubectl carp``.
+
+A CarpGroup describes virtual IPs that fail over between nodes. The operator turns the CarpGroups
+into one CarpNode for each node, which says what that node has to run. It then summarizes the
+reports of the nodes in the status of each group. It takes no part in a failover.
+"""
 
 import carp_compat  # noqa: F401 - old imports keep working
 

@@ -1,4 +1,4 @@
-"""Entry point of ``carp-operator`` and ``python -m carp_operator``: the command line of the operator."""
+"""The command line of ``carp-operator``, which also runs as ``python -m carp_operator``."""
 
 __all__ = ["main"]
 
@@ -19,14 +19,15 @@ _DEFAULT_NAMESPACE = "kubecarp-system"
 @click.group(context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120})
 @click.version_option(__version__, prog_name="carp-operator")
 def main() -> None:
-    """Turns CarpGroup objects into what every node runs, and what the nodes report into their status.
+    """Turns CarpGroup objects into what every node runs, and node reports into their status.
 
-    `run` is the operator. It may be down for a day without any change for the addresses: the nodes elect their masters among themselves.
+    `run` is the operator. It may be down for a day without any change for the addresses: the nodes
+    elect their masters among themselves.
     """
 
 
-def _namespace() -> str:
-    """Where the operator is installed."""
+def _own_namespace() -> str:
+    """Return the namespace of our pod, or the default one outside a pod."""
     try:
         return _NAMESPACE_FILE.read_text().strip()
     except OSError:
@@ -36,7 +37,7 @@ def _namespace() -> str:
 @main.command()
 @click.option(
     "--namespace",
-    default=_namespace,
+    default=_own_namespace,
     metavar="NAME",
     help="Where Secrets and the lease are (default: the pod's own, else kubecarp-system).",
 )
@@ -136,9 +137,10 @@ def run(
 
 
 def _exit_now(code: int) -> NoReturn:
-    """Python's own exit waits without a deadline for threads and their locks, and those of kopf may still be ending.
+    """End the process without Python's own shutdown.
 
-    The Lease has been released by now, so only the log has something left to write.
+    That shutdown waits without a deadline for threads and their locks, and kopf's threads may still
+    be ending. The Lease has been released by now, so only the log is left to flush.
     """
     for handler in logging.getLogger().handlers:
         handler.flush()

@@ -1,4 +1,9 @@
-"""The operator's HTTP endpoints: /healthz (its loop goes round), /readyz (it acts, or another operator does) and /metrics."""
+"""The operator's HTTP endpoints.
+
+- ``/healthz`` fails if the reconcile loop hangs, so that the kubelet restarts the operator.
+- ``/readyz`` succeeds while this replica or another one acts on changes.
+- ``/metrics`` serves the metrics for Prometheus.
+"""
 
 __all__ = ["serve"]
 
@@ -18,10 +23,10 @@ from carp_common.webserver import HttpResponse, WebServer
 from carp_operator.api.errors import OperatorError
 from carp_protocol.host_port import parse_host_port
 
-_LOOP_ANSWER_S = 10.0
-"""Seconds that a request waits for the event loop."""
+_LOOP_TIMEOUT_S = 10.0
+"""How long a request waits for the event loop."""
 _STOP_S = 2.0
-"""Seconds that the end waits for a thread of the server."""
+"""How long the shutdown waits for each thread of the server."""
 
 _log = logging.getLogger(__name__)
 
@@ -33,30 +38,33 @@ async def serve(
     trouble: Callable[[], str],
     problem: Callable[[], str],
 ) -> AsyncIterator[None]:
-    """Listens on HOST:PORT while inside; empty: nowhere.
+    """Serve the endpoints at ``address`` (HOST:PORT) while the block runs.
 
-    ``trouble`` says why the process should be restarted, ``problem`` why it is not ready. Both are empty if all is well.
+    With an empty address, nothing is served. ``trouble`` returns why the process should be
+    restarted, and ``problem`` returns why it is not ready. Both return an empty string if all is
+    well.
     """
     if not address:
         yield
         return
     loop = asyncio.get_running_loop()
-    pages = {
-        "/healthz": lambda: _verdict(trouble()),
-        "/readyz": lambda: _verdict(problem()),
+    handlers = {
+        "/healthz": lambda: _probe_response(trouble()),
+        "/readyz": lambda: _probe_response(problem()),
         "/metrics": lambda: HttpResponse(200, metrics(), CONTENT_TYPE_LATEST),
     }
 
-    def page(path: str, _accept: str) -> HttpResponse:
-        if path not in pages:
+    def handle(path: str, _accept: str) -> HttpResponse:
+        if path not in handlers:
             return HttpResponse(404, b"not found; this server has /metrics, /healthz and /readyz\n")
-        return _make_in(loop, pages[path])
+        return _run_in_loop(loop, handlers[path])
 
     try:
-        servers = await asyncio.to_thread(_listen, address, page)
+        servers = await asyncio.to_thread(_listen, address, handle)
     except (OSError, ValueError) as error:
         raise OperatorError(
-            f"--metrics-address {address} cannot be used: {error}; give HOST:PORT, or nothing for none"
+            f"--metrics-address {address} cannot be used: "
+            f"{error}; give HOST:PORT, or nothing for none"
         ) from error
     stop = os.eventfd(0)
     threads = [
@@ -74,47 +82,62 @@ async def serve(
         os.close(stop)
 
 
-def _listen(address: str, page: Callable[[str, str], HttpResponse]) -> list[WebServer]:
-    """One server for each address of the host, because a name may have one of each IP version. Raises OSError and ValueError."""
-    host, port = parse_host_port(
-        address if ":" in address else f":{address}"
-    )  # A port alone means every address.
-    # Kubelet asks at the address of the pod like any other client, so a ration would let those get the operator restarted.
-    listen = partial(WebServer, port=port, page=page, rationed=False)
+def _listen(address: str, handle: Callable[[str, str], HttpResponse]) -> list[WebServer]:
+    """Create one server for each address of the host, because a name may have IPv4 and IPv6.
+
+    Raises OSError and ValueError.
+    """
+    # A port without a host means all addresses.
+    host, port = parse_host_port(address if ":" in address else f":{address}")
+    # The kubelet probes the pod's address like any other client. With a rate limit, other clients
+    # could make the probes fail and get the operator restarted.
+    listen = partial(WebServer, port=port, page=handle, rationed=False)
     if not host:
         return [listen(host)]
-    hosts = {str(found[0]) for *_, found in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
+    hosts = {
+        str(sockaddr[0]) for *_, sockaddr in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    }
     with contextlib.ExitStack() as on_failure:
         servers = [
-            on_failure.enter_context(contextlib.closing(listen(one, dual_stack=False)))
-            for one in hosts
+            on_failure.enter_context(contextlib.closing(listen(resolved, dual_stack=False)))
+            for resolved in hosts
         ]
         on_failure.pop_all()
     return servers
 
 
-def _make_in(loop: asyncio.AbstractEventLoop, make: Callable[[], HttpResponse]) -> HttpResponse:
-    """The server calls us in its threads, but only the event loop may read what the operator knows."""
-    made: concurrent.futures.Future[HttpResponse] = concurrent.futures.Future()
+def _run_in_loop(
+    loop: asyncio.AbstractEventLoop, handler: Callable[[], HttpResponse]
+) -> HttpResponse:
+    """Run a handler in the event loop, and wait for its response.
 
-    def answer() -> None:
+    The web server calls us in its own threads, but only the event loop may read the operator's
+    state.
+    """
+    future: concurrent.futures.Future[HttpResponse] = concurrent.futures.Future()
+
+    def respond() -> None:
         try:
-            made.set_result(make())
-        except Exception:  # noqa: BLE001 - a defect in a page must not end the operator
-            _log.exception("a page failed because of an internal error")
-            made.set_result(
+            future.set_result(handler())
+        except Exception:  # noqa: BLE001 - a bug in an endpoint must not end the operator
+            _log.exception("an HTTP endpoint failed because of an internal error")
+            future.set_result(
                 HttpResponse(500, b"internal error; the log of the operator says more\n")
             )
 
     try:
-        loop.call_soon_threadsafe(answer)
-        return made.result(_LOOP_ANSWER_S)
+        loop.call_soon_threadsafe(respond)
+        return future.result(_LOOP_TIMEOUT_S)
     except RuntimeError:  # The loop is closed.
-        return _verdict("the operator is stopping")
+        return _probe_response("the operator is stopping")
     except TimeoutError:
-        return _verdict(f"the event loop did not answer within {_LOOP_ANSWER_S:g} s")
+        return _probe_response(f"the event loop did not answer within {_LOOP_TIMEOUT_S:g} s")
 
 
-def _verdict(reason: str) -> HttpResponse:
-    """``reason`` is empty if all is well."""
-    return HttpResponse(503, f"{reason}\n".encode()) if reason else HttpResponse(200, b"ok\n")
+def _probe_response(error_message: str) -> HttpResponse:
+    """Return 503 with the message, or 200 if the message is empty."""
+    return (
+        HttpResponse(503, f"{error_message}\n".encode())
+        if error_message
+        else HttpResponse(200, b"ok\n")
+    )

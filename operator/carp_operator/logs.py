@@ -1,4 +1,7 @@
-"""Logs of the operator: one JSON object or one line of text per event, with the keys that the sidecar and the agent use."""
+"""Configures the operator's log: one JSON object or one line of text for each record.
+
+The JSON keys are the same as in the other programs of kubecarp.
+"""
 
 __all__ = ["configure"]
 
@@ -8,17 +11,20 @@ import sys
 from carp_common.logs import BackgroundLogHandler, JsonFormatter
 from carp_common.output import escape_unencodable, printable
 
-_NOISY = {
+_LIBRARY_LEVELS = {
     "kopf": logging.CRITICAL,
     "urllib3": logging.WARNING,
     "aiohttp": logging.WARNING,
     "asyncio": logging.WARNING,
 }
-"""Libraries whose logs repeat ours. kopf logs a traceback when a watch fails, and we log the cause."""
+"""The lowest level that is logged for libraries whose messages repeat ours.
+
+For example, kopf logs a traceback when a watch fails, and we log the cause.
+"""
 
 
-class _Text(logging.Formatter):
-    """A name or a message of an object cannot begin a line or move the cursor."""
+class _TextFormatter(logging.Formatter):
+    """Escapes control characters, so that text from an object cannot forge a log line."""
 
     def format(self, record: logging.LogRecord) -> str:
         line = f"{self.formatTime(record)} {record.levelname:<7} {record.getMessage()}"
@@ -27,11 +33,11 @@ class _Text(logging.Formatter):
 
 
 def configure(style: str, level: str) -> None:
-    """``style``: json, text, or auto: text on a terminal."""
+    """Log to stdout. ``style`` is json, text, or auto, which means text only on a terminal."""
     escape_unencodable(sys.stdout)
     handler = BackgroundLogHandler(sys.stdout, program="carp_operator")
     as_text = style == "text" or (style == "auto" and sys.stdout.isatty())
-    handler.setFormatter(_Text() if as_text else JsonFormatter())
+    handler.setFormatter(_TextFormatter() if as_text else JsonFormatter())
     logging.basicConfig(level=level.upper(), handlers=[handler], force=True)
-    for name, lowest in _NOISY.items():
+    for name, lowest in _LIBRARY_LEVELS.items():
         logging.getLogger(name).setLevel(max(lowest, logging.getLevelName(level.upper())))

@@ -1,4 +1,4 @@
-"""Figures of the operator for Prometheus (docs/reference/metrics.md)."""
+"""The operator's metrics for Prometheus. The manual's page on monitoring describes them."""
 
 __all__ = ["Metrics"]
 
@@ -7,11 +7,11 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, gene
 from carp_operator.api.outages import outage_of, read_outages
 from carp_operator.plan.world import World
 
-_SECONDS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+_DURATION_BUCKETS_S = (0.001, 0.005, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 
 class Metrics:
-    """One registry; ``text`` is what a scrape gets."""
+    """Holds all metrics in one registry. ``text`` renders them for a scrape."""
 
     def __init__(self) -> None:
         self._registry = CollectorRegistry()
@@ -21,7 +21,7 @@ class Metrics:
         self.duration = Histogram(
             "carp_operator_reconcile_duration_seconds",
             "From the change to everything written",
-            buckets=_SECONDS,
+            buckets=_DURATION_BUCKETS_S,
             registry=self._registry,
         )
         self.writes = Counter(
@@ -77,10 +77,8 @@ class Metrics:
             ["result"],
             registry=self._registry,
         )
-        for result in (
-            "ok",
-            "error",
-        ):  # Prometheus sees no increase in a series that begins with it.
+        # Both series start at 0, because Prometheus would miss an increase in their first sample.
+        for result in ("ok", "error"):
             self.pod_marks.labels(result)
         self.last_reconcile = Gauge(
             "carp_operator_last_reconcile_timestamp_seconds",
@@ -89,7 +87,10 @@ class Metrics:
         )
 
     def text(self, world: World | None) -> bytes:
-        """The exposition, with the objects counted now; without a world if this operator does not act."""
+        """Update the gauges from ``world``, the cached objects, and render all metrics.
+
+        ``world`` is None in a replica that is not the acting leader.
+        """
         self.leader.set(world is not None)
         world = world or World()
         self.objects.labels("CarpGroup").set(len(world.groups))
@@ -113,15 +114,19 @@ class Metrics:
         return generate_latest(self._registry)
 
     def _count_unserved(self, world: World) -> None:
-        """One series for each Service, or for the group if a user has written it."""
+        """Set one series for each Service whose clients get no answer.
+
+        A group without Services gets one series with an empty name.
+        """
         self.unserved.clear()
         for group in world.groups.values():
-            if not (outages := read_outages(group.status.raw)):
+            outages = read_outages(group.status.raw)
+            if not outages:
                 continue
             names = [
-                one.key
-                for one in world.services.values()
-                if group.status.addresses.intersection(map(str, one.addresses))
+                service.key
+                for service in world.services.values()
+                if group.status.addresses.intersection(map(str, service.addresses))
             ]
             for name in names or [""]:
                 if outage := outage_of(name, outages):

@@ -1,4 +1,12 @@
-"""One run of the operator: wait for the lease, learn the world, then watch and reconcile. If the watches end, learn again."""
+"""The operator's main loop: wait for the Lease, list all objects, then watch and reconcile.
+
+Several replicas of the operator may run, and the one that holds the Lease is the leader. The leader
+works in terms. A term starts with an empty cache and lasts until its watches fail, so nothing that
+was cached before an outage is trusted afterwards. A replica that loses the Lease waits for it
+again.
+
+The HTTP endpoints and the marking of pods (``controller/marker.py``) run in every replica.
+"""
 
 __all__ = ["Settings", "run"]
 
@@ -40,18 +48,24 @@ from carp_protocol.auth import PASSWORD_LENGTH, STRICT_KEY_LENGTH
 from carp_protocol.config import Mode
 
 _RELIST_S = 300.0
-"""What a broken watch may have missed is made good by then."""
-_HANGS_S = 180.0
-"""The loop goes round at least each minute, and a request with its pauses takes less than two."""
+"""All objects are listed again at this interval, in case a watch has missed something."""
+_HUNG_AFTER_S = 180.0
+"""The reconcile loop counts as hung after this time without progress.
+
+It runs at least once a minute, and a request with all its retries takes less than two.
+"""
 _RETRY_S = (0.5, 5.0)
-"""First and longest pause between two terms. After a term that was longer than the longest pause, the next pause is short again."""
+"""The first and the longest pause between two terms.
+
+After a term that lasted longer than the longest pause, the backoff starts over.
+"""
 
 _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """What the command line says."""
+    """The options of ``carp-operator run``."""
 
     namespace: str
     first_vhid: int = 1
@@ -61,20 +75,24 @@ class Settings:
     services: bool = True
     """Give addresses to Services of type LoadBalancer."""
     classless: bool = True
-    """Also to those without a loadBalancerClass."""
+    """Also give addresses to Services without a loadBalancerClass."""
     node_labels: bool = False
     mark_pods: bool = False
 
 
 def make_key(mode: Mode) -> bytes:
-    """A new key as a ring holds it: 64 hexadecimal digits, or a password as long as carp(4) allows."""
+    """Generate a key for authenticating the adverts of a group.
+
+    It has 64 hexadecimal digits in Strict mode. Otherwise it is a password of the greatest length
+    that carp(4) allows.
+    """
     if mode is Mode.STRICT:
         return secrets.token_hex(STRICT_KEY_LENGTH).encode()
     return secrets.token_urlsafe(PASSWORD_LENGTH)[:PASSWORD_LENGTH].encode()
 
 
 class _Term:
-    """From the first list to the end of the watches: what was learned before is not used afterwards."""
+    """One term of the leader: a cache, the watches that fill it, and the loops that read it."""
 
     def __init__(self, settings: Settings, api: Api, metrics: Metrics, identity: str) -> None:
         self.cache = Cache(settings.first_vhid, settings.last_vhid)
@@ -89,27 +107,29 @@ class _Term:
         if settings.services:
             self.watches.append(watches(None, SERVICES))
         self._services = settings.services
-        self.learnt = False
-        """The world is known: from then on the loop is to turn."""
+        self.is_synced = False
+        """Whether the cache has all first lists. The reconcile loop runs from then on."""
         self._namespace = settings.namespace
         self._api = api
 
-    def trouble(self) -> str:
-        """Why the process should be started again; empty if it should not."""
-        silent_s = time.monotonic() - self.reconciler.last_step_s
-        return f"the loop hangs for {silent_s:.0f} s" if self.learnt and silent_s > _HANGS_S else ""
+    def liveness_error(self) -> str:
+        """Return why the process should be restarted, or an empty string for ``/healthz``."""
+        idle_s = time.monotonic() - self.reconciler.last_step_s
+        is_hung = self.is_synced and idle_s > _HUNG_AFTER_S
+        return f"the loop hangs for {idle_s:.0f} s" if is_hung else ""
 
     async def work(self) -> None:
-        """Until the API server refuses what it needs: ApiError or WatchError. Raises what a bug raises."""
+        """Watch and reconcile until an ApiError or a WatchError. Any other exception is a bug."""
         await check_definitions(self._api, services=self._services)
-        await until_one_ends(self._reconcile(), *(one.run() for one in self.watches))
+        await until_one_ends(self._reconcile(), *(watch.run() for watch in self.watches))
 
     async def _reconcile(self) -> None:
         if self._services:
             await refresh_api_servers(self._api, self.cache)
-        # A plan before the first lists would take "not seen yet" for "gone", and remove groups from their nodes.
-        for one in self.watches:
-            await one.has_listed.wait()
+        # A plan before the first lists would take an object that has not arrived yet for a deleted
+        # one, and remove groups from their nodes.
+        for watch in self.watches:
+            await watch.has_listed.wait()
         world = self.cache.world
         _log.info(
             "carp-operator %s knows %d groups and %d nodes",
@@ -118,18 +138,19 @@ class _Term:
             len(world.nodes),
         )
         self.reconciler.last_step_s = time.monotonic()
-        self.learnt = True
-        await until_one_ends(self.reconciler.run(), self._labels.run(), self._relist_now_and_then())
+        self.is_synced = True
+        await until_one_ends(self.reconciler.run(), self._labels.run(), self._relist_periodically())
 
     def _wake(self) -> None:
         self.reconciler.wake()
         self._labels.wake()
 
-    async def _relist_now_and_then(self) -> None:
-        """When the watches may have missed something, and from time to time."""
+    async def _relist_periodically(self) -> None:
+        """List all objects at an interval, and whenever a watch may have missed something."""
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_RELIST_S * random.uniform(0.9, 1.1)):  # noqa: S311  jitter
+                interval_s = _RELIST_S * random.uniform(0.9, 1.1)  # noqa: S311  jitter
+                async with asyncio.timeout(interval_s):
                     await self._needs_list.wait()
             self._needs_list.clear()
             try:
@@ -144,7 +165,7 @@ class _Term:
 
 
 class _Leader:
-    """What this operator does while it has the lease. When the watches end, so does the term, and the next one begins."""
+    """Runs one term after the other while this replica holds the Lease."""
 
     def __init__(self, settings: Settings, api: Api, metrics: Metrics) -> None:
         self._identity = f"{socket.gethostname()}_{os.getpid()}_{secrets.token_hex(4)}"
@@ -155,53 +176,53 @@ class _Leader:
         )
         self._new_term = partial(_Term, settings, api, metrics, self._identity)
         self._term: _Term | None = None
-        self._problem = ""
+        self._readiness_error = ""
 
-    def trouble(self) -> str:
-        """Why the process should be restarted; empty if it should not."""
-        return self._term.trouble() if self._term else ""
+    def liveness_error(self) -> str:
+        """Return why the process should be restarted, or an empty string for ``/healthz``."""
+        return self._term.liveness_error() if self._term else ""
 
     def world(self) -> World | None:
-        """What it acts on; None if it does not act."""
+        """Return the cached objects, or None if this replica does not act on changes now."""
         term = self._term
-        if term and term.learnt and all(one.are_open for one in term.watches):
+        if term and term.is_synced and all(watch.are_open for watch in term.watches):
             return term.cache.world
         return None
 
-    def problem(self) -> str:
-        """Why changes wait; empty if they do not, or if another operator acts on them."""
+    def readiness_error(self) -> str:
+        """Return why no replica acts on changes, or an empty string for ``/readyz``."""
         if self.world() is not None:
             return ""
-        return self._problem or (self.lease.problem if self.lease else "")
+        return self._readiness_error or (self.lease.problem if self.lease else "")
 
     async def lead(self) -> None:
-        """Until the lease is lost. Raises what a bug raises."""
+        """Work until the Lease is lost. An exception means a bug."""
         await until_one_ends(self._work(), *([self.lease.hold()] if self.lease else []))
 
     async def _work(self) -> None:
         backoff = Backoff(*_RETRY_S)
-        self._problem = "the operator has not read the cluster yet"
+        self._readiness_error = "the operator has not read the cluster yet"
         try:
             while True:
                 began_s = time.monotonic()
-                retry_after_s = await self._serve_term()
+                retry_after_s = await self._run_term()
                 if time.monotonic() - began_s > _RETRY_S[1]:
                     backoff.reset()
                 await asyncio.sleep(retry_after_s + backoff.next_s())
         finally:
-            self._problem = ""
+            self._readiness_error = ""
 
-    async def _serve_term(self) -> float:
-        """Until the watches end. Returns the seconds for which an overloaded API server has asked us to wait."""
+    async def _run_term(self) -> float:
+        """Run one term. Return the pause that an overloaded API server has asked for, or 0."""
         term = self._new_term()
         self._term = term
         try:
             await term.work()
         except (ApiError, WatchError) as error:
-            is_same_outage = not term.learnt and str(error) == self._problem
+            is_same_outage = not term.is_synced and str(error) == self._readiness_error
             if not is_same_outage:
                 _log.warning("changes wait until the operator can watch the cluster: %s", error)
-            self._problem = str(error)
+            self._readiness_error = str(error)
             if isinstance(error, ApiError):
                 return error.retry_after_s
         finally:
@@ -210,26 +231,29 @@ class _Leader:
 
 
 async def run(settings: Settings, api: Api) -> int:
-    """Until SIGTERM or SIGINT (0), or a bug (1). A lease that is lost, as when the API server is away, is waited for again."""
+    """Run the operator, and return the exit code: 0 after SIGTERM or SIGINT, 1 after a bug.
+
+    If the Lease is lost, as during an outage of the API server, the operator waits for it again.
+    """
     metrics = Metrics()
     stop = asyncio.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(signal_number, stop.set)
     leader = _Leader(settings, api, metrics)
     lease = leader.lease
     async with (
         serve(
             settings.metrics_address,
             lambda: metrics.text(leader.world()),
-            leader.trouble,
-            leader.problem,
+            leader.liveness_error,
+            leader.readiness_error,
         ),
         marking(api, metrics, enabled=settings.mark_pods),
     ):
         while not lease or await unless_stopped(lease.acquire(), stop):
             try:
                 lease_is_lost = await unless_stopped(leader.lead(), stop)
-            except Exception:  # noqa: BLE001  what is left is to say so, and to let the next one in
+            except Exception:  # noqa: BLE001  log it, and let another replica take over
                 _log.exception("the operator ends because of a bug; please report it")
                 return 1
             finally:

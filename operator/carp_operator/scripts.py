@@ -1,4 +1,8 @@
-"""The commands that pip installs. If packages of the extra ``operator`` are missing, each says so in one sentence."""
+"""The entry points of the commands that pip installs.
+
+Their dependencies are optional extras. If one is missing, the command prints how to install it
+instead of a traceback.
+"""
 
 __all__ = ["carp_operator", "kubectl_carp", "kubectl_complete_carp"]
 
@@ -7,17 +11,17 @@ from importlib import import_module
 
 
 def carp_operator() -> object:
-    """``carp-operator``."""
+    """Run ``carp-operator``."""
     return _run("carp_operator.__main__", "operator")
 
 
 def kubectl_carp() -> object:
-    """``kubectl-carp``, which kubectl runs as ``kubectl carp``."""
+    """Run ``kubectl-carp``, which kubectl starts for ``kubectl carp``."""
     return _run("carp_operator.cli.main", "kubectl")
 
 
 def kubectl_complete_carp() -> object:
-    """``kubectl_complete-carp``, which kubectl asks for completions."""
+    """Run ``kubectl_complete-carp``, which kubectl starts for shell completion."""
     sys.argv.insert(1, "__complete")
     return kubectl_carp()
 
@@ -29,6 +33,7 @@ def _run(module: str, extra: str) -> object:
         if (error.name or "").startswith("carp_"):
             raise
         sys.exit(
-            f"The Python package {error.name} is missing. In a clone of kubecarp, run: pip install '.[{extra}]'"
+            f"The Python package {error.name} is missing. "
+            f"In a clone of kubecarp, run: pip install '.[{extra}]'"
         )
     return program.main()

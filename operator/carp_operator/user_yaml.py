@@ -1,4 +1,8 @@
-"""The YAML of users: manifests, lists of nodes and kubeconfigs. It is measured before anything is built from it."""
+"""Reads the YAML files that users provide: manifests, lists of nodes and kubeconfigs.
+
+A small YAML file can expand to a huge or very deep value. So its size and depth are checked on the
+parser's events, before any Python object is built.
+"""
 
 __all__ = ["read_yaml"]
 
@@ -13,93 +17,100 @@ from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.user_text import MAX_DEPTH, odd_characters
 
 _MAX_BYTES = 16 * MB
-"""Of a file, and of what its aliases add to it. A thousand groups are below 1 MB."""
+"""The limit for a file, and for what its aliases add. A thousand groups need less than 1 MB."""
 _VALUE_BYTES = 32
-"""What a value counts beside its text, so that empty values have a limit too."""
+"""Each value counts this much in addition to its text, which limits empty values too."""
 _FAST_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
 def read_yaml(
     path: str, loader: type[yaml.SafeLoader] = yaml.SafeLoader
 ) -> tuple[list[Any], list[Problem]]:
-    """The documents in a file or ``-``, and the lines with characters that were probably not meant. Raises ConfigError."""
+    """Read a YAML file, or stdin for ``-``. Raises ConfigError.
+
+    Returns the documents, and a warning for each line with a character that is probably a mistake.
+    """
     text = read_text(path, _MAX_BYTES, stdin=True)
-    oddities = [
-        Problem(path, f"line {number} {sentence}") for number, sentence in odd_characters(text)
+    warnings = [
+        Problem(path, f"line {number} {message}") for number, message in odd_characters(text)
     ]
     try:
         try:
-            _measure(yaml.parse(text, _FAST_LOADER))
-        except yaml.YAMLError:  # The parser in C is much faster, but it rejects a few files that the one in Python accepts.
-            _measure(yaml.parse(text, loader))
-        return [
-            document for document in yaml.load_all(text, loader) if document is not None
-        ], oddities
-    except _BeyondLimit as error:
-        sentence = str(error)
+            _check_limits(yaml.parse(text, _FAST_LOADER))
+        except yaml.YAMLError:
+            # The parser in C is much faster, but rejects a few files that the one in Python
+            # accepts.
+            _check_limits(yaml.parse(text, loader))
+        documents = yaml.load_all(text, loader)
+        return [document for document in documents if document is not None], warnings
+    except _LimitExceeded as error:
+        message = str(error)
     except yaml.MarkedYAMLError as error:
         where = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
-        sentence = f"{where}{error.problem or 'not valid YAML'}"
-    except (
-        yaml.YAMLError,
-        ValueError,
-        LookupError,
-        AttributeError,
-    ) as error:  # The last two come from a wrong tag, as in !!bool maybe.
-        sentence = f"is not valid YAML: {' '.join(str(error).split())}"
-    raise ConfigError([*oddities, Problem(path, sentence)])
+        message = f"{where}{error.problem or 'not valid YAML'}"
+    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:
+        # The last two come from a value that does not fit its tag, as in "!!bool maybe".
+        message = f"is not valid YAML: {' '.join(str(error).split())}"
+    raise ConfigError([*warnings, Problem(path, message)])
 
 
-class _BeyondLimit(Exception):
-    """The message says which limit."""
+class _LimitExceeded(Exception):
+    """The YAML is too large or too deep. The message says which, and where."""
 
 
 @dataclass(slots=True)
-class _Value:
-    """How large and how deep a value is, with its aliases written out."""
+class _Extent:
+    """The size and the depth that a value has once its aliases are expanded."""
 
     size: int = _VALUE_BYTES
     depth: int = 0
     complete: bool = True
 
 
-def _measure(events: Iterable[Any]) -> None:
-    """Raises _BeyondLimit. Nine lines that each name the line before ten times stand for a billion values."""
+def _check_limits(events: Iterable[Any]) -> None:
+    """Raise _LimitExceeded if the parser's events describe too large or too deep a value.
+
+    Nine lines that each refer to the line before ten times expand to a billion values. So we
+    remember the extent of each anchor, and add it up for each alias instead of expanding it.
+    """
 
     def line(event: Any) -> str:
         return f"line {event.start_mark.line + 1}"
 
-    unfinished = [_Value()]
-    anchors: dict[str | None, _Value] = {}
-    added = 0
+    open_collections = [_Extent()]
+    anchors: dict[str | None, _Extent] = {}
+    aliased_bytes = 0
     for event in events:
         if isinstance(event, yaml.ScalarEvent):
-            value = anchors[event.anchor] = _Value(_VALUE_BYTES + len(event.value))
+            value = anchors[event.anchor] = _Extent(_VALUE_BYTES + len(event.value))
         elif isinstance(event, yaml.CollectionStartEvent):
-            value = anchors[event.anchor] = _Value(depth=1, complete=False)
+            value = anchors[event.anchor] = _Extent(depth=1, complete=False)
         elif isinstance(event, yaml.CollectionEndEvent):
-            value = unfinished.pop()
+            value = open_collections.pop()
             value.complete = True
         elif isinstance(event, yaml.AliasEvent):
-            value = anchors.get(event.anchor, _Value())  # The loader reports an unknown one.
-            added += value.size
+            value = anchors.get(event.anchor, _Extent())  # The loader reports an unknown one.
+            aliased_bytes += value.size
             if not value.complete:
-                raise _BeyondLimit(
-                    f"{line(event)}: the alias *{event.anchor} is inside of what it names; remove it"
+                raise _LimitExceeded(
+                    f"{line(event)}: the alias *{event.anchor} is inside of what it names; "
+                    "remove it"
                 )
-            if added > _MAX_BYTES:
-                raise _BeyondLimit(
-                    f"{line(event)}: aliases expand to more than {_MAX_BYTES // MB} MB; use fewer of them"
+            if aliased_bytes > _MAX_BYTES:
+                raise _LimitExceeded(
+                    f"{line(event)}: aliases expand to more than {_MAX_BYTES // MB} MB; "
+                    "use fewer of them"
                 )
         else:
             continue
-        if len(unfinished) - 1 + value.depth > MAX_DEPTH:
-            raise _BeyondLimit(
-                f"{line(event)}: is nested more than {MAX_DEPTH} levels deep; look for brackets that are not closed"
+        if len(open_collections) - 1 + value.depth > MAX_DEPTH:
+            raise _LimitExceeded(
+                f"{line(event)}: is nested more than {MAX_DEPTH} levels deep; "
+                "look for brackets that are not closed"
             )
         if value.complete:
-            parent = unfinished[-1]
+            parent = open_collections[-1]
             parent.size += value.size
             parent.depth = max(parent.depth, value.depth + 1)
         else:
-            unfinished.append(value)
+            open_collections.append(value)

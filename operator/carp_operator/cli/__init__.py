@@ -1,1 +1,5 @@
-"""``kubectl carp``: what a person asks and orders. Knows clusters through ``kube.api`` alone, and no cluster at all for ``render``."""
+"""``kubectl carp``, the kubectl plugin that shows CarpGroups and moves their virtual IPs.
+
+``main.py`` is the entry point, and each command has a module of its name. ``cluster.py`` sends all
+requests to the API server. ``static/`` serves the commands that need no cluster.
+"""

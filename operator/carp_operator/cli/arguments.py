@@ -1,4 +1,7 @@
-"""Names of groups and nodes as arguments, completed from the cluster. A cluster that does not answer at once completes nothing."""
+"""Shell completion for arguments that name a group or a node.
+
+The names come from the API server. If it fails or is slow, nothing is offered.
+"""
 
 __all__ = ["complete_groups", "complete_nodes"]
 
@@ -15,63 +18,62 @@ from carp_operator.api.errors import OperatorError
 from .cluster import Cluster
 from .session import Session
 
-_PATIENCE_S = 2.0
-"""Who presses TAB does not wait longer."""
+_TIMEOUT_S = 2.0
+"""A user who has pressed TAB will not wait longer."""
 
 
-class _TooSlow(Exception):
-    """The cluster has not answered."""
+class _Timeout(Exception):
+    """The API server has not answered in time."""
 
 
 def complete_groups(
     context: click.Context, _parameter: click.Parameter, incomplete: str
 ) -> list[str]:
+    """Return the names of CarpGroups that begin with ``incomplete``."""
     return _complete(context, incomplete, lambda cluster: cluster.groups())
 
 
 def complete_nodes(
     context: click.Context, _parameter: click.Parameter, incomplete: str
 ) -> list[str]:
+    """Return the names of nodes that begin with ``incomplete``."""
     return _complete(context, incomplete, lambda cluster: cluster.nodes() or cluster.carp_nodes())
 
 
 def _complete(
-    context: click.Context, incomplete: str, ask: Callable[[Cluster], object]
+    context: click.Context, incomplete: str, fetch: Callable[[Cluster], Iterable[str]]
 ) -> list[str]:
+    """Return the matching names, except those that are already on the command line."""
     session = context.ensure_object(Session)
-    given = set(_texts(context.params.values()))
+    typed = set(_strings(context.params.values()))
     try:
-        with _alarm(_PATIENCE_S):
-            known = ask(session.cluster)
-    except (OperatorError, _TooSlow):
+        with _alarm(_TIMEOUT_S):
+            names = fetch(session.cluster)
+    except (OperatorError, _Timeout):
         return []
-    return (
-        sorted(name for name in known if name.startswith(incomplete) and name not in given)
-        if isinstance(known, dict)
-        else []
-    )
+    return sorted(name for name in names if name.startswith(incomplete) and name not in typed)
 
 
-def _texts(values: Iterable[object]) -> Iterator[str]:
-    """Every text among the parameters so far."""
+def _strings(values: Iterable[object]) -> Iterator[str]:
+    """Yield all strings among the values of parameters, including those inside tuples."""
     for value in values:
         if isinstance(value, str):
             yield value
         elif isinstance(value, tuple):
-            yield from _texts(value)
+            yield from _strings(value)
 
 
 @contextlib.contextmanager
 def _alarm(seconds: float) -> Iterator[None]:
-    """Raises _TooSlow after this time, whatever is waited for."""
+    """Raise _Timeout in the block after ``seconds``. A signal interrupts any blocking call."""
 
-    def ring(_number: int, _frame: FrameType | None) -> NoReturn:
-        raise _TooSlow
+    def on_alarm(_number: int, _frame: FrameType | None) -> NoReturn:
+        raise _Timeout
 
-    before = signal.signal(signal.SIGALRM, ring)
+    old_handler = signal.signal(signal.SIGALRM, on_alarm)
     signal.setitimer(signal.ITIMER_REAL, seconds)
     try:
         yield
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, before)
+        signal.signal(signal.SIGALRM, old_handler)

@@ -1,4 +1,7 @@
-"""``kubectl carp balance``: shares the groups evenly among the nodes, by one handover after the other."""
+"""``kubectl carp balance``: distributes the groups evenly among the nodes.
+
+It plans which groups should get another master, and then runs one handover after the other.
+"""
 
 __all__ = ["Move", "command", "plan_moves"]
 
@@ -15,11 +18,12 @@ from .snapshot import GroupSnapshot
 from .terminal import Screen, compact_table
 from .views import addresses
 
-_HELP = """Balances the groups among nodes. After nodes have restarted one after the other, a few of them have most of the groups,
-because a group stays where it is when a node comes back.
+_HELP = """Balances the groups among nodes. After nodes have restarted one after the other, a few of
+them have most of the groups, because a group stays where it is when a node comes back.
 
-Groups move by handovers, without loss, until no node is master of two groups more than another one. Groups with `preemption` stay,
-because they return to their best member anyway, and so do groups in Compatible mode.
+Groups move by handovers, without loss, until no node is master of two groups more than another one.
+Groups with `preemption` stay, because they return to their best member anyway, and so do groups in
+Compatible mode.
 
 \b
 examples:
@@ -30,7 +34,7 @@ examples:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """A group that should have another master."""
+    """A group, and the node that should become its master."""
 
     group: GroupSnapshot
     to: str
@@ -44,68 +48,71 @@ class Move:
 @cluster_options()
 @click.pass_obj
 def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> int:
-    """The command."""
+    """Run ``kubectl carp balance``, and return the exit code."""
     screen = Screen()
     moves = plan_moves(session.cluster.groups().values())
     if not moves:
         screen.say("the groups are balanced, or cannot move")
-    elif dry_run:
-        screen.show(
-            compact_table(
-                ("GROUP", "ADDRESSES", "FROM", "TO"),
-                ((m.group.name, addresses(m.group), m.group.master, m.to) for m in moves),
-            )
-        )
-    else:
-        return max(
-            hand_over(session, move.group, move.to, timeout, no_wait=no_wait) for move in moves
-        )
-    return DONE
+        return DONE
+    if dry_run:
+        cells = [
+            (move.group.name, addresses(move.group), move.group.master, move.to) for move in moves
+        ]
+        screen.show(compact_table(("GROUP", "ADDRESSES", "FROM", "TO"), cells))
+        return DONE
+    return max(hand_over(session, move.group, move.to, timeout, no_wait=no_wait) for move in moves)
 
 
 def plan_moves(groups: Iterable[GroupSnapshot]) -> list[Move]:
-    """The moves after which no node is master of two groups more than another one that could have one of them."""
-    groups = list(groups)  # An iterator would be empty after the first of three passes.
-    # In Compatible mode a handover cannot name its successor, and a group that preempts would return to its best member.
+    """Return the handovers that balance the groups.
+
+    The load of a node is the number of groups that it is master of. We repeatedly move one group
+    across the largest difference in load, until no possible move has a difference of two or more.
+    """
+    # We go through the groups three times, so an iterator would not do.
+    groups = list(groups)
+    # In Compatible mode a handover cannot name its successor. A group with preemption would return
+    # to its best member.
     movable = {
-        one.name: one
-        for one in groups
-        if one.master and one.mode is Mode.STRICT and not one.preempts
+        group.name: group
+        for group in groups
+        if group.master and group.mode is Mode.STRICT and not group.preempts
     }
-    masters = {one.name: one.master for one in groups if one.master}
-    load = {member.node: 0 for one in groups for member in one.members if member.ready}
+    masters = {group.name: group.master for group in groups if group.master}
+    load = {member.node: 0 for group in groups for member in group.members if member.ready}
     for master in masters.values():
         load[master] = load.get(master, 0) + 1
     while steps := _possible_steps(movable, masters, load):
         difference, name, node = max(steps)
         if difference < 2:
-            break  # A move would even nothing out. With a difference of one, the two nodes would only swap their loads.
+            # With a difference of one, the two nodes would only swap their loads.
+            break
         load[masters[name]] -= 1
         load[node] += 1
         masters[name] = node
-    # A group may have been moved several times on paper, but it needs only one handover.
+    # The loop may have moved a group several times, but it needs only one handover.
     return [
-        Move(one, masters[name])
-        for name, one in sorted(movable.items())
-        if masters[name] != one.master
+        Move(group, masters[name])
+        for name, group in sorted(movable.items())
+        if masters[name] != group.master
     ]
 
 
 def _possible_steps(
     movable: Mapping[str, GroupSnapshot], masters: Mapping[str, str], load: Mapping[str, int]
 ) -> list[tuple[int, str, str]]:
-    """For each group and each other node that could have it: how many groups more its master has, its name, and that node."""
+    """Return each possible move as (difference in load, name of the group, new master)."""
     steps = []
     for name, group in movable.items():
         master = masters[name]
         steps += [
-            (load[master] - load[node], name, node) for node in _others(group) if node != master
+            (load[master] - load[node], name, node) for node in _candidates(group) if node != master
         ]
     return steps
 
 
-def _others(group: GroupSnapshot) -> list[str]:
-    """Members that could have the addresses as well as the master."""
+def _candidates(group: GroupSnapshot) -> list[str]:
+    """Return the members that could serve the group as well as its master does."""
     master = group.member(group.master)
-    able = [one for one in group.members if one.ready and not one.fitness.level]
-    return [one.node for one in able if master and one.demotion <= master.demotion]
+    healthy = [member for member in group.members if member.ready and not member.fitness.level]
+    return [member.node for member in healthy if master and member.demotion <= master.demotion]

@@ -1,6 +1,10 @@
-"""The cluster as ``kubectl carp`` uses it: a few reads, three annotations, a condition. Every failure is a sentence that says what to do.
+"""All requests that ``kubectl carp`` sends to the API server.
 
-Needs to read CarpGroups and CarpNodes. Nodes, Events, pods and the operator's lease are read where the user may. No Secret is read.
+The user needs permission to read CarpGroups and CarpNodes. Nodes, Services, Events, pods and the
+operator's Lease are read if the user may, and are left out otherwise. No Secret is ever read.
+
+The plugin changes nothing directly. It sets an annotation or a condition, and the operator acts on
+that. Every failure is an OperatorError with a message for the user.
 """
 
 __all__ = ["DEFAULT_NAMESPACE", "Cluster", "Requests"]
@@ -38,24 +42,28 @@ Json = dict[str, Any]
 DEFAULT_NAMESPACE = "kubecarp-system"
 _FIELD_MANAGER = "kubectl-carp"
 _EVENTS_NAMESPACE = "default"
-"""Where Events about cluster-scoped objects are."""
-_FORBIDDEN, _NOT_FOUND = 403, 404
-_OPERATORS = f"{PART_OF_KUBECARP},app.kubernetes.io/component=operator"
-_STATIC_PODS = "app.kubernetes.io/name=kubecarp"
+"""Events about cluster-scoped objects are in this namespace."""
+_FORBIDDEN = 403
+_NOT_FOUND = 404
+_OPERATOR_SELECTOR = f"{PART_OF_KUBECARP},app.kubernetes.io/component=operator"
+_STATIC_POD_SELECTOR = "app.kubernetes.io/name=kubecarp"
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _LOG_LINES = 20_000
-"""A group writes a few lines for each failover."""
+"""How much of a log is fetched. A group writes a few lines for each failover."""
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 
 
-class _NoName(OperatorError):
-    """What cannot be the name of an object; as part of a path it would mean something else."""
+class _InvalidName(OperatorError):
+    """No object can have this name. It is not sent, because it could change the URL's meaning."""
 
     status = _NOT_FOUND
 
 
 class Requests(Protocol):
-    """What is needed of ``kube.api.Api``: the interface, so that nothing of the ``kubernetes`` package is loaded for it."""
+    """The part of ``kube.api.Api`` that ``Cluster`` uses.
+
+    This protocol avoids importing the ``kubernetes`` package, which is slow to load.
+    """
 
     server: str
     ahead_s: float
@@ -74,7 +82,7 @@ class Requests(Protocol):
 
 
 class Cluster:
-    """One cluster as one user; ``namespace`` is the operator's."""
+    """Reads and annotates the objects of one cluster. ``namespace`` is where kubecarp runs."""
 
     def __init__(self, api: Requests, namespace: str) -> None:
         self._api = api
@@ -82,27 +90,32 @@ class Cluster:
 
     @cached_property
     def namespace(self) -> str:
-        """Where kubecarp runs. Helm installs it in any namespace, so the default gives way to that of the operator's Deployment."""
+        """The namespace in which kubecarp runs.
+
+        Helm can install it in any namespace. Unless the user has named one, we look for the
+        operator's Deployment.
+        """
         if self._given_namespace != DEFAULT_NAMESPACE:
             return self._given_namespace
-        operators = self._visible(paths.deployments(), labels=_OPERATORS)
-        found = {body["metadata"]["namespace"] for body in operators}
-        return str(found.pop()) if len(found) == 1 else DEFAULT_NAMESPACE
+        operators = self._list_if_allowed(paths.deployments(), labels=_OPERATOR_SELECTOR)
+        namespaces = {body["metadata"]["namespace"] for body in operators}
+        return str(namespaces.pop()) if len(namespaces) == 1 else DEFAULT_NAMESPACE
 
     @property
     def ahead_s(self) -> float:
-        """How far its clock was ahead of ours at the last request."""
+        """How far the API server's clock was ahead of ours at the last request."""
         return self._api.ahead_s
 
-    # ---- reads ------------------------------------------------------------------------------------------------
+    # ---- reads -----------------------------------------------------------------------------------
 
     def snapshot(self) -> Snapshot:
-        """Everything that ``status`` shows."""
+        """Read everything that ``kubectl carp status`` shows."""
         groups = sorted(
-            map(read_group_snapshot, self._ours(paths.carp_groups())), key=lambda group: group.name
+            map(read_group_snapshot, self._list_custom(paths.carp_groups())),
+            key=lambda group: group.name,
         )
         carp_nodes = self.carp_nodes()
-        is_calm = not any(node.detour.avoided for node in carp_nodes.values())
+        avoids_hosts = any(node.detour.avoided for node in carp_nodes.values())
         operator = self.operator()
         nodes = self.nodes()
         return Snapshot(
@@ -113,7 +126,7 @@ class Cluster:
             uninstalled=bool(groups) and self._is_uninstalled(operator),
             services=tuple(self.services()),
             pools=tuple(self.pools(optional=True)),
-            marks=() if is_calm else tuple(self.marks()),
+            marks=tuple(self.marks()) if avoids_hosts else (),
             obstacles=tuple(self.obstacles()),
             control_plane=self._control_plane(groups, nodes or {}),
         )
@@ -121,53 +134,64 @@ class Cluster:
     def _control_plane(
         self, groups: Iterable[GroupSnapshot], nodes: Mapping[str, Node]
     ) -> ControlPlaneSnapshot | None:
-        pods = self._visible(paths.pods("kube-system"), labels=_STATIC_PODS)
+        """Find the control plane's address and the static pods of kubecarp that serve it.
+
+        Returns None if there is nothing to report: the address is unknown, or it belongs to a node
+        or a CarpGroup and there are no static pods.
+        """
+        pods = self._list_if_allowed(paths.pods("kube-system"), labels=_STATIC_POD_SELECTOR)
         mirrors = [
             pod for pod in pods if _MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
         ]
         static_pods = {pod["spec"]["nodeName"]: pod["metadata"]["name"] for pod in mirrors}
         endpoint = read_cluster_info(
-            self._optional(paths.cluster_info(), _NOT_FOUND, _FORBIDDEN) or {}
+            self._get_optional(paths.cluster_info(), _NOT_FOUND, _FORBIDDEN) or {}
         )
         if endpoint is None and static_pods:  # Only kubeadm writes cluster-info.
             endpoint = parse_endpoint(self._api.server)
-        of_nodes = {host for node in nodes.values() for host in (node.name, *node.addresses)}
-        of_groups = {address for group in groups for address in group.addresses}
-        if endpoint is None or (endpoint.host in of_nodes | of_groups and not static_pods):
+        node_hosts = {host for node in nodes.values() for host in (node.name, *node.addresses)}
+        group_addresses = {address for group in groups for address in group.addresses}
+        if endpoint is None or (endpoint.host in node_hosts | group_addresses and not static_pods):
             return None
         return ControlPlaneSnapshot(endpoint, static_pods)
 
     def groups(self) -> dict[str, GroupSnapshot]:
+        """Return all CarpGroups by name."""
         return {
-            group.name: group for group in map(read_group_snapshot, self._ours(paths.carp_groups()))
+            group.name: group
+            for group in map(read_group_snapshot, self._list_custom(paths.carp_groups()))
         }
 
     def group(self, name: str) -> GroupSnapshot:
-        """One group; an error that names those there are."""
+        """Return one CarpGroup. If it does not exist, the error suggests other names."""
         if group := self.group_if_there(name):
             return group
         raise OperatorError(unknown("CarpGroup", name, list(self.groups())))
 
     def group_if_there(self, name: str) -> GroupSnapshot | None:
+        """Return one CarpGroup, or None if it does not exist."""
         try:
-            return read_group_snapshot(self._named(paths.carp_groups(), name))
+            return read_group_snapshot(self._get_by_name(paths.carp_groups(), name))
         except OperatorError as error:
-            if _status(error) != _NOT_FOUND:
+            if _http_status(error) != _NOT_FOUND:
                 raise
             return None
 
     def carp_nodes(self) -> dict[str, CarpNode]:
-        return {node.name: node for node in map(read_carp_node, self._ours(paths.carp_nodes()))}
+        """Return all CarpNodes by name."""
+        return {
+            node.name: node for node in map(read_carp_node, self._list_custom(paths.carp_nodes()))
+        }
 
     def visible_carp_nodes(self) -> dict[str, CarpNode]:
-        """Empty for a user who may not see them."""
+        """Return all CarpNodes by name, or none if they cannot be read."""
         try:
             return self.carp_nodes()
         except OperatorError:
             return {}
 
     def handover_warnings(self) -> list[str]:
-        """Why a planned move would reset open connections of Services, each with its node. None for a user who may not see them."""
+        """Return the nodes' warnings that a handover would reset open connections of Services."""
         return [
             f"{name}: {warning}"
             for name, detour in self.detours().items()
@@ -175,186 +199,205 @@ class Cluster:
         ]
 
     def detours(self) -> dict[str, DetourReport]:
-        """By node, in the order of the names. It is empty for a user who may not see CarpNodes."""
+        """Return the report of each node's detour, sorted by node. Empty if it cannot be read.
+
+        The detour is the program on each node that steers connections away from dead hosts.
+        """
         nodes = self.visible_carp_nodes()
         return {name: node.detour for name, node in sorted(nodes.items())}
 
     def carp_node(self, name: str) -> CarpNode | None:
-        found = self._optional(paths.carp_node(name), _NOT_FOUND)
-        return None if found is None else read_carp_node(found)
+        """Return one CarpNode, or None if it does not exist."""
+        body = self._get_optional(paths.carp_node(name), _NOT_FOUND)
+        return None if body is None else read_carp_node(body)
 
     def nodes(self) -> dict[str, Node] | None:
-        """None if the user may not list them."""
+        """Return all Nodes by name, or None if the user may not list them."""
         try:
             bodies, _ = self._api.list(paths.nodes())
         except OperatorError as error:
-            if _status(error) != _FORBIDDEN:
+            if _http_status(error) != _FORBIDDEN:
                 raise
             return None
         return {node.name: node for node in map(read_node, bodies)}
 
     def node(self, name: str) -> Node:
-        """One node; an error that names those there are."""
+        """Return one Node. If it does not exist, the error suggests other names."""
         try:
-            return read_node(self._named(paths.nodes(), name))
+            return read_node(self._get_by_name(paths.nodes(), name))
         except OperatorError as error:
-            if _status(error) != _NOT_FOUND:
+            if _http_status(error) != _NOT_FOUND:
                 raise
             raise OperatorError(unknown("node", name, list(self.nodes() or ()))) from error
 
     def services(self, *, optional: bool = True) -> list[Service]:
-        """Those of type LoadBalancer; if they are ``optional``, none for a user without the right to list them."""
+        """Return the Services of type LoadBalancer.
+
+        If ``optional``, a user who may not list them gets an empty list instead of an error.
+        """
         try:
-            found, _ = self._api.list(paths.services(), "spec.type=LoadBalancer")
+            bodies, _ = self._api.list(paths.services(), "spec.type=LoadBalancer")
         except OperatorError as error:
-            if _status(error) != _FORBIDDEN or not optional:
+            if _http_status(error) != _FORBIDDEN or not optional:
                 raise
             return []
-        return [one for one in map(read_service, found) if one]
+        return [service for service in map(read_service, bodies) if service]
 
     def service(self, known: Service) -> Service | None:
-        """The same Service now; None if it is none any more."""
-        found = self._optional(paths.service(known.namespace, known.name), _NOT_FOUND)
-        return None if found is None else read_service(found)
+        """Read a Service again. Return None if it is gone, or is no longer a LoadBalancer."""
+        body = self._get_optional(paths.service(known.namespace, known.name), _NOT_FOUND)
+        return None if body is None else read_service(body)
 
     def pools(self, *, optional: bool = False) -> list[CarpPool]:
-        """If they are ``optional``, none for a user without the right to list them."""
+        """Return all CarpPools.
+
+        If ``optional``, a user who may not list them gets an empty list instead of an error.
+        """
         try:
-            return [read_pool(body) for body in self._ours(paths.carp_pools())]
+            return [read_pool(body) for body in self._list_custom(paths.carp_pools())]
         except OperatorError as error:
-            if _status(error) != _FORBIDDEN or not optional:
+            if _http_status(error) != _FORBIDDEN or not optional:
                 raise
             return []
 
     def events(self, group: str) -> list[EventSnapshot]:
-        """Those about a group, the oldest first; none if the user may not see them."""
+        """Return the Events about a group that the user may see, the oldest first."""
         return self._events(f"regarding.kind=CarpGroup,regarding.name={group}")
 
     def marks(self) -> list[EventSnapshot]:
-        """The same for the Events about the marked pods of any node."""
+        """Return the Events about pods that the operator has set to not ready, the oldest first."""
         return self._events(f"regarding.kind=Node,reason={EventReason.PODS_MARKED}")
 
     def _events(self, selector: str, namespace: str = _EVENTS_NAMESPACE) -> list[EventSnapshot]:
-        found = self._visible(paths.events(namespace), fields=selector)
-        return sorted(map(read_event, found), key=lambda event: event.time)
+        bodies = self._list_if_allowed(paths.events(namespace), fields=selector)
+        return sorted(map(read_event, bodies), key=lambda event: event.time)
 
     def obstacles(self) -> list[PodProblem]:
-        """What keeps pods of kubecarp from starting, as far as the user may see it."""
-        folders = (paths.deployments(self.namespace), paths.daemon_sets(self.namespace))
+        """Return why pods of kubecarp do not start, as far as the user may see it."""
+        collections = (paths.deployments(self.namespace), paths.daemon_sets(self.namespace))
         workloads = [
             read_workload(body)
-            for folder in folders
-            for body in self._visible(folder, labels=PART_OF_KUBECARP)
+            for collection in collections
+            for body in self._list_if_allowed(collection, labels=PART_OF_KUBECARP)
         ]
         incomplete = [workload for workload in workloads if workload.ready < workload.wanted]
-        if (
-            not incomplete
-        ):  # The pods of a large cluster are megabytes, and `status --watch` asks every second.
+        # The pods of a large cluster are megabytes, and `status --watch` polls every second.
+        if not incomplete:
             return []
-        pods = self._visible(paths.pods(self.namespace), labels=PART_OF_KUBECARP)
-        refusals = [
+        pods = self._list_if_allowed(paths.pods(self.namespace), labels=PART_OF_KUBECARP)
+        failed_creates = [
             (event.about, event.note)
             for event in self._events("reason=FailedCreate", self.namespace)
         ]
         return [
-            obstacle
+            problem
             for workload in incomplete
-            for obstacle in find_pod_problems(workload, pods, refusals)
+            for problem in find_pod_problems(workload, pods, failed_creates)
         ]
 
     def operator(self) -> OperatorLease | None:
-        """None if there is no Lease, or if the user may not read it."""
-        found = self._optional(paths.lease(self.namespace, LEASE_NAME), _NOT_FOUND, _FORBIDDEN)
-        return None if found is None else read_operator(found)
+        """Return the operator's Lease, or None if there is none or the user may not read it."""
+        body = self._get_optional(paths.lease(self.namespace, LEASE_NAME), _NOT_FOUND, _FORBIDDEN)
+        return None if body is None else read_operator(body)
 
     def _is_uninstalled(self, operator: OperatorLease | None) -> bool:
-        """False if in doubt. An operator may run outside the cluster, so this needs its Lease as evidence, or a missing namespace."""
+        """Whether kubecarp was removed and has left its CarpGroups behind. False if in doubt.
+
+        A missing Deployment is not enough, because the operator may run outside the cluster. So we
+        also require a Lease, whose age the caller checks, or that the namespace is gone.
+        """
         try:
-            if any(
-                self._api.list(folder, labels=PART_OF_KUBECARP)[0]
-                for folder in (paths.deployments(), paths.daemon_sets())
-            ):
-                return False
-            return (
-                operator is not None
-                or self._optional(f"{paths.namespaces()}/{self.namespace}", _NOT_FOUND) is None
-            )
+            for collection in (paths.deployments(), paths.daemon_sets()):
+                workloads, _ = self._api.list(collection, labels=PART_OF_KUBECARP)
+                if workloads:
+                    return False
+            if operator is not None:
+                return True
+            return self._get_optional(f"{paths.namespaces()}/{self.namespace}", _NOT_FOUND) is None
         except OperatorError as error:
-            if _status(error) != _FORBIDDEN:
+            if _http_status(error) != _FORBIDDEN:
                 raise
             return False
 
-    def _ours(self, path: str) -> list[Json]:
+    def _list_custom(self, path: str) -> list[Json]:
+        """List one of our custom resources. A 404 means that its CRD is not installed."""
         try:
             return self._api.list(path)[0]
         except OperatorError as error:
-            if _status(error) != _NOT_FOUND:
+            if _http_status(error) != _NOT_FOUND:
                 raise
             raise OperatorError(
-                f"{self._api.server} knows no CarpGroups: kubecarp is not installed there; install its chart"
+                f"{self._api.server} knows no CarpGroups: "
+                "kubecarp is not installed there; install its chart"
             ) from error
 
-    def _visible(self, path: str, fields: str = "", labels: str = "") -> list[Json]:
-        """The list is empty for a user who may not see it."""
+    def _list_if_allowed(self, path: str, fields: str = "", labels: str = "") -> list[Json]:
+        """List a collection. The result is empty if the user may not list it."""
         try:
             return self._api.list(path, fields, labels)[0]
         except OperatorError as error:
-            if _status(error) != _FORBIDDEN:
+            if _http_status(error) != _FORBIDDEN:
                 raise
             return []
 
-    def _named(self, folder: str, name: str) -> Json:
+    def _get_by_name(self, collection: str, name: str) -> Json:
         if not _NAME.fullmatch(name):
-            raise _NoName(name)
-        found: Json = self._api.request("GET", f"{folder}/{name}")
-        return found
+            raise _InvalidName(name)
+        body: Json = self._api.request("GET", f"{collection}/{name}")
+        return body
 
-    def _optional(self, path: str, *tolerated: int) -> Json | None:
+    def _get_optional(self, path: str, *tolerated: int) -> Json | None:
+        """Get an object. Return None if the HTTP status is one of ``tolerated``."""
         try:
-            found: Json = self._api.request("GET", path)
+            body: Json = self._api.request("GET", path)
         except OperatorError as error:
-            if _status(error) not in tolerated:
+            if _http_status(error) not in tolerated:
                 raise
             return None
-        return found
+        return body
 
     def foreign_objects(self, path: str, name: str = "") -> list[Json] | None:
-        """The objects of another program in any namespace, all or those with a name; None if the user may not list them."""
+        """List the objects of another program, such as Calico, optionally only those with ``name``.
+
+        Returns None if the user may not list them.
+        """
         try:
             return self._api.list(path, fields=f"metadata.name={name}" if name else "")[0]
         except OperatorError as error:
-            if (
-                _status(error) == _NOT_FOUND
-            ):  # The program is not installed, so the API server does not know its kinds.
+            if _http_status(error) == _NOT_FOUND:
+                # The program is not installed, so the API server does not know its kinds.
                 return []
-            if _status(error) != _FORBIDDEN:
+            if _http_status(error) != _FORBIDDEN:
                 raise
             return None
 
     def agent_pods(self) -> dict[str, str]:
-        """The pod of the agent and the sidecar on each node."""
-        # An installation keeps the label with which it began, and the first release called these pods "node".
+        """Return the name of the kubecarp pod on each node, by node."""
+        # The first release labelled these pods "node", and an upgrade keeps that label.
         labels = f"{PART_OF_KUBECARP},app.kubernetes.io/component in (agent,node)"
-        found, _ = self._api.list(paths.pods(self.namespace), labels=labels)
-        return {pod["spec"].get("nodeName", ""): pod["metadata"]["name"] for pod in found}
+        pods, _ = self._api.list(paths.pods(self.namespace), labels=labels)
+        return {pod["spec"].get("nodeName", ""): pod["metadata"]["name"] for pod in pods}
 
     def log(self, pod: str, container: str) -> list[str]:
-        """The newest lines."""
+        """Return the last lines of a container's log."""
         query = {"container": container, "tailLines": str(_LOG_LINES)}
         return self._api.text(f"{paths.pods(self.namespace)}/{pod}/log", query).splitlines()
 
-    # ---- writes -----------------------------------------------------------------------------------------------
+    # ---- writes ----------------------------------------------------------------------------------
 
     def annotate_group(self, name: str, annotations: Mapping[str, str | None]) -> float | None:
-        """Set annotations of a CarpGroup; None removes one. Returns the time of the API server (seconds since 1970) if it is known."""
+        """Set annotations of a CarpGroup. A value of None removes the annotation.
+
+        Returns the API server's time of the change (seconds since 1970), or None if it is unknown.
+        """
         return self._annotate(paths.carp_group(name), annotations)
 
     def annotate_node(self, name: str, key: str, value: str | None) -> None:
-        """Set an annotation of a Node; None removes it."""
+        """Set an annotation of a Node. A value of None removes it."""
         self._annotate(f"{paths.nodes()}/{name}", {key: value})
 
     def reassign(self, service: Service, now: float) -> None:
-        """Ask the operator for another address, in the condition in which it says how the Service stands."""
+        """Ask the operator for another address, through the reason of the Service's condition."""
         condition = {
             "type": ASSIGNED_CONDITION,
             "status": "True",
@@ -372,18 +415,13 @@ class Cluster:
         changed = self._api.request(
             "PATCH", path, body, kind="merge", query={"fieldManager": _FIELD_MANAGER}
         )
-        fields = (changed.get("metadata") or {}).get("managedFields") or ()
-        return next(
-            (
-                parse_time(entry.get("time") or "")
-                for entry in fields
-                if entry.get("manager") == _FIELD_MANAGER
-            ),
-            None,
-        )
+        for entry in (changed.get("metadata") or {}).get("managedFields") or ():
+            if entry.get("manager") == _FIELD_MANAGER:
+                return parse_time(entry.get("time") or "")
+        return None
 
 
-def _status(error: OperatorError) -> int:
-    """The HTTP status of a refusal; 0 for any other failure."""
+def _http_status(error: OperatorError) -> int:
+    """Return the HTTP status of an error response, or 0 for any other failure."""
     status = getattr(error, "status", 0)
     return status if isinstance(status, int) else 0

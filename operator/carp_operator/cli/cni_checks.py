@@ -1,4 +1,11 @@
-"""Settings of kube-proxy and of CNI plugins that do harm together with virtual addresses. No IO."""
+"""Finds settings of kube-proxy and CNI plugins that conflict with virtual IPs. No IO.
+
+``kubectl carp doctor`` reads the ConfigMaps and DaemonSets of these programs, and prints the
+findings.
+
+Many checks depend on a group's MAC address. With the virtual MAC, the node has an extra network
+device for the virtual IPs. With the interface MAC, they are added to the node's own NIC.
+"""
 
 __all__ = [
     "check_calico",
@@ -21,8 +28,8 @@ from .findings import Finding, Level
 from .snapshot import GroupSnapshot
 from .text import listed
 
-_DEVICE = "carp123-2"
-"""Stands for the names of all devices with a virtual MAC."""
+_SAMPLE_DEVICE = "carp123-2"
+"""A typical name of a device with a virtual MAC, to try the patterns of other programs on."""
 _KUBE_PROXY_PORT = 10256
 
 
@@ -31,7 +38,7 @@ def check_nodes(
     groups: Sequence[GroupSnapshot],
     carp_nodes: Mapping[str, CarpNode] | None = None,
 ) -> Iterator[Finding]:
-    """The programs that have already taken a virtual address as that of their node."""
+    """Report programs that have already taken a virtual IP for the address of their node."""
     virtual = {address for group in groups if group.members for address in group.addresses}
     for node in nodes:
         carp_node = (carp_nodes or {}).get(node.name)
@@ -42,23 +49,26 @@ def check_nodes(
 
 
 def check_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
-    """``files``: the data of its ConfigMap, in YAML or JSON."""
+    """Report IPVS mode without strictARP. ``files`` is the data of the ConfigMap kube-proxy."""
+    # Without comments and quotes, the same patterns match both YAML and JSON.
     text = re.sub(r"#.*|[\"']", "", "\n".join(files.values()))
-    if re.search(r"\bmode:\s*ipvs\b", text) and not re.search(
-        r"\bstrictARP:\s*true\b", text, re.IGNORECASE
-    ):
-        fault = "IPVS without strictARP lets several nodes answer ARP for the address of a Service"
-        yield Finding(
-            Level.LOOK,
-            "kube-proxy",
-            f"{fault}; set `strictARP: true` in the ConfigMap kube-proxy, and restart its pods",
+    uses_ipvs = re.search(r"\bmode:\s*ipvs\b", text)
+    has_strict_arp = re.search(r"\bstrictARP:\s*true\b", text, re.IGNORECASE)
+    if uses_ipvs and not has_strict_arp:
+        message = (
+            "IPVS without strictARP lets several nodes answer ARP for the address of a Service; "
+            "set `strictARP: true` in the ConfigMap kube-proxy, and restart its pods"
         )
+        yield Finding(Level.LOOK, "kube-proxy", message)
 
 
 def check_calico(
     daemon_set: Mapping[str, Any], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
-    """The sidecar protects the default detection, but not every other method."""
+    """Report a method of address autodetection with which Calico could pick a virtual IP.
+
+    kubecarp keeps Calico's default method from doing that, but cannot protect every other method.
+    """
     containers = daemon_set["spec"]["template"]["spec"]["containers"]
     settings = {
         entry["name"]: entry.get("value", "")
@@ -85,165 +95,191 @@ def check_calico(
 
 
 def _misleads_calico(method: str, group: GroupSnapshot, address: str) -> bool:
-    """Whether Calico could take this virtual address as a node's own with this ``method`` of detection, such as ``cidr=10.0.0.0/8``."""
+    """Whether Calico could take this virtual IP for a node's own address.
+
+    ``method`` is Calico's autodetection method, such as ``cidr=10.0.0.0/8``.
+    """
     kind, _, argument = method.partition("=")
     values = [value.strip() for value in argument.split(",")]
     is_ipv6 = ":" in address
-    # Calico takes the first address of an interface. On the node's own card, a virtual address comes first only with IPv6.
-    is_first_on_card = is_ipv6 and _uses_interface_mac(group)
-    # The device of a virtual MAC has no address of the node, so there it comes first with IPv4 too.
+    # Calico takes the first address of an interface. On the node's own NIC, a virtual IP comes
+    # first only with IPv6.
+    is_first_on_nic = is_ipv6 and _uses_interface_mac(group)
+    # The device of a virtual MAC has no other address, so there it comes first with IPv4 too.
     may_come_first = is_ipv6 or group.mac_address is not MacAddress.INTERFACE
     try:
         if kind in ("interface", "skip-interface"):
-            names_our_devices = any(re.search(value, _DEVICE) for value in values)
+            names_our_devices = any(re.search(value, _SAMPLE_DEVICE) for value in values)
             searches_our_devices = (
                 names_our_devices if kind == "interface" else not names_our_devices
             )
-            return is_first_on_card or (may_come_first and searches_our_devices)
+            return is_first_on_nic or (may_come_first and searches_our_devices)
         if kind == "cidr":
             return may_come_first and any(
                 ip_address(address) in ip_network(value, strict=False) for value in values
             )
-        # The other methods are safe: the sidecar protects first-found, and kubernetes-internal-ip takes the address from the Node.
+        # The other methods are safe: kubecarp protects first-found, and kubernetes-internal-ip
+        # takes the address from the Node.
         return kind == "can-reach" and ip_address(argument) == ip_address(address)
-    except (ValueError, re.error):  # a host name, or a value that only Calico can judge
+    except (ValueError, re.error):  # A host name, or a value that only Calico can parse.
         return False
 
 
 def check_host_endpoints(
     endpoints: Iterable[Mapping[str, Any]], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
-    """A HostEndpoint of Calico covers one interface or all. Packets to a virtual MAC arrive on an interface of their own."""
+    """Report Calico HostEndpoints whose policies do not cover a virtual MAC.
+
+    A HostEndpoint covers either one interface or all. Packets to a virtual MAC arrive on a device
+    of their own, so a HostEndpoint for the NIC does not see them.
+    """
     specs = [endpoint.get("spec") or {} for endpoint in endpoints]
     partly_covered = {spec.get("node") for spec in specs if spec.get("interfaceName") != "*"}
     # Auto counts too, because a member may choose the virtual MAC.
     with_device = [group for group in groups if group.mac_address is not MacAddress.INTERFACE]
-    nodes = sorted(
-        {
-            member.node
-            for group in with_device
-            for member in group.members
-            if member.node in partly_covered
-        }
-    )
+    members = {member.node for group in with_device for member in group.members}
+    nodes = sorted(node for node in members if node in partly_covered)
     if nodes:
-        fault = f"a HostEndpoint of {listed(nodes)} covers a single interface, so its policies do not protect addresses with a virtual MAC"
+        problem = (
+            f"a HostEndpoint of {listed(nodes)} covers a single interface, "
+            "so its policies do not protect addresses with a virtual MAC"
+        )
         yield Finding(
             Level.LOOK,
             "Calico",
-            f'{fault}; set `interfaceName: "*"` in it, or `macAddress: Interface` in the groups',
+            f'{problem}; set `interfaceName: "*"` in it, or `macAddress: Interface` in the groups',
         )
 
 
 def check_cilium(
     settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
-    """``settings``: the data of the ConfigMap cilium-config."""
+    """Report conflicts with Cilium. ``settings`` is the data of the ConfigMap cilium-config."""
     has_firewall = settings.get("enable-host-firewall") == "true"
     replaces_proxy = settings.get("kube-proxy-replacement") in ("true", "strict")
     may_use_virtual_mac = any(group.mac_address is not MacAddress.INTERFACE for group in groups)
     if may_use_virtual_mac:
-        # A virtual MAC has a device of its own, and Cilium's rules apply there only once it has attached to that device.
+        # A virtual MAC has a device of its own. Cilium's rules apply there only after Cilium has
+        # attached to that device.
         if not _selects_our_devices(settings):
-            fault = "`devices` leaves out the virtual MACs, so host policies do not protect their addresses"
-            yield _cilium(
-                f"{fault}, and its hostPorts and NodePorts do not answer there; remove `devices`, or add carp+ to it"
+            problem = (
+                "`devices` leaves out the virtual MACs, "
+                "so host policies do not protect their addresses"
+            )
+            yield _cilium_finding(
+                f"{problem}, and its hostPorts and NodePorts do not answer there; "
+                "remove `devices`, or add carp+ to it"
             )
         elif has_firewall:
-            fault = "host policies protect a virtual MAC only a moment after a takeover"
-            yield _cilium(
-                f"{fault}; `hostPorts: Closed` and `macAddress: Interface` leave no such gap",
+            problem = "host policies protect a virtual MAC only a moment after a takeover"
+            yield _cilium_finding(
+                f"{problem}; `hostPorts: Closed` and `macAddress: Interface` leave no such gap",
                 Level.NOTE,
             )
     if has_firewall:
-        yield from _dropped_by_host_firewall(settings, groups)
+        yield from _check_host_firewall(settings, groups)
     if replaces_proxy:
-        yield from _without_kube_proxy(settings, nodes, groups)
+        yield from _check_proxy_replacement(settings, nodes, groups)
 
 
-def _dropped_by_host_firewall(
+def _check_host_firewall(
     settings: Mapping[str, str], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
-    """The packets of groups that Cilium's host firewall does not let pass."""
+    """Report the packets of groups that Cilium's host firewall drops."""
     unicast = [group.name for group in groups if group.peer_mode is PeerMode.UNICAST]
     if unicast and settings.get("enable-extended-ip-protocols") != "true":
         # CARP has the protocol number of VRRP, so a policy has to allow it by that name.
         remedy = "set enable-extended-ip-protocols, and allow VRRP and UDP port 9112"
-        yield _cilium(
+        yield _cilium_finding(
             f"an ingress host policy drops the unicast adverts of {listed(unicast)}; {remedy}"
         )
     with_ipv6 = [
         group.name for group in groups if any(":" in address for address in group.addresses)
     ]
     if with_ipv6 and settings.get("enable-ipv6") == "false":
-        yield _cilium(
-            f"its host firewall drops all IPv6 packets, also those of {listed(with_ipv6)}; set enable-ipv6, or use IPv4"
+        yield _cilium_finding(
+            "its host firewall drops all IPv6 packets, "
+            f"also those of {listed(with_ipv6)}; set enable-ipv6, or use IPv4"
         )
 
 
-def _without_kube_proxy(
+def _check_proxy_replacement(
     settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
-    """What stops working where Cilium replaces kube-proxy."""
+    """Report what stops working when Cilium replaces kube-proxy."""
     checking = [group.name for group in groups if _KUBE_PROXY_PORT in group.checked_ports]
-    # Cilium answers in the place of kube-proxy's health server only if this setting gives it an address for that.
+    # Cilium replaces kube-proxy's health server only if this setting gives it an address.
     if checking and not settings.get("kube-proxy-replacement-healthz-bind-address"):
-        yield _cilium(
-            f"it replaces kube-proxy, so the health check of {listed(checking)} on port {_KUBE_PROXY_PORT} fails; use port 9879"
+        yield _cilium_finding(
+            f"it replaces kube-proxy, so the health check of {listed(checking)} on port "
+            f"{_KUBE_PROXY_PORT} fails; use port 9879"
         )
-    on_card = [group for group in groups if _uses_interface_mac(group)]
-    # A group that closes its hostPorts does not want them to answer, so it loses nothing.
-    with_ports = [group.name for group in on_card if not group.closes_host_ports]
+    on_nic = [group for group in groups if _uses_interface_mac(group)]
+    # A group with `hostPorts: Closed` does not want these ports to answer anyway.
+    with_ports = [group.name for group in on_nic if not group.closes_host_ports]
     if with_ports and not settings.get("nodeport-addresses"):
         remedy = "if you need them, add the subnet to nodeport-addresses"
-        yield _cilium(
-            f"hostPorts and NodePorts do not answer at the addresses of {listed(with_ports)}; {remedy}",
+        yield _cilium_finding(
+            f"hostPorts and NodePorts do not answer at the addresses of {listed(with_ports)}; "
+            f"{remedy}",
             Level.NOTE,
         )
-    yield from _wrong_sources(settings, nodes, on_card)
+    yield from _check_source_addresses(settings, nodes, on_nic)
 
 
-def _wrong_sources(
-    settings: Mapping[str, str], nodes: Iterable[Node], on_card: Sequence[GroupSnapshot]
+def _check_source_addresses(
+    settings: Mapping[str, str], nodes: Iterable[Node], on_nic: Sequence[GroupSnapshot]
 ) -> Iterator[Finding]:
-    """Of the addresses of a card, Cilium prefers public ones, and then the lowest."""
-    own = {node.name: [ip_address(text) for text in node.addresses] for node in nodes}
+    """Report virtual IPs that Cilium could use as the source address of a node.
+
+    Among the addresses of a NIC, Cilium prefers public ones, and then the lowest.
+    """
+    node_addresses = {node.name: [ip_address(text) for text in node.addresses] for node in nodes}
     routes_natively = settings.get("routing-mode") == "native"
     masquerades = settings.get("enable-bpf-masquerade") == "true"
-    for group in on_card:
-        of_members = [address for member in group.members for address in own.get(member.node, ())]
+    for group in on_nic:
+        member_addresses = [
+            address for member in group.members for address in node_addresses.get(member.node, ())
+        ]
         for address in map(ip_address, group.addresses):
-            rivals = [rival for rival in of_members if rival.version == address.version]
+            same_family = [other for other in member_addresses if other.version == address.version]
             # False sorts before True, so the smaller pair is the address that Cilium prefers.
             is_preferred = any(
-                (address.is_private, int(address)) < (rival.is_private, int(rival))
-                for rival in rivals
+                (address.is_private, int(address)) < (other.is_private, int(other))
+                for other in same_family
             )
-            is_only_public = not address.is_private and any(rival.is_private for rival in rivals)
-            # With native routing, Cilium sends from the address that it prefers. BPF masquerading only puts public before private.
+            is_only_public = not address.is_private and any(
+                other.is_private for other in same_family
+            )
+            # With native routing, Cilium sends from the address that it prefers. BPF masquerading
+            # only prefers public to private addresses.
             if (routes_natively and is_preferred) or (masquerades and is_only_public):
-                fault = f"it can use {address} of {group.name} as the source address of a node, so other connections fail when it moves"
-                yield _cilium(
-                    f"{fault}; use the virtual MAC, or an address above those of the nodes in their subnet"
+                problem = (
+                    f"it can use {address} of {group.name} as the source address of a node, "
+                    "so other connections fail when it moves"
+                )
+                yield _cilium_finding(
+                    f"{problem}; use the virtual MAC, "
+                    "or an address above those of the nodes in their subnet"
                 )
                 break  # One finding for a group is enough, because the remedy is the same.
 
 
 def _selects_our_devices(settings: Mapping[str, str]) -> bool:
-    """The first entry of ``devices`` that matches decides."""
+    """Whether Cilium attaches to virtual MACs. The first matching entry of ``devices`` decides."""
     entries = settings.get("devices", "").replace(",", " ").split()
     for entry in entries:
-        if entry.endswith("+") and _DEVICE.startswith(entry.strip("!+")):
+        if entry.endswith("+") and _SAMPLE_DEVICE.startswith(entry.strip("!+")):
             return not entry.startswith("!")
     return not entries or settings.get("force-device-detection") == "true"
 
 
 def _uses_interface_mac(group: GroupSnapshot) -> bool:
-    """With Auto, each member chooses."""
+    """Whether any member uses its NIC's MAC. With ``macAddress: Auto``, each member chooses."""
     return group.mac_address is MacAddress.INTERFACE or any(
         member.interface_mac for member in group.members
     )
 
 
-def _cilium(sentence: str, level: Level = Level.LOOK) -> Finding:
-    return Finding(level, "Cilium", sentence)
+def _cilium_finding(message: str, level: Level = Level.LOOK) -> Finding:
+    return Finding(level, "Cilium", message)

@@ -1,6 +1,8 @@
-"""The address of the control plane in ``status`` and ``drain``.
+"""The virtual IP of the control plane, for ``kubectl carp drain``.
 
-No object describes a static sidecar, so ``drain`` asks it with ``kubectl exec``.
+That address has to work before the API server does. So it is not a CarpGroup: a static pod on each
+control-plane node runs the sidecar (the CARP daemon) from a configuration file. No object describes
+its state, so we query it with ``kubectl exec``.
 """
 
 __all__ = ["StaticSidecar", "drain_note"]
@@ -11,107 +13,97 @@ import subprocess
 from carp_common.output import shell_quote
 from carp_operator.api.errors import OperatorError
 
+from .pod_exec import error_output, run_sidecar
 from .session import Session
 from .snapshot import Snapshot
 from .text import listed
 from .waiting import Deadline
 
 _ROLE_LABEL = "node-role.kubernetes.io/control-plane"
-_LIMIT_S = 15
+_EXEC_TIMEOUT_S = 15
 
 
 class StaticSidecar:
-    """The sidecar in a static pod of kubecarp."""
+    """Queries and controls the sidecar in a static pod. Its methods raise OperatorError."""
 
     def __init__(self, session: Session, pod: str) -> None:
         self._session = session
         self._pod = pod
 
     def addresses(self) -> list[str]:
-        """The addresses of the groups whose master it is. Raises OperatorError."""
-        return [address for addresses in self._master_of().values() for address in addresses]
+        """Return the addresses of the groups that this sidecar is master of."""
+        return [address for addresses in self._master_groups().values() for address in addresses]
 
     def hand_over(self, timeout_s: float) -> None:
-        """Move its addresses to other members, and wait until they have left. Raises OperatorError."""
-        obstacle = ""
+        """Move the addresses to other members, and wait until they have left this node."""
+        last_error: str | None = None
         for _ in Deadline(timeout_s, self._session.clock):
             try:
-                groups = self._master_of()
-            except _NoAnswer as error:
-                if not obstacle:
-                    raise
-                obstacle = str(error)  # The API needs a moment to answer at the new master.
+                groups = self._master_groups()
+            except _NoStatus as error:
+                if last_error is None:
+                    raise  # No handover has begun, so waiting would not help.
+                # kubectl reaches the API server through the address that has just moved, so it may
+                # fail for a moment.
+                last_error = str(error)
                 continue
             if not groups:
                 return
-            # The exit code says nothing, because the move resets the connection of kubectl.
-            done = self._run("handover", next(iter(groups)))
-            obstacle = _complaint(done) or "the address has not moved"
+            # We ignore the exit code, because the move resets kubectl's own connection.
+            process = self._run("handover", next(iter(groups)))
+            last_error = error_output(process) or "the address has not moved"
         raise OperatorError(
-            f"after {timeout_s:g} s, the handover in {self._pod} is not done: {obstacle}"
+            f"after {timeout_s:g} s, the handover in {self._pod} is not done: {last_error}"
         )
 
-    def _master_of(self) -> dict[str, list[str]]:
-        done = self._run("status", "--output=json")
+    def _master_groups(self) -> dict[str, list[str]]:
+        """Return the addresses of each group that this sidecar is master of."""
+        process = self._run("status", "--output=json")
         try:
-            groups = [
-                group for group in json.loads(done.stdout)["groups"] if group["state"] == "MASTER"
-            ]
             return {
-                group["name"]: [one["address"] for one in group["addresses"]] for group in groups
+                group["name"]: [entry["address"] for entry in group["addresses"]]
+                for group in json.loads(process.stdout)["groups"]
+                if group["state"] == "MASTER"
             }
         except (ValueError, KeyError, TypeError):
-            raise _NoAnswer(
-                f"the pod {self._pod} gave no status: {_complaint(done) or 'no answer'}"
-            ) from None
+            cause = error_output(process) or "no answer"
+            raise _NoStatus(f"the pod {self._pod} gave no status: {cause}") from None
 
-    def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
-        place = ["--namespace=kube-system", self._pod]
-        argv = ["kubectl", *self._session.options, "exec", *place, "--", "carp-sidecar", *words]
+    def _run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        target = ["--namespace=kube-system", self._pod]
         try:
-            return subprocess.run(
-                argv,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                timeout=_LIMIT_S,
-                check=False,
-            )
+            return run_sidecar(self._session, target, arguments, _EXEC_TIMEOUT_S)
         except FileNotFoundError:
-            raise OperatorError(
-                f"kubectl is not installed here, so the pod {self._pod} cannot be asked"
-            ) from None
+            message = f"kubectl is not installed here, so the pod {self._pod} cannot be asked"
+            raise OperatorError(message) from None
         except subprocess.TimeoutExpired:
-            return subprocess.CompletedProcess(argv, 1, "", f"no answer within {_LIMIT_S} s")
+            message = f"no answer within {_EXEC_TIMEOUT_S} s"
+            return subprocess.CompletedProcess(arguments, 1, "", message)
 
 
-class _NoAnswer(OperatorError):
+class _NoStatus(OperatorError):
     """kubectl did not reach the sidecar."""
 
 
-def _complaint(done: subprocess.CompletedProcess[str]) -> str:
-    lines = [line for line in done.stderr.splitlines() if not line.startswith("command terminated")]
-    return " ".join(" ".join(lines).split())
-
-
-def drain_note(session: Session, snapshot: Snapshot, node: str) -> str:
-    """What a drain means for the address of the control plane. Empty if the node does not have it."""
+def drain_note(session: Session, snapshot: Snapshot, node: str) -> str | None:
+    """Return a warning if the node has, or may have, the address of the control plane."""
     control_plane = snapshot.control_plane
     if control_plane is None:
-        return ""
-    host = control_plane.endpoint.host
+        return None
+    may_have = f"{node} may have {control_plane.endpoint.host}, the address of the control plane"
     if node not in control_plane.static_pods:
-        known = (snapshot.nodes or {}).get(node)
-        if control_plane.static_pods or (known and _ROLE_LABEL not in known.labels):
-            return ""
-        return f"{node} may have {host}, the address of the control plane; a drain does not move it, and no static pod of kubecarp serves it"
+        # If kubecarp has no static pods at all, another program may hold the address on any node
+        # of the control plane.
+        node_object = (snapshot.nodes or {}).get(node)
+        is_worker = node_object is not None and _ROLE_LABEL not in node_object.labels
+        if control_plane.static_pods or is_worker:
+            return None
+        return f"{may_have}; a drain does not move it, and no static pod of kubecarp serves it"
     remedy = f"a drain does not move it, but `kubectl carp drain --move {shell_quote(node)}` does"
     try:
         addresses = StaticSidecar(session, control_plane.static_pods[node]).addresses()
     except OperatorError as error:
-        return f"{node} may have {host}, the address of the control plane ({error}); {remedy}"
-    return (
-        f"the static pod for the control plane on {node} has {listed(addresses)}; {remedy}"
-        if addresses
-        else ""
-    )
+        return f"{may_have} ({error}); {remedy}"
+    if not addresses:
+        return None
+    return f"the static pod for the control plane on {node} has {listed(addresses)}; {remedy}"

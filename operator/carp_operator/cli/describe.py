@@ -1,4 +1,7 @@
-"""``kubectl carp describe``: everything about one group. Asks once; ``detail`` knows how it looks."""
+"""``kubectl carp describe``: shows everything about one group.
+
+This module reads the objects, and ``detail.py`` lays them out.
+"""
 
 __all__ = ["command"]
 
@@ -15,8 +18,9 @@ from .rotation_progress import read_rotation
 from .session import DONE, Session, cluster_options, output_option
 from .terminal import Screen
 
-_HELP = f"""Shows everything about a group: its members in the order in which they take over, each node's share of a spread address, the
-conditions as sentences, the progress of a key rotation, the last Events, and a command that shows its adverts on the network.
+_HELP = f"""Shows everything about a group: its members in the order in which they take over, each
+node's share of a spread address, the conditions with their messages, the progress of a key
+rotation, the last Events, and a command that shows its adverts on the network.
 
 {GROUP_HELP}
 
@@ -35,28 +39,32 @@ examples:
 @cluster_options()
 @click.pass_obj
 def command(session: Session, group: str, output: str) -> int:
-    """The command."""
-    cluster, screen = session.cluster, Screen()
-    group = find_group(cluster, group)
-    snapshot, events = cluster.snapshot(), cluster.events(group)
+    """Run ``kubectl carp describe``, and return the exit code."""
+    cluster = session.cluster
+    name = find_group(cluster, group)
+    snapshot = cluster.snapshot()
+    events = cluster.events(name)
     now = session.cluster_time()
-    verdict = evaluate(snapshot, now, [group])
-    (seen,), findings = verdict.groups, (*verdict.group_findings[group], *verdict.operator_findings)
-    used, spread = snapshot.services_of(seen), snapshot.sharing_of(seen)
+    status = evaluate(snapshot, now, [name])
+    (described,) = status.groups
+    findings = (*status.group_findings[name], *status.operator_findings)
+    services = snapshot.services_of(described)
+    spread = snapshot.sharing_of(described)
     if output != "table":
-        document = group_document(seen, findings, used) | (
-            {"spread": spread_documents(spread)} if spread else {}
-        )
-        write_document(as_text(document | {"events": event_documents(events)}, output))
+        document = group_document(described, findings, services)
+        if spread:
+            document["spread"] = spread_documents(spread)
+        document["events"] = event_documents(events)
+        write_document(as_text(document, output))
         return DONE
     detail = Detail(
-        group=seen,
+        group=described,
         findings=findings,
         events=tuple(events),
-        rotation=read_rotation(group, snapshot.carp_nodes),
+        rotation=read_rotation(name, snapshot.carp_nodes),
         nodes=snapshot.nodes or {},
-        services=used,
+        services=services,
         spread=spread,
     )
-    screen.show(*render_detail(detail, now))
+    Screen().show(*render_detail(detail, now))
     return DONE

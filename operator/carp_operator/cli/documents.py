@@ -1,6 +1,7 @@
-"""What ``-o json`` and ``-o yaml`` print: documents for programs. Fields are added, never renamed or removed. No IO.
+"""Builds the documents that ``-o json`` and ``-o yaml`` print. No IO.
 
-``docs/reference/commands.md`` describes them.
+Scripts depend on these documents, so a field may be added, but never renamed or removed. The
+manual's reference of commands describes them.
 """
 
 __all__ = ["as_text", "event_documents", "group_document", "spread_documents", "status_document"]
@@ -25,14 +26,14 @@ _LEVELS = {Level.NOTE: "Note", Level.LOOK: "Attention", Level.DOWN: "Down"}
 
 
 def as_text(document: object, output: str) -> str:
-    """The document as ``json`` or ``yaml``."""
+    """Serialize a document. ``output`` is ``json`` or ``yaml``."""
     if output == "json":
         return json_text(document, indent=2) + "\n"
     return yaml.safe_dump(document, sort_keys=False, allow_unicode=True, width=120)
 
 
 def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
-    """The whole picture."""
+    """Build the document of ``kubectl carp status``."""
     document: Json = {
         "healthy": verdict.healthy,
         "headline": verdict.headline,
@@ -60,9 +61,8 @@ def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
         "protections": _protections(find_protections(snapshot)),
     }
     if control_plane := snapshot.control_plane:
-        document["controlPlane"] = control_plane.endpoint._asdict() | {
-            "staticPods": dict(control_plane.static_pods)
-        }
+        static_pods = {"staticPods": dict(control_plane.static_pods)}
+        document["controlPlane"] = control_plane.endpoint._asdict() | static_pods
     return document
 
 
@@ -84,9 +84,12 @@ def _protection(protection: Protection) -> Json:
 def group_document(
     group: GroupSnapshot, findings: Iterable[Finding], services: Mapping[str, list[str]]
 ) -> Json:
-    """One group; what is not known is left out. ``services``: those that have its addresses, by address."""
-    found = tuple(findings)
-    document: Json = {"name": group.name, "healthy": worst(found) is Level.NOTE}
+    """Build the document of one group. A field without a known value is left out.
+
+    ``services`` has the Services that use each address of the group.
+    """
+    all_findings = tuple(findings)
+    document: Json = {"name": group.name, "healthy": worst(all_findings) is Level.NOTE}
     if group.vhid is not None:
         document["vhid"] = group.vhid
     document |= {
@@ -106,14 +109,14 @@ def group_document(
         "memberCount": group.member_count,
         "readyCount": group.ready_count,
         "members": [_member(member) for member in group.members],
-        "findings": _findings(found),
+        "findings": _findings(all_findings),
     }
     _add_old_fields(document)
     return document
 
 
 def _add_old_fields(group: Json) -> None:
-    """Scripts that were written for the first release read these names."""
+    """Add the names of the first release, which existing scripts still read."""
     group["interval"] = group["advertisementInterval"]
     if "successor" in group:
         group["next"] = group["successor"]
@@ -122,6 +125,7 @@ def _add_old_fields(group: Json) -> None:
 
 
 def event_documents(events: Iterable[EventSnapshot]) -> list[Json]:
+    """Build a document for each Event."""
     return [
         {
             "time": event.time,
@@ -134,18 +138,18 @@ def event_documents(events: Iterable[EventSnapshot]) -> list[Json]:
 
 
 def spread_documents(spread: Mapping[str, SpreadStatus]) -> list[Json]:
-    """One for each spread address."""
+    """Build a document for each spread address, with the share of each node that serves it."""
     return [
         {
             "address": address,
-            "reason": str(sharing.reason),
-            "message": sharing.message,
+            "reason": str(status.reason),
+            "message": status.message,
             "nodes": [
                 {key: value for key, value in asdict(share).items() if value != ""}
-                for share in sharing.shares
+                for share in status.shares
             ],
         }
-        for address, sharing in spread.items()
+        for address, status in spread.items()
     ]
 
 
@@ -157,13 +161,13 @@ def _member(member: MemberSnapshot) -> Json:
         "priority": member.priority,
         "demotion": member.demotion,
     }
-    known = {
+    optional = {
         "interface": member.interface,
         "since": member.since,
         "reason": member.reason,
         "message": member.message,
     }
-    return document | {key: value for key, value in known.items() if value}
+    return document | {key: value for key, value in optional.items() if value}
 
 
 def _node(node: Node, findings: Iterable[Finding]) -> Json:

@@ -1,4 +1,12 @@
-"""``kubectl carp drain``: what would move where, and which connections still need the node. Only --move changes something."""
+"""``kubectl carp drain``: shows what draining a node would do to the virtual IPs.
+
+It does not drain the node. ``--simulate`` shows where each address would go (see
+``drain_plan.py``). ``--wait`` waits until no open connection passes through the node any more. Only
+``--move`` changes something: it hands over the address of the control plane.
+
+The open connections are counted by the detour, the program on each node that keeps forwarding them
+after their address has moved.
+"""
 
 __all__ = ["command"]
 
@@ -27,19 +35,23 @@ from .text import clean, count, listed, unknown
 from .waiting import Deadline
 
 _TIMEOUT_S = 300
-_MOVE_S = 30
+_MOVE_TIMEOUT_S = 30
 """A handover takes less than a second, unless no other member can serve."""
-_IS_IT_ON = "is the Helm value detour.enabled on?"
-_NOBODY = "*** NO CANDIDATE ***"
+_DETOUR_HINT = "is the Helm value detour.enabled on?"
+_NO_CANDIDATE = "*** NO CANDIDATE ***"
 
-_HELP = """Shows what would happen to each address if you drained a node and it went down: where the address is now, which node would take
-it over, and whether it would be lost. It is also lost if the next node cannot serve, for example without a ready pod of a Service with
-the policy Local. The exit code is 1 then, and also if the operator is silent, because the state is then old. Only --move changes something.
+_HELP = """Shows what would happen to each address if you drained a node and it went down: where the
+address is now, which node would take it over, and whether it would be lost. It is also lost if the
+next node cannot serve, for example without a ready pod of a Service with the policy Local. The exit
+code is 1 then, and also if the operator is silent, because the state is then old. Only --move
+changes something.
 
-To drain the node, use `kubectl drain`. A cordoned node hands its addresses and its shares of spread addresses over, but it still carries
-the connections to Services that were open then. --wait returns when these have ended, or with exit code 1 after --timeout.
+To drain the node, use `kubectl drain`. A cordoned node hands its addresses and its shares of spread
+addresses over, but it still carries the connections to Services that were open then. --wait returns
+when these have ended, or with exit code 1 after --timeout.
 
-A drain does not move the address of the control plane. If a static pod of kubecarp on the node has it, --move hands it over.
+A drain does not move the address of the control plane. If a static pod of kubecarp on the node has
+it, --move hands it over.
 
 \b
 examples:
@@ -75,59 +87,65 @@ def command(
     output: str,
     move: bool = False,
 ) -> int:
-    """The command."""
+    """Run ``kubectl carp drain``, and return the exit code."""
     if not (simulated or wait or move):
         raise click.UsageError(
-            f"this only shows what would happen: add --simulate or --wait. To drain the node use `kubectl drain {shell_quote(node)}`"
+            "this only shows what would happen: add --simulate or --wait. "
+            f"To drain the node use `kubectl drain {shell_quote(node)}`"
         )
     snapshot = session.cluster.snapshot()
     screen = Screen()
-    verdict = evaluate(snapshot, session.cluster_time())
+    status = evaluate(snapshot, session.cluster_time())
     # A user may not be allowed to list Nodes, so the names in CarpNodes and groups count too.
-    known = {
+    node_names = {
         *(snapshot.nodes or ()),
         *snapshot.carp_nodes,
-        *(member.node for group in verdict.groups for member in group.members),
+        *(member.node for group in status.groups for member in group.members),
     }
-    if node not in known:
-        raise OperatorError(unknown("node", node, sorted(known)))
+    if node not in node_names:
+        raise OperatorError(unknown("node", node, sorted(node_names)))
     if move:
-        _move(session, snapshot, node, min(timeout, _MOVE_S))
+        _move_control_plane(session, snapshot, node, min(timeout, _MOVE_TIMEOUT_S))
     if wait:
-        _refuse_futile_wait(snapshot, node)
-        _wait(session, screen, node, timeout)
+        _check_can_wait(snapshot, node)
+        _wait_for_connections(session, screen, node, timeout)
         snapshot = session.cluster.snapshot()  # The first one may be minutes old by now.
-        verdict = evaluate(snapshot, session.cluster_time())
-    left = _detour(snapshot.carp_nodes.get(node)).older_connections
-    # Notes go to stderr, so that a program can still read the JSON or YAML on stdout.
-    for finding in verdict.operator_findings:
+        status = evaluate(snapshot, session.cluster_time())
+    open_connections = _detour(snapshot.carp_nodes.get(node)).older_connections
+    # Notes go to stderr, so that a script can still parse the JSON or YAML on stdout.
+    for finding in status.operator_findings:
         click.echo(f"note: {clean(finding.sentence)}", err=True)
     for warning in session.cluster.handover_warnings():
         click.echo(f"note: {clean(warning)}", err=True)
-    drain = simulate(node, verdict.groups, snapshot)
-    control_plane = drain_note(session, snapshot, node)
+    drain = simulate(node, status.groups, snapshot)
+    control_plane_warning = drain_note(session, snapshot, node)
     if output == "table":
-        screen.show(*_picture(drain, control_plane))
-        if left:
+        screen.show(*_render(drain, control_plane_warning))
+        if open_connections:
             screen.say(
-                f"{_carried(node, left)}; `kubectl carp drain --wait {shell_quote(node)}` waits for the last one",
+                f"{_describe_connections(node, open_connections)}; "
+                f"`kubectl carp drain --wait {shell_quote(node)}` waits for the last one",
                 "yellow",
             )
         elif wait:
             screen.say(f"no open connection needs {node}")
     else:
-        note = {"controlPlane": control_plane} if control_plane else {}
-        write_document(as_text(_document(drain) | {"olderConnections": left} | note, output))
-    # If the operator is silent, the statuses are old. Then the simulation cannot promise that a drain is safe.
-    return FAILED if drain.lost or verdict.operator_findings else DONE
+        note = {"controlPlane": control_plane_warning} if control_plane_warning else {}
+        write_document(
+            as_text(_document(drain) | {"olderConnections": open_connections} | note, output)
+        )
+    # The operator's findings say that it does not run. The statuses are then stale, and the
+    # simulation cannot promise that a drain is safe.
+    return FAILED if drain.lost or status.operator_findings else DONE
 
 
-def _move(session: Session, snapshot: Snapshot, node: str, timeout_s: float) -> None:
-    """Raises OperatorError."""
+def _move_control_plane(session: Session, snapshot: Snapshot, node: str, timeout_s: float) -> None:
+    """Hand over the address of the control plane. Raises OperatorError."""
     pod = snapshot.control_plane.static_pods.get(node) if snapshot.control_plane else None
     if pod is None:
         raise OperatorError(
-            f"you see no static pod of kubecarp on {node}; with systemd, run `carp-sidecar handover GROUP` there"
+            f"you see no static pod of kubecarp on {node}; "
+            "with systemd, run `carp-sidecar handover GROUP` there"
         )
     StaticSidecar(session, pod).hand_over(timeout_s)
     click.echo(f"note: {node} does not have the address of the control plane now", err=True)
@@ -137,69 +155,79 @@ def _detour(node: CarpNode | None) -> DetourReport:
     return node.detour if node else DetourReport()
 
 
-def _carried(node: str, left: int) -> str:
-    return f"{node} still carries {count(left, 'open connection', 'open connections')} to addresses that other nodes serve now"
+def _describe_connections(node: str, open_connections: int) -> str:
+    return (
+        f"{node} still carries {count(open_connections, 'open connection', 'open connections')} "
+        "to addresses that other nodes serve now"
+    )
 
 
-def _refuse_futile_wait(snapshot: Snapshot, node: str) -> None:
-    """Raises OperatorError if no new count will come."""
+def _check_can_wait(snapshot: Snapshot, node: str) -> None:
+    """Raise OperatorError if the node will not report a new count of its connections."""
     nodes = snapshot.nodes or {}
-    if node in find_avoided(nodes, snapshot.carp_nodes) or (
-        node in nodes and not nodes[node].ready
-    ):
+    is_not_ready = node in nodes and not nodes[node].ready
+    if is_not_ready or node in find_avoided(nodes, snapshot.carp_nodes):
         raise OperatorError(
-            f"{node} has stopped answering, so its count of connections is old; if it is down, none is left"
+            f"{node} has stopped answering, so its count of connections is old; "
+            "if it is down, none is left"
         )
     if not any(carp_node.detour.reported for carp_node in snapshot.carp_nodes.values()):
-        raise OperatorError(f"{node} does not count its connections: {_IS_IT_ON}")
+        raise OperatorError(f"{node} does not count its connections: {_DETOUR_HINT}")
 
 
-def _wait(session: Session, screen: Screen, node: str, timeout_s: float) -> None:
-    """Raises OperatorError."""
-    patience, obstacle = Deadline(timeout_s, session.clock), ""
+def _wait_for_connections(session: Session, screen: Screen, node: str, timeout_s: float) -> None:
+    """Wait until no open connection needs the node. Raises OperatorError after the timeout."""
+    deadline = Deadline(timeout_s, session.clock)
     with screen.progress() as progress:
-        for _ in patience:
-            detour = _detour(patience.ask(lambda: session.cluster.carp_node(node)))
+        for _ in deadline:
+            detour = _detour(deadline.ask(lambda: session.cluster.carp_node(node)))
             if detour.older_connections is None or detour.reason:
-                reason = detour.reason or listed(detour.problems) or _IS_IT_ON
-                obstacle = f"{node} does not count its connections: {reason}"
+                reason = detour.reason or listed(detour.problems) or _DETOUR_HINT
+                waiting_for = f"{node} does not count its connections: {reason}"
             elif detour.has_addresses:
-                obstacle = f"{node} still serves addresses of Services, as master or with a share; `kubectl cordon {shell_quote(node)}` ends that"
+                waiting_for = (
+                    f"{node} still serves addresses of Services, as master or with a share; "
+                    f"`kubectl cordon {shell_quote(node)}` ends that"
+                )
             elif detour.older_connections:
-                obstacle = _carried(node, detour.older_connections)
+                waiting_for = _describe_connections(node, detour.older_connections)
             else:
                 return
-            progress(obstacle)
-    raise OperatorError(f"after {timeout_s:g} s, {obstacle}")
+            progress(waiting_for)
+    raise OperatorError(f"after {timeout_s:g} s, {waiting_for}")
 
 
-def _picture(drain: Drain, control_plane: str) -> Iterator[RenderableType]:
-    if drain.moves or drain.shares or not control_plane:
+def _render(drain: Drain, control_plane_warning: str | None) -> Iterator[RenderableType]:
+    """Yield a headline, and then each table that has rows, with an empty line before it."""
+    # The simulation covers only CarpGroups, and the address of the control plane is not one. If no
+    # group is affected, the headline says that the node has no addresses. That would contradict a
+    # warning that it has the control plane's, so the warning then replaces the headline.
+    affects_groups = drain.moves or drain.shares
+    if affects_groups or not control_plane_warning:
         yield Text(clean(_headline(drain)), style=_headline_style(drain))
-    if control_plane:
-        yield Text(clean(control_plane), style="yellow")
+    if control_plane_warning:
+        yield Text(clean(control_plane_warning), style="yellow")
+    for table in _tables(drain):
+        yield Text()
+        yield table
+
+
+def _tables(drain: Drain) -> Iterator[RenderableType]:
+    """Yield what would move first, then what would stay, and last what is broken already."""
     if drain.moves:
-        yield Text()
-        yield wrapping_table(
-            ("ADDRESS", "GROUP", "CURRENT", "", "SUCCESSOR", "NOTE"),
-            (_row(drain.node, move) for move in drain.moves),
-        )
+        headers = ("ADDRESS", "GROUP", "CURRENT", "", "SUCCESSOR", "NOTE")
+        yield wrapping_table(headers, [_move_row(drain.node, move) for move in drain.moves])
     if drain.shares:
-        yield Text()
-        cells = (
+        shares = [
             (share.address, share.group, f"{share.percent:.1f}%", share.note)
             for share in drain.shares
-        )
-        yield wrapping_table(("SPREAD ADDRESS", "GROUP", "SHARE", "NOTE"), cells)
+        ]
+        yield wrapping_table(("SPREAD ADDRESS", "GROUP", "SHARE", "NOTE"), shares)
     if drain.stays:
-        yield Text()
-        yield wrapping_table(
-            ("GROUP", "STAYS ON", "NOTE"),
-            ((stay.group, stay.master, stay.note) for stay in drain.stays),
-        )
+        stays = [(stay.group, stay.master, stay.note) for stay in drain.stays]
+        yield wrapping_table(("GROUP", "STAYS ON", "NOTE"), stays)
     if drain.outages:
-        yield Text()
-        yield message_table([(group, sentence, "yellow") for group, sentence in drain.outages])
+        yield message_table([(group, message, "yellow") for group, message in drain.outages])
 
 
 def _headline_style(drain: Drain) -> str:
@@ -209,6 +237,7 @@ def _headline_style(drain: Drain) -> str:
 
 
 def _headline(drain: Drain) -> str:
+    """Summarize the most serious effect of the drain in one line."""
     if drain.lost:
         return f"draining {drain.node} would take offline: {listed(drain.lost)}"
     if drain.moves:
@@ -227,9 +256,9 @@ def _headline(drain: Drain) -> str:
     return f"{drain.node} has no addresses: nothing would move"
 
 
-def _row(node: str, move: Move) -> list[object]:
-    following = styled(move.next, "") if move.next else styled(_NOBODY, "bold red")
-    return [move.address, move.group, node, "->", following, move.note]
+def _move_row(node: str, move: Move) -> list[object]:
+    successor = styled(move.next, "") if move.next else styled(_NO_CANDIDATE, "bold red")
+    return [move.address, move.group, node, "->", successor, move.note]
 
 
 def _document(drain: Drain) -> dict[str, Any]:
@@ -251,5 +280,5 @@ def _document(drain: Drain) -> dict[str, Any]:
             for stay in drain.stays
         ],
         "shares": [asdict(share) for share in drain.shares],
-        "unserved": [{"group": group, "message": sentence} for group, sentence in drain.outages],
+        "unserved": [{"group": group, "message": message} for group, message in drain.outages],
     }

@@ -1,6 +1,7 @@
-"""What would happen to every address if a node went: the next master of each, or that there is none. No IO.
+"""Simulates the drain of a node: which member would take over each virtual IP. No IO.
 
-By the reported state, and by the order in which members take over (``plan.successor``).
+The simulation uses the reported state of the members, and the order in which they take over
+(``plan/successor.py``). ``drain.py`` prints the result.
 """
 
 __all__ = ["ONLY_POD", "Drain", "LostShare", "Move", "Stay", "simulate"]
@@ -14,23 +15,23 @@ from .snapshot import GroupSnapshot, Snapshot
 from .text import listed
 
 ONLY_POD = "no other member has a ready pod of the Service; start one on another member first"
-_KEEPS = "when the node goes down: onCordon is Keep"
+_KEEPS_ON_CORDON = "when the node goes down: onCordon is Keep"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Move:
-    """An address that leaves the node."""
+    """An address that would leave the node."""
 
     address: str
     group: str
     next: str
-    """Empty: no member could take it over."""
+    """The member that would take the address over. It is empty if there is none."""
     note: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stay:
-    """A group that the node is a member of, and has not."""
+    """A group in which the node is only a backup, so its addresses stay where they are."""
 
     group: str
     master: str
@@ -39,7 +40,10 @@ class Stay:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LostShare:
-    """The node's share of a spread address, which would go to the other nodes."""
+    """The node's share of a spread address, which several nodes serve at once.
+
+    The other nodes would take the share over.
+    """
 
     address: str
     group: str
@@ -49,30 +53,34 @@ class LostShare:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drain:
-    """The outcome."""
+    """The result of the simulation."""
 
     node: str
     moves: tuple[Move, ...]
     stays: tuple[Stay, ...]
     shares: tuple[LostShare, ...]
     outages: tuple[tuple[str, str], ...] = ()
-    """Groups of the node whose clients get no answer now, each with the reason. A drain makes that no worse."""
+    """The node's groups whose clients already get no answer, each with the reason.
+
+    A drain makes that no worse, so they do not count as ``lost``.
+    """
 
     @property
     def lost(self) -> list[str]:
-        """Addresses that no node would have, or at which clients would no longer get an answer."""
+        """The addresses that no other member could take over and serve."""
         return [move.address for move in self.moves if not move.next]
 
 
 def simulate(node: str, groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> Drain:
+    """Work out what would happen to ``groups`` if the node were drained and then shut down."""
     moves: list[Move] = []
     stays: list[Stay] = []
     shares: list[LostShare] = []
     outages: list[tuple[str, str]] = []
-    for group in sorted(groups, key=lambda one: one.name):
+    for group in sorted(groups, key=lambda group: group.name):
         if group.outage and group.master == node:
             outages.append((group.name, group.outage.message))
-        shares += _shares(node, group, snapshot)
+        shares += _lost_shares(node, group, snapshot)
         if group.master == node:
             moves += _moves(node, group, snapshot)
         elif group.member(node) is not None:
@@ -88,56 +96,64 @@ def simulate(node: str, groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> 
     )
 
 
-def _shares(node: str, group: GroupSnapshot, snapshot: Snapshot) -> Iterable[LostShare]:
-    note = _KEEPS if group.keeps_on_cordon else ""
-    for address, sharing in snapshot.sharing_of(group).items():
-        for share in sharing.shares:
-            if (
-                share.node == node and 0 < share.percent < 100
-            ):  # A master that serves alone has a move instead.
+def _lost_shares(node: str, group: GroupSnapshot, snapshot: Snapshot) -> Iterable[LostShare]:
+    note = _KEEPS_ON_CORDON if group.keeps_on_cordon else ""
+    for address, spread in snapshot.sharing_of(group).items():
+        for share in spread.shares:
+            # A node with 100 % is the master and serves alone, which is reported as a Move.
+            if share.node == node and 0 < share.percent < 100:
                 yield LostShare(address=address, group=group.name, percent=share.percent, note=note)
 
 
 def _can_serve(node: str, group: GroupSnapshot, snapshot: Snapshot) -> bool:
-    """A status lists only 64 members, so for the others we read their own report."""
+    """Whether clients would get an answer if this member were master."""
     if member := group.member(node):
         return not member.fitness.is_unable
-    report = (
-        snapshot.carp_nodes[node].groups.get(group.name) if node in snapshot.carp_nodes else None
-    )
+    # A status lists only 64 members. For the others, we read the report in their CarpNode.
+    carp_node = snapshot.carp_nodes.get(node)
+    report = carp_node.groups.get(group.name) if carp_node else None
     return report is None or not report.fitness.is_unable
 
 
-def _successor(without: set[str], group: GroupSnapshot, snapshot: Snapshot) -> str:
-    """The member that takes over if these nodes could not; empty if there is none, or if clients would lose their answers by that."""
-    best = group.best(without)
+def _successor(excluded: set[str], group: GroupSnapshot, snapshot: Snapshot) -> str | None:
+    """Return the member that would take over without the ``excluded`` nodes.
+
+    Returns None if there is none, or if it could not serve clients that the master serves now.
+    """
+    best = group.best(excluded)
     is_worse = _can_serve(group.master, group, snapshot) and not _can_serve(best, group, snapshot)
-    return "" if is_worse else best
+    return best if best and not is_worse else None
 
 
 def _moves(node: str, group: GroupSnapshot, snapshot: Snapshot) -> Iterable[Move]:
     successor = _successor({node}, group, snapshot)
-    note = _why_late(successor, group) if successor else _why_lost(node, group)
+    note = _delay_note(successor, group) if successor else _loss_note(node, group)
     return [
-        Move(address=address, group=group.name, next=successor, note=note)
+        Move(address=address, group=group.name, next=successor or "", note=note)
         for address in group.addresses
     ]
 
 
-def _why_lost(node: str, group: GroupSnapshot) -> str:
+def _loss_note(node: str, group: GroupSnapshot) -> str:
+    """Explain why no other member could take over."""
     if group.has_pods_only_on(node):
         return ONLY_POD
-    obstacles = [
-        f"{one.node}: {group.why_unable(one)}" for one in group.members if one.node != node
+    reasons = [
+        f"{member.node}: {group.why_unable(member)}"
+        for member in group.members
+        if member.node != node
     ]
-    return listed(obstacles) or "it has no other member"
+    return listed(reasons) or "it has no other member"
 
 
-def _why_late(successor: str, group: GroupSnapshot) -> str:
-    """Why the addresses would move only when the node goes down; empty if they move at the cordon."""
+def _delay_note(successor: str, group: GroupSnapshot) -> str:
+    """Explain why the addresses would move only when the node goes down.
+
+    The note is empty in the usual case, in which they move as soon as the node is cordoned.
+    """
     if group.keeps_on_cordon:
-        return _KEEPS
-    # A cordon only demotes the master, so it moves nothing to a member that is demoted as much.
+        return _KEEPS_ON_CORDON
+    # A cordon only demotes the master. That moves nothing if the successor is demoted as much.
     member = group.member(successor)
     if member is not None and member.demotion >= CORDON_DEMOTION:
         return f"when the node goes down: {successor} is demoted by {member.demotion}"
@@ -145,10 +161,8 @@ def _why_late(successor: str, group: GroupSnapshot) -> str:
 
 
 def _stay_note(node: str, group: GroupSnapshot, snapshot: Snapshot) -> str:
+    """Warn if the group has no master, or if the node is its last backup."""
     if not group.master:
         return "no node has it now"
-    return (
-        ""
-        if _successor({node, group.master}, group, snapshot)
-        else f"without a backup for {group.master} then"
-    )
+    has_other_backup = _successor({node, group.master}, group, snapshot) is not None
+    return "" if has_other_backup else f"without a backup for {group.master} then"

@@ -1,8 +1,14 @@
-"""``kubectl carp handover``: orders a handover by annotation, and follows it from the operator over the agent to the successor."""
+"""``kubectl carp handover``: moves the virtual IPs of a group to another member.
+
+The request is an annotation on the CarpGroup, whose timestamp is also its ID. The operator copies
+the request into the CarpNode of the master. The agent, which connects that node to the API server,
+passes it to the CARP daemon. The master then bows out: it sends an advert that tells the successor
+to take over at once. This command follows these steps, so that a timeout can say where the request
+is stuck.
+"""
 
 __all__ = ["TIMEOUT_S", "command", "hand_over"]
 
-from collections.abc import Iterator
 
 import click
 
@@ -27,17 +33,25 @@ from .views import addresses
 from .waiting import Clock, Deadline
 
 TIMEOUT_S = 15
-"""The operator and an agent need a fraction of a second each; reports are written at most once a second."""
+"""The default timeout.
 
-_HELP = f"""Moves the addresses of a group to another member now, without loss. The old master keeps answering until the new one does.
+The operator and the agent each need a fraction of a second, and a node reports at most once a
+second.
+"""
 
-Without --to, the best other member takes over. In Compatible mode you cannot choose the member. If the group has `preemption` on, a
-member that is better than the new master takes the addresses from it, but the old master does not.
+_HELP = f"""Moves the addresses of a group to another member now, without loss. The old master keeps
+answering until the new one does.
 
-The master refuses a member that cannot serve, for example because a health check fails there. With --force, that member gets the
-addresses all the same. They return if it still cannot serve after 30 s.
+Without --to, the best other member takes over. In Compatible mode you cannot choose the member. If
+the group has `preemption` on, a member that is better than the new master takes the addresses from
+it, but the old master does not.
 
-The operator passes the request to the master's node. If the node does not carry it out within --timeout, the request is withdrawn.
+The master refuses a member that cannot serve, for example because a health check fails there. With
+--force, that member gets the addresses all the same. They return if it still cannot serve after 30
+s.
+
+The operator passes the request to the master's node. If the node does not carry it out within
+--timeout, the request is withdrawn.
 
 {GROUP_HELP}
 
@@ -64,7 +78,7 @@ examples:
 def command(
     session: Session, group: str, to: str, timeout: float, no_wait: bool, force: bool = False
 ) -> int:
-    """The command."""
+    """Run ``kubectl carp handover``, and return the exit code."""
     before = look_up_group(session.cluster, group)
     for warning in session.cluster.handover_warnings():
         click.echo(f"note: {clean(warning)}", err=True)
@@ -80,90 +94,108 @@ def hand_over(
     no_wait: bool,
     force: bool = False,
 ) -> int:
-    """Ask the master of a group to hand over, and report the result. Returns the exit code. Raises OperatorError."""
-    cluster, screen, group = session.cluster, Screen(), before.name
+    """Ask the master to hand over, print the result, and return the exit code.
+
+    ``before`` is the group as it is now. ``to`` is the successor, or empty for the best other
+    member. Raises OperatorError.
+    """
+    cluster = session.cluster
+    screen = Screen()
+    group = before.name
     if to and to == before.master:
         screen.say(f"{group}: {to} has {addresses(before)} already")
         return DONE
-    _check(before, to, force=force)
-    identity = _request(cluster, group, to, session.clock, force=force)
+    _check_possible(before, to, force=force)
+    request_id = _request(cluster, group, to, session.clock, force=force)
     if no_wait:
-        screen.say(
-            f"{group}: {before.master} was asked to hand over to {to or 'the best of the others'}"
-        )
+        successor = to or "the best of the others"
+        screen.say(f"{group}: {before.master} was asked to hand over to {successor}")
         return DONE
-    patience = Deadline(timeout_s, session.clock)
+    deadline = Deadline(timeout_s, session.clock)
     with screen.progress() as progress:
-        for stage in _follow(cluster, before, identity, patience):
-            if isinstance(stage, GroupSnapshot):
+        for _ in deadline:
+            after = deadline.ask(lambda: cluster.group(group))
+            if after.master not in {"", before.master}:
                 break
-            progress(stage)
+            waiting_for = _describe_progress(cluster, before, request_id, deadline)
+            progress(waiting_for)
         else:
-            cluster.annotate_group(
-                group, dict.fromkeys((HANDOVER_ANNOTATION, HANDOVER_TO_ANNOTATION))
-            )
+            cluster.annotate_group(group, {HANDOVER_ANNOTATION: None, HANDOVER_TO_ANNOTATION: None})
             raise OperatorError(
-                f"{group}: no other node took over within {timeout_s:g} s, the request is withdrawn: {stage}"
+                f"{group}: no other node took over within {timeout_s:g} s, "
+                f"the request is withdrawn: {waiting_for}"
             )
-    now = f"{stage.master} has {addresses(stage)} (was {before.master}), after {patience.elapsed_s:.1f} s"
-    wrong = f"; {to} was asked for" if to and stage.master != to else ""
-    screen.say(f"{group}: {now}{wrong}")
-    return FAILED if wrong else DONE
+    result = (
+        f"{group}: {after.master} has {addresses(after)} (was {before.master}), "
+        f"after {deadline.elapsed_s:.1f} s"
+    )
+    if to and after.master != to:
+        screen.say(f"{result}; {to} was asked for")
+        return FAILED
+    screen.say(result)
+    return DONE
 
 
-def _check(group: GroupSnapshot, to: str, *, force: bool) -> None:
-    """Refuses what cannot succeed, before anything is ordered."""
+def _check_possible(group: GroupSnapshot, to: str, *, force: bool) -> None:
+    """Raise OperatorError if the handover cannot succeed, before anything is requested."""
     name = group.name
     if not group.master:
         raise OperatorError(
-            f"{name}: no node has its addresses, so there is nothing to hand over; `kubectl carp describe {name}` says why"
+            f"{name}: no node has its addresses, so there is nothing to hand over; "
+            f"`kubectl carp describe {name}` says why"
         )
     if to and group.mode is Mode.COMPATIBLE:
         raise OperatorError(
-            f"{name}: in Compatible mode no member can be named: leave --to out, and the best of the others takes over"
+            f"{name}: in Compatible mode no member can be named: "
+            "leave --to out, and the best of the others takes over"
         )
     others = [member for member in group.members if member.node != group.master]
-    obstacles = {member.node: _obstacle(group, member, force=force) for member in others}
-    ready = [node for node, obstacle in obstacles.items() if not obstacle]
+    reasons = {member.node: _unfit_reason(group, member, force=force) for member in others}
+    ready = [node for node, reason in reasons.items() if not reason]
     if not to:
         if not ready:
-            said = listed(f"{node}: {obstacle}" for node, obstacle in obstacles.items())
-            why = f": {said}" if said else ", it has none"
+            details = listed(f"{node}: {reason}" for node, reason in reasons.items())
+            why = f": {details}" if details else ", it has none"
             raise OperatorError(f"{name}: no other member could take over{why}")
         return
     target = group.member(to)
-    # A status lists only 64 members. In a larger group, the operator has to judge a name that is not among them.
+    # A status lists only 64 members. In a larger group, we leave an unlisted name to the operator.
     knows_all_members = len(group.members) == group.member_count
     if target is None and knows_all_members:
         raise OperatorError(f"{name}: {unknown('member', to, [member.node for member in others])}")
-    if target is not None and (obstacle := obstacles[target.node]):
+    if target is not None and (reason := reasons[target.node]):
         instead = (
             f"; choose {' or '.join(ready)}"
             if ready
             else ", and no other member could take over either"
         )
-        raise OperatorError(f"{name}: {to} could not take over: {obstacle}{instead}")
+        raise OperatorError(f"{name}: {to} could not take over: {reason}{instead}")
 
 
-def _obstacle(group: GroupSnapshot, member: MemberSnapshot, *, force: bool) -> str:
-    """Why a member could not take over; empty: it could."""
+def _unfit_reason(group: GroupSnapshot, member: MemberSnapshot, *, force: bool) -> str | None:
+    """Return why the member could not take over, or None if it could."""
     if not member.ready:
         return member.message or member.reason or "not ready"
+    # In a group that follows the pods of a Service, a member without a ready pod is demoted.
     master = group.member(group.master)
     has_no_pod = (
         ENDPOINT_CHECK in group.health_checks
         and master is not None
         and member.demotion > master.demotion
     )
-    return "it has no ready pod of the Service" if has_no_pod and not force else ""
+    return "it has no ready pod of the Service" if has_no_pod and not force else None
 
 
 def _request(cluster: Cluster, group: str, to: str, clock: Clock, *, force: bool) -> str:
-    """Write the annotations. Returns the id of the request. If our clock makes the request void, the time is the API server's."""
+    """Write the annotations, and return the ID of the request.
+
+    The operator ignores a request whose timestamp is too far from the present. If our clock is that
+    wrong, we repeat the request with the API server's time.
+    """
     now = clock.time()
-    there = cluster.annotate_group(group, _annotations(now, to, force=force))
-    if there is not None and abs(there - now) >= HANDOVER_TTL_S:
-        now = there
+    server_time = cluster.annotate_group(group, _annotations(now, to, force=force))
+    if server_time is not None and abs(server_time - now) >= HANDOVER_TTL_S:
+        now = server_time
         cluster.annotate_group(group, _annotations(now, to, force=force))
     return format_time(now, "milliseconds")
 
@@ -174,29 +206,18 @@ def _annotations(at: float, to: str, *, force: bool) -> dict[str, str | None]:
     return annotations | {HANDOVER_FORCE_ANNOTATION: time} if force else annotations
 
 
-def _follow(
-    cluster: Cluster, before: GroupSnapshot, identity: str, patience: Deadline
-) -> Iterator[str | GroupSnapshot]:
-    """What is waited for, again and again; at last the group with its new master. Raises OperatorError for a refusal."""
-    old = before.master
-    for _ in patience:
-        group = patience.ask(lambda: cluster.group(before.name))
-        if group.master not in {"", old}:
-            yield group
-            return
-        node = patience.ask(lambda: cluster.carp_node(old))
-        report = node.groups.get(before.name) if node else None
-        if report is not None and report.handover_id == identity:
-            if report.handover_refusal:
-                raise OperatorError(f"{before.name}: {old} refuses: {report.handover_refusal}")
-            yield f"{old} has bowed out, and no other member reports that it has the addresses"
-            continue
-        ordered = (
-            node is not None
-            and (node.spec_groups.get(before.name, {}).get("handover") or {}).get("id") == identity
-        )
-        yield (
-            f"the agent on {old} has not answered; does its pod run?"
-            if ordered
-            else "the operator has not passed it on; does it run?"
-        )
+def _describe_progress(
+    cluster: Cluster, before: GroupSnapshot, request_id: str, deadline: Deadline
+) -> str:
+    """Say which step the request is waiting for. Raises OperatorError if the master refuses."""
+    master = before.master
+    node = deadline.ask(lambda: cluster.carp_node(master))
+    report = node.groups.get(before.name) if node else None
+    if report is not None and report.handover_id == request_id:
+        if report.handover_refusal:
+            raise OperatorError(f"{before.name}: {master} refuses: {report.handover_refusal}")
+        return f"{master} has bowed out, and no other member reports that it has the addresses"
+    entry = node.spec_groups.get(before.name, {}) if node else {}
+    if (entry.get("handover") or {}).get("id") == request_id:
+        return f"the agent on {master} has not answered; does its pod run?"
+    return "the operator has not passed it on; does it run?"

@@ -1,4 +1,7 @@
-"""Which group a user means by a name, an address or a Service."""
+"""Resolves the GROUP argument of a command: the name of a group, an address, or a Service.
+
+In this module, ``word`` is that argument as the user has typed it.
+"""
 
 __all__ = ["GROUP_HELP", "find_group", "groups_for", "look_up_group", "service_named"]
 
@@ -15,20 +18,23 @@ from .pending_services import NO_POOL, is_unclaimed
 from .snapshot import GroupSnapshot
 from .text import clean, listed, unknown
 
-GROUP_HELP = "If no group has that name, GROUP may be an address, or the NAME or NAMESPACE/NAME of a Service."
+GROUP_HELP = (
+    "If no group has that name, GROUP may be an address, "
+    "or the NAME or NAMESPACE/NAME of a Service."
+)
 _GROUP_KINDS = ("carp", "carpgroup", "carpgroups", "carpgroup.kubecarp.io")
 _SERVICE_KINDS = ("service", "services", "svc")
-"""What kubectl takes or prints before the slash of KIND/NAME."""
+"""The spellings of KIND in kubectl's KIND/NAME."""
 
 
 def find_group(cluster: Cluster, word: str) -> str:
-    """The name of the one group that the word stands for. Raises OperatorError."""
+    """Return the name of the one group that ``word`` refers to. Raises OperatorError."""
     return look_up_group(cluster, word).name
 
 
 def look_up_group(cluster: Cluster, word: str) -> GroupSnapshot:
-    """The one group that the word stands for. Raises OperatorError."""
-    # A name needs one small request, and no right to list anything.
+    """Return the one group that ``word`` refers to. Raises OperatorError."""
+    # Try it as a name first: that takes one small request, and no permission to list anything.
     if group := cluster.group_if_there(word):
         return group
     groups = cluster.groups()
@@ -47,24 +53,29 @@ def groups_for(
     *,
     has_pools: bool,
 ) -> list[str]:
-    """The names of the groups that the word stands for, at least one. The name of a group comes first. Raises OperatorError."""
+    """Return the names of the groups that ``word`` refers to. Raises OperatorError for none.
+
+    The name of a group takes precedence over an address, and an address over a Service.
+    """
     if word in groups:
         return [word]
     if addresses := read_addresses([word.strip("[]")]):
-        if names := _holders(groups, addresses):
+        if names := _groups_with(groups, addresses):
             return names
         raise OperatorError(f"no CarpGroup has the address {clean(word)}")
     if service := service_named(word, services):
-        if names := _holders(groups, service.addresses):
+        if names := _groups_with(groups, service.addresses):
             return names
         raise OperatorError(
-            f"Service {service.key} has no address of a CarpGroup; {_why_not(service, has_pools=has_pools)}"
+            f"Service {service.key} has no address of a CarpGroup; "
+            f"{_explain_no_address(service, has_pools=has_pools)}"
         )
     if (name := _without_kind(word, _GROUP_KINDS)) in groups:
         return [name]
     if "/" in word:
         raise OperatorError(
-            f"there is no CarpGroup {clean(word)}; no Service of type LoadBalancer that you may list has that name either"
+            f"there is no CarpGroup {clean(word)}; "
+            "no Service of type LoadBalancer that you may list has that name either"
         )
     kind = "CarpGroup or LoadBalancer Service" if services else "CarpGroup"
     raise OperatorError(
@@ -73,15 +84,18 @@ def groups_for(
 
 
 def service_named(word: str, services: Iterable[Service]) -> Service | None:
-    """The Service with this NAMESPACE/NAME, NAME or service/NAME. Raises OperatorError if there are several."""
-    known = {service.key: service for service in services}
-    if word in known:
-        return known[word]
+    """Return the Service that ``word`` names as NAMESPACE/NAME, NAME or service/NAME, or None.
+
+    Raises OperatorError if the name is ambiguous.
+    """
+    by_key = {service.key: service for service in services}
+    if word in by_key:
+        return by_key[word]
     name = _without_kind(word, _SERVICE_KINDS)
-    found = sorted(key for key, service in known.items() if service.name == name)
-    if len(found) > 1:
-        raise OperatorError(f"several Services have the name {name}; name one of {listed(found)}")
-    return known[found[0]] if found else None
+    matches = sorted(key for key, service in by_key.items() if service.name == name)
+    if len(matches) > 1:
+        raise OperatorError(f"several Services have the name {name}; name one of {listed(matches)}")
+    return by_key[matches[0]] if matches else None
 
 
 def _without_kind(word: str, kinds: Collection[str]) -> str:
@@ -89,11 +103,15 @@ def _without_kind(word: str, kinds: Collection[str]) -> str:
     return name if slash and kind.lower() in kinds else word
 
 
-def _why_not(service: Service, *, has_pools: bool) -> str:
+def _explain_no_address(service: Service, *, has_pools: bool) -> str:
+    """Explain why the Service has no address from kubecarp."""
     if message := service.condition.get("message"):
         return clean(str(message))
     if service.load_balancer_class not in ("", LOAD_BALANCER_CLASS):
-        return f"its loadBalancerClass is {clean(service.load_balancer_class)}, and that of kubecarp is {LOAD_BALANCER_CLASS}"
+        return (
+            f"its loadBalancerClass is {clean(service.load_balancer_class)}, "
+            f"and that of kubecarp is {LOAD_BALANCER_CLASS}"
+        )
     if not is_unclaimed(service):
         return "it belongs to another load balancer"
     if not has_pools:
@@ -101,17 +119,23 @@ def _why_not(service: Service, *, has_pools: bool) -> str:
     unanswered = "the operator has not answered, and `kubectl carp status` shows whether it runs"
     if service.load_balancer_class:
         return unanswered
-    return f"{unanswered}. If you installed it with loadBalancer.classless=false, a Service needs the loadBalancerClass {LOAD_BALANCER_CLASS}"
+    return (
+        f"{unanswered}. If you installed it with loadBalancer.classless=false, "
+        f"a Service needs the loadBalancerClass {LOAD_BALANCER_CLASS}"
+    )
 
 
-def _holders(
+def _groups_with(
     groups: Mapping[str, GroupSnapshot], addresses: Iterable[IPv4Address | IPv6Address]
 ) -> list[str]:
-    """A group without members only asks for its addresses, so it counts only if no other group runs with them."""
-    wanted = set(addresses)
-    found = sorted(
+    """Return the names of the groups that have one of the addresses.
+
+    A group without members does not run, so it counts only if no running group has the address.
+    """
+    address_set = set(addresses)
+    matches = sorted(
         name
         for name, group in groups.items()
-        if wanted.intersection(read_addresses(group.addresses))
+        if address_set.intersection(read_addresses(group.addresses))
     )
-    return [name for name in found if groups[name].members] or found
+    return [name for name in matches if groups[name].members] or matches

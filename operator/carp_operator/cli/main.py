@@ -1,4 +1,7 @@
-"""Entry point of ``kubectl carp``: its commands, what --help says, and how a failure ends: with one sentence, never with a traceback."""
+"""The entry point of ``kubectl carp``: the list of commands, the help, and error handling.
+
+Every failure ends with one message and an exit code, and never with a traceback.
+"""
 
 __all__ = ["carp", "main"]
 
@@ -18,8 +21,9 @@ from .completion import COMPLETE_COMMAND, COMPLETE_VARIABLE, complete
 from .session import FAILED, Session, cluster_options
 
 PROGRAM = "kubectl carp"
-_INTERRUPTED, _PIPE_CLOSED = 130, 141
-"""128 + SIGINT and 128 + SIGPIPE, as a shell reports them."""
+# A shell reports a signal as 128 plus its number.
+_INTERRUPTED = 130
+_PIPE_CLOSED = 141
 _TRACEBACK_VARIABLE = "KUBECTL_CARP_TRACEBACK"
 
 _COMMANDS = {
@@ -37,17 +41,18 @@ _COMMANDS = {
     "static-pod": "static_pod",
     "completion": "completion",
 }
-"""Commands and the modules that hold them: only the one that runs is loaded."""
+"""The module of each command. Only the one that runs is imported, for a quick start."""
 
-_HELP = """Shows the state of your CarpGroups, and moves their virtual IP addresses when you ask it to.
+_HELP = """Shows the state of your CarpGroups, and moves their virtual IP addresses when you ask it
+to.
 
-Failover does not depend on this command. It reads from the API server, and requests changes through annotations, which the operator
-applies. `render` and `static-pod` need no cluster.
-"""
+Failover does not depend on this command. It reads from the API server, and requests changes through
+annotations, which the operator applies. `render` and `static-pod` need no cluster. """
 _EPILOG = f"""\b
 exit codes:
   0     done
-  1     the command failed, or (status --check, drain --simulate, maintenance on) something needs attention
+  1     the command failed, or something needs attention
+        (status --check, drain --simulate, maintenance on)
   2     wrong usage, or manifests that cannot run
 
 \b
@@ -78,13 +83,17 @@ examples:
 """
 
 
-class _Commands(click.Group):
-    """Loads a command when it is asked for."""
+class _LazyGroup(click.Group):
+    """A click group that imports a command only when it is needed."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002  click's interface
         return list(_COMMANDS)
 
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
+    def get_command(
+        self,
+        ctx: click.Context,  # noqa: ARG002
+        cmd_name: str,
+    ) -> click.Command | None:
         if cmd_name not in _COMMANDS:
             return None
         command: click.Command = import_module(f"carp_operator.cli.{_COMMANDS[cmd_name]}").command
@@ -92,7 +101,7 @@ class _Commands(click.Group):
 
 
 @click.group(
-    cls=_Commands,
+    cls=_LazyGroup,
     help=_HELP,
     epilog=_EPILOG,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120},
@@ -101,12 +110,12 @@ class _Commands(click.Group):
 @click.version_option(__version__, prog_name=PROGRAM)
 @click.pass_context
 def carp(context: click.Context) -> None:
-    """The program."""
+    """The root command. It creates the ``Session`` that the other commands share."""
     context.ensure_object(Session)
 
 
 def main(argv: Sequence[str] | None = None, session: Session | None = None) -> int:
-    """Run one command; the exit code."""
+    """Run one command, and return its exit code."""
     escape_unencodable(sys.stdout, sys.stderr)
     words = list(sys.argv[1:] if argv is None else argv)
     if words[:1] == [COMPLETE_COMMAND]:
@@ -123,43 +132,53 @@ def main(argv: Sequence[str] | None = None, session: Session | None = None) -> i
         sys.stdout.flush()  # A closed pipe has to fail here, where we catch it, and not at exit.
         return code if isinstance(code, int) else 0
     except click.ClickException as error:
-        # The message may quote what the user typed, so its control characters are escaped before they reach the terminal.
-        shown = io.StringIO()
-        error.show(shown)
-        sys.stderr.write("\n".join(map(printable, shown.getvalue().split("\n"))))
+        # The message may quote what the user typed, so we escape its control characters.
+        output = io.StringIO()
+        error.show(output)
+        sys.stderr.write("\n".join(map(printable, output.getvalue().split("\n"))))
         return error.exit_code
     except OperatorError as error:
-        is_of_api_server = hasattr(error, "status")
-        return _fail(error, _sentence(error), session.api_exit_code if is_of_api_server else FAILED)
+        is_api_error = hasattr(error, "status")
+        exit_code = session.api_exit_code if is_api_error else FAILED
+        return _fail(error, _error_message(error), exit_code)
     except (KeyboardInterrupt, click.Abort):
         return _INTERRUPTED
     except BrokenPipeError:
-        # The reader has gone (`| head`); the interpreter must not complain about it once more when it flushes at exit.
+        # The reader has closed the pipe, as `head` does. We redirect stdout, because Python would
+        # print another error when it flushes at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return _PIPE_CLOSED
-    except Exception as error:  # noqa: BLE001  a person gets a sentence, whatever happened
+    except Exception as error:  # noqa: BLE001  a user gets a message, never a traceback
         return _fail(
             error,
-            f"this is a bug, please report it: {type(error).__name__}: {error} (set {_TRACEBACK_VARIABLE}=1 to see where)",
+            f"this is a bug, please report it: {type(error).__name__}: "
+            f"{error} (set {_TRACEBACK_VARIABLE}=1 to see where)",
         )
 
 
-def _fail(error: Exception, sentence: str, code: int = FAILED) -> int:
+def _fail(error: Exception, message: str, code: int = FAILED) -> int:
     if os.environ.get(_TRACEBACK_VARIABLE):
         raise error
-    sys.stderr.write(f"{PROGRAM}: {printable(sentence)}\n")
+    sys.stderr.write(f"{PROGRAM}: {printable(message)}\n")
     return code
 
 
-def _sentence(error: OperatorError) -> str:
-    """What the error says; of a server that does not answer, the cause without the words of the libraries on the way."""
+def _error_message(error: OperatorError) -> str:
+    """Return the message for the user.
+
+    If the API server is unreachable, the libraries wrap the cause in several layers of text. We
+    replace those with the message of the innermost OSError.
+    """
     if getattr(error, "reason", "") != "Unreachable":
         return str(error).replace(".;", ";")
     cause: BaseException | None = error
-    why = ""
+    detail = ""
     while cause is not None:
         if isinstance(cause, OSError) and cause.strerror:
-            why = cause.strerror
+            detail = f": {cause.strerror}"
         cause = cause.__cause__ or cause.__context__
-    head = str(error).partition(" cannot be reached")[0]
-    return f"{head} cannot be reached{f': {why}' if why else ''}. The addresses do not depend on it; on a node, carp-sidecar shows its groups"
+    server = str(error).partition(" cannot be reached")[0]
+    return (
+        f"{server} cannot be reached{detail}. "
+        "The addresses do not depend on it; on a node, carp-sidecar shows its groups"
+    )

@@ -1,9 +1,14 @@
-"""``kubectl carp maintenance``: keeps a node free of addresses, and waits until it is."""
+"""``kubectl carp maintenance``: moves all virtual IPs off a node, and keeps them away.
+
+The command sets an annotation on the Node. The operator then demotes the node in every group, so
+that any other healthy member wins the election. The command waits for that, and reports the groups
+that no other member can take over.
+"""
 
 __all__ = ["command"]
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import click
 
@@ -22,13 +27,15 @@ from .views import addresses
 from .waiting import Deadline
 
 _TIMEOUT_S = 30
-"""A handover takes a second with its report; a node may have many groups."""
+"""The default timeout. A handover and its report take a second, and a node may have many."""
 
-_HELP = """Keeps a node free of addresses while you work on it. `on` moves its addresses to other members, without loss, and waits until
-the node has none. If no other member can take an address, the node keeps it, and the exit code is 1. `off` ends the maintenance.
+_HELP = """Keeps a node free of addresses while you work on it. `on` moves its addresses to other
+members, without loss, and waits until the node has none. If no other member can take an address,
+the node keeps it, and the exit code is 1. `off` ends the maintenance.
 
-The node stays in maintenance until you turn it off, even if it reboots. Pods stay where they are; use `kubectl drain` to move them. If
-you drain or cordon a node, it hands its addresses over too, so you do not need this command.
+The node stays in maintenance until you turn it off, even if it reboots. Pods stay where they are;
+use `kubectl drain` to move them. If you drain or cordon a node, it hands its addresses over too, so
+you do not need this command.
 
 Without a node, the command lists all nodes in maintenance.
 
@@ -49,32 +56,33 @@ examples:
 def command(
     session: Session, node: str | None, switch: str | None, timeout: float, no_wait: bool
 ) -> int:
-    """The command."""
-    cluster, screen = session.cluster, Screen()
+    """Run ``kubectl carp maintenance``, and return the exit code."""
+    cluster = session.cluster
+    screen = Screen()
     if node is None:
-        return _list(cluster, screen)
-    known = cluster.node(node)
+        return _list_nodes(cluster, screen)
+    node_object = cluster.node(node)
     if switch is None:
-        screen.say(f"{node} is {'' if known.maintenance else 'not '}in maintenance")
+        screen.say(f"{node} is {'' if node_object.maintenance else 'not '}in maintenance")
         return DONE
     if switch == "off":
         cluster.annotate_node(node, MAINTENANCE_ANNOTATION, None)
         screen.say(
             f"{node} may have addresses again"
-            if known.maintenance
+            if node_object.maintenance
             else f"{node} is not in maintenance"
         )
         return DONE
     before = cluster.groups()
     cluster.annotate_node(node, MAINTENANCE_ANNOTATION, "true")
-    again = "already " if known.maintenance else ""
+    again = "already " if node_object.maintenance else ""
     screen.say(f"{node} is {again}in maintenance, until `kubectl carp maintenance {node} off`")
-    return (
-        DONE if no_wait else _wait(cluster, screen, node, before, Deadline(timeout, session.clock))
-    )
+    if no_wait:
+        return DONE
+    return _wait_until_free(cluster, screen, node, before, Deadline(timeout, session.clock))
 
 
-def _list(cluster: Cluster, screen: Screen) -> int:
+def _list_nodes(cluster: Cluster, screen: Screen) -> int:
     nodes = cluster.nodes()
     if nodes is None:
         raise OperatorError("you may not list Nodes; name one")
@@ -91,83 +99,91 @@ def _list(cluster: Cluster, screen: Screen) -> int:
     return DONE
 
 
-@dataclass(frozen=True, slots=True)
-class _Standing:
-    """How far a node has got rid of its addresses."""
+@dataclass(slots=True)
+class _Progress:
+    """The groups that still keep a node from being free of addresses."""
 
-    moving: tuple[str, ...]
-    """Groups that are about to go."""
-    stuck: Mapping[str, str]
-    """Groups that have nowhere to go, and why."""
-    unaware: tuple[str, ...]
-    """Groups that might still come: their member there is not demoted yet."""
+    moving: list[str] = field(default_factory=list)
+    """The node is still their master, but another member will take over."""
+    stuck: dict[str, str] = field(default_factory=dict)
+    """The node stays their master, because no other member can take over. With the reason."""
+    not_demoted: list[str] = field(default_factory=list)
+    """The node is a backup, and could still take them over, because it is not demoted yet."""
 
     @property
-    def settled(self) -> bool:
-        return not self.moving and not self.unaware
+    def pending(self) -> list[str]:
+        """The groups to wait for. Waiting does not help a stuck group."""
+        return self.moving or self.not_demoted
 
 
-def _stand(node: str, groups: Iterable[GroupSnapshot]) -> _Standing:
-    moving, stuck, unaware = [], {}, []
+def _read_progress(node: str, groups: Iterable[GroupSnapshot]) -> _Progress:
+    state = _Progress()
     for group in groups:
         member = group.member(node)
         if group.master == node:
-            if why := _no_candidate(node, group):
-                stuck[group.name] = why
+            if reason := _stuck_reason(node, group):
+                state.stuck[group.name] = reason
             else:
-                moving.append(group.name)
+                state.moving.append(group.name)
         elif member is not None and member.ready and member.demotion < MAINTENANCE_DEMOTION:
-            unaware.append(group.name)
-    return _Standing(tuple(moving), stuck, tuple(unaware))
+            state.not_demoted.append(group.name)
+    return state
 
 
-def _no_candidate(node: str, group: GroupSnapshot) -> str:
-    """Why no other member takes the group over from the node; empty if one does."""
-    others = [member for member in group.members if member.node != node]
+def _stuck_reason(node: str, group: GroupSnapshot) -> str | None:
+    """Return why no other member takes the group over from the node, or None if one does."""
     master = group.member(node)
-    obstacles = {
-        member.node: _obstacle(group, member, master.fitness if master else Fitness.ABLE)
-        for member in others
+    master_fitness = master.fitness if master else Fitness.ABLE
+    reasons = {
+        member.node: _unfit_reason(group, member, master_fitness)
+        for member in group.members
+        if member.node != node
     }
-    if not all(obstacles.values()):
-        return ""
+    if not all(reasons.values()):
+        return None
     if group.has_pods_only_on(node):
         return ONLY_POD
-    said = [f"{name}: {obstacle}" for name, obstacle in obstacles.items()]
-    return f"no other member could take over{f' ({listed(said)})' if said else ''}"
+    details = listed(f"{name}: {reason}" for name, reason in reasons.items())
+    return "no other member could take over" + (f" ({details})" if details else "")
 
 
-def _obstacle(group: GroupSnapshot, member: MemberSnapshot, master: Fitness) -> str:
-    """Why a member does not take over from a master in maintenance; empty if it does."""
-    # Members without a pod have the largest demotion already, so they do not take over even from a master without one.
+def _unfit_reason(group: GroupSnapshot, member: MemberSnapshot, master: Fitness) -> str | None:
+    """Return why a member does not take over from a master in maintenance, or None if it does.
+
+    The election compares the fitness (the result of the health checks) first, and then the
+    demotion.
+    """
+    # A member without a pod already has the largest demotion, so it does not take over even from a
+    # master that has no pod either.
     if not member.ready or group.lacks_pod(member):
         return group.why_unable(member)
     if is_fitter(master, member.fitness):
         return member.fitness.describe("it")
     if member.demotion < MAINTENANCE_DEMOTION or is_fitter(member.fitness, master):
-        return ""
+        return None
     return f"demoted by at least {MAINTENANCE_DEMOTION}, such as by maintenance"
 
 
-def _wait(
+def _wait_until_free(
     cluster: Cluster,
     screen: Screen,
     node: str,
     before: Mapping[str, GroupSnapshot],
-    patience: Deadline,
+    deadline: Deadline,
 ) -> int:
-    """Wait until all groups that can leave the node have left, and report the result. Returns the exit code. Raises OperatorError."""
+    """Wait until every group that can leave the node has left, and print the result.
+
+    Returns the exit code. Raises OperatorError after the timeout.
+    """
     groups = dict(before)
-    standing = _Standing((), {}, ())
+    state = _Progress()
     with screen.progress() as progress:
-        for _ in patience:
-            groups = patience.ask(cluster.groups)
-            standing = _stand(node, groups.values())
-            if (
-                standing.settled
-            ):  # Groups that are stuck do not count, because they have nowhere to go.
+        for _ in deadline:
+            groups = deadline.ask(cluster.groups)
+            state = _read_progress(node, groups.values())
+            if not state.pending:
                 break
-            progress(f"waiting for {listed(standing.moving or standing.unaware)}")
+            progress(f"waiting for {listed(state.pending)}")
     for name in sorted(before.keys() & groups.keys()):
         group = groups[name]
         if before[name].master != node:
@@ -176,17 +192,15 @@ def _wait(
             screen.say(f"{name}: {group.master or 'nobody'} has {addresses(group)} (was {node})")
         if group.outage:
             screen.say(f"{name}: clients get no answer: {group.outage.message}", "yellow")
-    for name, why in standing.stuck.items():
-        screen.say(f"{name}: {addresses(groups[name])} stays on {node}: {why}", "yellow")
-    if not standing.settled:
-        waited = listed(standing.moving or standing.unaware)
+    for name, reason in state.stuck.items():
+        screen.say(f"{name}: {addresses(groups[name])} stays on {node}: {reason}", "yellow")
+    if state.pending:
         raise OperatorError(
-            f"{node} was not free within {patience.elapsed_s:.0f} s: waiting for {waited}; does the operator run, and {node}'s pod?"
+            f"{node} was not free within {deadline.elapsed_s:.0f} s: "
+            f"waiting for {listed(state.pending)}; does the operator run, and {node}'s pod?"
         )
-    if standing.stuck:
-        screen.say(
-            f"taking {node} down now takes {listed(standing.stuck)} off the network", "yellow"
-        )
+    if state.stuck:
+        screen.say(f"taking {node} down now takes {listed(state.stuck)} off the network", "yellow")
         return FAILED
     screen.say(f"{node} has no addresses")
     return DONE

@@ -1,14 +1,21 @@
-"""Services about which the operator says nothing, because another load balancer may be about to serve them. No IO."""
+"""Recognizes LoadBalancer Services that no load balancer has claimed. No IO.
+
+The operator writes nothing to such a Service, because another load balancer may be about to serve
+it. So ``kubectl carp`` has to explain why it has no address.
+"""
 
 __all__ = ["NO_POOL", "is_unclaimed"]
 
 from carp_operator.api.names import LOAD_BALANCER_CLASS
 from carp_operator.api.service import Service
 
-NO_POOL = "there is no CarpPool to give it an address. Create one; `kubectl explain carppool.spec` shows its fields"
+NO_POOL = (
+    "there is no CarpPool to give it an address. Create one; "
+    "`kubectl explain carppool.spec` shows its fields"
+)
 
 
 def is_unclaimed(service: Service) -> bool:
-    """Whether the Service has no address, and neither names another load balancer nor has heard from the operator."""
+    """Whether the Service has no address, no foreign class, and no condition from the operator."""
     is_for_us = service.load_balancer_class in ("", LOAD_BALANCER_CLASS)
     return is_for_us and not (service.addresses or service.is_foreign or service.condition)

@@ -1,4 +1,9 @@
-"""``kubectl carp render``: CarpGroup manifests and a list of nodes to configurations of sidecars, without any API server."""
+"""``kubectl carp render``: turns CarpGroup manifests into configuration files, without a cluster.
+
+Each node gets a configuration for its sidecar, the daemon that speaks CARP, and optionally a static
+pod that runs it. This module has the options and the output. ``static/`` reads and checks the
+manifests, and runs the operator's own planner on them.
+"""
 
 __all__ = ["command"]
 
@@ -35,22 +40,25 @@ from .static.pod import (
 from .terminal import Screen, compact_table
 from .text import clean, count, listed, unknown
 
-_HELP = f"""Turns CarpGroups and a list of nodes into a configuration for the sidecar of each node. It needs no API server, so the address
-of a control plane can run as a static pod, or as a systemd unit, before the cluster exists. It checks the manifests like an API server
-does, and reports each problem with its file and field.
+_HELP = f"""Turns CarpGroups and a list of nodes into a configuration for the sidecar of each node.
+It needs no API server, so the address of a control plane can run as a static pod, or as a systemd
+unit, before the cluster exists. It checks the manifests like an API server does, and reports each
+problem with its file and field.
 
-Write a node as NAME=ADDRESS[/PREFIX][@INTERFACE], with commas between several addresses. The default PREFIX is 24 (IPv6: 64), and the
-sidecar finds the interface if you do not name it. If a group has a nodeSelector, use --node-file instead, with Node objects (`kubectl get
-nodes -o yaml`) or short documents with name, addresses and labels.
+Write a node as NAME=ADDRESS[/PREFIX][@INTERFACE], with commas between several addresses. The
+default PREFIX is 24 (IPv6: 64), and the sidecar finds the interface if you do not name it. If a
+group has a nodeSelector, use --node-file instead, with Node objects (`kubectl get nodes -o yaml`)
+or short documents with name, addresses and labels.
 
-Keys never appear in what is written: it names --key-file, which you make once and copy to every node. Without -o and --for: shows what
-would run.
+Keys never appear in what is written: it names --key-file, which you make once and copy to every
+node. Without -o and --for: shows what would run.
 
-The defaults of --state-dir, --metrics-address and --probe-port keep out of the way of the chart's agent pods, which may run on the same
-nodes later. Their VHIDs do not: give static groups a vhid of their own, and keep it out of the chart's `operator.vhidRange`.
+The defaults of --state-dir, --metrics-address and --probe-port keep out of the way of the chart's
+agent pods, which may run on the same nodes later. Their VHIDs do not: give static groups a vhid of
+their own, and keep it out of the chart's `operator.vhidRange`.
 
-If the files on your nodes have `virtual_mac`, release 0.1a rendered them. To keep their port and their MAC, add `--metrics-address
-127.0.0.1:9123 --mac-address Virtual`.
+If the files on your nodes have `virtual_mac`, release 0.1a rendered them. To keep their port and
+their MAC, add `--metrics-address 127.0.0.1:9123 --mac-address Virtual`.
 
 \b
 files, with -o DIR:
@@ -61,7 +69,7 @@ files, with -o DIR:
 examples:
   kubectl carp render -f carpgroup.yaml --node cp-1=10.0.0.11/24 --node cp-2=10.0.0.12/24
   kubectl carp render -f carpgroup.yaml --node-file nodes.yaml --static-pod -o static
-  kubectl carp render -f carpgroup.yaml --node-file nodes.yaml --for cp-1 > /etc/kubecarp/sidecar.toml
+  kubectl carp render -f carpgroup.yaml --node-file nodes.yaml --for cp-1 > sidecar.toml
 """
 
 
@@ -104,7 +112,10 @@ def _parse_nodes(
     "key_files",
     multiple=True,
     metavar="[GROUP=]FILE",
-    help="where the key will be on every node, for all groups or for one (default: key in --config-dir; repeatable)",
+    help=(
+        "where the key will be on every node, "
+        "for all groups or for one (default: key in --config-dir; repeatable)"
+    ),
 )
 @click.option(
     "--format",
@@ -171,7 +182,7 @@ def _parse_nodes(
     help="for groups whose manifest does not choose (default: Auto)",
 )
 def command(**options: Any) -> int:
-    """The command."""
+    """Run ``kubectl carp render``, and return the exit code."""
     try:
         return _run(Screen(), **options)
     except ConfigError as error:
@@ -200,7 +211,11 @@ def _run(
     probe_port: int,
     mac_address: str | None,
 ) -> int:
-    """Print the configuration of the node ``only``, or write those of all nodes into ``folder``, or else show an overview."""
+    """Render the configurations, and output them as the options say.
+
+    With ``only``, that node's configuration is printed. With ``folder``, the files of all nodes are
+    written. With neither, an overview is shown.
+    """
     if folder and only:
         raise click.UsageError(
             "-o writes the folders of all nodes, --for prints one: give one of them"
@@ -210,65 +225,57 @@ def _run(
     if selinux and not pods:
         raise click.UsageError("--selinux changes only the static pod: add --static-pod")
     config_dir = _config_folder(config_dir)
-    settings = _settings(key_files, config_dir, state_dir, metrics_address, probe_port)
-    manifests = _manifests(files, mac_address)
-    all_nodes = _merged([*nodes, *_listed_nodes(node_files, manifests)])
+    settings = _make_settings(key_files, config_dir, state_dir, metrics_address, probe_port)
+    manifests = _read_manifests(files, mac_address)
+    all_nodes = _merge_nodes([*nodes, *_read_node_files(node_files, manifests)])
     rendered = render_static(manifests, all_nodes, settings)
     for note in rendered.notes:
-        _note(note)
+        _print_note(note)
     if only is not None:
         if only not in rendered.documents:
             raise OperatorError(unknown("node", only, list(rendered.documents)))
-        write_document(_text(rendered.documents[only], language))
+        write_document(_serialize(rendered.documents[only], language))
     elif folder is None:
-        screen.show(
-            compact_table(
-                ("NODE", "GROUP", "VHID", "ADDRESSES", "PRIORITY", "INTERFACE", "MODE", "KEY"),
-                _table(rendered, settings),
-            )
-        )
+        headers = ("NODE", "GROUP", "VHID", "ADDRESSES", "PRIORITY", "INTERFACE", "MODE", "KEY")
+        screen.show(compact_table(headers, _overview_rows(rendered, settings)))
         screen.say("")
         screen.say("add -o DIR to write this, or --for NODE to print the configuration of one node")
     else:
         name = f"sidecar.{language}"
-        pod = (
-            _pod(rendered, settings, image, f"{config_dir}/{name}", selinux=selinux)
-            if pods
-            else None
-        )
-        for path in _write(folder, rendered, language, name, pod):
+        pod = None
+        if pods:
+            pod = _make_pod(rendered, settings, image, f"{config_dir}/{name}", selinux=selinux)
+        for path in _write_files(folder, rendered, language, name, pod):
             screen.say(str(path))
-        screen.write(
-            "".join(
-                f"{line}\n" for line in _next_steps(folder, rendered, name, config_dir, pods=pods)
-            )
-        )
+        for line in _next_steps(folder, rendered, name, config_dir, pods=pods):
+            screen.write(f"{line}\n")
     return DONE
 
 
-def _note(sentence: object) -> None:
-    click.echo(f"note: {clean(sentence)}", err=True)
+def _print_note(message: object) -> None:
+    click.echo(f"note: {clean(message)}", err=True)
 
 
-def _manifests(files: Sequence[str], mac_address: str | None) -> list[Manifest]:
-    """The CarpGroups in these files. Prints a note about each other object."""
-    documents = read_documents(files, _note)
+def _read_manifests(files: Sequence[str], mac_address: str | None) -> list[Manifest]:
+    """Return the CarpGroups in the files, and print a note about each other object."""
+    documents = read_documents(files, _print_note)
     manifests = read_groups(documents, mac_address)
     for document in documents:
         kind = str(document.body.get("kind"))
         if kind == "CarpGroup":
             continue
+        # This catches a kind with the wrong case, or with characters that only look right.
         if "carpgroup" in unicodedata.normalize("NFKC", kind).lower():
-            _note(f"skipped {document.place}; write kind: CarpGroup")
+            _print_note(f"skipped {document.place}; write kind: CarpGroup")
         elif manifests:
-            _note(f"skipped {document.place}")
+            _print_note(f"skipped {document.place}")
     if not manifests:
         raise OperatorError(f"there is no CarpGroup in {listed(files)}")
     return manifests
 
 
 def _config_folder(text: str) -> str:
-    """The path without a slash at its end."""
+    """Check ``--config-dir``, and return it without a trailing slash."""
     if not text.startswith("/") or not text.strip("/"):
         raise click.BadParameter(
             f"{text!r}: give an absolute path below /", param_hint="--config-dir"
@@ -276,87 +283,84 @@ def _config_folder(text: str) -> str:
     return text.rstrip("/")
 
 
-def _settings(
+def _make_settings(
     key_files: Iterable[str], config_dir: str, state_dir: str, metrics_address: str, probe_port: int
 ) -> StaticSettings:
-    common, own = f"{config_dir}/key", {}
+    default_key_file = f"{config_dir}/key"
+    group_key_files = {}
     for text in key_files:
-        group, named, path = text.rpartition("=")
+        group, equals_sign, path = text.rpartition("=")
         if not path.startswith("/"):
             raise click.BadParameter(
                 f"{text!r}: give the absolute path that the file will have on the nodes",
                 param_hint="--key-file",
             )
-        if named:
-            own[group] = path
+        if equals_sign:
+            group_key_files[group] = path
         else:
-            common = path
+            default_key_file = path
     if not state_dir.startswith("/"):
         raise click.BadParameter(f"{state_dir!r}: give an absolute path", param_hint="--state-dir")
     return StaticSettings(
-        key_file=common,
-        key_files=own,
+        key_file=default_key_file,
+        key_files=group_key_files,
         state_dir=state_dir.rstrip("/"),
         metrics_address=metrics_address,
         probe_port=probe_port,
     )
 
 
-def _listed_nodes(files: Sequence[str], manifests: Iterable[Manifest]) -> list[StaticNode]:
-    """The nodes in these files. Prints a note about virtual addresses that a Node object lists."""
-    found = read_node_documents(
-        read_documents(files, _note),
-        {host for manifest in manifests for host in manifest.group.address_texts},
-    )
-    for node in found:
-        if node.virtual:
-            _note(
-                f"{node.name} lists {listed(node.virtual)}, taken for the virtual address and not for its own"
-            )
-    return found
-
-
-def _merged(nodes: Iterable[StaticNode]) -> list[StaticNode]:
-    """Nodes by name; one that is named twice has the addresses and labels of both."""
-    found: dict[str, StaticNode] = {}
-    holders: dict[str, str] = {}
+def _read_node_files(files: Sequence[str], manifests: Iterable[Manifest]) -> list[StaticNode]:
+    """Return the nodes in the files, and print a note if a Node object lists a virtual IP."""
+    virtual = {address for manifest in manifests for address in manifest.group.address_texts}
+    nodes = read_node_documents(read_documents(files, _print_note), virtual)
     for node in nodes:
-        for one in node.addresses:
-            if (other := holders.setdefault(str(one.address.ip), node.name)) != node.name:
-                raise ConfigError(
-                    [
-                        Problem(
-                            f"node {node.name}",
-                            f"{one.address.ip} is an address of {other} too; every node has its own",
-                        )
-                    ]
-                )
-        before = found.get(node.name)
-        addresses = (
-            node.addresses
-            if before is None
-            else tuple(dict.fromkeys(before.addresses + node.addresses))
-        )
-        labels = {**(before.labels if before else {}), **node.labels}
-        found[node.name] = StaticNode(name=node.name, addresses=addresses, labels=labels)
-    if not found:
+        if node.virtual:
+            _print_note(
+                f"{node.name} lists {listed(node.virtual)}, "
+                "taken for the virtual address and not for its own"
+            )
+    return nodes
+
+
+def _merge_nodes(nodes: Iterable[StaticNode]) -> list[StaticNode]:
+    """Merge the addresses and labels of entries with the same name.
+
+    Raises ConfigError if two nodes have the same address.
+    """
+    merged: dict[str, StaticNode] = {}
+    node_of_address: dict[str, str] = {}
+    for node in nodes:
+        for entry in node.addresses:
+            ip = str(entry.address.ip)
+            other = node_of_address.setdefault(ip, node.name)
+            if other != node.name:
+                message = f"{ip} is an address of {other} too; every node has its own"
+                raise ConfigError([Problem(f"node {node.name}", message)])
+        addresses = node.addresses
+        labels = dict(node.labels)
+        if earlier := merged.get(node.name):
+            addresses = tuple(dict.fromkeys(earlier.addresses + addresses))
+            labels = {**earlier.labels, **labels}
+        merged[node.name] = StaticNode(name=node.name, addresses=addresses, labels=labels)
+    if not merged:
         raise click.UsageError("name the nodes: --node NAME=ADDRESS, or --node-file FILE")
-    return list(found.values())
+    return list(merged.values())
 
 
-# ---- output ---------------------------------------------------------------------------------------------------
+# ---- output --------------------------------------------------------------------------------------
 
 
-def _text(document: Mapping[str, Any], language: str) -> str:
+def _serialize(document: Mapping[str, Any], language: str) -> str:
     if language == "json":
         return json_text(document, indent=2) + "\n"
-    # tomli_w leaves the control characters above ASCII as they are, and a terminal obeys them.
+    # tomli_w does not escape the control characters above ASCII, which a terminal would execute.
     return re.sub(
         "[\x80-\x9f]", lambda control: f"\\u{ord(control[0]):04x}", tomli_w.dumps(document)
     )
 
 
-def _table(rendered: Rendered, settings: StaticSettings) -> Iterator[list[object]]:
+def _overview_rows(rendered: Rendered, settings: StaticSettings) -> Iterator[list[object]]:
     for node, config in rendered.configs.items():
         for group in config.groups:
             interface = group.interface or group.interface_pattern or "by subnet"
@@ -374,13 +378,14 @@ def _table(rendered: Rendered, settings: StaticSettings) -> Iterator[list[object
             ]
 
 
-def _pod(
+def _make_pod(
     rendered: Rendered, settings: StaticSettings, image: str, config_path: str, *, selinux: bool
 ) -> dict[str, Any]:
     keys = tuple(rendered.key_files)
     if settings.state_dir in {path.rpartition("/")[0] for path in (config_path, *keys)}:
         raise click.UsageError(
-            "the static pod may not write to the folder of its configuration or key: give another --state-dir"
+            "the static pod may not write to the folder of its configuration or key: "
+            "give another --state-dir"
         )
     return static_pod(
         PodSettings(
@@ -394,21 +399,21 @@ def _pod(
     )
 
 
-def _write(
+def _write_files(
     folder: Path, rendered: Rendered, language: str, name: str, pod: Mapping[str, Any] | None
 ) -> Iterator[Path]:
     """Write the files, and yield the path of each. Raises OperatorError."""
     try:
         for node, document in rendered.documents.items():
-            place = folder / node
-            place.mkdir(parents=True, exist_ok=True)
-            (place / name).write_text(_text(document, language), encoding="utf-8")
-            yield place / name
+            node_folder = folder / node
+            node_folder.mkdir(parents=True, exist_ok=True)
+            (node_folder / name).write_text(_serialize(document, language), encoding="utf-8")
+            yield node_folder / name
             if pod is not None:
-                (place / POD_FILE).write_text(
+                (node_folder / POD_FILE).write_text(
                     yaml.safe_dump(dict(pod), sort_keys=False, width=120), encoding="utf-8"
                 )
-                yield place / POD_FILE
+                yield node_folder / POD_FILE
     except OSError as error:
         raise OperatorError(f"{error.filename} cannot be written: {error.strerror}") from error
 
@@ -416,21 +421,30 @@ def _write(
 def _next_steps(
     folder: Path, rendered: Rendered, name: str, config_dir: str, *, pods: bool
 ) -> Iterator[str]:
-    """What is left to do by hand."""
-    shown = shell_quote(folder)
+    """Yield the instructions for installing the files on the nodes."""
+    quoted_folder = shell_quote(folder)
     config_path = shell_quote(f"{config_dir}/{name}")
     yield ""
     yield "next:"
     yield "  once: make the key, and copy it to every node"
     for path, mode in rendered.key_files.items():
-        made = "carp-sidecar key" if mode is Mode.STRICT else "echo PASSWORD"
-        yield f"    (umask 077; {made} > {shell_quote(path)})"
-    yield f"  on every node, from {shown}/NODE:"
+        key_command = "carp-sidecar key" if mode is Mode.STRICT else "echo PASSWORD"
+        yield f"    (umask 077; {key_command} > {shell_quote(path)})"
+    yield f"  on every node, from {quoted_folder}/NODE:"
     yield f"    install -D -m 644 {name} {config_path}"
     if pods:
-        yield f"    install -D -m 600 {POD_FILE} {MANIFEST_FOLDER}/{POD_FILE}      (on nodes that join a cluster, after `kubeadm join`)"
-        yield "  Talos has no shell, so put key and configuration into machine.files, and the pod into machine.pods (docs/how-to/distributions.md)"
+        yield (
+            f"    install -D -m 600 {POD_FILE} {MANIFEST_FOLDER}/{POD_FILE}      (on nodes that "
+            "join a cluster, after `kubeadm join`)"
+        )
+        yield (
+            "  Talos has no shell, so put key and configuration into machine.files, "
+            "and the pod into machine.pods (docs/how-to/distributions.md)"
+        )
     else:
         yield f"    carp-sidecar check {config_path}"
-        yield "    systemctl enable --now carp-sidecar      (examples/systemd; a drop-in for the state directory is in examples/kubeadm)"
+        yield (
+            "    systemctl enable --now carp-sidecar      (examples/systemd; "
+            "a drop-in for the state directory is in examples/kubeadm)"
+        )
     yield "  for the control plane of kubeadm, follow docs/tutorials/control-plane.md"

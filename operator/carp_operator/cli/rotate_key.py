@@ -1,4 +1,8 @@
-"""``kubectl carp rotate-key``: orders a new key by annotation, and shows how it goes round. Never sees a key."""
+"""``kubectl carp rotate-key``: replaces the key with which a group authenticates its adverts.
+
+The command sets an annotation, and the operator generates the key and rolls it out. The command
+then follows the progress in the CarpNodes (see ``rotation_progress.py``). It never sees a key.
+"""
 
 __all__ = ["command"]
 
@@ -20,22 +24,24 @@ from .text import count, listed
 from .waiting import Deadline
 
 _TIMEOUT_S = 60
-"""Three steps; each waits for a report of every member."""
+"""The default timeout. Each of the three steps waits for a report from every member."""
 _STEPS = {
     "accept": "every member accepts the new key",
     "send": "every member signs with the new key",
     "drop": "the old key is forgotten everywhere",
 }
 
-_HELP = f"""Replaces the key of a group without a gap, in three steps. Each step begins when all members have finished the one before:
+_HELP = f"""Replaces the key of a group without a gap, in three steps. Each step begins when all
+members have finished the one before:
 
 \b
   accept   every member accepts the new key too, and signs with the old one
   send     every member signs with the new key, and accepts the old one too
   drop     the old key is forgotten
 
-A member that does not follow delays the rotation, and works with the others meanwhile. The rotation goes on when this command ends.
-The key of a group with `authentication.secretRef` is yours: change the Secret, and the same three steps follow.
+A member that does not follow delays the rotation, and works with the others meanwhile. The rotation
+goes on when this command ends. The key of a group with `authentication.secretRef` is yours: change
+the Secret, and the same three steps follow.
 
 {GROUP_HELP}
 
@@ -51,79 +57,91 @@ examples:
 @cluster_options()
 @click.pass_obj
 def command(session: Session, group: str, timeout: float, no_wait: bool) -> int:
-    """The command."""
-    cluster, screen = session.cluster, Screen()
-    seen = look_up_group(cluster, group)
-    group = seen.name
-    if seen.secret:
+    """Run ``kubectl carp rotate-key``, and return the exit code."""
+    cluster = session.cluster
+    screen = Screen()
+    snapshot = look_up_group(cluster, group)
+    group = snapshot.name
+    if snapshot.secret:
         raise OperatorError(
-            f"{group}: its key comes from your Secret {seen.secret} in the namespace {cluster.namespace}. Change it there: "
+            f"{group}: its key comes from your Secret {snapshot.secret} in the namespace "
+            f"{cluster.namespace}. Change it there: "
             "the operator rolls it out in the same steps"
         )
     before = read_rotation(group, cluster.carp_nodes())
     if before is None:
         raise OperatorError(
-            f"{group}: no node runs it, so there is no key to replace; `kubectl carp describe {group}` says why"
+            f"{group}: no node runs it, so there is no key to replace; "
+            f"`kubectl carp describe {group}` says why"
         )
     if before.phase is Phase.SETTLED:
         cluster.annotate_group(group, {ROTATE_KEY_ANNOTATION: secrets.token_hex(6)})
-        old = before.signing
+        old_key: str | None = before.signing
         screen.say(f"{group}: a new key was ordered")
     else:
-        old = before.signing if before.phase is Phase.ACCEPT else ""
+        # In the step "send", the new key signs already.
+        old_key = before.signing if before.phase is Phase.ACCEPT else None
         screen.say(f"{group}: its key is being replaced already; no second one was ordered")
     if no_wait:
         return DONE
-    _follow(cluster, screen, group, old, Deadline(timeout, session.clock))
+    _follow(cluster, screen, group, old_key, Deadline(timeout, session.clock))
     return DONE
 
 
-def _follow(cluster: Cluster, screen: Screen, group: str, old: str, patience: Deadline) -> None:
-    """Report each step when it is done. ``old``: the key that signed before. Raises OperatorError if it takes too long."""
+def _follow(
+    cluster: Cluster, screen: Screen, group: str, old_key: str | None, deadline: Deadline
+) -> None:
+    """Print each step when it is done. Raises OperatorError after the timeout.
+
+    ``old_key`` names the key that signed before the rotation, or is None if we did not see it.
+    """
     reported: set[str] = set()
-    hindrance = ""
+    waiting_for = ""
     with screen.progress() as progress:
-        for _ in patience:
-            rotation = read_rotation(group, patience.ask(cluster.carp_nodes))
+        for _ in deadline:
+            rotation = read_rotation(group, deadline.ask(cluster.carp_nodes))
             if rotation is None:
                 raise OperatorError(f"{group}: no node runs it any more")
-            done, step = _progress(rotation, old)
+            done, step = _read_steps(rotation, old_key)
             for name in done:
                 if name not in reported:
                     reported.add(name)
                     screen.say(
-                        f"  {name:<8} {_STEPS[name]} ({count(len(rotation.nodes), 'member')}, {patience.elapsed_s:.1f} s)"
+                        f"  {name:<8} {_STEPS[name]} ({count(len(rotation.nodes), 'member')}, "
+                        f"{deadline.elapsed_s:.1f} s)"
                     )
             if "drop" in reported:
                 screen.say(f"{group}: done")
                 return
-            hindrance = (
-                _hindrance(rotation.waiting) if step else "the operator has not begun; does it run?"
+            waiting_for = (
+                _describe_waiting(rotation.waiting)
+                if step
+                else "the operator has not begun; does it run?"
             )
-            progress(f"{step or 'waiting'}: {hindrance}")
-    unfinished = f"{group}: not done within {patience.elapsed_s:.0f} s: {hindrance}"
+            progress(f"{step or 'waiting'}: {waiting_for}")
+    unfinished = f"{group}: not done within {deadline.elapsed_s:.0f} s: {waiting_for}"
     raise OperatorError(
         f"{unfinished}. It goes on by itself; `kubectl carp describe {group}` shows how far"
     )
 
 
-def _progress(rotation: Rotation, old: str) -> tuple[list[str], str]:
-    """The steps that are done, and the one that goes on; empty: none has begun."""
-    steps = list(_STEPS)
-    order = (
-        {Phase.ACCEPT: 1, Phase.SETTLED: 0}
-        if rotation.signing == old
-        else {Phase.SEND: 2, Phase.SETTLED: 3}
-    )
-    begun = order.get(rotation.phase, 0)
+def _read_steps(rotation: Rotation, old_key: str | None) -> tuple[list[str], str | None]:
+    """Return the finished steps, and the current step or None if the rotation has not begun."""
+    # The phase is SETTLED both before and after a rotation. The signing key tells them apart.
+    if rotation.signing == old_key:
+        steps_begun = {Phase.SETTLED: 0, Phase.ACCEPT: 1}
+    else:
+        steps_begun = {Phase.SEND: 2, Phase.SETTLED: 3}
+    begun = steps_begun.get(rotation.phase, 0)
     if not begun:
-        return [], ""
-    done = begun if not rotation.waiting else begun - 1
+        return [], None
+    steps = list(_STEPS)
+    done = begun - 1 if rotation.waiting else begun
     return steps[:done], steps[begun - 1]
 
 
-def _hindrance(waiting: Mapping[str, str]) -> str:
+def _describe_waiting(waiting: Mapping[str, str]) -> str:
     if not waiting:
         return "waiting for the operator"
-    said = [f"{node} ({why})" if why else node for node, why in waiting.items()]
-    return f"waiting for {listed(said)}"
+    nodes = [f"{node} ({reason})" if reason else node for node, reason in waiting.items()]
+    return f"waiting for {listed(nodes)}"

@@ -1,4 +1,9 @@
-"""How far the rotation of a key has got, from what each node should run and what it says it runs. Pure; sees names of keys, never a key."""
+"""Works out how far the key rotation of a group has got. No IO.
+
+The spec of each CarpNode names the key that signs adverts, and the other keys that are accepted.
+Its status says which version of that spec the node runs. This module sees only the names of keys,
+which are numbered in the order of their creation.
+"""
 
 __all__ = ["Phase", "Rotation", "read_rotation"]
 
@@ -12,26 +17,26 @@ from carp_operator.plan.world import key_number
 
 
 class Phase(IntEnum):
-    """What is ordered, for one signing key in the order in which it comes."""
+    """The phases that a signing key goes through, in this order."""
 
     SEND = 0
-    """It signs, and the one before is still accepted."""
+    """The key signs, and the previous key is still accepted."""
     SETTLED = 1
-    """It is the only one."""
+    """The key is the only one."""
     ACCEPT = 2
-    """A newer one is accepted already."""
+    """The key still signs, but a newer key is already accepted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rotation:
-    """The newest order that any node has, and who has not followed it."""
+    """The most advanced stage that any node has been given, and the nodes that lag behind it."""
 
     signing: str
-    """Name of the key that signs."""
+    """The name of the key that signs."""
     phase: Phase
     nodes: tuple[str, ...]
     waiting: Mapping[str, str]
-    """Nodes that have not followed, and what hinders each, as far as it is known."""
+    """The nodes that lag behind, each with the reason. An unknown reason is empty."""
 
     @property
     def settled(self) -> bool:
@@ -39,7 +44,7 @@ class Rotation:
 
 
 def read_rotation(group: str, carp_nodes: Mapping[str, CarpNode]) -> Rotation | None:
-    """None: no node runs the group."""
+    """Return the state of the group's keys, or None if no node runs the group."""
     entries = {
         name: node.spec_groups[group]
         for name, node in sorted(carp_nodes.items())
@@ -47,21 +52,21 @@ def read_rotation(group: str, carp_nodes: Mapping[str, CarpNode]) -> Rotation | 
     }
     if not entries:
         return None
-    orders = {name: _order(entry) for name, entry in entries.items()}
-    newest = max(orders.values())
+    stages = {name: _stage(entry) for name, entry in entries.items()}
+    newest = max(stages.values())
     waiting = {
-        name: _hindrance(carp_nodes[name], group)
+        name: _delay_reason(carp_nodes[name], group)
         for name, entry in entries.items()
-        if orders[name] != newest or not _runs(carp_nodes[name], group, entry)
+        if stages[name] != newest or not _runs_entry(carp_nodes[name], group, entry)
     }
     signing = next(
-        entry["authentication"]["sign"] for name, entry in entries.items() if orders[name] == newest
+        entry["authentication"]["sign"] for name, entry in entries.items() if stages[name] == newest
     )
     return Rotation(signing=signing, phase=newest[1], nodes=tuple(entries), waiting=waiting)
 
 
-def _order(entry: Mapping[str, Any]) -> tuple[int, Phase]:
-    """What the entry orders, so that a later order compares as greater."""
+def _stage(entry: Mapping[str, Any]) -> tuple[int, Phase]:
+    """Return the signing key's number and its phase. A later stage compares as greater."""
     authentication = entry["authentication"]
     signing = key_number(authentication["sign"])
     accepted = [key_number(name) for name in authentication.get("accept") or ()]
@@ -70,12 +75,13 @@ def _order(entry: Mapping[str, Any]) -> tuple[int, Phase]:
     return signing, Phase.ACCEPT if max(accepted) > signing else Phase.SEND
 
 
-def _runs(carp_node: CarpNode, group: str, entry: Mapping[str, Any]) -> bool:
+def _runs_entry(carp_node: CarpNode, group: str, entry: Mapping[str, Any]) -> bool:
     report = carp_node.groups.get(group)
     return report is not None and report.version == entry.get("version")
 
 
-def _hindrance(carp_node: CarpNode, group: str) -> str:
+def _delay_reason(carp_node: CarpNode, group: str) -> str:
+    """Return why the node may not be following, or an empty string if we do not know."""
     if problem := carp_node.problem_of(group):
         return problem
     if not carp_node.reported:

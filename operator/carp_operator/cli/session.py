@@ -1,6 +1,8 @@
-"""What every command shares: options that may stand before or after its name, the cluster they choose, and exit codes.
+"""What all commands of ``kubectl carp`` share: common options, the cluster, and exit codes.
 
-The cluster is connected to when a command first needs it: help, completion of options and ``render`` need none.
+The options that choose the cluster may come before or after the name of the command. The connection
+is made when a command first needs it, so help, completion of options and ``render`` work without a
+cluster.
 """
 
 __all__ = [
@@ -19,6 +21,7 @@ import shlex
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypeVar
 
 import click
@@ -28,15 +31,19 @@ from carp_protocol.document import parse_duration_s
 from .cluster import DEFAULT_NAMESPACE, Cluster
 from .waiting import Clock
 
-DONE, FAILED, UNUSABLE = 0, 1, 2
-"""Exit codes: done; it did not work, or is not as it should be; wrong usage or a configuration that cannot run."""
+DONE = 0
+"""The exit code for success."""
+FAILED = 1
+"""The exit code if the command has failed, or has found something that needs attention."""
+UNUSABLE = 2
+"""The exit code for wrong usage, or for a configuration that cannot run."""
 
 _C = TypeVar("_C", bound=Callable[..., Any])
 
 
 @dataclass(slots=True)
 class Session:
-    """The choices of one run."""
+    """The common options of one run of the plugin, and its connection to the cluster."""
 
     kubeconfig: str | None = None
     context: str | None = None
@@ -47,96 +54,92 @@ class Session:
 
     @property
     def cluster(self) -> Cluster:
-        """Raises OperatorError when there is none to talk to."""
+        """The cluster, connected on first use. Raises OperatorError without a usable kubeconfig."""
         if self.connected is None:
             from carp_operator.kube.api import Api
 
-            self.connected = Cluster(
-                Api(self.kubeconfig or os.environ.get("KUBECONFIG") or None, self.context),
-                self.namespace,
-            )
+            kubeconfig = self.kubeconfig or os.environ.get("KUBECONFIG") or None
+            self.connected = Cluster(Api(kubeconfig, self.context), self.namespace)
         return self.connected
 
     def cluster_time(self) -> float:
-        """Seconds since 1970 by the clock of the API server. The times in objects are compared with it, because ours may be wrong."""
+        """Return the API server's time in seconds since 1970.
+
+        Timestamps in objects are compared with this time, because our own clock may be wrong.
+        """
         return self.clock.time() + (self.connected.ahead_s if self.connected else 0.0)
 
     @property
     def options(self) -> list[str]:
-        """The options that choose the cluster, as kubectl has them too."""
-        given = {"--kubeconfig": self.kubeconfig, "--context": self.context}
-        return [word for name, value in given.items() if value for word in (name, value)]
+        """The arguments that make kubectl use the same cluster."""
+        values = {"--kubeconfig": self.kubeconfig, "--context": self.context}
+        return [argument for name, value in values.items() if value for argument in (name, value)]
 
     @property
     def flags(self) -> str:
-        """The same for commands that are proposed to the reader."""
-        return "".join(f" {word}" for word in map(shlex.quote, self.options))
+        """The same arguments as shell text, to append to a command that we suggest to the user."""
+        return "".join(f" {argument}" for argument in map(shlex.quote, self.options))
 
 
-def _keep(context: click.Context, parameter: click.Parameter, value: str | int | None) -> None:
+def _store_in_session(
+    context: click.Context, parameter: click.Parameter, value: str | int | None
+) -> None:
     if value is not None:
         setattr(context.ensure_object(Session), str(parameter.name), value)
 
 
-def _refuse_namespace(
+def _reject_namespace(
     _context: click.Context, _parameter: click.Parameter, value: str | None
 ) -> None:
     if value is not None:
         raise click.UsageError(
-            "CarpGroups and Nodes belong to the whole cluster, so leave -n out. Name a Service as NAMESPACE/NAME"
+            "CarpGroups and Nodes belong to the whole cluster, "
+            "so leave -n out. Name a Service as NAMESPACE/NAME"
         )
 
 
 def cluster_options(*, hidden: bool = True) -> Callable[[_C], _C]:
-    """Adds the options that choose a cluster; ``hidden``: accepted, and described elsewhere."""
+    """Return a decorator that adds the options for choosing a cluster.
 
-    def decorate(command: _C) -> _C:
-        command = click.option(
+    Every command accepts them, but ``hidden`` leaves them out of its help. The help of the root
+    command describes them.
+    """
+    option = partial(click.option, hidden=hidden, expose_value=False, callback=_store_in_session)
+    options = [
+        option(
             "--api-exit-code",
             type=click.IntRange(1, 125),
             metavar="CODE",
-            help="the exit code if the API server does not answer or refuses a request (default: 1)",
-            hidden=hidden,
-            expose_value=False,
-            callback=_keep,
-        )(command)
-        for names, metavar, text in (
-            (
-                ("--operator-namespace", "namespace"),
-                "NAME",
-                f"where kubecarp runs (default: where it is found, or {DEFAULT_NAMESPACE})",
+            help=(
+                "the exit code if the API server does not answer or refuses a request (default: 1)"
             ),
-            (("--context",), "NAME", "the context of the kubeconfig"),
-            (
-                ("--kubeconfig",),
-                "FILE",
-                "the kubeconfig (default: $KUBECONFIG, then ~/.kube/config)",
-            ),
-        ):
-            option = click.option(
-                *names,
-                metavar=metavar,
-                help=text,
-                hidden=hidden,
-                expose_value=False,
-                callback=_keep,
-            )
-            command = option(command)
-        refused = click.option(
-            "-n",
-            "--namespace",
-            "refused",
-            hidden=True,
-            expose_value=False,
-            callback=_refuse_namespace,
-        )
-        return refused(command)
+        ),
+        option(
+            "--operator-namespace",
+            "namespace",
+            metavar="NAME",
+            help=f"where kubecarp runs (default: where it is found, or {DEFAULT_NAMESPACE})",
+        ),
+        option("--context", metavar="NAME", help="the context of the kubeconfig"),
+        option(
+            "--kubeconfig",
+            metavar="FILE",
+            help="the kubeconfig (default: $KUBECONFIG, then ~/.kube/config)",
+        ),
+        # kubectl users type -n out of habit. We accept it only to explain why it does not apply.
+        option("-n", "--namespace", "refused", hidden=True, callback=_reject_namespace),
+    ]
+
+    def decorate(command: _C) -> _C:
+        for add_option in options:
+            command = add_option(command)
+        return command
 
     return decorate
 
 
 def output_option(*formats: str) -> Callable[[_C], _C]:
-    """``-o FORMAT``."""
+    """Return a decorator that adds ``-o FORMAT``."""
     return click.option(
         "-o",
         "--output",
@@ -148,7 +151,7 @@ def output_option(*formats: str) -> Callable[[_C], _C]:
 
 
 def wait_options(timeout_s: int) -> Callable[[_C], _C]:
-    """``--timeout`` and ``--no-wait``."""
+    """Return a decorator that adds ``--timeout`` and ``--no-wait``."""
 
     def decorate(command: _C) -> _C:
         command = click.option("--no-wait", is_flag=True, help="return at once")(command)
@@ -158,14 +161,14 @@ def wait_options(timeout_s: int) -> Callable[[_C], _C]:
 
 
 def timeout_option(timeout_s: int) -> Callable[[_C], _C]:
-    """``--timeout``."""
+    """Return a decorator that adds ``--timeout``."""
     text = f"how long to wait, such as 30s or 2m (default: {timeout_s}s)"
     return click.option(
-        "--timeout", callback=_seconds, default=f"{timeout_s}s", metavar="DURATION", help=text
+        "--timeout", callback=_parse_timeout, default=f"{timeout_s}s", metavar="DURATION", help=text
     )
 
 
-def _seconds(_context: click.Context, _parameter: click.Parameter, value: str) -> float:
+def _parse_timeout(_context: click.Context, _parameter: click.Parameter, value: str) -> float:
     try:
         return parse_duration_s(value)
     except ValueError:

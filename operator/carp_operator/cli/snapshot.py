@@ -1,6 +1,10 @@
-"""What a cluster says of itself, as typed values: groups with their status, nodes, and the operator's sign of life. No IO.
+"""The state of a cluster at one moment, as typed values for ``kubectl carp``. No IO.
 
-A status is what the operator last wrote. ``Snapshot`` holds what the nodes report beside it, so that a view can show where the two differ.
+The status of a CarpGroup is what the operator last wrote, and may be stale. So a ``Snapshot`` also
+has the reports of the nodes, and ``findings.py`` points out where the two differ.
+
+The plugin may be older or newer than the operator, so the readers here tolerate missing fields and
+unknown values.
 """
 
 __all__ = [
@@ -37,12 +41,12 @@ from carp_protocol.fitness import Fitness
 
 from .stuck_pods import PodProblem
 
-_Word = TypeVar("_Word", Mode, Dialect, PeerMode, MacAddress)
+_Enum = TypeVar("_Enum", Mode, Dialect, PeerMode, MacAddress)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConditionSnapshot:
-    """One condition of a group."""
+    """One condition in the status of a group."""
 
     type: str
     status: str
@@ -53,7 +57,7 @@ class ConditionSnapshot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberSnapshot:
-    """One member, by the operator's status."""
+    """One member of a group, as the group's status lists it."""
 
     node: str
     state: str
@@ -70,14 +74,14 @@ class MemberSnapshot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupSnapshot:
-    """One CarpGroup: what was asked for and what is."""
+    """One CarpGroup, with the fields of its spec and its status that the plugin shows."""
 
     name: str
     created: str = ""
     generation: int = 0
     observed_generation: int = 0
     addresses: tuple[str, ...] = ()
-    """Those that run; of a group that never ran, those that were asked for."""
+    """The addresses that run. For a group that has never run, those in its spec."""
     vhid: int | None = None
     interval: str = ""
     mode: Mode = Mode.STRICT
@@ -87,14 +91,14 @@ class GroupSnapshot:
     preempts: bool = False
     keeps_on_cordon: bool = False
     secret: str = ""
-    """A Secret of the user with its key; empty: the operator made the key."""
+    """The name of the user's Secret with the key. It is empty if the operator made the key."""
     health_checks: tuple[str, ...] = ()
     checked_ports: tuple[int, ...] = ()
-    """Those of its httpGet checks."""
+    """The ports of the httpGet health checks."""
     closes_host_ports: bool = False
     closes_node_ports: bool = False
     pool: str = ""
-    """Empty if a user has written the group."""
+    """The CarpPool for which the operator made the group. It is empty for a user's group."""
     master: str = ""
     since: str = ""
     interface: str = ""
@@ -105,16 +109,16 @@ class GroupSnapshot:
     members: tuple[MemberSnapshot, ...] = ()
     conditions: Mapping[str, ConditionSnapshot] = field(default_factory=dict)
     status: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
-    """As the operator wrote it."""
+    """The status, as the operator wrote it."""
 
     @property
     def looked_at(self) -> bool:
-        """The operator has written a status."""
+        """Whether the operator has ever written a status for the group."""
         return bool(self.conditions)
 
     @property
     def outage(self) -> ConditionSnapshot | None:
-        """Why clients get no answer, if the operator knows a reason."""
+        """The condition that says why clients get no answer, if there is one."""
         return self.conditions.get(ConditionType.UNSERVED)
 
     def lacks_pod(self, member: MemberSnapshot) -> bool:
@@ -126,7 +130,7 @@ class GroupSnapshot:
         )
 
     def why_unable(self, member: MemberSnapshot) -> str:
-        """Why clients would get no answer from this member as master; empty if they would."""
+        """Return why this member could not serve clients, or an empty string if it could."""
         if not member.ready:
             return member.message or member.reason or "not ready"
         if self.lacks_pod(member):
@@ -134,7 +138,7 @@ class GroupSnapshot:
         return member.fitness.describe("it") if member.fitness.is_unable else ""
 
     def has_pods_only_on(self, node: str) -> bool:
-        """Whether there are other members, and all that they lack is a pod."""
+        """Whether the group has other members, and each of them lacks only a ready pod."""
         others = [member for member in self.members if member.node != node]
         return bool(others) and all(member.ready and self.lacks_pod(member) for member in others)
 
@@ -142,24 +146,27 @@ class GroupSnapshot:
         return next((member for member in self.members if member.node == node), None)
 
     def best(self, without: set[str]) -> str:
-        """The member that would take over if these nodes could not. It is empty if there is none."""
-        waiting = {
-            one.node: (one.demotion, 255 - one.priority)
-            for one in self.members
-            if one.ready and one.node not in without
+        """Return the member that would take over if the nodes in ``without`` could not.
+
+        The result is empty if there is none.
+        """
+        # The election ranks by demotion, and then by advskew, which is 255 minus the priority.
+        ranks = {
+            member.node: (member.demotion, 255 - member.priority)
+            for member in self.members
+            if member.ready and member.node not in without
         }
-        best = successor(
-            waiting, self.mode, self.dialect, {one.node: one.fitness for one in self.members}
-        )
+        fitness = {member.node: member.fitness for member in self.members}
+        # The status of a large group lists only some members, and may name another as successor.
         is_unlisted = len(self.members) < self.member_count and self.member(self.successor) is None
         if is_unlisted and self.successor and self.successor not in without:
-            return self.successor  # The status has no room for this member.
-        return best
+            return self.successor
+        return successor(ranks, self.mode, self.dialect, fitness)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventSnapshot:
-    """One Event about a group or a node."""
+    """One Event. ``about`` is the name of the object that it regards."""
 
     time: str
     reason: str
@@ -170,7 +177,7 @@ class EventSnapshot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OperatorLease:
-    """The operator's lease: who acts, and when it last said so (seconds since 1970)."""
+    """The operator's Lease: which replica leads, and when it last renewed (seconds since 1970)."""
 
     holder: str
     renewed: float
@@ -179,7 +186,7 @@ class OperatorLease:
 
 @dataclass(frozen=True, slots=True)
 class ControlPlaneSnapshot:
-    """The address of the control plane, if it is that of no node and of no CarpGroup."""
+    """The address of the control plane, if it is a virtual IP outside all CarpGroups."""
 
     endpoint: ApiEndpoint
     static_pods: Mapping[str, str]
@@ -188,59 +195,66 @@ class ControlPlaneSnapshot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
-    """Everything at one moment."""
+    """All objects that ``kubectl carp status`` reads, at one moment."""
 
     groups: tuple[GroupSnapshot, ...]
-    """By name."""
+    """The groups, sorted by name."""
     nodes: Mapping[str, Node] | None
-    """None: the user may not list Nodes."""
+    """None if the user may not list Nodes."""
     carp_nodes: Mapping[str, CarpNode] = field(default_factory=dict)
     operator: OperatorLease | None = None
-    """None: it is unknown, or the operator takes no lease."""
+    """None if the Lease cannot be read, or if the operator runs without one."""
     uninstalled: bool = False
-    """The groups have stayed, but neither operator nor agents are deployed. A fresh Lease says more."""
+    """Whether groups exist, but no workload of kubecarp does. A fresh Lease overrules this."""
     services: tuple[Service, ...] = ()
-    """Those of type LoadBalancer that the user may see."""
+    """The Services of type LoadBalancer that the user may see."""
     pools: tuple[CarpPool, ...] = ()
     marks: tuple[EventSnapshot, ...] = ()
-    """The Events about marked pods, the oldest first. They are read only while a host is avoided."""
+    """The Events about pods that the operator has set to not ready, the oldest first.
+
+    They are read only while some node reports that a host does not answer.
+    """
     obstacles: tuple[PodProblem, ...] = ()
-    """What keeps pods of kubecarp from starting."""
+    """Why pods of kubecarp do not start."""
     control_plane: ControlPlaneSnapshot | None = None
 
     def group(self, name: str) -> GroupSnapshot | None:
         return next((group for group in self.groups if group.name == name), None)
 
     def silent_hosts(self) -> dict[str, str]:
-        """The state of each host that the detours find Silent or Dead. A host that is Dead for one of them is Dead."""
+        """Return the hosts that do not answer the other nodes' pings, each as Silent or Dead.
+
+        A host is Silent at first, and Dead after a longer silence. If the nodes disagree, Dead
+        wins.
+        """
         if self.nodes is None:
             ready = {
                 member.node for group in self.groups for member in group.members if member.ready
             }
         else:
             ready = {name for name, node in self.nodes.items() if node.ready}
-        # The report of a node that is not ready may be old.
+        # The report of a node that is not ready may be stale.
         reports = {
-            name: one.detour.host_states for name, one in self.carp_nodes.items() if name in ready
+            name: carp_node.detour.host_states
+            for name, carp_node in self.carp_nodes.items()
+            if name in ready
         }
-        # A node that dies leaves its last report behind, so the report of a silent node does not count.
-        suspects = _silent(reports.values())
-        return _silent(states for name, states in reports.items() if name not in suspects)
-
-    def mark_of(self, host: str, since: str) -> EventSnapshot | None:
-        """The last Event about the pods of the host in the silence that began then."""
-        began = parse_time(since) or 0.0
-        return next(
-            (
-                mark
-                for mark in reversed(self.marks)
-                if mark.about == host and (parse_time(mark.time) or 0.0) >= began
-            ),
-            None,
+        # A node that dies leaves its last report behind, so a silent node's report does not count.
+        suspects = _merge_silent_states(reports.values())
+        return _merge_silent_states(
+            states for name, states in reports.items() if name not in suspects
         )
 
+    def mark_of(self, host: str, since: str) -> EventSnapshot | None:
+        """Return the last Event about the host's marked pods that is not older than ``since``."""
+        began = parse_time(since) or 0.0
+        for mark in reversed(self.marks):
+            if mark.about == host and (parse_time(mark.time) or 0.0) >= began:
+                return mark
+        return None
+
     def sharing_of(self, group: GroupSnapshot) -> dict[str, SpreadStatus]:
-        """By spread address of the group: which nodes serve it."""
+        """Return, for each spread address of the group, which nodes serve which share of it."""
         spread = (group.status.get("spread") or {}).get("addresses") or ()
         return {
             address: evaluate_spread(address, group.name, group.status, self.carp_nodes)
@@ -248,10 +262,11 @@ class Snapshot:
         }
 
     def services_of(self, group: GroupSnapshot) -> dict[str, list[str]]:
-        """By address of the group: the Services that have it, as namespace/name. Addresses of no Service are left out."""
+        """Return the Services (namespace/name) that use each address of the group, if any do."""
         accepted = group.conditions.get(ConditionType.ACCEPTED)
         if accepted is not None and accepted.status == "False" and not group.members:
-            return {}  # it has never run, so the addresses are those of other groups
+            # The group has never run, so a Service with one of its addresses uses another group.
+            return {}
         users: dict[str, list[str]] = {}
         for service in self.services:
             for address in map(str, service.addresses):
@@ -259,38 +274,42 @@ class Snapshot:
         return {address: sorted(users[address]) for address in group.addresses if address in users}
 
 
-def _silent(reports: Iterable[Mapping[str, str]]) -> dict[str, str]:
-    found = {pair for states in reports for pair in states.items()}
-    return {
-        host: state for wanted in ("Silent", "Dead") for host, state in found if state == wanted
-    }
+def _merge_silent_states(reports: Iterable[Mapping[str, str]]) -> dict[str, str]:
+    """Return the hosts that any report calls Silent or Dead. Dead takes precedence."""
+    pairs = {pair for states in reports for pair in states.items()}
+    silent = {host: state for host, state in pairs if state == "Silent"}
+    dead = {host: state for host, state in pairs if state == "Dead"}
+    return silent | dead
 
 
-def _text(entry: Mapping[str, Any], name: str, otherwise: str = "") -> str:
-    """A text, whatever another version or a hand has written there."""
-    return str(entry.get(name) or otherwise)
+def _text_field(entry: Mapping[str, Any], name: str, default: str = "") -> str:
+    """Return a field as a string, whatever type it has in the object."""
+    return str(entry.get(name) or default)
 
 
-def _word(entry: Mapping[str, Any], name: str, otherwise: _Word) -> _Word:
-    """A value of an enumeration. One of a later version is shown as the default; the group's conditions say that it cannot be read."""
-    return next((word for word in type(otherwise) if word.value == entry.get(name)), otherwise)
+def _enum_field(entry: Mapping[str, Any], name: str, default: _Enum) -> _Enum:
+    """Return a field as a member of the enum that ``default`` belongs to.
+
+    A value from a newer release becomes ``default``. The group's conditions then say that the
+    operator cannot read it.
+    """
+    return next((member for member in type(default) if member.value == entry.get(name)), default)
 
 
 def read_group_snapshot(body: Mapping[str, Any]) -> GroupSnapshot:
-    """The group in an object of the API server; raises BadObject."""
+    """Parse a CarpGroup object. Raises BadObject."""
     try:
-        return _see_group(body)
+        return _read_group(body)
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError) as error:
         raise BadObject(f"a CarpGroup cannot be read: {type(error).__name__}: {error}") from error
 
 
-def _see_group(body: Mapping[str, Any]) -> GroupSnapshot:
+def _read_group(body: Mapping[str, Any]) -> GroupSnapshot:
     metadata = body.get("metadata") or {}
     status = body.get("status") or {}
-    spec, _ = upgrade_spec(
-        body.get("spec") or {}, metadata
-    )  # The condition Accepted already names the old spellings.
-    # The plugin may be newer than the operator, whose first release wrote only the old names.
+    # We drop the warnings about old field names, because the condition Accepted has them.
+    spec, _ = upgrade_spec(body.get("spec") or {}, metadata)
+    # The first release of the operator wrote these two fields under other names.
     status = {
         "advertisementInterval": status.get("interval"),
         "successor": status.get("next"),
@@ -298,95 +317,98 @@ def _see_group(body: Mapping[str, Any]) -> GroupSnapshot:
     }
     authentication = spec.get("authentication") or {}
     master = status.get("master") or {}
-    members = tuple(_see_member(entry) for entry in status.get("members") or ())
-    mode = _word(authentication, "mode", Mode.STRICT)
+    members = tuple(_read_member(entry) for entry in status.get("members") or ())
+    mode = _enum_field(authentication, "mode", Mode.STRICT)
     checks = spec.get("healthChecks") or ()
-    # The status comes first, because it has what runs. The spec stands in until the operator has written one.
+    # The status says what runs. We fall back to the spec until the operator has written one.
     addresses = status.get("addresses") or spec.get("addresses") or ()
     vhid = status.get("vhid", spec.get("vhid"))
     default_interval = format_duration_s(DEFAULT_INTERVAL_S[mode])
-    interval = _text(status, "advertisementInterval") or _text(
+    interval = _text_field(status, "advertisementInterval") or _text_field(
         spec, "advertisementInterval", default_interval
     )
     return GroupSnapshot(
         name=metadata["name"],
-        created=_text(metadata, "creationTimestamp"),
+        created=_text_field(metadata, "creationTimestamp"),
         generation=int(metadata.get("generation") or 0),
         observed_generation=int(status.get("observedGeneration") or 0),
         addresses=tuple(map(without_prefix, addresses)),
         vhid=vhid,
         interval=interval,
         mode=mode,
-        dialect=_word(authentication, "dialect", Dialect.COMMON),
-        mac_address=_word(spec, "macAddress", MacAddress.AUTO),
-        peer_mode=_word(spec.get("peers") or {}, "mode", PeerMode.MULTICAST),
+        dialect=_enum_field(authentication, "dialect", Dialect.COMMON),
+        mac_address=_enum_field(spec, "macAddress", MacAddress.AUTO),
+        peer_mode=_enum_field(spec.get("peers") or {}, "mode", PeerMode.MULTICAST),
         preempts=bool((spec.get("preemption") or {}).get("enabled")),
         keeps_on_cordon=spec.get("onCordon") == "Keep",
-        secret=_text(authentication.get("secretRef") or {}, "name"),
+        secret=_text_field(authentication.get("secretRef") or {}, "name"),
         health_checks=tuple(str(check["name"]) for check in checks),
         checked_ports=tuple(
             check["httpGet"].get("port", 0) for check in checks if check.get("httpGet")
         ),
         closes_node_ports=spec.get("nodePorts") == "Closed",
         closes_host_ports=spec.get("hostPorts") == "Closed",
-        pool=_text(metadata.get("labels") or {}, POOL_LABEL),
-        master=_text(master, "node"),
-        since=_text(master, "since"),
-        interface=_text(master, "interface"),
-        successor=_text(status, "successor"),
+        pool=_text_field(metadata.get("labels") or {}, POOL_LABEL),
+        master=_text_field(master, "node"),
+        since=_text_field(master, "since"),
+        interface=_text_field(master, "interface"),
+        successor=_text_field(status, "successor"),
         transitions=int(status.get("transitions") or 0),
         member_count=int(status.get("memberCount") or 0),
         ready_count=int(status.get("readyCount") or 0),
         members=members,
         conditions={
-            str(entry["type"]): _see_condition(entry) for entry in status.get("conditions") or ()
+            str(entry["type"]): _read_condition(entry) for entry in status.get("conditions") or ()
         },
         status=status,
     )
 
 
-def _see_condition(entry: Mapping[str, Any]) -> ConditionSnapshot:
+def _read_condition(entry: Mapping[str, Any]) -> ConditionSnapshot:
     return ConditionSnapshot(
         type=str(entry["type"]),
-        status=_text(entry, "status", "Unknown"),
-        reason=_text(entry, "reason"),
-        message=_text(entry, "message"),
-        since=_text(entry, "lastTransitionTime"),
+        status=_text_field(entry, "status", "Unknown"),
+        reason=_text_field(entry, "reason"),
+        message=_text_field(entry, "message"),
+        since=_text_field(entry, "lastTransitionTime"),
     )
 
 
-def _see_member(entry: Mapping[str, Any]) -> MemberSnapshot:
+def _read_member(entry: Mapping[str, Any]) -> MemberSnapshot:
     return MemberSnapshot(
         node=str(entry["node"]),
-        state=_text(entry, "state", "Unknown"),
+        state=_text_field(entry, "state", "Unknown"),
         ready=bool(entry.get("ready")),
         priority=int(entry.get("priority") or 0),
         demotion=int(entry.get("demotion") or 0),
         fitness=Fitness.named(entry.get("fitness")),
-        interface=_text(entry, "interface"),
+        interface=_text_field(entry, "interface"),
         interface_mac=bool(entry.get("interfaceMac")),
-        since=_text(entry, "since"),
-        reason=_text(entry, "reason"),
-        message=_text(entry, "message"),
+        since=_text_field(entry, "since"),
+        reason=_text_field(entry, "reason"),
+        message=_text_field(entry, "message"),
     )
 
 
 def read_event(body: Mapping[str, Any]) -> EventSnapshot:
-    """An Event of events.k8s.io/v1."""
+    """Parse an Event of events.k8s.io/v1."""
     metadata = body.get("metadata") or {}
+    time = (
+        _text_field(body, "eventTime")
+        or _text_field(body, "deprecatedLastTimestamp")
+        or _text_field(metadata, "creationTimestamp")
+    )
     return EventSnapshot(
-        time=_text(body, "eventTime")
-        or _text(body, "deprecatedLastTimestamp")
-        or _text(metadata, "creationTimestamp"),
-        reason=_text(body, "reason"),
-        note=_text(body, "note"),
+        time=time,
+        reason=_text_field(body, "reason"),
+        note=_text_field(body, "note"),
         warning=body.get("type") == "Warning",
-        about=_text(body.get("regarding") or {}, "name"),
+        about=_text_field(body.get("regarding") or {}, "name"),
     )
 
 
 def read_operator(lease: Mapping[str, Any]) -> OperatorLease | None:
-    """The sign of life in the operator's Lease; None if it cannot be read."""
+    """Parse the operator's Lease. Return None if it has no valid renewTime."""
     spec = lease.get("spec") or {}
     renewed = parse_time(spec.get("renewTime") or "")
     if renewed is None:

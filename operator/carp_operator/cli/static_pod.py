@@ -1,4 +1,8 @@
-"""``kubectl carp static-pod``: writes the static pod for the address of a control plane, on its node."""
+"""``kubectl carp static-pod``: gives a control plane a virtual IP, before the cluster exists.
+
+The command runs on each control-plane node. It writes a configuration for the sidecar, the daemon
+that speaks CARP, and the manifest of a static pod that runs it.
+"""
 
 __all__ = ["command"]
 
@@ -37,14 +41,16 @@ _KEY = f"{CONFIG_FOLDER}/key"
 _MANIFEST = f"{MANIFEST_FOLDER}/{POD_FILE}"
 _IMAGE = f"kubecarp:{__version__}"
 _ETCD_PORT = 2381
-"""kubeadm's etcd answers health checks here, without credentials."""
-_PATIENCE = {"period": "1s", "timeout": "5s", "failure_threshold": 2}
-"""A busy server gets ten seconds, and one that refuses connections two."""
+"""The port at which kubeadm's etcd answers health checks without credentials."""
+_CHECK_TIMING = {"period": "1s", "timeout": "5s", "failure_threshold": 2}
+"""A slow server fails its check after ten seconds, and one that refuses connections after two."""
 
-_HELP = f"""Gives a control plane a virtual address. Run it on each of its nodes, with the same arguments and the same key in {_KEY}.
-It writes a static pod and its configuration. It needs no cluster and no list of nodes, and the files are the same on every node.
+_HELP = f"""Gives a control plane a virtual address. Run it on each of its nodes, with the same
+arguments and the same key in {_KEY}. It writes a static pod and its configuration. It needs no
+cluster and no list of nodes, and the files are the same on every node.
 
-The address stays with a node whose API server and etcd answer. For priorities, unicast or more groups, use `render`.
+The address stays with a node whose API server and etcd answer. For priorities, unicast or more
+groups, use `render`.
 
 \b
 files:
@@ -107,10 +113,9 @@ def command(
     selinux: bool,
     force: bool,
 ) -> int:
-    """The command."""
-    document = _document(
-        addresses, interface, vhid, _health_checks(port, has_etcd=not no_etcd_check)
-    )
+    """Run ``kubectl carp static-pod``, and return the exit code."""
+    checks = _health_checks(port, has_etcd=not no_etcd_check)
+    document = _make_config(addresses, interface, vhid, checks)
     try:
         read_document(document, load_key=lambda _: _read_key(root))
     except ConfigError as error:
@@ -133,21 +138,25 @@ def command(
 
 
 def _health_checks(port: int, *, has_etcd: bool) -> list[dict[str, Any]]:
-    """A 401 shows that the API server answers, but it comes before any check. So we ask etcd too."""
-    # The API server gives etcd only two seconds, which a busy node can miss.
+    """Return the health checks for the API server and for etcd.
+
+    An API server without anonymous access answers 401. That shows that it runs, but the response is
+    sent before its own checks. So we check etcd separately.
+    """
+    # The API server's own check gives etcd only two seconds, which a busy node can miss.
     path = "/livez?exclude=etcd" if has_etcd else "/livez"
     requests: dict[str, dict[str, Any]] = {
         "api-server": {"port": port, "scheme": "HTTPS", "path": path, "statuses": [200, 401]}
     }
     if has_etcd:
-        requests["etcd"] = {
-            "port": _ETCD_PORT,
-            "path": "/health?exclude=NOSPACE",
-        }  # A full etcd is full everywhere.
-    return [{"name": name, "http_get": request} | _PATIENCE for name, request in requests.items()]
+        # A full etcd is full on all nodes, so moving the address would not help.
+        requests["etcd"] = {"port": _ETCD_PORT, "path": "/health?exclude=NOSPACE"}
+    return [
+        {"name": name, "http_get": request} | _CHECK_TIMING for name, request in requests.items()
+    ]
 
 
-def _document(
+def _make_config(
     addresses: Sequence[str], interface: str, vhid: int, checks: list[dict[str, Any]]
 ) -> dict[str, Any]:
     group: dict[str, Any] = {"name": "control-plane", "vhid": vhid, "addresses": list(addresses)}
@@ -164,27 +173,28 @@ def _document(
 
 
 def _read_key(root: Path) -> bytes:
-    """Raises ValueError for a file that the sidecar would refuse.
+    """Read the key file. Raises ValueError for a file that the sidecar would reject.
 
-    We never make a key, because nodes with different keys would all take the address.
+    We never generate a key here, because nodes with different keys would all take the address.
     """
     remedy = "make one with `openssl rand -hex 32`, and copy the same file to every node"
     try:
-        data, mode = read_bytes(str(_below(root, _KEY)), MB, if_missing=remedy)
+        data, mode = read_bytes(str(_under_root(root, _KEY)), MB, if_missing=remedy)
     except BadFile as error:
-        raise ValueError(f"{_below(root, _KEY)} {error.sentence}") from error
+        raise ValueError(f"{_under_root(root, _KEY)} {error.sentence}") from error
     if mode & 0o077:
         raise ValueError(f"{_KEY} can be read by others; run: chmod 600 {shell_quote(_KEY)}")
     return secret_bytes(data)
 
 
 def _write(root: Path, path: str, text: str, *, may_replace: bool) -> None:
-    """Raises OperatorError."""
-    target = _below(root, path)
+    """Write a file atomically, and print its path. Raises OperatorError."""
+    target = _under_root(root, path)
     try:
         if not may_replace and target.exists() and target.read_bytes() != text.encode():
             raise OperatorError(
-                f"{path} has another configuration, so nothing was written; add --force to replace it"
+                f"{path} has another configuration, "
+                "so nothing was written; add --force to replace it"
             )
         target.parent.mkdir(parents=True, exist_ok=True)
         replace_file(target, text.encode())
@@ -193,5 +203,5 @@ def _write(root: Path, path: str, text: str, *, may_replace: bool) -> None:
     click.echo(path)
 
 
-def _below(root: Path, path: str) -> Path:
+def _under_root(root: Path, path: str) -> Path:
     return root / path.removeprefix("/")

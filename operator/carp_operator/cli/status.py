@@ -1,7 +1,12 @@
-"""``kubectl carp status``: one screen with everything, once or live. Knows when to look; ``views`` knows how it looks."""
+"""``kubectl carp status``: shows all groups and what is wrong, once or continuously.
+
+This module polls the cluster. ``findings.py`` evaluates each snapshot, and ``views.py`` lays out
+the result.
+"""
 
 __all__ = ["command"]
 
+import contextlib
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -23,18 +28,22 @@ from .terminal import Screen
 from .text import clean, local_time
 from .views import differences, group_line, render_status
 
-_LOOK_S = 1.0
-"""Between two looks; times on the screen count in seconds."""
-_SHARE = 5
-"""The pause between two requests, as a multiple of what the last one took, so that a large cluster is not asked without a pause."""
+_POLL_INTERVAL_S = 1.0
+"""The ages on the screen count in seconds, so a shorter interval would show nothing new."""
+_PAUSE_FACTOR = 5
+"""The pause after a poll is at least this multiple of the time that the poll took.
+
+That limits the load that ``--watch`` puts on the API server of a large cluster.
+"""
 _SHOWN_CHANGES = 6
 
-_HELP = f"""Shows all groups, or those that you name: which node has the addresses, since when, which node would take over, and what is
-wrong. Groups that need attention come first, and a sentence says what to do. Nodes are listed only if there is something to report about
-them.
+_HELP = f"""Shows all groups, or those that you name: which node has the addresses, since when,
+which node would take over, and what is wrong. Groups that need attention come first, and a message
+says what to do. Nodes are listed only if there is something to report about them.
 
-The information comes from the API server. If the nodes report another master than the operator's status names, their reports count, and
-the output says so. In a cluster with Services, the last line says which connections are protected, and which are not.
+The information comes from the API server. If the nodes report another master than the operator's
+status names, their reports count, and the output says so. In a cluster with Services, the last line
+says which connections are protected, and which are not.
 
 \b
 columns:
@@ -42,7 +51,7 @@ columns:
   MEMBERS    how many members could have the addresses, and how many there are
   SERVICES   Services of type LoadBalancer that use the addresses, if there are any
   SPREAD     how many nodes serve a spread address, if there is one
-  NOTE       a word for each problem that is explained below
+  NOTE       a reason code for each problem that is explained below
 
 {GROUP_HELP}
 
@@ -50,7 +59,7 @@ columns:
 examples:
   kubectl carp status                      everything
   kubectl carp status intranet uplink      two groups
-  kubectl carp status --watch              a live view, or one line for each change if the output is no terminal
+  kubectl carp status --watch              a live view; in a pipe, one line for each change
   kubectl carp status --check -o json      for scripts: exit code 1 if something needs attention
 """
 
@@ -71,137 +80,136 @@ examples:
 def command(
     session: Session, groups: tuple[str, ...], output: str, watch: bool, check: bool
 ) -> int:
-    """The command."""
+    """Run ``kubectl carp status``, and return the exit code."""
     if watch and check:
         raise click.UsageError("--check looks once; leave out --watch")
     if watch and output == "yaml":
         raise click.UsageError(
             "--watch has no YAML; use -o json: one document per change on a line"
         )
-    looker = _Looker(session, groups)
+    poller = _Poller(session, groups)
     screen = Screen()
     if watch:
-        return _watch(looker, screen, output)
-    look = looker.look()
+        return _watch(poller, screen, output)
+    poll = poller.poll()
     if output in {"json", "yaml"}:
-        write_document(as_text(look.document(), output))
+        write_document(as_text(poll.document(), output))
     else:
-        screen.show(*look.picture(wide=output == "wide"))
-    return FAILED if check and not look.verdict.healthy else DONE
+        screen.show(*poll.render(wide=output == "wide"))
+    return FAILED if check and not poll.status.healthy else DONE
 
 
 @dataclass(frozen=True, slots=True)
-class _Look:
-    """The cluster at one moment, judged."""
+class _Poll:
+    """A snapshot of the cluster, its evaluation, and the time at which it was taken."""
 
     snapshot: Snapshot
-    verdict: ClusterStatus
+    status: ClusterStatus
     now: float
 
-    def picture(self, *, wide: bool) -> list[RenderableType]:
-        return render_status(self.verdict, self.snapshot, self.now, wide=wide)
+    def render(self, *, wide: bool) -> list[RenderableType]:
+        return render_status(self.status, self.snapshot, self.now, wide=wide)
 
     def document(self) -> dict[str, object]:
-        return status_document(self.verdict, self.snapshot)
+        return status_document(self.status, self.snapshot)
 
 
-class _Looker:
-    """Looks at the cluster, once or again and again."""
+class _Poller:
+    """Reads and evaluates the cluster. ``groups`` are the command's arguments."""
 
     def __init__(self, session: Session, groups: Sequence[str]) -> None:
-        self.clock = session.clock
         self.time = session.cluster_time
         self._session = session
         self._groups = groups
 
-    def look(self) -> _Look:
-        """Raises OperatorError."""
+    def poll(self) -> _Poll:
+        """Poll now. Raises OperatorError."""
         snapshot = self._session.cluster.snapshot()
-        # Each look finds the groups again, because a Service can move to another one.
-        known = {group.name: group for group in snapshot.groups}
+        # Each poll resolves the arguments again, because a Service can move to another group.
+        by_name = {group.name: group for group in snapshot.groups}
+        has_pools = bool(snapshot.pools)
         names = [
             name
-            for word in self._groups
-            for name in groups_for(word, known, snapshot.services, has_pools=bool(snapshot.pools))
+            for argument in self._groups
+            for name in groups_for(argument, by_name, snapshot.services, has_pools=has_pools)
         ]
         now = self.time()
-        return _Look(snapshot, evaluate(snapshot, now, names), now)
+        return _Poll(snapshot, evaluate(snapshot, now, names), now)
 
-    def look_again(self) -> _Look | str:
-        """The cluster after a pause, or why it cannot be seen now."""
-        self.clock.sleep(_LOOK_S)
-        started = self.clock.monotonic()
+    def poll_again(self) -> _Poll:
+        """Poll after a pause. Raises OperatorError."""
+        clock = self._session.clock
+        clock.sleep(_POLL_INTERVAL_S)
+        started = clock.monotonic()
         try:
-            return self.look()
-        except OperatorError as error:
-            return str(error)
+            return self.poll()
         finally:
-            self.clock.sleep(max(0.0, (self.clock.monotonic() - started) * _SHARE - _LOOK_S))
+            duration_s = clock.monotonic() - started
+            clock.sleep(max(0.0, duration_s * _PAUSE_FACTOR - _POLL_INTERVAL_S))
 
 
-def _watch(looker: _Looker, screen: Screen, output: str) -> int:
-    first = looker.look()
+def _watch(poller: _Poller, screen: Screen, output: str) -> int:
+    first = poller.poll()
     if output == "json":
-        _watch_documents(looker, screen, first)
+        _watch_documents(poller, screen, first)
     elif screen.is_terminal:
-        _watch_live(looker, screen, first, wide=output == "wide")
+        _watch_live(poller, screen, first, wide=output == "wide")
     else:
-        _watch_lines(looker, screen, first)
+        _watch_lines(poller, screen, first)
     return DONE
 
 
-def _watch_lines(looker: _Looker, screen: Screen, look: _Look) -> None:
-    """One line for each group, then one for each change."""
-    for group in sorted(look.verdict.groups, key=lambda one: one.name):
-        screen.say(
-            f"{local_time(look.now)} {group_line(group, look.verdict.group_findings[group.name])}"
-        )
-    for lines, _ in _changes(looker, look):
+def _watch_lines(poller: _Poller, screen: Screen, first: _Poll) -> None:
+    """Print one line for each group, and then one for each change."""
+    for group in sorted(first.status.groups, key=lambda group: group.name):
+        line = group_line(group, first.status.group_findings[group.name])
+        screen.say(f"{local_time(first.now)} {line}")
+    for lines, _ in _changes(poller, first):
         for line in lines:
             screen.say(line)
 
 
-def _watch_documents(looker: _Looker, screen: Screen, look: _Look) -> None:
-    """A document on one line, and again at each change."""
-    before = ""
+def _watch_documents(poller: _Poller, screen: Screen, poll: _Poll) -> None:
+    """Print the JSON document on one line, and again whenever it changes."""
+    printed = None
     while True:
-        text = json_text(look.document())
-        if text != before:
+        text = json_text(poll.document())
+        if text != printed:
             screen.write(text + "\n")
-            before = text
-        seen = looker.look_again()
-        if isinstance(seen, _Look):
-            look = seen
+            printed = text
+        with contextlib.suppress(OperatorError):
+            poll = poller.poll_again()
 
 
-def _watch_live(looker: _Looker, screen: Screen, look: _Look, *, wide: bool) -> None:
-    """The picture, drawn again each second, with the last changes below it."""
-    last: deque[str] = deque(maxlen=_SHOWN_CHANGES)
+def _watch_live(poller: _Poller, screen: Screen, first: _Poll, *, wide: bool) -> None:
+    """Redraw the screen after each poll, with the most recent changes at the bottom."""
+    recent: deque[str] = deque(maxlen=_SHOWN_CHANGES)
     with screen.live() as draw:
-        draw(look.picture(wide=wide))
-        for lines, now in _changes(looker, look):
-            last.extend(lines)
-            below: list[RenderableType] = (
-                [Text(), *(Text(clean(line), style="dim") for line in last)] if last else []
-            )
-            draw([*now.picture(wide=wide), *below])
+        draw(first.render(wide=wide))
+        for lines, poll in _changes(poller, first):
+            recent.extend(lines)
+            output = poll.render(wide=wide)
+            if recent:
+                output += [Text(), *(Text(clean(line), style="dim") for line in recent)]
+            draw(output)
 
 
-def _changes(looker: _Looker, look: _Look) -> Iterator[tuple[list[str], _Look]]:
-    """Until interrupted: lines about what changed, and the newest state."""
-    trouble = ""
+def _changes(poller: _Poller, latest: _Poll) -> Iterator[tuple[list[str], _Poll]]:
+    """Poll for ever. Each time, yield the lines about what changed, and the last good poll."""
+    last_error: str | None = None
     while True:
-        seen = looker.look_again()
-        if isinstance(seen, str):
-            lines = (
-                [f"{seen}; what is shown is of {local_time(look.now)}"] if seen != trouble else []
-            )
-            trouble = seen
+        lines = []
+        try:
+            poll = poller.poll_again()
+        except OperatorError as error:
+            if str(error) != last_error:
+                lines.append(f"{error}; what is shown is of {local_time(latest.now)}")
+            last_error = str(error)
         else:
-            lines = [
-                *(["the API server answers again"] if trouble else []),
-                *differences(look.verdict, seen.verdict),
-            ]
-            look, trouble = seen, ""
-        now = local_time(looker.time())
-        yield [f"{now} {line}" for line in lines], look
+            if last_error is not None:
+                lines.append("the API server answers again")
+            lines += differences(latest.status, poll.status)
+            latest = poll
+            last_error = None
+        now = local_time(poller.time())
+        yield [f"{now} {line}" for line in lines], latest

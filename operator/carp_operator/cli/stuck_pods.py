@@ -1,6 +1,7 @@
-"""Why pods of kubecarp do not start, from what Kubernetes reports about them. No IO.
+"""Explains why pods of kubecarp do not start, from what Kubernetes reports about them. No IO.
 
-Neither the operator nor an agent can report that, and it is the first thing that goes wrong in a new installation.
+This is the first thing that goes wrong in a new installation, and kubecarp's own programs cannot
+report it, because they do not run.
 """
 
 __all__ = ["PART_OF_KUBECARP", "PodProblem", "Workload", "find_pod_problems", "read_workload"]
@@ -21,7 +22,10 @@ _NO_IMAGE = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidIm
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Workload:
-    """The Deployment of the operator or the DaemonSet of the agents, with the numbers of its pods."""
+    """The operator's Deployment or the nodes' DaemonSet.
+
+    ``wanted``, ``made`` and ``ready`` count its desired, existing and ready pods.
+    """
 
     name: str
     namespace: str
@@ -33,7 +37,10 @@ class Workload:
 
 @dataclass(frozen=True, slots=True)
 class PodProblem:
-    """One cause that keeps pods of a workload from starting."""
+    """One reason why pods of a workload do not start.
+
+    ``word`` is a reason code, and ``sentence`` is the message for the user.
+    """
 
     workload: Workload
     word: str
@@ -41,7 +48,11 @@ class PodProblem:
 
 
 def read_workload(body: Json) -> Workload:
-    """A Deployment or a DaemonSet. The items of a list do not name their kind, but each number is in only one of the two."""
+    """Parse a Deployment or a DaemonSet.
+
+    The items of a list do not name their kind, so we try the fields of both. Each exists in only
+    one.
+    """
     metadata = body["metadata"]
     status = body.get("status") or {}
     return Workload(
@@ -57,65 +68,88 @@ def read_workload(body: Json) -> Workload:
 def find_pod_problems(
     workload: Workload, pods: Iterable[Json], refusals: Sequence[tuple[str, str]]
 ) -> Iterator[PodProblem]:
-    """``refusals``: the name of the object and the note of each Event FailedCreate, the oldest first."""
-    # The pods of a Deployment are created by a ReplicaSet, whose name begins with that of the Deployment.
+    """Yield the problems of a workload. ``pods`` may include those of other workloads.
+
+    ``refusals`` has the object's name and the note of each FailedCreate Event, the oldest first.
+    """
+    # A ReplicaSet creates the pods of a Deployment, and its name begins with the Deployment's.
     notes = [note for name, note in refusals if name.startswith(workload.name)]
     # An Event stays for an hour, so it counts only while pods are missing.
     if notes and workload.made < workload.wanted:
-        yield PodProblem(workload, "FailedCreate", _why_refused(workload, notes[-1]))
-    own = [pod for pod in pods if _component(pod) == workload.component]
-    if message := next(filter(None, map(_why_unscheduled, own)), ""):
+        yield PodProblem(workload, "FailedCreate", _explain_failed_create(workload, notes[-1]))
+    own_pods = [pod for pod in pods if _component(pod) == workload.component]
+    messages = filter(None, map(_unschedulable_message, own_pods))
+    if message := next(messages, None):
         yield PodProblem(workload, "Unschedulable", f"no node fits its pod: {message}")
-    yield from _of_containers(workload, own)
+    yield from _container_problems(workload, own_pods)
 
 
 def _component(body: Json) -> str:
     return str((body["metadata"].get("labels") or {}).get(_COMPONENT, ""))
 
 
-def _why_refused(workload: Workload, note: str) -> str:
+def _explain_failed_create(workload: Workload, note: str) -> str:
     if "violates PodSecurity" not in note:
         return f"the API server refuses its pods: {note}"
-    label = f"kubectl label --overwrite namespace {workload.namespace} pod-security.kubernetes.io/enforce=privileged"
-    # After each refusal, Kubernetes doubles its pause before the next attempt. The restart ends that pause.
-    restart = f"kubectl -n {workload.namespace} rollout restart daemonset,deployment -l {PART_OF_KUBECARP}"
+    label = (
+        f"kubectl label --overwrite namespace {workload.namespace} "
+        "pod-security.kubernetes.io/enforce=privileged"
+    )
+    # After each failure, Kubernetes doubles the pause before its next attempt. A restart ends that
+    # pause.
+    restart = (
+        f"kubectl -n {workload.namespace} rollout restart daemonset,deployment -l "
+        f"{PART_OF_KUBECARP}"
+    )
     return f"Pod Security refuses its pods; run `{label}`, and then `{restart}`"
 
 
-def _why_unscheduled(pod: Json) -> str:
-    conditions = pod["status"].get("conditions") or ()
-    return next(
-        (one.get("message", "") for one in conditions if one.get("reason") == "Unschedulable"), ""
-    )
+def _unschedulable_message(pod: Json) -> str | None:
+    for condition in pod["status"].get("conditions") or ():
+        if condition.get("reason") == "Unschedulable":
+            return str(condition.get("message") or "")
+    return None
 
 
-def _of_containers(workload: Workload, pods: Iterable[Json]) -> Iterator[PodProblem]:
-    """One cause usually stops the pods on all nodes, so the first container stands for all that wait for the same."""
+def _container_problems(workload: Workload, pods: Iterable[Json]) -> Iterator[PodProblem]:
+    """Yield one problem for each reason for which containers wait.
+
+    One cause usually stops the pods on all nodes, so the first container serves as the example.
+    """
     waiting: dict[str, list[tuple[Json, Json]]] = {}
     for pod in pods:
         for container in pod["status"].get("containerStatuses") or ():
-            reason = _waiting(container).get("reason", "")
+            reason = _waiting_state(container).get("reason", "")
             if reason not in _STARTING:
-                word = "NoImage" if reason in _NO_IMAGE else reason
-                waiting.setdefault(word, []).append((pod, container))
-    for word, found in waiting.items():
-        nodes = listed(sorted({pod["spec"]["nodeName"] for pod, _ in found}))
-        pod, container = found[0]
-        yield PodProblem(workload, word, _why_waiting(word, nodes, pod, container))
+                code = "NoImage" if reason in _NO_IMAGE else reason
+                waiting.setdefault(code, []).append((pod, container))
+    for code, containers in waiting.items():
+        nodes = listed(sorted({pod["spec"]["nodeName"] for pod, _ in containers}))
+        pod, container = containers[0]
+        yield PodProblem(workload, code, _explain_waiting(code, nodes, pod, container))
 
 
-def _waiting(container: Json) -> Json:
+def _waiting_state(container: Json) -> Json:
     return (container.get("state") or {}).get("waiting") or {}
 
 
-def _why_waiting(word: str, nodes: str, pod: Json, container: Json) -> str:
+def _explain_waiting(code: str, nodes: str, pod: Json, container: Json) -> str:
     kubectl = f"kubectl -n {pod['metadata']['namespace']}"
     name = pod["metadata"]["name"]
-    if word == "NoImage":
-        remedy = "Push it and set image.repository in the chart, with imagePullSecrets for a private registry"
-        return f"{nodes} cannot pull the image {container['image']}. {remedy}. `{kubectl} describe pod {name}` shows the error"
-    if word == "CrashLoopBackOff":
+    if code == "NoImage":
+        remedy = (
+            "Push it and set image.repository in the chart, "
+            "with imagePullSecrets for a private registry"
+        )
+        return (
+            f"{nodes} cannot pull the image {container['image']}. "
+            f"{remedy}. `{kubectl} describe pod {name}` shows the error"
+        )
+    if code == "CrashLoopBackOff":
         logs = f"{kubectl} logs {name} -c {container['name']} --previous"
         hint = '"exec format error" means that the image was built for another processor'
         return f"it keeps crashing on {nodes}, and `{logs}` shows why. {hint}"
-    return f"its container {container['name']} cannot start on {nodes}: {_waiting(container).get('message') or word}"
+    return (
+        f"its container {container['name']} cannot start on {nodes}: "
+        f"{_waiting_state(container).get('message') or code}"
+    )

@@ -1,7 +1,8 @@
-"""Where output goes: tables without borders like kubectl's, sentences that wrap at words, colour and pictures that move on a terminal only.
+"""Prints tables and messages in the style of kubectl, with the ``rich`` library.
 
-A table is never cut or wrapped by us, and without a terminal neither is a sentence: what a script reads does not depend on the width of a
-window. Knows nothing of what is shown.
+Colour, wrapping and live updates are used only on a terminal. So what a script reads does not
+depend on the width of a window. Control characters in all text are escaped, because much of it
+comes from objects that other people have written.
 """
 
 __all__ = [
@@ -19,6 +20,7 @@ import contextlib
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, TextIO, TypeVar
 
 from rich.console import Console, Group, RenderableType
@@ -28,9 +30,9 @@ from rich.text import Text
 
 from .text import clean
 
-_UNBOUND = 1_000_000
-"""Characters: wider than any table."""
-_FRAME: Mapping[str, Any] = {
+_UNLIMITED_WIDTH = 1_000_000
+"""A width in characters that no table reaches."""
+_TABLE_STYLE: Mapping[str, Any] = {
     "box": None,
     "pad_edge": False,
     "padding": (0, 3, 0, 0),
@@ -39,7 +41,7 @@ _FRAME: Mapping[str, Any] = {
 
 
 class CompactTable(Table):
-    """A table of short cells, as wide as they are."""
+    """A table of short cells, which is never wrapped or cut."""
 
 
 class WrappingTable(Table):
@@ -50,40 +52,43 @@ _T = TypeVar("_T", bound=Table)
 
 
 def styled(cell: object, style: str) -> Text:
-    """A cell with colour; an empty one is ``-``."""
+    """Return a table cell with a colour. An empty cell is shown as ``-``."""
     return Text(clean("" if cell is None else cell) or "-", style=style)
 
 
 def compact_table(headers: Sequence[str], cells: Iterable[Sequence[object]]) -> CompactTable:
-    """A table of short cells, header first; cells may be ``styled``."""
-    return _filled(CompactTable(**_FRAME), headers, cells)
+    """Build a table of short cells. A cell may be a value or the result of ``styled``."""
+    return _fill(CompactTable(**_TABLE_STYLE), headers, cells)
 
 
 def wrapping_table(headers: Sequence[str], cells: Iterable[Sequence[object]]) -> WrappingTable:
-    """A table whose last column holds sentences."""
-    return _filled(WrappingTable(**_FRAME), headers, cells)
+    """Build a table whose last column has long messages."""
+    return _fill(WrappingTable(**_TABLE_STYLE), headers, cells)
 
 
 def message_table(pairs: Iterable[tuple[str, str, str]]) -> WrappingTable:
-    """Label, sentence and the style of the label; a label that repeats is left out."""
-    before, cells = "", []
-    for label, sentence, style in pairs:
-        cells.append(
-            (Text(clean(label if label != before else ""), style=style), Text(clean(sentence)))
-        )
-        before = label
-    return _filled(WrappingTable(**_FRAME, show_header=False), ("", ""), cells)
+    """Build a table without a header from (label, message, style of the label).
+
+    A label that is the same as in the row above is left out.
+    """
+    previous_label = None
+    cells = []
+    for label, message, style in pairs:
+        shown_label = "" if label == previous_label else label
+        cells.append((Text(clean(shown_label), style=style), Text(clean(message))))
+        previous_label = label
+    return _fill(WrappingTable(**_TABLE_STYLE, show_header=False), ("", ""), cells)
 
 
 def fact_table(pairs: Iterable[tuple[str, str]]) -> WrappingTable:
-    """Names and values; a name that repeats is left out."""
+    """Build a table of names and values. A name that repeats is left out."""
     return message_table((f"{name}:", value, "") for name, value in pairs)
 
 
-def _filled(table: _T, headers: Sequence[str], cells: Iterable[Sequence[object]]) -> _T:
+def _fill(table: _T, headers: Sequence[str], cells: Iterable[Sequence[object]]) -> _T:
     last = len(headers) - 1
-    for number, header in enumerate(headers):
-        wraps = number == last and isinstance(table, WrappingTable)
+    for index, header in enumerate(headers):
+        wraps = index == last and isinstance(table, WrappingTable)
         table.add_column(header, no_wrap=not wraps, overflow="fold")
     for row in cells:
         table.add_row(*(cell if isinstance(cell, Text) else styled(cell, "") for cell in row))
@@ -91,55 +96,55 @@ def _filled(table: _T, headers: Sequence[str], cells: Iterable[Sequence[object]]
 
 
 class Screen:
-    """Standard output. ``show`` prints; ``live`` draws again and again in one place."""
+    """Writes tables and messages to stdout, or to ``file``."""
 
     def __init__(self, file: TextIO | None = None) -> None:
         self._file = file or sys.stdout
-        self._console = Console(file=self._file, highlight=False, markup=False, emoji=False)
-        wide = None if self.is_terminal else _UNBOUND
-        self._wide = Console(
-            file=self._file, highlight=False, markup=False, emoji=False, width=_UNBOUND
-        )
-        self._sentences = Console(
-            file=self._file, highlight=False, markup=False, emoji=False, width=wide
-        )
+        console = partial(Console, file=self._file, highlight=False, markup=False, emoji=False)
+        self._console = console()
+        self._unwrapped = console(width=_UNLIMITED_WIDTH)
+        self._wrapped = console(width=None if self.is_terminal else _UNLIMITED_WIDTH)
 
     @property
     def is_terminal(self) -> bool:
         return self._console.is_terminal and os.environ.get("TERM") != "dumb"
 
     def show(self, *things: RenderableType) -> None:
-        """Prints, without spaces at the ends of lines."""
-        for thing in things:
-            console = self._wide if isinstance(thing, CompactTable) else self._sentences
+        """Print tables and text, without the spaces that rich leaves at the ends of lines."""
+        for renderable in things:
+            console = self._unwrapped if isinstance(renderable, CompactTable) else self._wrapped
             with console.capture() as captured:
-                console.print(thing)
+                console.print(renderable)
             self.write("\n".join(line.rstrip() for line in captured.get().split("\n")))
 
     def say(self, sentence: str, style: str = "") -> None:
-        """One line, which only the terminal itself wraps."""
-        with self._wide.capture() as captured:
-            self._wide.print(Text(clean(sentence), style=style))
+        """Print one line, without wrapping it."""
+        with self._unwrapped.capture() as captured:
+            self._unwrapped.print(Text(clean(sentence), style=style))
         self.write(captured.get())
 
     def write(self, text: str) -> None:
-        """Text as it is, at once."""
+        """Write text unchanged, and flush it."""
         self._file.write(text)
         self._file.flush()
 
     @contextlib.contextmanager
     def live(self) -> Iterator[Callable[[Sequence[RenderableType]], None]]:
-        """Inside, a function that replaces the picture."""
+        """Provide a function that replaces the displayed output with new output."""
         with Live(
             console=self._console, auto_refresh=False, vertical_overflow="ellipsis"
-        ) as picture:
-            yield lambda things: picture.update(Group(*things), refresh=True)
+        ) as display:
+            yield lambda renderables: display.update(Group(*renderables), refresh=True)
 
     @contextlib.contextmanager
     def progress(self) -> Iterator[Callable[[str], None]]:
-        """Inside, a function that says what is waited for; a terminal shows it and forgets it, nothing else does."""
+        """Provide a function that shows what the command is waiting for.
+
+        A terminal shows the message beside a spinner, and erases it afterwards. Other output gets
+        nothing.
+        """
         if not self.is_terminal:
-            yield lambda _sentence: None
+            yield lambda _message: None
             return
         with self._console.status("") as spinner:
-            yield lambda sentence: spinner.update(Text(clean(sentence)))
+            yield lambda message: spinner.update(Text(clean(message)))

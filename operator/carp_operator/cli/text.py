@@ -1,4 +1,7 @@
-"""Words and sentences that every command needs: names in a row, counts, ages, the nearest known name. No IO."""
+"""Formats lists of names, counts and durations for messages. No IO.
+
+``clean`` escapes the control characters in a text, so that it is safe to print on a terminal.
+"""
 
 __all__ = ["age", "clean", "count", "format_duration", "listed", "local_time", "unknown"]
 
@@ -10,50 +13,59 @@ from carp_common.output import printable as clean
 from carp_operator.api.group import parse_time
 
 _UNITS = ((86_400, "d"), (3600, "h"), (60, "m"), (1, "s"))
-_SHOWN = 8
-"""Names in a row; more are counted."""
+_MAX_LISTED = 8
+"""``listed`` shows this many names, and counts the rest."""
 
 
 def age(since: str, now: float) -> str:
-    """How long ago, in at most two units, as kubectl does: ``4s``, ``3m12s``, ``9d4h``; empty if it is unknown."""
-    then = parse_time(since)
-    return "" if then is None else format_duration(now - then)
+    """Format the time since a timestamp as kubectl does: ``4s``, ``3m12s``, ``9d4h``.
+
+    The result is empty if ``since`` is not a valid timestamp.
+    """
+    timestamp = parse_time(since)
+    return "" if timestamp is None else format_duration(now - timestamp)
 
 
 def format_duration(seconds: float) -> str:
-    """A duration in seconds, in at most two units."""
+    """Format a duration with at most two units, such as ``3m12s``."""
     rest = max(0, int(seconds))
     parts: list[str] = []
-    for size, unit in _UNITS:
-        if rest >= size or parts:
-            parts.append(f"{rest // size}{unit}")
-            rest %= size
+    for unit_s, unit in _UNITS:
+        if rest >= unit_s or parts:
+            parts.append(f"{rest // unit_s}{unit}")
+            rest %= unit_s
         if len(parts) == 2:
             break
     return "".join(part for part in parts if not part.startswith("0")) or "0s"
 
 
 def local_time(now: float) -> str:
-    """The time of day where the reader is."""
+    """Format a time in seconds since 1970 as the time of day in the local time zone."""
     return datetime.fromtimestamp(now).astimezone().strftime("%H:%M:%S")
 
 
 def count(number: int, thing: str, things: str = "") -> str:
-    """``1 group``, ``3 groups``."""
+    """Format a number with its noun: ``1 group``, ``3 groups``.
+
+    ``things`` is an irregular plural.
+    """
     return f"{number} {thing if number == 1 else things or thing + 's'}"
 
 
 def listed(names: Iterable[str]) -> str:
-    """``a``, ``a and b``, ``a, b and c``; of many the first eight."""
-    known = list(names)
-    if len(known) > _SHOWN:
-        return f"{', '.join(known[:_SHOWN])} and {len(known) - _SHOWN} more"
-    return " and ".join(filter(None, (", ".join(known[:-1]), *known[-1:])))
+    """Join names as in prose: ``a``, ``a and b``, ``a, b and c``. A long list is shortened."""
+    items = list(names)
+    if len(items) > _MAX_LISTED:
+        return f"{', '.join(items[:_MAX_LISTED])} and {len(items) - _MAX_LISTED} more"
+    return " and ".join(filter(None, (", ".join(items[:-1]), *items[-1:])))
 
 
 def unknown(kind: str, name: str, known: Sequence[str]) -> str:
-    """That there is no ``name``, and which there are."""
-    near = difflib.get_close_matches(name, known, n=1)
-    if near:
-        return f"there is no {kind} {clean(name)}; did you mean {near[0]}?"
-    return f"there is no {kind} {clean(name)}; {f'known are {listed(sorted(known))}' if known else 'there is none at all'}"
+    """Return the message that ``name`` does not exist, with a hint from the ``known`` names."""
+    if similar := difflib.get_close_matches(name, known, n=1):
+        hint = f"did you mean {similar[0]}?"
+    elif known:
+        hint = f"known are {listed(sorted(known))}"
+    else:
+        hint = "there is none at all"
+    return f"there is no {kind} {clean(name)}; {hint}"

@@ -1,4 +1,8 @@
-"""``kubectl carp timeline``: what happened in the last failover of a group, from the logs of its members."""
+"""``kubectl carp timeline``: shows what happened in the last failover of a group.
+
+This module fetches the logs of the members, and ``carp_common.timeline`` reconstructs the failover
+from them.
+"""
 
 __all__ = ["command"]
 
@@ -21,8 +25,9 @@ from .snapshot import EventSnapshot
 from .terminal import Screen, wrapping_table
 from .text import listed
 
-_HELP = f"""Shows what the members of a group saw in its last failover, and when: the last advert of the old master, the questions to its
-host, the takeover, and the first announcement. It reads the logs of the kubecarp pods, so you need the right to read them.
+_HELP = f"""Shows what the members of a group saw in its last failover, and when: the last advert of
+the old master, the probes of its host, the takeover, and the first announcement. It reads the logs
+of the kubecarp pods, so you need the right to read them.
 
 {GROUP_HELP}
 
@@ -32,7 +37,10 @@ examples:
   kubectl carp timeline intranet -o html > incident.html
 """
 _MARKED_WITHIN_S = (-2.0, 60.0)
-"""Marks from this long before and after the takeover belong to the failover. The operator waits up to a minute for an API server."""
+"""An Event about marked pods belongs to the failover if it is in this range around the takeover.
+
+The operator keeps trying for up to a minute if no API server answers.
+"""
 
 
 @click.command(
@@ -43,15 +51,17 @@ _MARKED_WITHIN_S = (-2.0, 60.0)
 @cluster_options()
 @click.pass_obj
 def command(session: Session, group: str, output: str) -> int:
-    """The command."""
-    cluster, screen = session.cluster, Screen()
-    seen = look_up_group(cluster, group)
-    group = seen.name
-    logs, missing = _logs(cluster, {member.node for member in seen.members})
+    """Run ``kubectl carp timeline``, and return the exit code."""
+    cluster = session.cluster
+    screen = Screen()
+    snapshot = look_up_group(cluster, group)
+    group = snapshot.name
+    logs, missing = _fetch_logs(cluster, {member.node for member in snapshot.members})
     failover = last_failover(group, logs)
     if failover is None:
         raise OperatorError(
-            f"{group}: the logs of {listed(logs) or 'its members'} show no failover{_without(missing)}"
+            f"{group}: the logs of {listed(logs) or 'its members'} show no "
+            f"failover{_describe_missing(missing)}"
         )
     failover = _with_marks(failover, cluster.marks())
     if output == "html":
@@ -60,12 +70,12 @@ def command(session: Session, group: str, output: str) -> int:
     _show(screen, failover)
     if missing:
         screen.write("\n")
-        screen.say(f"This is not everything{_without(missing)}")
+        screen.say(f"This is not everything{_describe_missing(missing)}")
     return DONE
 
 
 def _with_marks(failover: Failover, marks: list[EventSnapshot]) -> Failover:
-    """The operator appears beside the members if it has marked pods."""
+    """Add the moments at which the operator has marked the pods of a dead host as not ready."""
     earliest_s, latest_s = _MARKED_WITHIN_S
     added = []
     for mark in marks:
@@ -91,9 +101,14 @@ def _show(screen: Screen, failover: Failover) -> None:
     screen.show(wrapping_table(("     TIME", "MEMBER", "EVENT"), moments))
 
 
-def _logs(cluster: Cluster, nodes: set[str]) -> tuple[dict[str, list[str]], dict[str, str]]:
-    """The log of the sidecar on each of the nodes, and why some have none. A node that is down takes long to fail, so ask all at once."""
-    logs, missing = dict[str, list[str]](), dict.fromkeys(nodes, "it has no kubecarp pod")
+def _fetch_logs(cluster: Cluster, nodes: set[str]) -> tuple[dict[str, list[str]], dict[str, str]]:
+    """Return the log lines of each node, and the reason for each log that is missing.
+
+    The logs are fetched in parallel, because the request for a node that is down takes long to
+    fail.
+    """
+    logs: dict[str, list[str]] = {}
+    missing = dict.fromkeys(nodes, "it has no kubecarp pod")
 
     def read(node: str, pod: str) -> None:
         try:
@@ -103,9 +118,8 @@ def _logs(cluster: Cluster, nodes: set[str]) -> tuple[dict[str, list[str]], dict
         except OperatorError as error:
             if node not in logs:
                 missing[node] = str(error)
-            elif (
-                getattr(error, "reason", "") == "Unreachable"
-            ):  # A refusal is normal, because the detour may be switched off.
+            elif getattr(error, "reason", "") == "Unreachable":
+                # Other errors are normal, because the container "detour" is optional.
                 missing[f"the detour on {node}"] = str(error)
 
     with ThreadPoolExecutor(max_workers=16) as threads:
@@ -115,5 +129,5 @@ def _logs(cluster: Cluster, nodes: set[str]) -> tuple[dict[str, list[str]], dict
     return logs, missing
 
 
-def _without(missing: dict[str, str]) -> str:
-    return "".join(f"; no log of {node}: {why}" for node, why in sorted(missing.items()))
+def _describe_missing(missing: dict[str, str]) -> str:
+    return "".join(f"; no log of {node}: {reason}" for node, reason in sorted(missing.items()))

@@ -1,4 +1,8 @@
-"""The picture that ``status`` shows, and the lines that ``status --watch`` prints: from verdicts to tables and sentences. No IO."""
+"""Lays out the output of ``kubectl carp status``, and the change log of ``--watch``. No IO.
+
+The parameter ``verdict`` is the ``ClusterStatus`` that ``findings.evaluate`` has made of the
+snapshot.
+"""
 
 __all__ = ["LEVEL_STYLES", "addresses", "differences", "group_line", "render_status"]
 
@@ -20,88 +24,90 @@ from .text import age, clean, listed
 LEVEL_STYLES = {Level.NOTE: "", Level.LOOK: "yellow", Level.DOWN: "bold red"}
 _HEADERS = ("GROUP", "VHID", "ADDRESSES", "MASTER", "SINCE", "SUCCESSOR", "MEMBERS")
 _WIDE_HEADERS = (*_HEADERS, "INTERFACE", "MODE", "INTERVAL", "TRANSITIONS")
-_HOW_TO_BEGIN = "Services get their groups from a CarpPool. For any other address, create a CarpGroup: `kubectl explain carp.spec`"
+_HOW_TO_BEGIN = (
+    "Services get their groups from a CarpPool. For any other address, "
+    "create a CarpGroup: `kubectl explain carp.spec`"
+)
 _NODE_HEADERS = ("NODE", "STATE", "HAS", "NOTE")
 
 
 def render_status(
     verdict: ClusterStatus, snapshot: Snapshot, now: float, *, wide: bool = False
 ) -> list[RenderableType]:
-    """Verdict, groups, what is wrong in sentences, nodes about which there is something to say."""
-    picture: list[RenderableType] = [
+    """Return the sections: headline, groups, messages, nodes with findings, and footer."""
+    output: list[RenderableType] = [
         Text(clean(verdict.headline), style=LEVEL_STYLES[verdict.level] or "green")
     ]
     if verdict.groups:
-        picture += [Text(), _groups(verdict, snapshot, now, wide=wide)]
+        output += [Text(), _group_table(verdict, snapshot, now, wide=wide)]
     elif not snapshot.groups and not snapshot.pools:
-        picture += [Text(), Text(_HOW_TO_BEGIN)]
-    said = [*_wrong(verdict)]
-    if said:
-        picture += [Text(), message_table(said)]
+        output += [Text(), Text(_HOW_TO_BEGIN)]
+    messages = [*_messages(verdict)]
+    if messages:
+        output += [Text(), message_table(messages)]
     if verdict.node_findings:
-        picture += [Text(), *_nodes(verdict, snapshot)]
-    return picture + _asides(verdict, snapshot)
+        output += [Text(), *_node_section(verdict, snapshot)]
+    return output + _footer(verdict, snapshot)
 
 
 def addresses(group: GroupSnapshot, *, wide: bool = False) -> str:
-    """The addresses of a group, shortened unless there is room."""
+    """Format the addresses of a group. Unless ``wide``, several appear as ``192.0.2.1 +2``."""
     return _shorten(group.addresses, wide=wide)
 
 
-def _shorten(words: Sequence[str], *, wide: bool) -> str:
-    return ",".join(words) if wide or len(words) <= 1 else f"{words[0]} +{len(words) - 1}"
+def _shorten(items: Sequence[str], *, wide: bool) -> str:
+    return ",".join(items) if wide or len(items) <= 1 else f"{items[0]} +{len(items) - 1}"
 
 
-def _groups(verdict: ClusterStatus, snapshot: Snapshot, now: float, *, wide: bool) -> CompactTable:
-    """The table of groups, with columns for Services and spread addresses if there are any."""
-    headers = _WIDE_HEADERS if wide else _HEADERS
-    cells = [
-        _row(group, verdict.group_findings[group.name], now, wide=wide) for group in verdict.groups
+def _group_table(
+    status: ClusterStatus, snapshot: Snapshot, now: float, *, wide: bool
+) -> CompactTable:
+    """Build the table of groups. SERVICES and SPREAD appear only if some group has a value."""
+    headers = list(_WIDE_HEADERS if wide else _HEADERS)
+    rows = [
+        _group_row(group, status.group_findings[group.name], now, wide=wide)
+        for group in status.groups
     ]
-    services = [
-        list(dict.fromkeys(chain(*snapshot.services_of(group).values())))
-        for group in verdict.groups
-    ]
-    if any(services):
-        headers = (*headers, "SERVICES")
-        cells = [
-            [*row[:-1], _shorten(names, wide=wide), row[-1]]
-            for row, names in zip(cells, services, strict=True)
-        ]
-    spread = [_spread(group, snapshot) for group in verdict.groups]
-    if any(spread):
-        headers = (*headers, "SPREAD")
-        cells = [[*row[:-1], nodes, row[-1]] for row, nodes in zip(cells, spread, strict=True)]
-    return compact_table((*headers, "NOTE"), cells)
+    optional_columns = {
+        "SERVICES": [_services_cell(group, snapshot, wide=wide) for group in status.groups],
+        "SPREAD": [_spread_cell(group, snapshot) for group in status.groups],
+    }
+    for header, cells in optional_columns.items():
+        if any(cells):
+            headers.append(header)
+            for row, cell in zip(rows, cells, strict=True):
+                row.insert(-1, cell)  # NOTE stays the last column.
+    return compact_table([*headers, "NOTE"], rows)
 
 
-def _spread(group: GroupSnapshot, snapshot: Snapshot) -> str:
-    """How many nodes serve its spread addresses. It is empty if the master serves all addresses alone."""
-    spread = [
-        one for one in snapshot.sharing_of(group).values() if one.reason is SpreadReason.SPREAD
-    ]
-    counts = sorted({sum(share.percent > 0 for share in one.shares) for one in spread})
+def _services_cell(group: GroupSnapshot, snapshot: Snapshot, *, wide: bool) -> str:
+    names = dict.fromkeys(chain(*snapshot.services_of(group).values()))
+    return _shorten(list(names), wide=wide)
+
+
+def _spread_cell(group: GroupSnapshot, snapshot: Snapshot) -> str:
+    """Say how many nodes serve the group's spread addresses. Empty if the master serves alone."""
+    statuses = snapshot.sharing_of(group).values()
+    spread = [status for status in statuses if status.reason is SpreadReason.SPREAD]
+    counts = sorted({sum(share.percent > 0 for share in status.shares) for status in spread})
     if not counts:
         return ""
-    nodes = f"{counts[0]}-{counts[-1]} nodes" if counts[1:] else f"{counts[0]} nodes"
-    return (
-        nodes
-        if len(spread) == len(group.addresses)
-        else f"{nodes} ({len(spread)} of {len(group.addresses)} addresses)"
-    )
+    nodes = f"{counts[0]}-{counts[-1]} nodes" if len(counts) > 1 else f"{counts[0]} nodes"
+    if len(spread) == len(group.addresses):
+        return nodes
+    return f"{nodes} ({len(spread)} of {len(group.addresses)} addresses)"
 
 
-def _row(
+def _group_row(
     group: GroupSnapshot, findings: tuple[Finding, ...], now: float, *, wide: bool
 ) -> list[object]:
     level = worst(findings)
+    master_style = "green" if group.master and level < Level.DOWN else LEVEL_STYLES[level]
     row: list[object] = [
         styled(group.name, LEVEL_STYLES[level]),
         group.vhid,
         addresses(group, wide=wide),
-        styled(
-            group.master, "green" if group.master and level < Level.DOWN else LEVEL_STYLES[level]
-        ),
+        styled(group.master, master_style),
         age(group.since if group.master else _down_since(group), now),
         group.successor,
         f"{group.ready_count}/{group.member_count}",
@@ -112,68 +118,66 @@ def _row(
 
 
 def _down_since(group: GroupSnapshot) -> str:
-    """Since when no node has had the addresses."""
+    """Return the timestamp since which the group has not been ready, or an empty string."""
     ready = group.conditions.get(ConditionType.READY)
     return ready.since if ready is not None and ready.status == "False" else ""
 
 
-def _wrong(verdict: ClusterStatus) -> Iterator[tuple[str, str, str]]:
-    for name, findings in {**verdict.pod_findings, "operator": verdict.operator_findings}.items():
+def _messages(status: ClusterStatus) -> Iterator[tuple[str, str, str]]:
+    """Yield (label, message, style) for all findings except those about nodes."""
+    for name, findings in {**status.pod_findings, "operator": status.operator_findings}.items():
         for finding in findings:
             yield name, finding.sentence, LEVEL_STYLES[finding.level]
-    for group in verdict.groups:
-        for finding in verdict.group_findings[group.name]:
+    for group in status.groups:
+        for finding in status.group_findings[group.name]:
             yield group.name, finding.sentence, LEVEL_STYLES[finding.level]
-    pools = {f"pool {name}": findings for name, findings in verdict.pool_findings.items()}
-    for name, findings in (pools | dict(verdict.service_findings)).items():
+    pools = {f"pool {name}": findings for name, findings in status.pool_findings.items()}
+    for name, findings in (pools | dict(status.service_findings)).items():
         for finding in findings:
             yield name, finding.sentence, LEVEL_STYLES[finding.level]
 
 
-def _nodes(verdict: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
-    cells: list[tuple[object, ...]] = []
-    said: list[tuple[str, str, str]] = []
+def _node_section(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
+    """Return a table of the nodes with findings, and the messages of those findings."""
+    rows: list[tuple[object, ...]] = []
+    messages: list[tuple[str, str, str]] = []
     silent = snapshot.silent_hosts()
-    for name, findings in verdict.node_findings.items():
-        node, style = (snapshot.nodes or {})[name], LEVEL_STYLES[worst(findings)]
-        has = [group.name for group in verdict.groups if group.master == name]
-        state = _state(node, snapshot.carp_nodes.get(name)) + (
-            f",{silent[name]}" if name in silent else ""
-        )
-        cells.append(
-            (styled(name, style), state, ",".join(has), ",".join(one.word for one in findings))
-        )
-        said += [
-            (name, one.sentence, LEVEL_STYLES[one.level])
-            for one in findings
-            if one.word not in ("Maintenance", "Cordoned")
+    for name, findings in status.node_findings.items():
+        state = _node_state((snapshot.nodes or {})[name], snapshot.carp_nodes.get(name))
+        if name in silent:
+            state += f",{silent[name]}"
+        groups = ",".join(group.name for group in status.groups if group.master == name)
+        codes = ",".join(finding.word for finding in findings)
+        rows.append((styled(name, LEVEL_STYLES[worst(findings)]), state, groups, codes))
+        messages += [
+            (name, finding.sentence, LEVEL_STYLES[finding.level])
+            for finding in findings
+            if finding.word not in ("Maintenance", "Cordoned")  # The code in the table says it all.
         ]
-    table: list[RenderableType] = [compact_table(_NODE_HEADERS, cells)]
-    return [*table, Text(), message_table(said)] if said else table
+    table = compact_table(_NODE_HEADERS, rows)
+    return [table, Text(), message_table(messages)] if messages else [table]
 
 
-def _state(node: Node, carp_node: CarpNode | None) -> str:
-    """As ``kubectl get nodes`` says it, and what of kubecarp is missing there."""
-    state = "Ready" if node.ready else "NotReady"
-    cordoned = ",SchedulingDisabled" if node.cordoned else ""
-    silent = (
-        ""
-        if carp_node is None or not carp_node.reported or carp_node.sidecar_running
-        else ",NoSidecar"
-    )
-    return f"{state}{cordoned}{silent}"
+def _node_state(node: Node, carp_node: CarpNode | None) -> str:
+    """Return the state as ``kubectl get nodes`` shows it, plus NoSidecar if our daemon is down."""
+    states = ["Ready" if node.ready else "NotReady"]
+    if node.cordoned:
+        states.append("SchedulingDisabled")
+    if carp_node is not None and carp_node.reported and not carp_node.sidecar_running:
+        states.append("NoSidecar")
+    return ",".join(states)
 
 
-def _asides(verdict: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
-    """What explains the picture without being part of it."""
+def _footer(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
+    """Return the dimmed lines at the bottom, with hints and background information."""
     lines = []
-    if verdict.wrong_groups:
-        lines.append(f"`kubectl carp describe {verdict.wrong_groups[0]}` says more")
-    if verdict.unreported:
+    if status.wrong_groups:
+        lines.append(f"`kubectl carp describe {status.wrong_groups[0]}` says more")
+    if status.unreported:
         lines.append(
-            f"no agent has ever reported from {listed(verdict.unreported)}: no group runs there"
+            f"no agent has ever reported from {listed(status.unreported)}: no group runs there"
         )
-    if "nodes" in verdict.hidden:
+    if "nodes" in status.hidden:
         lines.append("you may not list Nodes: their state is not shown")
     if control_plane := snapshot.control_plane:
         nodes = listed(sorted(control_plane.static_pods))
@@ -189,37 +193,31 @@ def _asides(verdict: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
     return [Text(), *(Text(clean(line), style="dim") for line in lines)] if lines else []
 
 
-# ---- changes --------------------------------------------------------------------------------------------------
+# ---- changes -------------------------------------------------------------------------------------
 
 
 def group_line(group: GroupSnapshot, findings: Iterable[Finding]) -> str:
-    """A group on one line, for a log."""
-    has = (
-        f"{group.master} has {addresses(group)}"
-        if group.master
-        else f"no node has {addresses(group)}"
-    )
-    notes = "; ".join(finding.sentence for finding in findings if finding.level > Level.NOTE)
-    return f"{group.name}: {has}{f' ({notes})' if notes else ''}"
+    """Describe a group and its problems in one line."""
+    line = f"{group.name}: {group.master or 'no node'} has {addresses(group)}"
+    problems = "; ".join(finding.sentence for finding in findings if finding.level > Level.NOTE)
+    return f"{line} ({problems})" if problems else line
 
 
 def differences(before: ClusterStatus, now: ClusterStatus) -> list[str]:
-    """What happened between two pictures, a line each."""
-    old = {group.name: group for group in before.groups}
+    """Return one line for each change between two polls."""
+    old_groups = {group.name: group for group in before.groups}
     lines = []
-    for group in sorted(now.groups, key=lambda one: one.name):
-        was = old.pop(group.name, None)
+    for group in sorted(now.groups, key=lambda group: group.name):
+        previous = old_groups.pop(group.name, None)
         findings = now.group_findings[group.name]
-        if was is None:
+        if previous is None:
             lines.append(f"{group.name}: new; {group_line(group, findings).partition(': ')[2]}")
             continue
-        if group.master != was.master:
-            after = f", after {was.master}" if was.master else ""
-            lines.append(
-                f"{group.name}: {f'{group.master} has' if group.master else 'nobody has'} {addresses(group)}{after}"
-            )
-        lines += _changed(group.name, before.group_findings[group.name], findings)
-    lines += [f"{name}: gone" for name in sorted(old)]
+        if group.master != previous.master:
+            after = f", after {previous.master}" if previous.master else ""
+            lines.append(f"{group.name}: {group.master or 'nobody'} has {addresses(group)}{after}")
+        lines += _finding_changes(group.name, before.group_findings[group.name], findings)
+    lines += [f"{name}: gone" for name in sorted(old_groups)]
     for kind, earlier, later in (
         ("node", before.node_findings, now.node_findings),
         ("Service", before.service_findings, now.service_findings),
@@ -227,17 +225,22 @@ def differences(before: ClusterStatus, now: ClusterStatus) -> list[str]:
         ("pods of", before.pod_findings, now.pod_findings),
     ):
         for name in sorted(earlier.keys() | later.keys()):
-            lines += _changed(f"{kind} {name}", earlier.get(name, ()), later.get(name, ()))
-    return lines + _changed("operator", before.operator_findings, now.operator_findings)
+            lines += _finding_changes(f"{kind} {name}", earlier.get(name, ()), later.get(name, ()))
+    return lines + _finding_changes("operator", before.operator_findings, now.operator_findings)
 
 
-def _changed(name: str, before: Iterable[Finding], now: Iterable[Finding]) -> list[str]:
-    """Findings that came, by word, and whether all is well again."""
-    words, found = {finding.word for finding in before}, list(now)
+def _finding_changes(name: str, before: Iterable[Finding], now: Iterable[Finding]) -> list[str]:
+    """Return a line for each new finding, and one line for all that have gone.
+
+    Findings are compared by reason code, because a message may contain an age that keeps changing.
+    """
+    old_codes = {finding.word for finding in before}
+    findings = list(now)
     lines = [
         f"{name}: {finding.word}: {finding.sentence}"
-        for finding in found
-        if finding.word not in words
+        for finding in findings
+        if finding.word not in old_codes
     ]
-    over = sorted(words - {finding.word for finding in found})
-    return lines + ([f"{name}: no more {', '.join(over)}"] if over else [])
+    if resolved := sorted(old_codes - {finding.word for finding in findings}):
+        lines.append(f"{name}: no more {', '.join(resolved)}")
+    return lines

@@ -1,6 +1,7 @@
-"""Waiting for a cluster to do what it was asked: looks again and again, for a bounded time, with a clock that tests can replace.
+"""Polls the cluster until a request has been carried out, or until a timeout.
 
-The address that moves may be the one by which the API server is reached: then the connection breaks just when there is something to see.
+The address that is being moved may be the one through which we reach the API server. The connection
+then breaks just when the result is due, so temporary errors are retried.
 """
 
 __all__ = ["Clock", "Deadline"]
@@ -15,22 +16,27 @@ _T = TypeVar("_T")
 
 
 class Clock(Protocol):
-    """What is needed of the module ``time``."""
+    """The part of the module ``time`` that we use. Tests replace it."""
 
     def time(self) -> float: ...
     def monotonic(self) -> float: ...
     def sleep(self, seconds: float, /) -> None: ...
 
 
-_LOOK_S = 0.1
-"""Between two looks: a handover takes less, and a report up to a second."""
-_LONGEST_LOOK_S = 1.0
-"""After some seconds, milliseconds do not matter any more."""
-_TOO_MANY, _SERVER_ERROR = 429, 500
+_FIRST_INTERVAL_S = 0.1
+"""The first pause between two polls. A handover takes less, and its report up to a second."""
+_LONGEST_INTERVAL_S = 1.0
+"""The pause grows to this, because after some seconds a quick answer no longer matters."""
+_TOO_MANY_REQUESTS = 429
+_SERVER_ERROR = 500
 
 
 class Deadline:
-    """``for _ in patience:`` runs at once, then again and again until the time is over, and once more after it."""
+    """Paces a polling loop with a timeout.
+
+    ``for _ in deadline:`` runs its body at once, and then after each pause. The last run begins
+    after the timeout, so a result that arrives during the last pause is not missed.
+    """
 
     def __init__(self, timeout_s: float, clock: Clock = time) -> None:
         self._clock = clock
@@ -43,32 +49,32 @@ class Deadline:
 
     def __iter__(self) -> Iterator[None]:
         while True:
-            last = self.elapsed_s >= self._timeout_s
+            is_last = self.elapsed_s >= self._timeout_s
             yield
-            if last:
+            if is_last:
                 return
             self._pause()
 
     def ask(self, look: Callable[[], _T]) -> _T:
-        """What ``look`` gives; an API server that cannot be used just now is asked again until the time is over."""
+        """Return ``look()``, and retry it after temporary API errors until the timeout."""
         while True:
             try:
                 return look()
             except OperatorError as error:
-                if not _passes(error) or self.elapsed_s >= self._timeout_s:
+                if not _is_temporary(error) or self.elapsed_s >= self._timeout_s:
                     raise
             self._pause()
 
     def _pause(self) -> None:
-        pause_s = min(_LONGEST_LOOK_S, _LOOK_S + self.elapsed_s / 20)
+        pause_s = min(_LONGEST_INTERVAL_S, _FIRST_INTERVAL_S + self.elapsed_s / 20)
         self._clock.sleep(max(0.001, min(pause_s, self._timeout_s - self.elapsed_s)))
 
 
-def _passes(error: OperatorError) -> bool:
-    """Whether it says something of the moment and not of what was asked."""
+def _is_temporary(error: OperatorError) -> bool:
+    """Whether the same request may succeed later."""
     status = getattr(error, "status", 0)
     return (
         getattr(error, "reason", "") == "Unreachable"
-        or status == _TOO_MANY
+        or status == _TOO_MANY_REQUESTS
         or status >= _SERVER_ERROR
     )

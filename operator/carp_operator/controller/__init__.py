@@ -1,1 +1,5 @@
-"""Where kopf meets the plan: events fill the cache, the reconciler loads, plans and applies."""
+"""The operator's control loops, which connect the planner to the API server.
+
+Watches (``watch.py``, ``handlers.py``) fill a cache (``cache.py``). The reconciler
+(``reconciler.py``) gives the cached objects to the planner, and writes what it decides.
+"""

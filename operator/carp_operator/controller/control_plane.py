@@ -1,4 +1,7 @@
-"""Finds the addresses of the API servers and of the control plane, which no Service may get."""
+"""Finds the addresses of the API servers and of the control plane's endpoint.
+
+The operator must not give one of these to a Service, even if a pool contains it.
+"""
 
 __all__ = ["find_api_servers", "find_control_plane"]
 
@@ -12,23 +15,31 @@ from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError, Json
 
 _RESOLVE_S = 2.0
-"""A new leader waits for the answer, and the name server may have died with the former leader."""
-_MOST_NAMES = 4
-"""Each lookup occupies a thread that the requests need too."""
+"""The timeout of a DNS lookup.
+
+A new leader waits for the lookup, and the name server may have died with the previous leader.
+"""
+_MAX_NAMES = 4
+"""The number of DNS names that are resolved. Each lookup occupies a worker thread."""
 
 
 async def find_api_servers(api: Api) -> tuple[str, ...]:
-    """The API servers' own addresses. Raises ApiError."""
+    """Return the API servers' own addresses. Raises ApiError."""
     endpoints = (await _get_optional(api, paths.api_servers())).get("endpoints") or ()
     return tuple(address for endpoint in endpoints for address in endpoint["addresses"])
 
 
 async def find_control_plane(api: Api, before: ControlPlane) -> ControlPlane:
-    """The addresses that the cluster reveals now. Raises ApiError."""
+    """Return the addresses of the control plane. Raises ApiError.
+
+    kubeadm publishes the endpoint in the ConfigMap cluster-info. Other installers do not, so every
+    address and name in the API server's certificate counts as a likely endpoint too. ``before`` is
+    the previous result.
+    """
     endpoint = read_cluster_info(await _get_optional(api, paths.cluster_info()))
     hosts = list(dict.fromkeys([*([endpoint.host] if endpoint else []), *api.certified_hosts]))
     likely = set(read_addresses(hosts))
-    names = [host for host in hosts if _is_external_name(host)][:_MOST_NAMES]
+    names = [host for host in hosts if _is_external_name(host)][:_MAX_NAMES]
     for resolved in await asyncio.gather(*map(_resolve, names)):
         # While the name server does not answer, the addresses of its last answer stay reserved.
         likely.update(before.likely if resolved is None else read_addresses(resolved))
@@ -39,26 +50,26 @@ async def find_control_plane(api: Api, before: ControlPlane) -> ControlPlane:
 
 
 def _is_external_name(host: str) -> bool:
-    """Whether it is a full DNS name, and not one of the Service ``kubernetes``."""
+    """Whether ``host`` is a full DNS name, other than those of the Service ``kubernetes``."""
     is_name = "." in host and "*" not in host and not read_addresses([host])
     return is_name and not host.startswith("kubernetes.default")
 
 
 async def _resolve(name: str) -> list[str] | None:
-    """The addresses of a name, or None if the name server did not answer."""
+    """Return the addresses of a name, or None if the name server did not answer."""
     absolute = f"{name.removesuffix('.')}."  # The search domains of a pod could match a wildcard.
     try:
         async with asyncio.timeout(_RESOLVE_S):
-            found = await asyncio.get_running_loop().getaddrinfo(absolute, None)
+            results = await asyncio.get_running_loop().getaddrinfo(absolute, None)
     except socket.gaierror as error:
         return None if error.errno == socket.EAI_AGAIN else []
     except (OSError, UnicodeError):
         return None
-    return [str(address[0]) for *_, address in found]
+    return [str(address[0]) for *_, address in results]
 
 
 async def _get_optional(api: Api, path: str) -> Json:
-    """The object, or an empty one if it does not exist or the operator may not read it."""
+    """Return the object, or an empty dict if it does not exist or we may not read it."""
     try:
         return await asyncio.to_thread(api.get, path)
     except ApiError as error:

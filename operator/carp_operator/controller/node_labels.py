@@ -1,4 +1,7 @@
-"""Writes the labels of the Nodes that have addresses. It has a loop of its own, so that a missing right delays nothing else."""
+"""Labels each Node with the virtual IPs that it is master of (``--node-labels``).
+
+This has a loop of its own, so that a missing permission to patch Nodes delays nothing else.
+"""
 
 __all__ = ["NodeLabels"]
 
@@ -20,36 +23,46 @@ from carp_operator.plan.undone_writes import UndoneWrites, undone_note
 from .cache import Cache, Kind
 
 _PAUSE_S = 0.5
-"""Between two rounds. Many programs watch Nodes, so one write should cover all groups that move together."""
+"""The pause between two rounds of writes.
+
+Many programs watch Nodes, so one write should cover all groups that move together.
+"""
 _LONGEST_PAUSE_S = 60.0
 
 _log = logging.getLogger(__name__)
 
 
 class NodeLabels:
-    """``run`` it; ``wake`` it after every change of the cache. Unless ``enabled``, it only removes the labels of an earlier time."""
+    """Keeps the labels up to date. Start ``run``, and call ``wake`` when the cache changes.
+
+    Unless ``enabled``, it only removes labels that were written while the option was on.
+    """
 
     def __init__(self, api: Api, cache: Cache, *, enabled: bool) -> None:
         self._api = api
         self._cache = cache
         self._enabled = enabled
         self._woken = asyncio.Event()
-        self._writes = UndoneWrites()
+        self._undone_writes = UndoneWrites()
         self._waits_s: list[float] = []
-        """How long each write has to wait that the last round has held back."""
+        """The remaining delay of each write that the last round has postponed.
+
+        A write is postponed if another controller keeps undoing it.
+        """
 
     def wake(self) -> None:
         self._woken.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Update the labels until cancelled. After an error, retry with a backoff."""
         backoff = Backoff(2 * _PAUSE_S, _LONGEST_PAUSE_S, jitter=False)
         while True:
             self._woken.clear()
-            if errors := await self._round():
+            if errors := await self._update_labels():
                 retry_s = backoff.next_s()
                 _log.warning(
-                    "the labels of the addresses on Nodes are out of date, trying again in %.0f s: %s",
+                    "the labels of the addresses on Nodes are out of date, "
+                    "trying again in %.0f s: %s",
                     retry_s,
                     errors[0],
                 )
@@ -61,13 +74,14 @@ class NodeLabels:
                     async with asyncio.timeout(min(self._waits_s, default=None)):
                         await self._woken.wait()
 
-    async def _round(self) -> list[ApiError]:
+    async def _update_labels(self) -> list[ApiError]:
+        """Patch each Node whose labels are out of date, and return the errors."""
         world = self._cache.world
         groups = world.groups.values() if self._enabled else ()
         errors = []
         self._waits_s = []
         for name, labels in label_changes(groups, world.nodes.values()):
-            if wait_s := self._writes.wait_s(name, labels, time.monotonic()):
+            if wait_s := self._undone_writes.wait_s(name, labels, time.monotonic()):
                 self._waits_s.append(wait_s)
                 continue
             try:
@@ -79,11 +93,11 @@ class NodeLabels:
                     errors.append(error)
             else:
                 self._cache.put(Kind.NODE, node)
-                if self._writes.note(name, labels, time.monotonic()):
-                    await self._report_fight(name, node["metadata"].get("uid", ""))
+                if self._undone_writes.note(name, labels, time.monotonic()):
+                    await self._report_undone_writes(name, node["metadata"].get("uid", ""))
         return errors
 
-    async def _report_fight(self, node: str, uid: str) -> None:
+    async def _report_undone_writes(self, node: str, uid: str) -> None:
         note = undone_note("the labels of the virtual addresses")
         reason = EventReason.WRITE_UNDONE
         _log.warning("%s: %s: %s", node, reason, note)
@@ -91,7 +105,6 @@ class NodeLabels:
             kind="Node", group=node, uid=uid, reason=reason, action="Write", note=note, warning=True
         )
         body = event_body(event, "default", socket.gethostname(), time.time())
-        with contextlib.suppress(
-            ApiError
-        ):  # The log has it, and an earlier leader may have written it.
+        # An error does not matter: the log has the message, and the Event may already exist.
+        with contextlib.suppress(ApiError):
             await asyncio.to_thread(self._api.create, paths.events("default"), body)

@@ -1,8 +1,24 @@
-"""Load, plan, apply: one loop for everything, which changes wake. What fails is tried again after growing pauses.
+"""The reconcile loop: it plans what has to change in the cluster, and writes that.
 
-Order matters: a key ring before the CarpNodes that name its keys, the CarpNode of the node that should become master before
-the others, and Events before the status that shows the next operator that they exist.
-CarpNodes come before Events and statuses, which only people read.
+Theory of operation
+-------------------
+
+There is one loop for all objects, because the VHID and the members of one group depend on all other
+groups. A change in the cache wakes the loop. Each round takes the accumulated changes, passes them
+to the planners in ``carp_operator.plan``, which do no IO, and carries out their plans. The response
+to each write goes straight into the cache, so the next round does not have to wait for the watch.
+
+An object that cannot be written blocks no other object. The changes of a failed round are planned
+again after a backoff, and newer changes do not wait for that.
+
+The order of the writes matters:
+
+- The CarpGroups of Services come first, so that the same round can bring them to the nodes.
+- A key ring (the Secret with a group's keys) comes before the CarpNodes that refer to its keys.
+- The CarpNode of the intended master comes before those of the other nodes.
+- CarpNodes come before Events and statuses, because nodes act on them and only people read the
+  rest.
+- An Event comes before the status that records it, so that it is not lost if the operator dies.
 """
 
 __all__ = ["Reconciler"]
@@ -44,35 +60,54 @@ from carp_operator.plan.world import Changes, KeyRing
 
 from .cache import Cache, Kind
 
-_PARALLEL = 4
-"""Requests at a time: more gains nothing (one Python process encodes them all) and floods an API server after an outage."""
+_PARALLEL_WRITES = 4
+"""The number of requests that run at the same time.
+
+More would gain nothing, because one Python process encodes them all. They would also flood an API
+server after an outage.
+"""
 _RETRY_S = (0.4, 30.0)
-"""First and longest wait after a failure."""
+"""The first and the longest pause after a failed round."""
 _LONGEST_WAIT_S = 60.0
-"""The loop goes round at least this often, to show that it lives."""
-_GATHER_S = 0.05
-"""After a report the others' are on their way: one status for all of them is enough. What users ask for does not wait."""
+"""The loop runs at least this often, so that the liveness probe can tell idle from hung."""
+_DEBOUNCE_S = 0.05
+"""The delay after a node's report, so that one status covers the other nodes' reports too.
+
+A change by a user is not delayed.
+"""
 _LONG_ROUND_S = 0.5
 _LONGEST_REST_S = 5.0
-_REST = 2.0
-"""If users change more during a long round, the operator rests for twice as long. So it writes a CarpNode once for many new Services."""
-_NEWS_PAUSE_S = 0.2
-_MANY_NEWS = 20
-"""If more Events than this wait to say which node serves a Service, the operator pauses after each. The addresses come first."""
+_REST_FACTOR = 2.0
+"""If users change more during a long round, we pause for this multiple of its duration.
+
+The changes accumulate meanwhile, so a CarpNode is written once for many new Services.
+"""
+_EVENT_PAUSE_S = 0.2
+_EVENT_BACKLOG = 20
+"""While more Normal Events than this are queued, we pause after each of them.
+
+That leaves the API server's capacity to the writes that give Services their addresses.
+"""
 _EVENTS_NAMESPACE = "default"
-"""Where Events about cluster-scoped objects belong; the API server refuses them elsewhere."""
-_REFUSED_ENTRY = re.compile(r"is invalid: \[?spec\.groups\[(\d+)\]")
-_FULL = re.compile(
+"""The API server accepts Events about cluster-scoped objects only in this namespace."""
+_INVALID_ENTRY = re.compile(r"is invalid: \[?spec\.groups\[(\d+)\]")
+_TOO_LARGE = re.compile(
     r"spec\.groups: Too many|request is too large|Request entity too large|message larger than max"
 )
-"""What the schema, etcd, the API server and its client for etcd say about a CarpNode that holds too much."""
+"""Matches the errors about a CarpNode that is too large.
+
+They come from the schema, etcd, the API server and its etcd client, in that order.
+"""
 
 _log = logging.getLogger(__name__)
 _T = TypeVar("_T")
 
 
 class Reconciler:
-    """``run`` it; ``wake`` it after every change of the cache."""
+    """The reconcile loop. Start ``run``, and call ``wake`` whenever the cache changes.
+
+    ``services`` is None if the operator gives no addresses to Services.
+    """
 
     def __init__(
         self,
@@ -84,7 +119,6 @@ class Reconciler:
         identity: str,
         services: ServicePlanner | None = None,
     ) -> None:
-        """``services``: None if Services get no addresses here."""
         self._api = api
         self._cache = cache
         self._planner = planner
@@ -94,47 +128,51 @@ class Reconciler:
         self._identity = identity
         self._woken = asyncio.Event()
         self._backoff = Backoff(*_RETRY_S)
-        self._news: asyncio.Queue[Event] = asyncio.Queue()
-        """Events that nothing waits for."""
+        self._normal_events: asyncio.Queue[Event] = asyncio.Queue()
+        """The Normal Events about Services, which a background task writes."""
         self._services_timer: asyncio.TimerHandle | None = None
         self._failed: list[Changes] = []
         self._retry_at = 0.0
-        """When to try again what is owed (monotonic)."""
+        """When the changes in ``_failed`` are planned again (monotonic)."""
         self.last_step_s = time.monotonic()
-        """When a round began or a request ended (monotonic). A loop that hangs is restarted, but not one with thousands of slow writes."""
+        """When a round last began or a request last ended (monotonic), for the liveness probe.
+
+        Requests count too, so that a round with thousands of slow writes does not look hung.
+        """
 
     def wake(self) -> None:
         self._woken.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Reconcile until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._write_news())
-            await self._go_round()
+            tasks.create_task(self._write_normal_events())
+            await self._loop()
 
-    async def _write_news(self) -> None:
+    async def _write_normal_events(self) -> None:
         while True:
-            await self._write_event(await self._news.get())
-            if self._news.qsize() > _MANY_NEWS:
-                await asyncio.sleep(_NEWS_PAUSE_S)
+            await self._write_event(await self._normal_events.get())
+            if self._normal_events.qsize() > _EVENT_BACKLOG:
+                await asyncio.sleep(_EVENT_PAUSE_S)
 
-    async def _go_round(self) -> None:
+    async def _loop(self) -> None:
         again_in_s: float | None = 0.0
         while True:
             await self._wait(again_in_s)
             if self._cache.only_reports():
-                await asyncio.sleep(_GATHER_S)
-            began_s = self.last_step_s = time.monotonic()
-            again_in_s = await self._round()
+                await asyncio.sleep(_DEBOUNCE_S)
+            began_s = time.monotonic()
+            self.last_step_s = began_s
+            again_in_s = await self._reconcile()
             if not self._failed:
                 self._backoff.reset()
-            lasted_s = time.monotonic() - began_s
-            if lasted_s > _LONG_ROUND_S and self._cache.users_changed():
-                await asyncio.sleep(min(_REST * lasted_s, _LONGEST_REST_S))
+            duration_s = time.monotonic() - began_s
+            if duration_s > _LONG_ROUND_S and self._cache.users_changed():
+                await asyncio.sleep(min(_REST_FACTOR * duration_s, _LONGEST_REST_S))
 
-    async def _wait(self, longest_s: float | None) -> None:
-        """Until woken, or until something must be looked at or tried again."""
-        waits = [_LONGEST_WAIT_S] if longest_s is None else [_LONGEST_WAIT_S, longest_s]
+    async def _wait(self, timeout_s: float | None) -> None:
+        """Wait for ``wake``, for the planner's ``timeout_s``, or until a retry is due."""
+        waits = [_LONGEST_WAIT_S] if timeout_s is None else [_LONGEST_WAIT_S, timeout_s]
         if self._failed:
             waits.append(self._retry_at - time.monotonic())
         with contextlib.suppress(TimeoutError):
@@ -142,70 +180,71 @@ class Reconciler:
                 await self._woken.wait()
         self._woken.clear()
 
-    async def _round(self) -> float | None:
-        """Plan and apply what changed. Returns the seconds after which to look again."""
+    async def _reconcile(self) -> float | None:
+        """Run one round. Return the seconds after which the planner wants to run again."""
         if self._failed and time.monotonic() >= self._retry_at:
-            for owed in self._failed:
-                self._cache.give_back(owed)
+            for failed_changes in self._failed:
+                self._cache.give_back(failed_changes)
             self._failed = []
         changes = self._cache.take_changes()
         if not self._services or not changes.concern_services:
-            return await self._run_groups(changes)
+            return await self._reconcile_groups(changes)
 
-        # The groups of Services are written first, so that the same round can bring them to the nodes.
+        # The groups of Services are written first, so that this round can bring them to the nodes.
         plan = self._services.plan(self._cache.world, time.time())
-        errors = await _each(plan.groups, self._write_group)
-        errors += await _each(plan.empty_groups, self._delete_group)
+        errors = await _write_each(plan.groups, self._write_group)
+        errors += await _write_each(plan.empty_groups, self._delete_group)
         newer = self._cache.take_changes()
         changes.add(newer)
-        if newer.concern_services:  # Some of these changes are the writes above. They end, because the next plan has nothing to write.
+        # Our own writes above cause such changes too. That is no endless loop, because the next
+        # plan has nothing to write.
+        if newer.concern_services:
             self._plan_services_again()
-        if (
-            self._services_timer is not None
-        ):  # Each plan knows all deadlines, so one timer is enough.
+        # Each plan covers all deadlines, so one timer is enough.
+        if self._services_timer is not None:
             self._services_timer.cancel()
         if plan.again_in_s is not None:
             self._services_timer = asyncio.get_running_loop().call_later(
                 plan.again_in_s, self._plan_services_again
             )
 
-        again_in_s = await self._run_groups(changes)
-        errors += await self._report_on_services(plan)
+        again_in_s = await self._reconcile_groups(changes)
+        errors += await self._write_service_statuses(plan)
         if errors:
             self._retry_later(Changes(services=True), errors[0])
         return again_in_s
 
-    async def _report_on_services(self, plan: ServicePlan) -> list[ApiError]:
-        """Write Events and the statuses of Services and pools. Returns what went wrong."""
+    async def _write_service_statuses(self, plan: ServicePlan) -> list[ApiError]:
+        """Write the Events and the statuses of Services and pools, and return the errors."""
         warnings = [event for event in plan.events if event.warning]
-        news = [event for event in plan.events if not event.warning]
+        normal_events = [event for event in plan.events if not event.warning]
         outage_events = [event for write in plan.unserved for event in write.events]
 
-        # An Event comes before the condition that records it, or an operator that dies between the two would lose it.
-        errors = await _each(warnings, self._write_event)
-        errors += await _each(
+        # An Event comes before the condition that records it. Otherwise it would be lost if the
+        # operator died between the two writes.
+        errors = await _write_each(warnings, self._write_event)
+        errors += await _write_each(
             plan.services, lambda write: self._write_service(write, service_status_patch(write))
         )
-        errors += await _each(
+        errors += await _write_each(
             plan.spread, lambda write: self._write_service(write, spread_status_patch(write))
         )
-        errors += await _each(outage_events, self._write_event)
-        errors += await _each(
+        errors += await _write_each(outage_events, self._write_event)
+        errors += await _write_each(
             plan.unserved, lambda write: self._write_service(write, unserved_status_patch(write))
         )
-        for (
-            event
-        ) in news:  # There can be one for each Service, so the next round does not wait for them.
-            self._news.put_nowait(event)
-        errors += await _each(plan.pools, self._write_pool_status)
+        # There can be one of these for each Service, so the next round does not wait for them.
+        for event in normal_events:
+            self._normal_events.put_nowait(event)
+        errors += await _write_each(plan.pools, self._write_pool_status)
         return errors
 
     def _plan_services_again(self) -> None:
         self._cache.give_back(Changes(services=True))
         self.wake()
 
-    async def _run_groups(self, changes: Changes) -> float | None:
-        """Plan and apply what changed about groups. Returns the seconds after which to look again."""
+    async def _reconcile_groups(self, changes: Changes) -> float | None:
+        """Plan and write the groups. Return the seconds after which to plan again."""
         started = time.monotonic()
         plan = self._planner.plan(self._cache.world, changes, time.time())
         if not _writes_anything(plan):
@@ -217,47 +256,53 @@ class Reconciler:
         if errors:
             self._retry_later(changes, errors[0])
         if self._services and plan.statuses:
-            self.wake()  # a Service may wait for its group to run
+            self.wake()  # A Service may be waiting for its group to run.
         return plan.again_in_s
 
     def _retry_later(self, changes: Changes, error: ApiError) -> None:
-        """What could not be written is tried again later; what changes meanwhile does not wait for it."""
+        """Plan these changes again after a backoff. Newer changes do not wait for that."""
         delay_s = self._backoff.next_s()
         self._failed.append(changes)
         self._retry_at = time.monotonic() + delay_s
         _log.warning("not everything could be written, trying again in %.1f s: %s", delay_s, error)
 
     async def _apply(self, plan: Plan) -> list[ApiError]:
-        """Returns what went wrong. One object that cannot be written holds up no other, and no CarpNode names a key that is not stored."""
-        keyless: set[str] = set()
+        """Carry out a plan, and return the errors.
+
+        If the key ring of a group cannot be written, the group stays unchanged on all nodes. So no
+        CarpNode refers to a key that is not stored.
+        """
+        groups_without_ring: set[str] = set()
 
         async def write_ring(item: tuple[CarpGroup, KeyRing]) -> None:
             try:
                 await self._write_ring(item)
             except ApiError:
-                keyless.add(item[0].name)
+                groups_without_ring.add(item[0].name)
                 raise
 
-        errors = await _each(plan.rings, write_ring)
-        writes = (
-            [self._without_changes_of(keyless, write) for write in plan.carp_nodes]
-            if keyless
-            else plan.carp_nodes
-        )
-        errors += await _each(filter(None, writes), self._write_carp_node)
-        errors += await _each(plan.events, self._write_event)
-        errors += await _each(plan.statuses, self._write_status)
+        errors = await _write_each(plan.rings, write_ring)
+        writes: Iterable[CarpNodeWrite | None] = plan.carp_nodes
+        if groups_without_ring:
+            writes = [
+                self._without_changes_of(groups_without_ring, write) for write in plan.carp_nodes
+            ]
+        errors += await _write_each(filter(None, writes), self._write_carp_node)
+        errors += await _write_each(plan.events, self._write_event)
+        errors += await _write_each(plan.statuses, self._write_status)
         return errors
 
     def _without_changes_of(self, names: set[str], write: CarpNodeWrite) -> CarpNodeWrite | None:
-        """These groups stay as they are on the node. None if nothing else changes there."""
-        known = self._cache.world.carp_nodes.get(write.name)
-        held = known.spec_groups if known else {}
+        """Return ``write`` with these groups left as they are, or None if no change remains."""
+        cached = self._cache.world.carp_nodes.get(write.name)
+        current = cached.spec_groups if cached else {}
         planned = {entry["name"]: entry for entry in write.groups if entry["name"] not in names}
-        # A write replaces the whole list, so leaving these groups out would stop them on the node.
-        kept = {name: dict(entry) for name, entry in held.items() if name in names}
+        # A write replaces the whole list, so omitting these groups would stop them on the node.
+        kept = {name: dict(entry) for name, entry in current.items() if name in names}
         groups = planned | kept
-        is_unchanged = known is not None and groups == held and write.roll_call == known.roll_call
+        is_unchanged = (
+            cached is not None and groups == current and write.roll_call == cached.roll_call
+        )
         if is_unchanged:
             return None
         return replace(write, groups=tuple(groups[name] for name in sorted(groups)))
@@ -297,16 +342,14 @@ class Reconciler:
         service = write.service
         path = f"{paths.service(service.namespace, service.name)}/status"
         try:
-            self._cache.put(
-                Kind.SERVICE,
-                await self._write(Kind.SERVICE, self._api.merge_strategic, path, patch),
-            )
+            stored = await self._write(Kind.SERVICE, self._api.merge_strategic, path, patch)
         except ApiError as error:
             if error.is_missing:
                 return
             raise
-        if fight := self._services.note_status(write, time.time()):
-            await self._write_event(fight)
+        self._cache.put(Kind.SERVICE, stored)
+        if undone_event := self._services.note_status(write, time.time()):
+            await self._write_event(undone_event)
 
     async def _write_pool_status(self, item: tuple[str, Json]) -> None:
         name, status = item
@@ -328,18 +371,18 @@ class Reconciler:
         body = ring_body(group, ring, self._namespace)
         version = self._cache.ring_versions.get(group.name)
         if version is None:
-            made = await self._write(
+            stored = await self._write(
                 Kind.SECRET, self._api.create, paths.secrets(self._namespace), body
             )
         else:
             body["metadata"]["resourceVersion"] = version
-            made = await self._write(
+            stored = await self._write(
                 Kind.SECRET,
                 self._api.replace,
                 paths.secret(self._namespace, body["metadata"]["name"]),
                 body,
             )
-        self._cache.put(Kind.SECRET, made)
+        self._cache.put(Kind.SECRET, stored)
         step = "has a new key ring" if version is None else "takes a step of its key rotation"
         _log.info(
             "group %s %s",
@@ -349,20 +392,24 @@ class Reconciler:
         )
 
     async def _write_carp_node(self, write: CarpNodeWrite) -> None:
-        known = self._cache.world.carp_nodes.get(write.name)
+        cached = self._cache.world.carp_nodes.get(write.name)
         keys = keys_for(self._cache.world, write.name, write.groups)
-        body = carp_node_body(
-            write, await asyncio.to_thread(seal, write.name, keys, known.keys if known else NO_KEYS)
-        )
-        applied = await self._store_entries(write.name, body, known.spec_groups if known else {})
+        sealed = await asyncio.to_thread(seal, write.name, keys, cached.keys if cached else NO_KEYS)
+        body = carp_node_body(write, sealed)
+        applied = await self._store_entries(write.name, body, cached.spec_groups if cached else {})
         self._cache.put_answer(Kind.CARP_NODE, body, applied)
 
     async def _store_entries(
-        self, node: str, body: Json, held: Mapping[str, Mapping[str, Any]]
+        self, node: str, body: Json, current: Mapping[str, Mapping[str, Any]]
     ) -> Json:
-        """The API server refuses a whole CarpNode for one entry. That one stays as it is ``held``, or goes if that is refused too."""
+        """Write a CarpNode with as many of its group entries as the API server accepts.
+
+        The API server rejects the whole object if one entry is invalid, and one group must not
+        block the others. So we retry with that entry as it is in ``current``, and then without it.
+        If the object is too large, we retry with fewer new groups.
+        """
         entries = list(body["spec"]["groups"])
-        fallbacks = dict(held)
+        fallbacks = dict(current)
         while True:
             attempt = body | {"spec": body["spec"] | {"groups": entries}}
             try:
@@ -370,19 +417,21 @@ class Reconciler:
                     Kind.CARP_NODE, self._api.store_spec, paths.carp_node(node), attempt
                 )
             except ApiError as error:
-                # Only the first place counts, because the message goes on with values that a user wrote.
-                refused = _REFUSED_ENTRY.search(str(error))
-                new_names = [entry["name"] for entry in entries if entry["name"] not in held]
-                if refused and int(refused[1]) < len(entries):
-                    index = int(refused[1])
+                # Only the first match counts, because the rest of the message quotes a user's
+                # values.
+                invalid = _INVALID_ENTRY.search(str(error))
+                new_names = [entry["name"] for entry in entries if entry["name"] not in current]
+                if invalid and int(invalid[1]) < len(entries):
+                    index = int(invalid[1])
                     name = entries.pop(index)["name"]
                     _log.error(
                         "the entry of group %s cannot be written for node %s: %s", name, node, error
                     )
                     if name in fallbacks:  # Each is tried once, so the loop ends.
                         entries.insert(index, fallbacks.pop(name))
-                elif not refused and new_names and _FULL.search(str(error)):
-                    # We do not know how much fits, so each attempt leaves out half of the new groups. Those that run stay.
+                elif not invalid and new_names and _TOO_LARGE.search(str(error)):
+                    # We do not know how much fits, so each attempt drops half of the new groups.
+                    # The groups that already run are kept.
                     waiting = set(new_names[len(new_names) // 2 :])
                     entries = [entry for entry in entries if entry["name"] not in waiting]
                     _log.error(
@@ -403,7 +452,7 @@ class Reconciler:
             )
         except ApiError as error:
             if error.is_missing:
-                return  # the group went meanwhile
+                return  # The group has been deleted.
             raise
         self._cache.put_answer(Kind.GROUP, body, applied)
 
@@ -421,27 +470,27 @@ class Reconciler:
         try:
             await self._write("Event", self._api.create, paths.events(namespace), body)
         except ApiError as error:
-            if not error.is_conflict:  # another operator has written it already
+            if not error.is_conflict:  # A conflict means that the Event exists already.
                 _log.warning("an Event was not written: %s", error)
 
     async def _write(
         self, kind: str, method: Callable[[str, Json], Json], path: str, body: Json
     ) -> Json:
+        """Send a write with ``method``, and count it in the metrics."""
         try:
-            answer = await self._request(partial(method, path, body))
+            response = await self._request(partial(method, path, body))
         except ApiError:
             self._metrics.writes.labels(str(kind), "error").inc()
             raise
         self._metrics.writes.labels(str(kind), "ok").inc()
-        return answer
+        return response
 
     async def _request(self, send: Callable[[], _T]) -> _T:
         try:
             return await asyncio.to_thread(send)
         except ApiError as error:
-            await asyncio.sleep(
-                error.retry_after_s
-            )  # The next object would go to the same overloaded server.
+            # The next write would go to the same overloaded server, so it has to wait too.
+            await asyncio.sleep(error.retry_after_s)
             raise
         finally:
             self.last_step_s = time.monotonic()
@@ -451,8 +500,10 @@ def _writes_anything(plan: Plan) -> bool:
     return bool(plan.rings or plan.carp_nodes or plan.statuses or plan.events)
 
 
-async def _each(items: Iterable[_T], write: Callable[[_T], Awaitable[None]]) -> list[ApiError]:
-    """Write every item, in order, a few at a time. Returns what went wrong."""
+async def _write_each(
+    items: Iterable[_T], write: Callable[[_T], Awaitable[None]]
+) -> list[ApiError]:
+    """Write the items in order, a few at a time, and return the errors."""
     queue = iter(items)
     errors: list[ApiError] = []
 
@@ -463,5 +514,5 @@ async def _each(items: Iterable[_T], write: Callable[[_T], Awaitable[None]]) -> 
             except ApiError as error:
                 errors.append(error)
 
-    await asyncio.gather(*(work() for _ in range(_PARALLEL)))
+    await asyncio.gather(*(work() for _ in range(_PARALLEL_WRITES)))
     return errors

@@ -1,1 +1,1 @@
-"""Adapters to the API server: the only place that imports the ``kubernetes`` package."""
+"""Access to the API server. No other package imports the ``kubernetes`` library."""

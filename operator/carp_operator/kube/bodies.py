@@ -1,9 +1,22 @@
-"""Turns what is planned into bodies for the API server, and key rings back from Secrets. No IO."""
+"""Builds the request bodies for the planner's writes, and reads keys from Secrets. No IO.
+
+A key ring is the Secret in which the operator keeps the keys of one group. It has two keys during a
+rotation, and its entry ``sign`` names the one that signs adverts.
+"""
 
 __all__ = [
-    "carp_node_body", "event_body", "group_body", "pool_status_body", "read_ring", "read_secret", "ring_body", "service_status_patch",
-    "spread_status_patch", "status_body", "unserved_status_patch",
-]  # fmt: skip
+    "carp_node_body",
+    "event_body",
+    "group_body",
+    "pool_status_body",
+    "read_ring",
+    "read_secret",
+    "ring_body",
+    "service_status_patch",
+    "spread_status_patch",
+    "status_body",
+    "unserved_status_patch",
+]
 
 import base64
 import binascii
@@ -45,10 +58,11 @@ Json = dict[str, Any]
 
 
 def carp_node_body(write: CarpNodeWrite, keys: SealedKeys = NO_KEYS) -> Json:
+    """Build a CarpNode. Its Node owns it, so both are deleted together."""
     owner = {"apiVersion": "v1", "kind": "Node", "name": write.name, "uid": write.owner_uid}
-    spec: Json = {"groups": list(write.groups)} | (
-        {"rollCall": write.roll_call} if write.roll_call else {}
-    )
+    spec: Json = {"groups": list(write.groups)}
+    if write.roll_call:
+        spec["rollCall"] = write.roll_call
     if keys.version:
         spec["keys"] = keys._asdict()
     metadata = {"name": write.name, "labels": MANAGED_BY, "ownerReferences": [owner]}
@@ -56,6 +70,7 @@ def carp_node_body(write: CarpNodeWrite, keys: SealedKeys = NO_KEYS) -> Json:
 
 
 def status_body(name: str, status: Mapping[str, Any]) -> Json:
+    """Build a CarpGroup that has only a status, for a server-side apply."""
     return {
         "apiVersion": _API_VERSION,
         "kind": "CarpGroup",
@@ -65,7 +80,7 @@ def status_body(name: str, status: Mapping[str, Any]) -> Json:
 
 
 def group_body(write: GroupWrite) -> Json:
-    """A CarpGroup that is made for Services."""
+    """Build a CarpGroup that the operator creates for the addresses of Services."""
     labels = {**MANAGED_BY, POOL_LABEL: write.pool, GROUP_LABEL: write.name}
     annotations = {
         key: value for key, value in write.annotations.items() if key != SPREAD_ADDRESSES_ANNOTATION
@@ -83,6 +98,7 @@ def group_body(write: GroupWrite) -> Json:
 
 
 def pool_status_body(name: str, status: Mapping[str, Any]) -> Json:
+    """Build a CarpPool that has only a status, for a server-side apply."""
     return {
         "apiVersion": _API_VERSION,
         "kind": "CarpPool",
@@ -92,7 +108,11 @@ def pool_status_body(name: str, status: Mapping[str, Any]) -> Json:
 
 
 def service_status_patch(write: ServiceWrite) -> Json:
-    """Its addresses, our condition and our annotation, which the API server accepts with a status. What others have written stays."""
+    """Build the strategic merge patch that gives a Service its addresses, or releases it.
+
+    It sets the addresses, our condition and our annotation, and keeps what others have written. The
+    API server accepts the annotation in the same request as the status.
+    """
     service = write.service
     condition = write.condition or {"type": ASSIGNED_CONDITION, "$patch": "delete"}
     status: Json = {"conditions": [condition]}
@@ -100,7 +120,7 @@ def service_status_patch(write: ServiceWrite) -> Json:
         status["loadBalancer"] = {
             "ingress": [{"ip": str(address), "ipMode": "VIP"} for address in write.addresses]
         }
-    else:  # The operator will not look at the Service again.
+    else:  # We stop managing the Service, so nothing would remove this condition later.
         status["conditions"].append({"type": UNSERVED_CONDITION, "$patch": "delete"})
     metadata: Json = {"uid": service.uid, "resourceVersion": service.version}
     if write.last_text != service.last_text:
@@ -109,12 +129,12 @@ def service_status_patch(write: ServiceWrite) -> Json:
 
 
 def spread_status_patch(write: SpreadWrite) -> Json:
-    """Only this condition of a Service."""
+    """Build a patch for the condition that says whether several nodes serve a Service."""
     return _condition_patch(write, SPREAD_CONDITION)
 
 
 def unserved_status_patch(write: UnservedWrite) -> Json:
-    """Only this condition of a Service."""
+    """Build a patch for the condition that says that a Service's clients get no answer."""
     return _condition_patch(write, UNSERVED_CONDITION)
 
 
@@ -127,7 +147,10 @@ def _condition_patch(write: SpreadWrite | UnservedWrite, kind: str) -> Json:
 
 
 def ring_body(group: CarpGroup, ring: KeyRing, namespace: str) -> Json:
-    """The Secret of a key ring. It goes with its group: no finalizer, the garbage collector does it."""
+    """Build the Secret of a key ring.
+
+    The group owns it, so the garbage collector deletes it with the group, and we need no finalizer.
+    """
     entries = {**ring.keys, "sign": ring.sign.encode()}
     metadata: Json = {
         "name": key_ring_name(group.name),
@@ -149,18 +172,18 @@ def ring_body(group: CarpGroup, ring: KeyRing, namespace: str) -> Json:
 
 
 def read_secret(body: Mapping[str, Any]) -> dict[str, bytes]:
-    """The entries of a Secret; one that is not base64 is left out."""
-    found = {}
+    """Decode the entries of a Secret. An entry that is not valid base64 is left out."""
+    entries = {}
     for name, value in (body.get("data") or {}).items():
         try:
-            found[str(name)] = base64.b64decode(value, validate=True)
+            entries[str(name)] = base64.b64decode(value, validate=True)
         except (binascii.Error, TypeError, ValueError):
             continue
-    return found
+    return entries
 
 
 def read_ring(body: Mapping[str, Any]) -> tuple[str, KeyRing] | None:
-    """Group name and ring in a Secret; None if it is none of ours."""
+    """Return the group's name and the key ring in a Secret, or None for any other Secret."""
     metadata = body.get("metadata") or {}
     group = (metadata.get("labels") or {}).get(GROUP_LABEL, "")
     if body.get("type") != KEY_RING_TYPE or metadata.get("name") != key_ring_name(group):
@@ -179,7 +202,10 @@ def read_ring(body: Mapping[str, Any]) -> tuple[str, KeyRing] | None:
 
 
 def event_body(event: Event, namespace: str, instance: str, now: float) -> Json:
-    """An Event about a group, related to a Node, or about a Service or a Node."""
+    """Build an Event about a CarpGroup, a Service or a Node.
+
+    ``event.group`` is the name of that object, whatever its kind. ``instance`` names this replica.
+    """
     version = "v1" if event.kind in ("Service", "Node") else _API_VERSION
     regarding = {"apiVersion": version, "kind": event.kind, "name": event.group, "uid": event.uid}
     body: Json = {

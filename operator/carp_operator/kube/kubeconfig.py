@@ -1,4 +1,8 @@
-"""Kubeconfigs, read like every other file of a user. The kubernetes package would read them in the encoding of the locale."""
+"""Loads kubeconfig files with our own YAML reader.
+
+The ``kubernetes`` package would decode them in the encoding of the locale. Our reader treats them
+like every other file of a user, with the same limits and error messages.
+"""
 
 # mypy: allow-untyped-calls
 
@@ -15,11 +19,14 @@ _LISTS = ("clusters", "contexts", "users")
 
 
 def load_kubeconfig(paths: str | None, context: str | None, configuration: Configuration) -> None:
-    """Fill in ``configuration`` from these files, or from the usual ones. Raises ConfigError or OSError."""
+    """Fill in ``configuration`` from kubeconfig files. Raises ConfigError or OSError.
+
+    ``paths`` is a list as in $KUBECONFIG. Without it, the default location is used.
+    """
     paths = paths or kube_config.KUBE_CONFIG_DEFAULT_LOCATION
-    oddities: list[Problem] = []
+    warnings: list[Problem] = []
     try:
-        files = _Files(paths, oddities)
+        files = _Merger(paths, warnings)
         if files.config is None:
             raise ConfigException("there is no kubeconfig")
         loader = kube_config.KubeConfigLoader(
@@ -30,31 +37,23 @@ def load_kubeconfig(paths: str | None, context: str | None, configuration: Confi
         )
         loader.load_and_set(configuration)
     except ConfigException as error:
-        raise ConfigError([*oddities, Problem(paths, str(error))]) from error
-    except (
-        AttributeError,
-        LookupError,
-        TypeError,
-        ValueError,
-    ) as error:  # The package does not check the types of fields.
-        raise ConfigError(
-            [
-                *oddities,
-                Problem(paths, "is not a valid kubeconfig; check it with `kubectl config view`"),
-            ]
-        ) from error
+        raise ConfigError([*warnings, Problem(paths, str(error))]) from error
+    except (AttributeError, LookupError, TypeError, ValueError) as error:
+        # The kubernetes package does not check the types of fields.
+        message = "is not a valid kubeconfig; check it with `kubectl config view`"
+        raise ConfigError([*warnings, Problem(paths, message)]) from error
 
 
-class _Files(kube_config.KubeConfigMerger):
-    """The package still finds the files, and saves a token that it has renewed."""
+class _Merger(kube_config.KubeConfigMerger):
+    """Replaces only the reading of a file. The base class finds files and saves renewed tokens."""
 
-    def __init__(self, paths: str, oddities: list[Problem]) -> None:
-        self._oddities = oddities
+    def __init__(self, paths: str, warnings: list[Problem]) -> None:
+        self._warnings = warnings
         super().__init__(paths)
 
     def load_config(self, path: str) -> None:
-        documents, oddities = read_yaml(path)
-        self._oddities += oddities
+        documents, warnings = read_yaml(path)
+        self._warnings += warnings
         [document] = documents or [{}]
         self.config_files[path] = document
         self.config_merged = self.config or kube_config.ConfigNode(

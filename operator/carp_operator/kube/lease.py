@@ -1,7 +1,8 @@
-"""Which of several operators acts: a Lease, as every Kubernetes component takes one.
+"""Leader election among the replicas of the operator, with a Kubernetes Lease.
 
-Two operators that act at once come to the same plan, but for the VHIDs of new groups: both may find the same one free. The data
-plane never looks at the lease.
+Two replicas that act at the same time would compute the same plan, with one exception: they could
+give the same free VHID to two new groups. The Lease prevents that. The failover of virtual IPs
+never depends on it.
 """
 
 __all__ = ["Lease"]
@@ -22,7 +23,7 @@ from . import paths
 from .api import Api, ApiError, Json
 
 DURATION_S = 15
-"""How long a holder that has gone without a word keeps others waiting."""
+"""How long the other replicas wait after a leader has vanished without releasing the Lease."""
 RENEW_S = 5.0
 RETRY_S = 2.0
 
@@ -31,7 +32,11 @@ _T = TypeVar("_T")
 
 
 class Lease:
-    """``acquire`` it, then ``hold`` it until it is lost, then ``release`` it."""
+    """The operator's Lease. Call ``acquire``, then ``hold`` until that returns, then ``release``.
+
+    With ``marks_pods``, an annotation tells ``kubectl carp`` that the leader runs with
+    ``--mark-pods``.
+    """
 
     def __init__(
         self, api: Api, namespace: str, identity: str, *, marks_pods: bool = False
@@ -41,74 +46,87 @@ class Lease:
         self._path = paths.lease(namespace, LEASE_NAME)
         self._identity = identity
         self._annotations = {MARKS_PODS_ANNOTATION: identity} if marks_pods else {}
-        self._said = ""
-        """What the log has last; an outage is one line and not one each two seconds."""
-        self._seen: tuple[str, float] = ("", 0.0)
-        """The resourceVersion last seen, and when: a lease is over when it has not changed for its duration, by our own clock."""
+        self._last_message = ""
+        """A message is logged only when it changes, so that an outage takes one line."""
+        self._last_change: tuple[str, float] = ("", 0.0)
+        """The last resourceVersion that we read, and when we first read it (monotonic).
+
+        The Lease has expired when it has not changed for its duration. We measure that with our own
+        clock, because the leader's clock may differ.
+        """
         self._thread = ThreadPoolExecutor(1, "lease")
-        """Slow writes can occupy all threads of the event loop. This one finishes a cancelled renewal before it releases the lease."""
-        self._is_taken = False
-        """Another operator had it at the last look."""
-        self._asked_s = 0.0
+        """The thread for all requests about the Lease.
+
+        Slow writes can occupy all threads of the event loop. A single thread also ensures that a
+        cancelled renewal has finished before the Lease is released.
+        """
+        self._is_held_by_other = False
+        self._retry_after_s = 0.0
         """The pause that an overloaded API server asked for at the last attempt."""
         self.problem = "the lease has not been requested yet"
-        """Why the API server does not give the lease to anybody; empty if it answers."""
+        """Why the last request for the Lease failed. It is empty if the API server answered."""
 
     async def acquire(self) -> None:
         """Wait until this replica has the lease."""
-        while not await self._attempt():  # noqa: ASYNC110  only the API server knows when
-            await asyncio.sleep(self._asked_s + RETRY_S * random.uniform(0.8, 1.2))  # noqa: S311  jitter
+        while not await self._attempt():
+            pause_s = RETRY_S * random.uniform(0.8, 1.2)  # noqa: S311  jitter
+            await asyncio.sleep(self._retry_after_s + pause_s)
         _log.info("this replica is the leader now")
 
     async def hold(self) -> None:
-        """Renews it; returns when another operator has it, or when it could not be renewed in time, however long the API server takes."""
-        ends_at = time.monotonic() + DURATION_S - RENEW_S
-        while time.monotonic() < ends_at and not self._is_taken:
-            # A renewal that met a dead API server is repeated soon, while there is time for it.
-            await asyncio.sleep(RENEW_S / 5 if self.problem and not self._asked_s else RENEW_S)
+        """Renew the Lease until another replica has it, or until a renewal is overdue.
+
+        This returns before the Lease expires, even if a request to the API server hangs.
+        """
+        deadline_s = time.monotonic() + DURATION_S - RENEW_S
+        while time.monotonic() < deadline_s and not self._is_held_by_other:
+            # A renewal that reached a dead API server is retried soon, while there is still time.
+            retry_soon = self.problem and not self._retry_after_s
+            await asyncio.sleep(RENEW_S / 5 if retry_soon else RENEW_S)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ends_at + RENEW_S / 2 - time.monotonic()):
+                async with asyncio.timeout(deadline_s + RENEW_S / 2 - time.monotonic()):
                     if await self._attempt():
-                        ends_at = time.monotonic() + DURATION_S - RENEW_S
+                        deadline_s = time.monotonic() + DURATION_S - RENEW_S
         _log.error("the lease could not be renewed; another operator may be at work now")
 
     async def release(self) -> None:
-        """Let the next one in at once."""
+        """Give up the Lease, so that another replica can take it without waiting."""
         try:
-            await self._run(self._give_back)
+            await self._run(self._clear_holder)
         except (ApiError, KeyError) as error:
             _log.warning(
                 "the lease was not released, the next operator waits %s s: %s", DURATION_S, error
             )
 
-    def _give_back(self) -> None:
+    def _clear_holder(self) -> None:
         current = self._api.get(self._path)
         if current["spec"].get("holderIdentity") == self._identity:
             current["spec"] |= {"holderIdentity": "", "leaseDurationSeconds": 1}
             self._api.replace(self._path, current)
 
-    async def _run(self, work: Callable[[], _T]) -> _T:
-        return await asyncio.get_running_loop().run_in_executor(self._thread, work)
+    async def _run(self, function: Callable[[], _T]) -> _T:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, function)
 
     async def _attempt(self) -> bool:
-        self._asked_s = 0.0
+        """Try once to take or renew the Lease. Return whether this replica holds it now."""
+        self._retry_after_s = 0.0
         try:
-            taken = await self._run(self._take)
+            is_leader = await self._run(self._take_or_renew)
             self.problem = ""
-            self._is_taken = not taken
-            sentence = "" if taken else "standby: another replica is the leader"
+            self._is_held_by_other = not is_leader
+            message = "" if is_leader else "standby: another replica is the leader"
         except ApiError as error:
-            taken = False
-            self._asked_s = error.retry_after_s
+            is_leader = False
+            self._retry_after_s = error.retry_after_s
             # A conflict only means that another replica wrote the lease at the same moment.
             self.problem = "" if error.is_conflict else f"the lease cannot be taken: {error}"
-            sentence = self.problem
-        if sentence and sentence != self._said:
-            _log.info("%s", sentence)
-        self._said = sentence
-        return taken
+            message = self.problem
+        if message and message != self._last_message:
+            _log.info("%s", message)
+        self._last_message = message
+        return is_leader
 
-    def _take(self) -> bool:
+    def _take_or_renew(self) -> bool:
         try:
             current = self._api.get(self._path)
         except ApiError as error:
@@ -137,19 +155,18 @@ class Lease:
     def _is_free(self, spec: Mapping[str, Any], version: str) -> bool:
         if spec.get("holderIdentity") in (None, "", self._identity):
             return True
-        if self._seen[0] != version:
-            self._seen = (version, time.monotonic())
-        return time.monotonic() - self._seen[1] > float(
-            spec.get("leaseDurationSeconds", DURATION_S)
-        )
+        if self._last_change[0] != version:
+            self._last_change = (version, time.monotonic())
+        unchanged_s = time.monotonic() - self._last_change[1]
+        return unchanged_s > float(spec.get("leaseDurationSeconds", DURATION_S))
 
-    def _spec(self, before: Mapping[str, Any]) -> Json:
+    def _spec(self, old_spec: Mapping[str, Any]) -> Json:
         now = write_time(time.time(), "microseconds")
-        ours = before.get("holderIdentity") == self._identity
+        is_ours = old_spec.get("holderIdentity") == self._identity
         return {
             "holderIdentity": self._identity,
             "leaseDurationSeconds": DURATION_S,
-            "acquireTime": before.get("acquireTime", now) if ours else now,
+            "acquireTime": old_spec.get("acquireTime", now) if is_ours else now,
             "renewTime": now,
-            "leaseTransitions": int(before.get("leaseTransitions", 0)) + (not ours),
+            "leaseTransitions": int(old_spec.get("leaseTransitions", 0)) + (not is_ours),
         }

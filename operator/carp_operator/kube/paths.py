@@ -1,123 +1,168 @@
-"""Where objects are on the API server."""
+"""The URL paths of objects and collections on the API server."""
 
 __all__ = [
-    "all_pods", "api_servers", "carp_group", "carp_groups", "carp_node", "carp_nodes", "carp_pool", "carp_pools", "cluster_info",
-    "config_maps", "daemon_sets", "deployments", "endpoint_slices", "events", "gateway_classes", "host_endpoints", "ingress_classes",
-    "lease", "leases", "namespaces", "nodes", "pods", "secret", "secrets", "service", "services",
-]  # fmt: skip
+    "all_pods",
+    "api_servers",
+    "carp_group",
+    "carp_groups",
+    "carp_node",
+    "carp_nodes",
+    "carp_pool",
+    "carp_pools",
+    "cluster_info",
+    "config_maps",
+    "daemon_sets",
+    "deployments",
+    "endpoint_slices",
+    "events",
+    "gateway_classes",
+    "host_endpoints",
+    "ingress_classes",
+    "lease",
+    "leases",
+    "namespaces",
+    "nodes",
+    "pods",
+    "secret",
+    "secrets",
+    "service",
+    "services",
+]
 
 from carp_operator.api.names import GROUP, VERSION
 
-_OURS = f"/apis/{GROUP}/{VERSION}"
+_KUBECARP_API = f"/apis/{GROUP}/{VERSION}"
 
 
 def config_maps() -> str:
+    """The ConfigMaps of all namespaces."""
     return "/api/v1/configmaps"
 
 
 def daemon_sets(namespace: str = "") -> str:
+    """The DaemonSets of one namespace, or of all."""
     return f"{_apps(namespace)}/daemonsets"
 
 
 def deployments(namespace: str = "") -> str:
+    """The Deployments of one namespace, or of all."""
     return f"{_apps(namespace)}/deployments"
 
 
 def _apps(namespace: str) -> str:
-    """Without a namespace, the path stands for all."""
     return f"/apis/apps/v1/namespaces/{namespace}" if namespace else "/apis/apps/v1"
 
 
 def host_endpoints() -> str:
+    """Calico's HostEndpoints."""
     return "/apis/crd.projectcalico.org/v1/hostendpoints"
 
 
 def ingress_classes() -> str:
+    """All IngressClasses."""
     return "/apis/networking.k8s.io/v1/ingressclasses"
 
 
 def gateway_classes() -> str:
+    """All GatewayClasses of the Gateway API."""
     return "/apis/gateway.networking.k8s.io/v1/gatewayclasses"
 
 
 def carp_groups() -> str:
-    return f"{_OURS}/carpgroups"
+    """All CarpGroups."""
+    return f"{_KUBECARP_API}/carpgroups"
 
 
 def carp_group(name: str) -> str:
-    return f"{_OURS}/carpgroups/{name}"
+    """One CarpGroup."""
+    return f"{_KUBECARP_API}/carpgroups/{name}"
 
 
 def carp_nodes() -> str:
-    return f"{_OURS}/carpnodes"
+    """All CarpNodes."""
+    return f"{_KUBECARP_API}/carpnodes"
 
 
 def carp_node(name: str) -> str:
-    return f"{_OURS}/carpnodes/{name}"
+    """One CarpNode."""
+    return f"{_KUBECARP_API}/carpnodes/{name}"
 
 
 def carp_pools() -> str:
-    return f"{_OURS}/carppools"
+    """All CarpPools."""
+    return f"{_KUBECARP_API}/carppools"
 
 
 def carp_pool(name: str) -> str:
-    return f"{_OURS}/carppools/{name}"
+    """One CarpPool."""
+    return f"{_KUBECARP_API}/carppools/{name}"
 
 
 def api_servers() -> str:
-    """Where the API servers enter their own addresses."""
+    """The EndpointSlice in which the API servers publish their own addresses."""
     return "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
 
 
 def cluster_info() -> str:
-    """Where kubeadm publishes the endpoint of the control plane."""
+    """The ConfigMap in which kubeadm publishes the endpoint of the control plane."""
     return "/api/v1/namespaces/kube-public/configmaps/cluster-info"
 
 
 def services() -> str:
-    """Those of all namespaces."""
+    """The Services of all namespaces."""
     return "/api/v1/services"
 
 
 def service(namespace: str, name: str) -> str:
+    """One Service."""
     return f"/api/v1/namespaces/{namespace}/services/{name}"
 
 
 def namespaces() -> str:
+    """All Namespaces."""
     return "/api/v1/namespaces"
 
 
 def nodes() -> str:
+    """All Nodes."""
     return "/api/v1/nodes"
 
 
 def endpoint_slices() -> str:
+    """The EndpointSlices of all namespaces."""
     return "/apis/discovery.k8s.io/v1/endpointslices"
 
 
 def all_pods() -> str:
+    """The Pods of all namespaces."""
     return "/api/v1/pods"
 
 
 def pods(namespace: str) -> str:
+    """The Pods of one namespace."""
     return f"/api/v1/namespaces/{namespace}/pods"
 
 
 def secrets(namespace: str) -> str:
+    """The Secrets of one namespace."""
     return f"/api/v1/namespaces/{namespace}/secrets"
 
 
 def secret(namespace: str, name: str) -> str:
+    """One Secret."""
     return f"{secrets(namespace)}/{name}"
 
 
 def events(namespace: str) -> str:
+    """The Events of one namespace."""
     return f"/apis/events.k8s.io/v1/namespaces/{namespace}/events"
 
 
 def leases(namespace: str) -> str:
+    """The Leases of one namespace."""
     return f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
 
 
 def lease(namespace: str, name: str) -> str:
+    """One Lease."""
     return f"{leases(namespace)}/{name}"

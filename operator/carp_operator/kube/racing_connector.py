@@ -1,8 +1,10 @@
-"""Gets a connection to an API server that answers, although another one at the same address is dead.
+"""An aiohttp connector that reaches a working API server while another one is dead.
 
-The ClusterIP leads each connection to a random API server, and keeps a dead one for half a minute.
-A repeated SYN goes to the same server, so only a new connection gets a new chance. As with Happy
-Eyeballs, the earlier attempts go on meanwhile, so a server that is only slow is not given up.
+The ClusterIP of the Service ``kubernetes`` leads each connection to a random API server, and a dead
+server stays in that list for half a minute. A retransmitted SYN goes to the same server, so only a
+new connection can reach another one. We therefore start further attempts at short intervals. As in
+Happy Eyeballs (RFC 8305), the earlier attempts continue, so a server that is only slow is not given
+up.
 """
 
 __all__ = ["RacingConnector"]
@@ -15,11 +17,11 @@ from aiohttp.connector import Connection
 
 _STAGGER_S = 0.5
 _ATTEMPTS = 6
-"""If one of three API servers is dead, all attempts draw it for one connection in 729."""
+"""If one of three API servers is dead, the chance that all attempts reach it is 1 in 729."""
 
 
 class RacingConnector(TCPConnector):
-    """Starts another attempt to connect whenever one has failed or is late. The first to succeed wins."""
+    """Starts another attempt whenever one fails or is late. The first that succeeds wins."""
 
     async def connect(self, *arguments: Any, **options: Any) -> Connection:
         attempts: list[asyncio.Task[Connection]] = []
@@ -43,10 +45,11 @@ class RacingConnector(TCPConnector):
 
 
 def _is_decisive(attempt: asyncio.Task[Connection]) -> bool:
-    """Whether it has succeeded, or failed because of TLS, which would fail again."""
+    """Whether the attempt has succeeded, or has a TLS error that a retry would get too."""
     return attempt.done() and isinstance(attempt.exception(), ClientSSLError | None)
 
 
 def _discard(attempt: asyncio.Task[Connection]) -> None:
+    """Close the connection of an attempt that succeeded but has lost the race."""
     if not attempt.cancelled() and attempt.exception() is None:
         attempt.result().close()

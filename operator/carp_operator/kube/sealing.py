@@ -1,4 +1,8 @@
-"""Encrypts the keys of groups for single nodes, so that no node can read those of other groups. See ``carp_common.sealed_keys``."""
+"""Encrypts the keys of a node's groups, so that only this node can read them.
+
+The keys travel in the node's CarpNode, which all nodes may read. So they are sealed with HPKE for
+the public key that the node has reported. ``carp_common.sealed_keys`` describes the format.
+"""
 
 __all__ = ["seal"]
 
@@ -20,29 +24,28 @@ _log = logging.getLogger(__name__)
 
 
 def seal(node: str, keys: NodeKeys, known: SealedKeys) -> SealedKeys:
-    """The keys, encrypted for the node. They stay as ``known`` if they have not changed, because every encryption gives another text."""
-    return (
-        known
-        if keys.version == known.version
-        else SealedKeys(keys.version, _seal_untrusted(node, keys))
-    )
+    """Return ``keys``, encrypted for the node. ``known`` is what its CarpNode has now.
+
+    If the keys have not changed, ``known`` is returned. Every encryption gives another ciphertext,
+    which would cause a needless write.
+    """
+    if keys.version == known.version:
+        return known
+    return SealedKeys(keys.version, _seal_untrusted(node, keys))
 
 
 def _seal_untrusted(node: str, keys: NodeKeys) -> str:
+    """Return the ciphertext in base64. It is empty if the node's public key is invalid."""
     by_owner: dict[str, dict[str, str]] = {}
     for (owner, name), key in keys.keys.items():
-        by_owner.setdefault(owner, {})[name] = key.decode(
-            errors="replace"
-        )  # the sidecar refuses a key that is no text
+        # A key that is not text is passed on damaged, and the node rejects it with an error.
+        by_owner.setdefault(owner, {})[name] = key.decode(errors="replace")
+    plaintext = json.dumps(by_owner).encode()
     try:
-        recipient = X25519PublicKey.from_public_bytes(
-            base64.b64decode(keys.public_key, validate=True)
-        )
-        return base64.b64encode(
-            _SUITE.encrypt(json.dumps(by_owner).encode(), recipient, sealing_context(node))
-        ).decode()
+        public_key = base64.b64decode(keys.public_key, validate=True)
+        recipient = X25519PublicKey.from_public_bytes(public_key)
+        ciphertext = _SUITE.encrypt(plaintext, recipient, sealing_context(node))
     except (ValueError, binascii.Error):
-        _log.error(
-            "the agent of node %s reports a public key that is none, so it gets no keys", node
-        )
+        _log.error("the agent of node %s reports an invalid public key, so it gets no keys", node)
         return ""
+    return base64.b64encode(ciphertext).decode()

@@ -236,7 +236,7 @@ def test_a_cluster_that_cannot_be_asked_completes_nothing(cluster: FakeApi, monk
 def test_a_slow_cluster_completes_nothing(cluster: FakeApi, monkeypatch: pytest.MonkeyPatch) -> None:
     import signal
 
-    monkeypatch.setattr("carp_operator.cli.arguments._PATIENCE_S", 0.05)
+    monkeypatch.setattr("carp_operator.cli.arguments._TIMEOUT_S", 0.05)
     monkeypatch.setattr(cluster, "list", lambda _path: signal.pause())
     context = click.Context(carp)
     assert complete_groups(context, click.Argument(["x"]), "") == []

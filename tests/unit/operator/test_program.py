@@ -115,16 +115,16 @@ async def test_who_waits_for_the_first_lists_keeps_the_lease_and_is_not_ready(
     api: HalfApi, leader: program._Leader
 ) -> None:
     assert await asyncio.to_thread(api.renewed.wait, DEADLINE_S)
-    assert "is forbidden" in leader.problem()
+    assert "is forbidden" in leader.readiness_error()
     assert leader.world() is None
-    assert leader.trouble() == "", "a restart would not help"
+    assert leader.liveness_error() == "", "a restart would not help"
     api.lists = True
     await begun()
-    assert leader.problem() == leader.trouble() == ""
+    assert leader.readiness_error() == leader.liveness_error() == ""
     assert leader.world() is not None
     assert leader._term
     leader._term.reconciler.last_step_s -= 1000
-    assert "the loop hangs" in leader.trouble()
+    assert "the loop hangs" in leader.liveness_error()
 
 
 @pytest.mark.usefixtures("leading")

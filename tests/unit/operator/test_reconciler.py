@@ -169,7 +169,7 @@ async def test_a_key_that_cannot_be_written_holds_up_its_own_group_alone() -> No
 
 async def test_reports_of_nodes_do_not_wait_after_a_long_round(monkeypatch: pytest.MonkeyPatch) -> None:
     """The operator rests only if users have changed more meanwhile. Here it would rest forever."""
-    for name, value in {"_LONG_ROUND_S": 0.0, "_REST": 1e9, "_LONGEST_REST_S": 1e9}.items():
+    for name, value in {"_LONG_ROUND_S": 0.0, "_REST_FACTOR": 1e9, "_LONGEST_REST_S": 1e9}.items():
         monkeypatch.setattr(reconciler_module, name, value)
     api = PickyApi()
     cache, reconciler = small_world(api)
@@ -266,7 +266,7 @@ async def test_a_slow_round_is_no_hang_and_pauses_when_the_server_asks():
 
     api.store_spec = overloaded
     put_group(api, cache, "first", "10.77.0.100")
-    await reconciler._round()
+    await reconciler._reconcile()
     assert reconciler.last_step_s >= refused_at[-1] + 0.2
 
 
@@ -284,13 +284,13 @@ async def test_a_full_carp_node_holds_up_only_its_new_groups(said):
 
     api.store_spec = store_two
     put_group(api, cache, "web", "10.77.0.100")
-    await reconciler._round()
+    await reconciler._reconcile()
     put_group(api, cache, "db", "10.77.0.101")
     put_group(api, cache, "mail", "10.77.0.102")
     for _ in range(2):
-        await reconciler._round()
+        await reconciler._reconcile()
     assert names_in(api, "a") == {"web", "db"}
     assert "if the CarpNode is full" in str(cache.world.groups["mail"].status.raw)
     cache.drop(Kind.GROUP, {"metadata": {"name": "db", "uid": "group-db"}})
-    await reconciler._round()
+    await reconciler._reconcile()
     assert names_in(api, "a") == {"web", "mail"}

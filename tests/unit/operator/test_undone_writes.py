@@ -108,6 +108,6 @@ async def test_a_fight_over_the_labels_of_a_node_slows_down_too(cluster):
     api = Mock(**{"merge.side_effect": lambda path, _: cluster.objects[Kind.NODE][path.rpartition("/")[2]]})
     labels = NodeLabels(api, cluster.cache, enabled=True)
     for _ in range(10):
-        await labels._round()
+        await labels._update_labels()
     assert api.merge.call_count == 3
     assert [call.args[1]["reason"] for call in api.create.call_args_list] == ["WriteUndone"]

@@ -1,6 +1,6 @@
-"""Manifests from files: YAML or JSON, one object or many, checked as an API server would check them. Knows files, not clusters.
+"""Reads manifests from YAML or JSON files, and validates CarpGroups as an API server would.
 
-A problem names its file, the object and the field.
+Each error names the file, the object and the field.
 """
 
 __all__ = ["Document", "Manifest", "read_documents", "read_groups"]
@@ -29,60 +29,63 @@ _SUFFIXES = {".yaml", ".yml", ".json"}
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """One object, and the file it is from."""
+    """One object of any kind, and the file that it comes from."""
 
     path: str
     body: Mapping[str, Any]
 
     @property
     def place(self) -> str:
-        """How a problem names it."""
+        """The file, the kind and the name, with which an error message begins."""
         metadata = self.body.get("metadata")
         name = metadata.get("name") if isinstance(metadata, dict) else None
-        return f"{self.path}: {self.body.get('kind') or 'an object without a kind'}{f' {name}' if name else ''}"
+        kind = self.body.get("kind") or "an object without a kind"
+        return f"{self.path}: {kind} {name}" if name else f"{self.path}: {kind}"
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """A CarpGroup that an API server would accept, and the file it is from."""
+    """A valid CarpGroup. ``place`` is as in ``Document``."""
 
     place: str
     group: CarpGroup
     subnets: tuple[IPv4Network | IPv6Network, ...]
-    """Those of the addresses that are written with a prefix length."""
+    """The subnets of those addresses that are written with a prefix length."""
 
 
 def read_documents(paths: Iterable[str], note: Callable[[Problem], None]) -> list[Document]:
-    """Every object in these files or folders; ``-`` is standard input, and a List is what is in it. Raises ConfigError or OperatorError.
+    """Return all objects in these files and folders. Raises ConfigError or OperatorError.
 
-    ``note`` gets the lines with characters that were probably not meant.
+    The path ``-`` means stdin, and a List is replaced by its items. ``note`` is called for each
+    line with a character that is probably a mistake.
     """
-    found = []
+    objects = []
     for path in paths:
-        for file in _files(path):
+        for file in _expand_path(path):
             try:
-                documents, oddities = read_yaml(file, _Loader)
+                documents, warnings = read_yaml(file, _Loader)
             except UnreadableFile as error:
                 raise OperatorError(f"{file} {error.sentence}") from error
-            for oddity in oddities:
-                note(oddity)
-            found += [Document(file, body) for body in _objects(file, documents)]
-    return found
+            for warning in warnings:
+                note(warning)
+            objects += [Document(file, body) for body in _flatten_lists(file, documents)]
+    return objects
 
 
 def read_groups(documents: Sequence[Document], mac_address: str | None = None) -> list[Manifest]:
-    """The CarpGroups among them, in their order, which counts as their age. Raises ConfigError with every problem.
+    """Return the CarpGroups among the documents. Raises ConfigError with all problems.
 
-    ``mac_address`` is for those that choose none.
+    An earlier document counts as the older group, which wins a conflict. ``mac_address`` is the
+    default for groups that do not set ``macAddress``.
     """
     problems: list[Problem] = []
     manifests: dict[str, Manifest] = {}
     for position, document in enumerate(documents):
         if document.body.get("kind") != "CarpGroup":
             continue
-        found = _check(document)
-        problems += found
-        if found:
+        errors = _validate(document)
+        problems += errors
+        if errors:
             continue
         subnets = tuple(
             ip_network(text, strict=False)
@@ -90,42 +93,35 @@ def read_groups(documents: Sequence[Document], mac_address: str | None = None) -
             if "/" in text
         )
         manifest = Manifest(document.place, _read_group(document, position, mac_address), subnets)
-        if manifest.group.name in manifests:
-            problems.append(
-                Problem(
-                    document.place,
-                    f"is in {manifests[manifest.group.name].place.partition(': ')[0]} already",
-                )
-            )
+        if duplicate := manifests.get(manifest.group.name):
+            other_file = duplicate.place.partition(": ")[0]
+            problems.append(Problem(document.place, f"is in {other_file} already"))
         manifests[manifest.group.name] = manifest
     if problems:
         raise ConfigError(problems)
     return list(manifests.values())
 
 
-def _check(document: Document) -> list[Problem]:
-    """What an API server would say against it."""
-    schema = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+def _validate(document: Document) -> list[Problem]:
+    """Return the errors for which an API server would reject the CarpGroup."""
     body = document.body
     if body.get("apiVersion") != _API_VERSION:
-        return [
-            Problem(
-                document.place, f"apiVersion is {body.get('apiVersion')!r}; write {_API_VERSION}"
-            )
-        ]
+        message = f"apiVersion is {body.get('apiVersion')!r}; write {_API_VERSION}"
+        return [Problem(document.place, message)]
     metadata = body.get("metadata")
     name = metadata.get("name") if isinstance(metadata, dict) else None
     if name in (None, ""):
         return [Problem(document.place, "metadata.name is missing; give the group a name")]
     if not isinstance(name, str):
         return [Problem(document.place, "metadata.name is not text for YAML; write it in quotes")]
-    # The API server knows the fields of metadata, the schema does not.
-    checked = {key: value for key, value in body.items() if key not in {"metadata", "status"}} | {
-        "metadata": {"name": name}
-    }
-    shape = {**schema, "properties": {**schema["properties"], "metadata": {"type": "object"}}}
-    found = check(shape, with_defaults(shape, checked))
-    return [Problem(document.place, str(problem)) for problem in found]
+    # The schema does not describe metadata, which the API server validates itself. We keep only the
+    # name, because a rule of the schema checks its length.
+    checked = {key: value for key, value in body.items() if key not in {"metadata", "status"}}
+    checked["metadata"] = {"name": name}
+    schema = dict(_group_schema())
+    schema["properties"] = {**schema["properties"], "metadata": {"type": "object"}}
+    problems = check(schema, with_defaults(schema, checked))
+    return [Problem(document.place, str(problem)) for problem in problems]
 
 
 def _read_group(document: Document, position: int, mac_address: str | None) -> CarpGroup:
@@ -133,53 +129,56 @@ def _read_group(document: Document, position: int, mac_address: str | None) -> C
     spec = document.body["spec"]
     if mac_address and spec.keys().isdisjoint(("macAddress", "virtualMAC")):
         spec = spec | {"macAddress": mac_address}
+    spec = with_defaults(_group_schema()["properties"]["spec"], spec)
     try:
-        return read_group({"metadata": metadata, "spec": with_defaults(_spec_schema(), spec)})
+        return read_group({"metadata": metadata, "spec": spec})
     except BadObject as error:
         raise ConfigError([Problem(document.path, str(error))]) from error
 
 
-def _spec_schema() -> Mapping[str, Any]:
-    spec: Mapping[str, Any] = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"][
-        "properties"
-    ]["spec"]
-    return spec
+def _group_schema() -> Mapping[str, Any]:
+    schema: Mapping[str, Any] = group_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+    return schema
 
 
-# ---- files ----------------------------------------------------------------------------------------------------
+# ---- files ---------------------------------------------------------------------------------------
 
 
-def _files(path: str) -> list[str]:
-    place = Path(path)
+def _expand_path(path: str) -> list[str]:
+    """Return the manifest files in a folder, or the path itself if it is not a folder."""
+    folder = Path(path)
     try:
-        if path == "-" or not place.is_dir():
+        if path == "-" or not folder.is_dir():
             return [path]
-        # macOS puts a file ._NAME of its own beside each file in an archive.
-        found = sorted(
+        # In an archive, macOS puts a metadata file ._NAME beside each file.
+        files = sorted(
             str(file)
-            for file in place.iterdir()
+            for file in folder.iterdir()
             if file.suffix in _SUFFIXES and not file.name.startswith("._")
         )
     except OSError as error:
         raise OperatorError(
             f"{path} cannot be read: {error.strerror}; give the right path"
         ) from error
-    if not found:
+    if not files:
         raise OperatorError(f"{path} holds no file that ends in {', '.join(sorted(_SUFFIXES))}")
-    return found
+    return files
 
 
 class _Loader(yaml.SafeLoader):
-    """Refuses a key that is written twice, as the API server does. A label such as 1.10 or True stays as it is written."""
+    """A YAML loader that rejects duplicate keys, as the API server does.
+
+    It also reads labels as strings, so that a value such as 1.10 or True stays as it is written.
+    """
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:
         seen: set[Any] = set()
         for key_node, value_node in node.value:
             if not isinstance(key_node, yaml.ScalarNode):
-                sentence = (
+                message = (
                     "a list or a table cannot be a key; a {{ template }} has to be filled in first"
                 )
-                raise yaml.MarkedYAMLError(problem=sentence, problem_mark=key_node.start_mark)
+                raise yaml.MarkedYAMLError(problem=message, problem_mark=key_node.start_mark)
             key = key_node.value
             if key in seen:
                 raise yaml.MarkedYAMLError(
@@ -188,31 +187,27 @@ class _Loader(yaml.SafeLoader):
             seen.add(key)
             if key == "labels" and isinstance(value_node, yaml.MappingNode):
                 value_node.value = [
-                    (_as_text(name), _as_text(label)) for name, label in value_node.value
+                    (_as_string(name), _as_string(label)) for name, label in value_node.value
                 ]
         return super().construct_mapping(node, deep)
 
 
-def _as_text(node: yaml.Node) -> yaml.Node:
+def _as_string(node: yaml.Node) -> yaml.Node:
     if isinstance(node, yaml.ScalarNode) and not node.tag.endswith((":null", ":merge")):
         return yaml.ScalarNode("tag:yaml.org,2002:str", node.value, node.start_mark, node.end_mark)
     return node
 
 
-def _objects(path: str, documents: Iterable[Any]) -> Iterator[Mapping[str, Any]]:
+def _flatten_lists(path: str, documents: Iterable[Any]) -> Iterator[Mapping[str, Any]]:
+    """Yield the objects, with each List replaced by its items."""
     for document in documents:
         if not isinstance(document, dict):
-            raise ConfigError(
-                [
-                    Problem(
-                        path,
-                        "holds something that is not an object; write apiVersion, kind, metadata and spec",
-                    )
-                ]
+            message = (
+                "holds something that is not an object; write apiVersion, kind, metadata and spec"
             )
-        if str(document.get("kind", "")).endswith("List") and isinstance(
-            document.get("items"), list
-        ):
-            yield from _objects(path, document["items"])
+            raise ConfigError([Problem(path, message)])
+        is_list = str(document.get("kind", "")).endswith("List")
+        if is_list and isinstance(document.get("items"), list):
+            yield from _flatten_lists(path, document["items"])
         else:
             yield document

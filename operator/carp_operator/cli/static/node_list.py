@@ -1,6 +1,7 @@
-"""The nodes of a group when no cluster lists them: from ``--node NAME=ADDRESS...``, or from a file. Text to typed values, no files.
+"""Parses the nodes for ``kubectl carp render``, from ``--node`` and from ``--node-file``. No IO.
 
-A node that is written without the name of its interface may have any: the sidecar on the node finds it by its subnet.
+The name of a node's interface is optional. Without it, the daemon on the node finds the interface
+by its subnet.
 """
 
 __all__ = ["StaticNode", "parse_node", "read_node_documents"]
@@ -19,16 +20,19 @@ from .manifests import Document
 _HOSTNAME_LABEL = "kubernetes.io/hostname"
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 _INTERFACE = re.compile(r"[^\s/@,]{1,15}")
-_FORM = "write NAME=ADDRESS/PREFIX@INTERFACE, such as cp-1=10.0.0.11/24@eth0; PREFIX and @INTERFACE may be left out"
+_SYNTAX_HINT = (
+    "write NAME=ADDRESS/PREFIX@INTERFACE, "
+    "such as cp-1=10.0.0.11/24@eth0; PREFIX and @INTERFACE may be left out"
+)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeAddress:
-    """An address of a node."""
+    """One address of a node. ``interface`` is empty if the user has not named it."""
 
     address: IPv4Interface | IPv6Interface
     prefixed: bool
-    """Its prefix length was given; if not, it is guessed."""
+    """Whether the user gave the prefix length. If not, it has to be guessed."""
     interface: str = ""
 
 
@@ -40,14 +44,14 @@ class StaticNode:
     addresses: tuple[NodeAddress, ...]
     labels: Mapping[str, str] = field(default_factory=dict)
     virtual: tuple[str, ...] = ()
-    """Addresses of groups, which its Node object lists beside its own because it is master now."""
+    """The virtual IPs that the Node object lists because the node is their master now."""
 
 
 def parse_node(text: str) -> StaticNode:
-    """What follows ``--node``; raises ValueError with a sentence."""
-    name, given, addresses = text.partition("=")
-    if not given or not _NAME.fullmatch(name):
-        raise ValueError(f"{text!r} is no node; {_FORM}")
+    """Parse the value of ``--node``. Raises ValueError with a message for the user."""
+    name, equals_sign, addresses = text.partition("=")
+    if not equals_sign or not _NAME.fullmatch(name):
+        raise ValueError(f"{text!r} is no node; {_SYNTAX_HINT}")
     return StaticNode(
         name=name,
         addresses=tuple(map(_parse_address, addresses.split(","))),
@@ -56,54 +60,54 @@ def parse_node(text: str) -> StaticNode:
 
 
 def _parse_address(text: str) -> NodeAddress:
-    address, named, interface = text.strip().partition("@")
+    address, at_sign, interface = text.strip().partition("@")
     try:
-        found = ip_interface(address)
+        parsed = ip_interface(address)
     except ValueError:
-        raise ValueError(f"{address!r} is not an IP address; {_FORM}") from None
-    if named and not _INTERFACE.fullmatch(interface):
-        raise ValueError(f"{interface!r} cannot be the name of an interface; {_FORM}")
-    return NodeAddress(found, "/" in address, interface)
+        raise ValueError(f"{address!r} is not an IP address; {_SYNTAX_HINT}") from None
+    if at_sign and not _INTERFACE.fullmatch(interface):
+        raise ValueError(f"{interface!r} cannot be the name of an interface; {_SYNTAX_HINT}")
+    return NodeAddress(parsed, "/" in address, interface)
 
 
 def read_node_documents(
     documents: Iterable[Document], virtual: Collection[str] = ()
 ) -> list[StaticNode]:
-    """Nodes out of a file: Node objects, as ``kubectl get nodes -o yaml`` prints them, or documents of name, addresses and labels.
+    """Parse the documents of ``--node-file``. Raises OperatorError.
 
-    ``virtual``: the addresses of the groups. Raises OperatorError.
+    Each is either a Node object, as ``kubectl get nodes -o yaml`` prints it, or a short form with
+    name, addresses and labels. ``virtual`` has the addresses of all groups.
     """
-    found = []
+    nodes = []
     for document in documents:
+        keys = document.body.keys()
         if document.body.get("kind") == "Node":
-            found.append(_of_object(document, virtual))
-        elif "kind" not in document.body and {"name", "addresses"} <= document.body.keys() <= {
-            "name",
-            "addresses",
-            "labels",
-        }:
-            found.append(_of_short(document))
+            nodes.append(_read_node_object(document, virtual))
+        elif keys - {"labels"} == {"name", "addresses"}:
+            nodes.append(_read_short_form(document))
         else:
             raise OperatorError(
                 f"{document.place}: a Node object is needed, or name: and addresses: (and labels:)"
             )
-    return found
+    return nodes
 
 
-def _of_object(document: Document, virtual: Collection[str]) -> StaticNode:
+def _read_node_object(document: Document, virtual: Collection[str]) -> StaticNode:
     try:
         node = read_node(document.body)
     except BadObject as error:
         raise OperatorError(f"{document.path}: {error}") from error
     if not _NAME.fullmatch(node.name.lower().replace("_", "-")):  # It becomes the name of a folder.
         raise OperatorError(
-            f"{document.path}: {node.name!r} cannot be the name of a node; use letters, digits, - and ."
+            f"{document.path}: {node.name!r} cannot be the name of a node; "
+            "use letters, digits, - and ."
         )
     own = [address for address in node.addresses if address not in virtual]
-    # A cloud controller lists a virtual address among those of its master. But if the node has no other address of that family,
-    # it is the node's own, and stays one, so that the planner refuses the group.
+    # A cloud controller lists a virtual IP among the addresses of its master, and we leave it out.
+    # But if the node has no other address of that family, it must be the node's own. We then keep
+    # it, so that the planner rejects the group.
     own_families = {":" in address for address in own}
-    held = tuple(
+    virtual_here = tuple(
         address
         for address in node.addresses
         if address in virtual and (":" in address) in own_families
@@ -112,13 +116,13 @@ def _of_object(document: Document, virtual: Collection[str]) -> StaticNode:
     addresses = tuple(
         NodeAddress(ip_interface(address), prefixed=False)
         for address in node.addresses
-        if address not in held
+        if address not in virtual_here
     )
-    return StaticNode(name=node.name, addresses=addresses, labels=node.labels, virtual=held)
+    return StaticNode(name=node.name, addresses=addresses, labels=node.labels, virtual=virtual_here)
 
 
-def _of_short(document: Document) -> StaticNode:
-    """A node in the short form, which has only name, addresses and labels."""
+def _read_short_form(document: Document) -> StaticNode:
+    """Parse a document that has only name, addresses and labels."""
     name = document.body.get("name")
     addresses = document.body.get("addresses")
     if isinstance(name, bool):  # such as "no" or "on"
@@ -128,21 +132,22 @@ def _of_short(document: Document) -> StaticNode:
     texts = [addresses] if isinstance(addresses, str) else addresses
     if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
         raise OperatorError(
-            f"{document.path}: addresses of {name} must be a list of texts, such as [10.0.0.11/24@eth0]"
+            f"{document.path}: addresses of {name} must be a list of texts, "
+            "such as [10.0.0.11/24@eth0]"
         )
     try:
         node = parse_node(f"{name}={','.join(texts)}")
     except ValueError as error:
         raise OperatorError(f"{document.path}: {error}") from error
-    written: Any = document.body.get("labels") or {}
-    if not isinstance(written, Mapping):
+    raw_labels: Any = document.body.get("labels") or {}
+    if not isinstance(raw_labels, Mapping):
         raise OperatorError(f"{document.path}: labels of {name} must be a table of texts")
-    labels = {str(key): _label(value) for key, value in written.items()}
+    labels = {str(key): _label_text(value) for key, value in raw_labels.items()}
     return StaticNode(name=node.name, addresses=node.addresses, labels={**node.labels, **labels})
 
 
-def _label(value: object) -> str:
-    """The text of a label that has no quotes. Python would write True and None."""
+def _label_text(value: object) -> str:
+    """Turn an unquoted label value into text. ``str`` would give "True" and "None"."""
     if isinstance(value, bool):
         return str(value).lower()
     return "" if value is None else str(value)

@@ -1,4 +1,8 @@
-"""The manifest of a static pod with a sidecar, for nodes without a cluster: the agent pod of the chart without agent and token. No IO."""
+"""Builds the manifest of a static pod that runs the sidecar, kubecarp's CARP daemon. No IO.
+
+It resembles the pod of the Helm chart. But it reads a configuration file and never talks to an API
+server, so it has no agent container and no ServiceAccount token.
+"""
 
 __all__ = [
     "CONFIG_FOLDER",
@@ -30,7 +34,7 @@ PROBE_PORT = 9113
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PodSettings:
-    """What differs from installation to installation; paths are the same on the node and in the container."""
+    """The variable parts of the pod. Each path is the same on the node and in the container."""
 
     image: str
     config_path: str
@@ -41,24 +45,25 @@ class PodSettings:
 
 
 def static_pod(settings: PodSettings) -> Json:
-    """A Pod for /etc/kubernetes/manifests."""
+    """Return the Pod for /etc/kubernetes/manifests."""
     folders = sorted(
         {path.rpartition("/")[0] or "/" for path in (settings.config_path, *settings.key_paths)}
     )
-    configuration = [
-        {"name": f"config-{number}" if number else "config", "path": folder}
-        for number, folder in enumerate(folders)
+    config_volumes = [
+        {"name": f"config-{index}" if index else "config", "path": folder}
+        for index, folder in enumerate(folders)
     ]
     volumes: list[Json] = [
-        {"name": one["name"], "hostPath": {"path": one["path"], "type": "Directory"}}
-        for one in configuration
+        {"name": volume["name"], "hostPath": {"path": volume["path"], "type": "Directory"}}
+        for volume in config_volumes
     ]
     volumes += [
         {"name": "state", "hostPath": {"path": settings.state_dir, "type": "DirectoryOrCreate"}},
         {"name": "run", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}},
     ]
     mounts: list[Json] = [
-        {"name": one["name"], "mountPath": one["path"], "readOnly": True} for one in configuration
+        {"name": volume["name"], "mountPath": volume["path"], "readOnly": True}
+        for volume in config_volumes
     ]
     mounts += [
         {"name": "state", "mountPath": settings.state_dir},
@@ -80,11 +85,12 @@ def static_pod(settings: PodSettings) -> Json:
         },
         "volumeMounts": mounts,
     }
-    if probe := _liveness(settings.metrics_address):
+    if probe := _liveness_probe(settings.metrics_address):
         container["livenessProbe"] = probe
     security: Json = {"seccompProfile": {"type": "RuntimeDefault"}}
     if settings.selinux:
-        # The kubelet does not relabel folders of the node, and the usual type of containers may not open them.
+        # The kubelet does not relabel hostPath volumes, and the usual SELinux type of containers
+        # may not open them.
         security["seLinuxOptions"] = {"type": "spc_t"}
     return {
         "apiVersion": "v1",
@@ -108,12 +114,15 @@ def static_pod(settings: PodSettings) -> Json:
     }
 
 
-def _liveness(metrics_address: str) -> Json | None:
-    """Only a minute of silence says that the process hangs; a restart costs a handover."""
+def _liveness_probe(metrics_address: str) -> Json | None:
+    """Return the liveness probe, or None if the sidecar serves no HTTP endpoints.
+
+    The probe fails only after a minute without an answer, because a restart moves the addresses.
+    """
     try:
         host, port = parse_host_port(metrics_address)
-    except ValueError:  # The sidecar has no endpoints.
+    except ValueError:
         return None
-    asked = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
-    get = {"host": asked, "port": port, "path": "/healthz"}
-    return {"httpGet": get, "periodSeconds": 10, "timeoutSeconds": 5, "failureThreshold": 6}
+    probe_host = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
+    http_get = {"host": probe_host, "port": port, "path": "/healthz"}
+    return {"httpGet": http_get, "periodSeconds": 10, "timeoutSeconds": 5, "failureThreshold": 6}

@@ -1,0 +1,35 @@
+"""Runs ``carp-sidecar`` inside a pod, with ``kubectl exec``.
+
+The sidecar is the daemon that holds the virtual IPs of a node.
+"""
+
+__all__ = ["error_output", "run_sidecar"]
+
+import subprocess
+from collections.abc import Sequence
+
+from .session import Session
+
+
+def run_sidecar(
+    session: Session, target: Sequence[str], arguments: Sequence[str], timeout_s: float
+) -> subprocess.CompletedProcess[str]:
+    """Run ``carp-sidecar`` with ``arguments``. ``target`` names the pod, in kubectl's arguments.
+
+    Raises FileNotFoundError if kubectl is not installed, and subprocess.TimeoutExpired.
+    """
+    return subprocess.run(
+        ["kubectl", *session.options, "exec", *target, "--", "carp-sidecar", *arguments],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=timeout_s,
+        check=False,
+    )
+
+
+def error_output(process: subprocess.CompletedProcess[str]) -> str:
+    """Return stderr as one line, without kubectl's note about the exit code."""
+    lines = process.stderr.splitlines()
+    relevant = [line for line in lines if not line.startswith("command terminated")]
+    return " ".join(" ".join(relevant).split())
