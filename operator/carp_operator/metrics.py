@@ -1,4 +1,4 @@
-"""The operator's metrics for Prometheus. The manual's page on monitoring describes them."""
+"""The operator's metrics for Prometheus. docs/reference/metrics.md describes them."""
 
 __all__ = ["Metrics"]
 

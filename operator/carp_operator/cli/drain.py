@@ -178,6 +178,7 @@ def _check_can_wait(snapshot: Snapshot, node: str) -> None:
 def _wait_for_connections(session: Session, screen: Screen, node: str, timeout_s: float) -> None:
     """Wait until no open connection needs the node. Raises OperatorError after the timeout."""
     deadline = Deadline(timeout_s, session.clock)
+    waiting_for = None
     with screen.progress() as progress:
         for _ in deadline:
             detour = _detour(deadline.ask(lambda: session.cluster.carp_node(node)))

@@ -112,6 +112,7 @@ def hand_over(
         screen.say(f"{group}: {before.master} was asked to hand over to {successor}")
         return DONE
     deadline = Deadline(timeout_s, session.clock)
+    waiting_for = None
     with screen.progress() as progress:
         for _ in deadline:
             after = deadline.ask(lambda: cluster.group(group))

@@ -91,7 +91,7 @@ async def leader(api: HalfApi) -> program._Leader:
     """It has the lease."""
     found = program._Leader(program.Settings(namespace="kubecarp", services=False), cast("Api", api), Metrics())
     assert found.lease
-    assert found.problem(), "not ready before it has asked for the lease"
+    assert found.readiness_error(), "not ready before it has asked for the lease"
     await found.lease.acquire()
     return found
 
