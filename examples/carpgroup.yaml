@@ -6,3 +6,4 @@ metadata:
   name: intranet
 spec:
   addresses: [10.77.0.100]
+  nodePorts: Closed  # The NodePorts of Services do not answer at this address.
